@@ -2,9 +2,13 @@
 //!
 //! A flow is append-only or updating. An updating flow gives each row an id: a later row with the same id replaces it, and a
 //! deletion withdraws it. An id appears at most once in a step, so the order of its changes does not matter.
+//!
+//! In a query that follows a table, an updating flow can also have old rows: the previous version of each row that a step replaces
+//! or withdraws, exactly as it was emitted. The receiver then need not keep the rows.
 
 use crate::values::record::{self, RecordPosition};
 use bytes::Bytes;
+use hashbrown::HashMap;
 use hstream_query::engine::Rows;
 use std::ops::Range;
 
@@ -21,6 +25,11 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
+    /// The origin of the first row of a batch.
+    pub(crate) fn of(batch: &Rows<'_>) -> Origin {
+        Origin { position: (batch.shard, batch.lsn, batch.first), time_ms: batch.time_ms }
+    }
+
     /// The origin of a row that no single record caused.
     pub(crate) fn at(time_ms: i64) -> Origin {
         Origin { position: (0, 0, 0), time_ms: time_ms.try_into().unwrap_or(0) }
@@ -40,6 +49,16 @@ pub(crate) struct Input<'a> {
     pub(crate) settled: &'a [Bytes],
     /// All rows with an earlier [`Origin::time_ms`] have arrived, counting these. It is [`END`] after the last row.
     pub(crate) watermark: i64,
+    /// The old rows and their ids, if the flow has them. They have no origin.
+    pub(crate) old: Option<&'a Flow>,
+}
+
+impl<'a> Input<'a> {
+    /// The records of the old rows, by id.
+    pub(crate) fn old_records(&self) -> HashMap<&'a [u8], &'a [u8]> {
+        let rows = self.old.into_iter().flat_map(|old| old.ids.iter().zip(&old.records));
+        rows.map(|(id, record)| (&id[..], &record[..])).collect()
+    }
 }
 
 /// Collects the output of an operator in one step.
@@ -53,12 +72,47 @@ pub(crate) struct Output {
     settled: Vec<Range<usize>>,
     /// The size of the rows that earlier passes of this step have produced.
     earlier_bytes: usize,
+    /// `None` if the flow has no old rows.
+    old: Option<Box<Output>>,
 }
 
 impl Output {
     /// Continues a step in which the operator has produced this many bytes.
     pub(crate) fn after(earlier_bytes: usize) -> Output {
         Output { earlier_bytes, ..Output::default() }
+    }
+
+    /// Makes this a flow with old rows.
+    pub(crate) fn keep_old_rows(&mut self) {
+        self.old.get_or_insert_default();
+    }
+
+    pub(crate) fn has_old_rows(&self) -> bool {
+        self.old.is_some()
+    }
+
+    /// Adds the previous version of a row, if the flow has old rows.
+    pub(crate) fn push_old(&mut self, id: &[u8], key: &str, write: impl FnOnce(&mut Vec<u8>)) {
+        if let Some(old) = &mut self.old {
+            old.push(Some(id), Origin::at(0), key, write);
+        }
+    }
+
+    /// Takes the rows of another output as the old rows, if the flow has them.
+    pub(crate) fn set_old(&mut self, rows: Output) {
+        if let Some(old) = &mut self.old {
+            **old = Output { deleted: Vec::new(), ..rows };
+        }
+    }
+
+    /// Drops the changes of the other ids from an updating flow.
+    pub(crate) fn retain(&mut self, is_kept: &dyn Fn(&[u8]) -> bool) {
+        let has_kept_id = |id: &Range<usize>| is_kept(&self.bytes[id.clone()]);
+        let mut ids = self.ids.iter();
+        self.rows.retain(|_| ids.next().is_some_and(has_kept_id));
+        self.ids.retain(has_kept_id);
+        self.deleted.retain(has_kept_id);
+        self.old.iter_mut().for_each(|old| old.retain(is_kept));
     }
 
     /// Adds a row. `write` adds its fields. `id` is `None` in an append-only flow.
@@ -116,7 +170,8 @@ impl Output {
 
     /// The size of the rows so far.
     pub(crate) fn bytes(&self) -> usize {
-        self.earlier_bytes + self.bytes.len() + self.rows.len() * size_of::<Rows<'_>>()
+        let old = self.old.as_ref().map_or(0, |old| old.bytes.len());
+        self.earlier_bytes + old + self.bytes.len() + self.rows.len() * size_of::<Rows<'_>>()
     }
 
     pub(crate) fn finish(self) -> Flow {
@@ -130,6 +185,7 @@ impl Output {
             ids: slices(self.ids),
             deleted: slices(self.deleted),
             settled: slices(self.settled),
+            old: self.old.map(|old| Box::new(old.finish())),
         }
     }
 }
@@ -142,6 +198,7 @@ pub(crate) struct Flow {
     pub(crate) ids: Vec<Bytes>,
     pub(crate) deleted: Vec<Bytes>,
     pub(crate) settled: Vec<Bytes>,
+    pub(crate) old: Option<Box<Flow>>,
 }
 
 impl Flow {
@@ -156,6 +213,37 @@ impl Flow {
 
     /// `batches` must come from [`Flow::batches`].
     pub(crate) fn input<'a>(&'a self, batches: &'a [Rows<'a>], watermark: i64) -> Input<'a> {
-        Input { batches, ids: &self.ids, deleted: &self.deleted, settled: &self.settled, watermark }
+        let old = self.old.as_deref();
+        Input { batches, ids: &self.ids, deleted: &self.deleted, settled: &self.settled, watermark, old }
+    }
+
+    /// In a flow with old rows, drops the deletions of rows that were never emitted. With `skips_repeats`, it also drops the rows
+    /// that equal their previous versions.
+    pub(crate) fn drop_needless(&mut self, skips_repeats: bool) {
+        let Some(old) = &mut self.old else { return };
+        let indexes: HashMap<&Bytes, usize> = old.ids.iter().zip(0..).collect();
+        self.deleted.retain(|id| indexes.contains_key(id));
+        if !skips_repeats || indexes.is_empty() {
+            return;
+        }
+        let mut is_repeated = vec![false; old.ids.len()];
+        let repeats = self.ids.iter().zip(&self.records).map(|(id, record)| {
+            let same = indexes.get(id).filter(|index| old.records[**index] == *record);
+            same.inspect(|index| is_repeated[**index] = true).is_some()
+        });
+        let is_repeat: Vec<bool> = repeats.collect();
+        drop(indexes);
+        old.drop_rows(&is_repeated);
+        self.drop_rows(&is_repeat);
+    }
+
+    fn drop_rows(&mut self, is_dropped: &[bool]) {
+        fn drop_from<T>(items: &mut Vec<T>, is_dropped: &[bool]) {
+            let mut is_dropped = is_dropped.iter();
+            items.retain(|_| is_dropped.next() == Some(&false));
+        }
+        drop_from(&mut self.records, is_dropped);
+        drop_from(&mut self.origins, is_dropped);
+        drop_from(&mut self.ids, is_dropped);
     }
 }

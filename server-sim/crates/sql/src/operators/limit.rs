@@ -68,6 +68,10 @@ impl Operator for Limit {
         self.input.pace()
     }
 
+    fn observe_commit(&mut self, is_open: bool) {
+        self.input.observe_commit(is_open);
+    }
+
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
         self.input.observe_shards(shards);
     }

@@ -22,6 +22,28 @@ pub(crate) enum Mode {
     Finite,
 }
 
+/// When an output can have rows that belong to no committed state of the tables, because a commit takes several steps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum InterimRows {
+    Never,
+    /// Not while the query reads the first rows of its tables.
+    AfterBuild,
+    /// Not while the copy of a complete view emits its first rows.
+    AfterCopy,
+    Always,
+}
+
+/// How far the current commit has come when it reaches an operator.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct CommitProgress {
+    /// Whether a commit or a build continues after the records of this step.
+    pub(crate) is_open: bool,
+    /// Whether an operator that feeds the first input, and the second, is busy.
+    pub(crate) has_work_left: [bool; 2],
+    /// Whether the step has records other than the first rows of tables.
+    pub(crate) has_changes: bool,
+}
+
 /// Everything that a step of an operator produces.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
@@ -80,6 +102,30 @@ pub(crate) trait Node: Send {
 
     /// Receives the progress of the source shards that feed this operator, before each step.
     fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
+
+    /// Receives the progress of the current commit, before each step.
+    fn observe_commit(&mut self, _progress: CommitProgress) {}
+
+    /// Whether the operator adds the [old rows](crate::operators::flow) to an output that keeps them.
+    fn emits_old_rows(&self) -> bool {
+        false
+    }
+
+    /// Whether a step over updating inputs changes no state, and always gives the same result for the same key and fields. A step
+    /// over the old rows of the inputs then gives those of the output.
+    fn is_repeatable(&self) -> bool {
+        false
+    }
+
+    /// When the output has interim rows, given the worst case among the inputs.
+    fn interim_rows(&self, of_inputs: InterimRows) -> InterimRows {
+        if self.is_repeatable() { of_inputs } else { InterimRows::Always }
+    }
+
+    /// The part with which [`Node::emit_current`] emits a row, if the operator [emits old rows](Node::emits_old_rows).
+    fn part_of_row(&self, id: &[u8]) -> u32 {
+        hstream_query::part_of(id)
+    }
 
     /// The operator's event-time watermark, if it has one.
     fn event_watermark(&mut self) -> Option<&mut Watermark> {

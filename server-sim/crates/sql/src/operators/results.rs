@@ -3,8 +3,9 @@
 pub(crate) use crate::values::record::{NO_ROW, Refusal};
 
 use crate::expressions::evaluator::step_too_large;
+use crate::operators::failed_rows::{FailedRows, RowReference};
 use crate::values::Value;
-use crate::values::record::{self, RecordPosition};
+use crate::values::record::{self, RecordPosition, Records};
 use crate::values::struct_codec;
 use bytes::Bytes;
 use hstream_query::engine::{Output, RowError, SqlError, Step};
@@ -31,6 +32,8 @@ pub(crate) struct Results {
     /// Key and end offset of each record.
     ends: Vec<(String, usize)>,
     dropped: Vec<RowError>,
+    /// Set if the query tracks its current failures.
+    pub(crate) failed: Option<Box<FailedRows>>,
 }
 
 impl Results {
@@ -62,7 +65,28 @@ impl Results {
 
     /// Records an error for a row.
     pub(crate) fn leave_out(&mut self, reason: &'static str, row: RecordPosition, why: String) {
-        self.dropped.push(RowError { reason, place: Some(row), why });
+        self.report(RowReference::Position(row), RowError { reason, place: Some(row), why });
+    }
+
+    /// Records an error for the row with this index in the records of a whole input.
+    pub(crate) fn leave_out_row(
+        &mut self,
+        reason: &'static str,
+        (records, row): (&Records<'_>, usize),
+        why: String,
+    ) {
+        self.report(RowReference::Index(row), RowError { reason, place: Some(records.place(row)), why });
+    }
+
+    /// Records an error for the result with this id in an updating flow.
+    pub(crate) fn leave_out_result(&mut self, reason: &'static str, id: &[u8], why: String) {
+        self.failed.iter_mut().for_each(|failed| failed.fail_result(id, reason, &why));
+        self.dropped.push(RowError { reason, place: None, why });
+    }
+
+    fn report(&mut self, row: RowReference, error: RowError) {
+        self.failed.iter_mut().for_each(|failed| failed.report(row, error.reason, &error.why));
+        self.dropped.push(error);
     }
 
     /// Takes over the row errors of `other`.
@@ -72,7 +96,7 @@ impl Results {
 
     /// Records an error for a group.
     pub(crate) fn leave_out_group(&mut self, reason: &'static str, why: String) {
-        self.dropped.push(RowError { reason, place: None, why });
+        self.report(RowReference::Unknown, RowError { reason, place: None, why });
     }
 
     /// # Errors

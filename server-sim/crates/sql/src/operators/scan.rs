@@ -2,6 +2,7 @@
 
 use crate::expressions::Expression;
 use crate::expressions::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
+use crate::operators::clock_filter::is_volatile;
 use crate::operators::results::{NO_VALUE, Results, WHERE_FAILED};
 use crate::values::record::{Column, Columns, Records};
 use crate::values::struct_codec::FieldOrder;
@@ -21,6 +22,7 @@ pub(crate) struct Scan {
     needed: Columns,
     named: Columns,
     evaluator: Evaluator,
+    is_repeatable: bool,
 }
 
 impl Scan {
@@ -29,11 +31,18 @@ impl Scan {
         let mut needed = vec![false; columns.len()];
         filter.iter().chain(&expressions).for_each(|expression| expression.mark(&mut needed));
         Scan {
+            is_repeatable: !columns.iter().any(Column::is_origin)
+                && !filter.iter().chain(&expressions).any(is_volatile),
             columns: columns.len(),
             needed: Columns::new(columns, &needed),
             named: Columns::new(columns, &vec![true; columns.len()]),
             evaluator: Evaluator::new(filter, expressions),
         }
+    }
+
+    /// Whether the key and the fields of a row decide its outcome.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.is_repeatable
     }
 
     /// Sets `NOW()` to the current time.
@@ -99,12 +108,12 @@ impl Scan {
         for row in rows {
             match chunk.push_with(|values| records.fill_in_order(row, (&self.needed, &order), values)) {
                 Ok(()) => whole.push(row),
-                Err((reason, why)) => results.leave_out(reason, records.place(row), why),
+                Err((reason, why)) => results.leave_out_row(reason, (records, row), why),
             }
         }
         let evaluated = self.evaluator.evaluate(&chunk, |failure| {
             let reason = if failure.is_filter { WHERE_FAILED } else { NO_VALUE };
-            results.leave_out(reason, records.place(whole[failure.row]), failure.why);
+            results.leave_out_row(reason, (records, whole[failure.row]), failure.why);
         });
         let mut evaluated = evaluated.map_err(|error| Cause::Limit.error(error))?;
         evaluated.rows.iter_mut().for_each(|row| *row = whole[*row]);

@@ -3,6 +3,8 @@
 //! Stored state depends on the order in which the planner adds stateful stages. That order must never change.
 
 use super::edge::{Edge, WindowField, selected_windows};
+use super::following::Following;
+use super::view_uses::ViewUses;
 use crate::binding::MAX_SOURCES;
 use crate::expressions::Expression;
 use crate::logical::feature_use::FeatureUse;
@@ -47,6 +49,7 @@ pub(super) struct Graph {
     pub(super) schedule: Schedule,
     /// One entry for each use of a source.
     pub(super) filters: Vec<SourceFilter>,
+    pub(super) views: ViewUses,
     /// The sources of the operators that rely on append time to bound their state.
     pub(super) ordered: Vec<usize>,
     /// See [`FeatureUse::first`]. It covers the copied views too.
@@ -55,6 +58,8 @@ pub(super) struct Graph {
     pub(super) own_features: FeatureNames,
     /// The warnings for `CREATE`.
     pub(super) warnings: Vec<String>,
+    /// The state prefix for the current failures of a view that follows a table.
+    pub(super) failed_prefix: Option<Vec<u8>>,
 }
 
 /// Plans one query, or one copied view, into a graph.
@@ -62,6 +67,7 @@ pub(super) struct Builder<'a> {
     pub(super) graph: &'a mut Graph,
     pub(super) context: &'a Context,
     pub(super) features: FeatureUse,
+    pub(super) following: Option<Following>,
     /// Whether the query runs once or has the second plan in any case, so that the planner may improve it freely.
     pub(super) is_optimised: bool,
     /// For each subquery, whether its rows certainly can change.
@@ -95,7 +101,7 @@ impl Builder<'_> {
 
     fn push(&mut self, stage: Stage) -> Result<usize, SqlError> {
         let max = if self.graph.mode == Mode::Finite { MAX_FINITE_STAGES } else { MAX_STAGES };
-        if self.graph.stages.len() == max {
+        if self.graph.stages.len() == max + self.graph.views.added_stages() {
             return Err(too_large());
         }
         self.graph.stages.push(stage);
@@ -108,6 +114,26 @@ impl Builder<'_> {
         Ok(Edge { stage: self.push(Stage::Scan(scan))?, sources, clocks, ..Edge::default() })
     }
 
+    /// Returns the prefix of the next slot.
+    pub(super) fn take_slot(&mut self) -> Result<Vec<u8>, SqlError> {
+        let prefix = self.next_slot.map_or(Ok(self.prefix.clone()), |slot| self.prefix_of(slot))?;
+        self.next_slot = self.next_slot.map(|slot| slot + 1);
+        Ok(prefix)
+    }
+
+    /// Creates a stage without state.
+    fn operation(&self, node: Box<dyn Node>, inputs: &[&Edge]) -> Operation {
+        Operation {
+            old_rows: self.old_rows(&*node, inputs),
+            skips_repeats: self.following.is_some_and(|following| following.skips_repeats),
+            node,
+            inputs: inputs.iter().map(|input| input.stage).collect(),
+            prefix: None,
+            clocks: Clocks::default(),
+            joins_windows: false,
+        }
+    }
+
     /// Adds a stateful operator, whose event time follows `clocks`. The result has no window fields.
     pub(super) fn add(
         &mut self,
@@ -115,11 +141,7 @@ impl Builder<'_> {
         inputs: &[&Edge],
         clocks: Clocks,
     ) -> Result<Edge, SqlError> {
-        let prefix = self.next_slot.map_or(Ok(self.prefix.clone()), |slot| self.prefix_of(slot))?;
-        self.next_slot = self.next_slot.map(|slot| slot + 1);
-        let stages = inputs.iter().map(|input| input.stage).collect();
-        let operation =
-            Operation { node, inputs: stages, prefix: Some(prefix), clocks, joins_windows: false };
+        let operation = Operation { prefix: Some(self.take_slot()?), clocks, ..self.operation(node, inputs) };
         Ok(Edge { stage: self.push(Stage::Operation(operation))?, ..Edge::merged(inputs) })
     }
 
@@ -144,8 +166,7 @@ impl Builder<'_> {
 
     /// Adds an operator that keeps nothing, and so needs no slot.
     pub(super) fn add_stateless(&mut self, node: Box<dyn Node>, input: &Edge) -> Result<Edge, SqlError> {
-        let (inputs, clocks) = (vec![input.stage], Clocks::default());
-        let operation = Operation { node, inputs, prefix: None, clocks, joins_windows: false };
+        let operation = self.operation(node, &[input]);
         Ok(Edge { stage: self.push(Stage::Operation(operation))?, ..input.clone() })
     }
 

@@ -40,6 +40,14 @@ pub(crate) fn copied_columns(query: &Query, context: &Context) -> Result<Vec<Cop
     let read = read_columns(&mut binding::blocks(query, context, Purpose::Stream)?);
     let mut copies = Vec::new();
     for ((name, source), read) in query.sources.iter().zip(&context.sources).zip(read) {
+        if let Source::TableLog { query: table, .. } = source {
+            let schema = binding::table::plan(&table.text)?.schema.clone();
+            let is_used = |name: &String| {
+                schema.primary_key.contains(name) || read.as_ref().is_none_or(|read| read.contains(name))
+            };
+            let columns = schema.columns.iter().map(|column| column.name.clone());
+            copies.push((name.clone(), Some(columns.filter(is_used).collect())));
+        }
         let Source::View { query: view, context: view_context } = source else { continue };
         let mut blocks = binding::blocks(view, view_context, Purpose::View)?;
         let read = read.filter(|read| context.rules().plans_with_features && can_narrow(&blocks, read));

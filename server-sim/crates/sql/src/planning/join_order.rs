@@ -201,7 +201,9 @@ pub(super) fn updating_subqueries(subqueries: &[Block], context: &Context) -> Ve
 
 fn is_updating(rows: &Rows, subqueries: &[bool], context: &Context) -> bool {
     match rows {
-        Rows::Source(index) => matches!(context.sources.get(*index), Some(Source::View { .. })),
+        Rows::Source(index) => {
+            matches!(context.sources.get(*index), Some(Source::View { .. } | Source::TableLog { .. }))
+        }
         Rows::Blocks(members) => members.iter().all(|member| subqueries.get(*member) == Some(&true)),
         Rows::Values(..) | Rows::Unnest(..) => true,
     }

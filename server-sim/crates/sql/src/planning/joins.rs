@@ -251,7 +251,11 @@ impl Builder<'_> {
             text: if text.is_empty() { keys_text(&keys, columns) } else { text.clone() },
         };
         self.check_join(&plan, block, edges);
-        let (node, is_updating) = join::node(plan, self.graph.mode)?;
+        self.add_lookups(block, &plan, edges)?;
+        let (node, is_updating) = match self.following {
+            Some(_) => join::paged_node(plan)?,
+            None => join::node(plan, self.graph.mode)?,
+        };
         let mut edge = Edge { is_updating, ..self.add(node, &edges, clocks)? };
         self.graph.schedule.needs_time_order = true;
         match (bounds, edges.map(|edge| edge.is_updating)) {

@@ -18,7 +18,7 @@ use crate::logical::select::{Grouping, Item, Select};
 use crate::operators::group_by::pipeline_node;
 use crate::operators::materialize;
 use crate::operators::node::{Mode, Node};
-use crate::operators::pipeline::{Clocks, ViewCopy};
+use crate::operators::pipeline::{Clocks, Stage, ViewCopy};
 use crate::operators::results::refused;
 use crate::operators::sort;
 use crate::values::record::{Column, hidden_field};
@@ -223,9 +223,18 @@ impl Builder<'_> {
         let windows = selected_windows(items, bound);
 
         let lacks_time = input.lacks_time && grouping.window.is_none();
-        let settings = GroupSettings { role, has_updating_input: input.is_updating, is_per_window };
+        let settings = GroupSettings {
+            role,
+            has_updating_input: input.is_updating,
+            has_old_rows: self.has_old_rows(input),
+            is_per_window,
+        };
         let (node, is_updating) = pipeline_node::node(select, settings, self.graph.mode)?;
         let edge = self.add(for_role(node, outer_role), &[input], input.clocks.clone())?;
+        // A group never repeats its result because another column of a row has changed.
+        if let Stage::Operation(groups) = &mut self.graph.stages[edge.stage] {
+            groups.skips_repeats = true;
+        }
         Ok(match has_windows && !is_updating && self.graph.mode == Mode::Continuous {
             true => Edge {
                 windows,

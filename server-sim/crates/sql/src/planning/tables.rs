@@ -3,12 +3,14 @@
 use super::builder::{Builder, Graph};
 use super::copied_columns::read_columns;
 use super::edge::Edge;
+use super::following::Following;
 use super::join_order::{inverse, permute, updating_subqueries};
 use super::join_tree::{is_unnest, sides_of};
 use super::joins::{pruning, qualifying, resolve_names};
 use super::push_down::push_down;
 use super::top::{ColumnLimit, column_limits};
 use super::upkeep;
+use super::whole_records::{self, check_whole_records};
 use crate::binding::{self, Purpose};
 use crate::expressions::Expression;
 use crate::logical::operator_plans::Role;
@@ -23,6 +25,7 @@ use crate::values::Value;
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use hstream_query::engine::{Context, Source, SqlError};
+use hstream_query::internal::feature;
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -57,7 +60,10 @@ fn fix_now(expression: &mut Expression, now: DateTime<Utc>) {
 pub(crate) fn is_pipeline(blocks: &Blocks, context: &Context) -> bool {
     !blocks.is_simple()
         || upkeep::needs_pipeline(blocks)
-        || context.sources.iter().any(|source| matches!(source, Source::View { .. }))
+        || context
+            .sources
+            .iter()
+            .any(|source| matches!(source, Source::View { .. } | Source::TableLog { .. }))
 }
 
 /// Adds the stages of a query to a graph. All its state keys start with `prefix`.
@@ -73,14 +79,16 @@ pub(super) fn plan(
     // A view and its copies must agree on this, so it depends only on the binder.
     let is_optimised = is_finite || blocks.features.first().is_some();
     let read_columns = read_columns(&mut blocks);
+    let following = Following::of(&mut blocks, context, role);
     upkeep::prepare(&mut blocks, context, role);
-    let Blocks { subqueries, root, change_column, features, table, .. } = blocks;
+    let Blocks { subqueries, root, change_column, change_key, features, table, .. } = blocks;
     let has_keys = subqueries
         .iter()
         .chain([&root])
         .any(|block| block.select.grouping.is_some() || !block.calls.is_empty());
     let mut builder = Builder {
         has_keys,
+        following,
         read_columns,
         is_optimised,
         updating_subqueries: updating_subqueries(&subqueries, context),
@@ -104,15 +112,29 @@ pub(super) fn plan(
         builder.graph.own_features = builder.features.names_to_store();
     }
     builder.graph.schedule.has_changing_results = edge.is_updating || role == Role::View;
+    if role == Role::View && following.is_some() {
+        builder.graph.failed_prefix = Some(builder.take_slot()?);
+    }
+    let edge = if role == Role::Results { builder.whole_commits(edge)? } else { edge };
     match change_column {
-        Some(column) => {
-            builder.add(materialize::changelog(column, edge.is_updating), &[&edge], Clocks::default())
-        }
+        Some(column) => builder.changelog(&edge, column, change_key),
         None => Ok(edge),
     }
 }
 
 impl Builder<'_> {
+    fn changelog(&mut self, results: &Edge, column: String, key: Vec<String>) -> Result<Edge, SqlError> {
+        if !key.is_empty() && !self.features.try_use(feature::CHANGE_KEY) {
+            return Err(refused("this query cannot use CHANGE_KEY"));
+        }
+        let node = match results.is_updating {
+            true if !key.is_empty() => materialize::keyed_changelog(column, key),
+            true if self.has_old_rows(results) => materialize::stateless_changelog(column),
+            is_updating => materialize::changelog(column, is_updating),
+        };
+        self.add(node, &[results], Clocks::default())
+    }
+
     fn block(&mut self, mut block: Block, role: Role, limits: &[ColumnLimit]) -> Result<Edge, SqlError> {
         if self.graph.mode == Mode::Finite {
             let now = self.graph.now;
@@ -130,6 +152,7 @@ impl Builder<'_> {
                     self.push_into_subqueries(&block, 0, &conditions);
                 }
                 block.select.filter = filter;
+                check_whole_records(&mut block, self.context);
                 self.table(rows, &limits)?
             }
         };
@@ -205,7 +228,10 @@ impl Builder<'_> {
             self.push_into_subqueries(block, table, &filter);
         }
         let rows = self.table(block.tables[table].rows.clone(), &column_limits(block, table, &filter))?;
-        let plan = qualifying(block, table, filter);
+        let mut plan = qualifying(block, table, filter);
+        if let Some(schema) = whole_records::declaration(block, table, self.context) {
+            whole_records::read_all(schema, &mut plan.columns, &mut plan.filter);
+        }
         self.project_table(&rows, plan, &block.select.view)
     }
 
@@ -254,11 +280,17 @@ impl Builder<'_> {
             name: self.names[index].clone(),
             ..SourceScan::default()
         };
+        let by_shard = |start: &[(u64, u64, u32)]| {
+            start.iter().map(|(shard, lsn, record)| (*shard, (*lsn, *record))).collect()
+        };
         let edge = match (self.context.sources.get(index), self.graph.mode) {
             (None, _) => self.add_scan(scan(index))?,
             (Some(Source::Stream { index, start }), _) => {
-                let start = start.iter().map(|(shard, lsn, record)| (*shard, (*lsn, *record))).collect();
-                self.add_scan(SourceScan { start, ..scan(*index) })?
+                self.add_scan(SourceScan { start: by_shard(start), ..scan(*index) })?
+            }
+            (Some(Source::TableLog { index: log, start, initial, query, .. }), Mode::Continuous) => {
+                let scan = SourceScan { start: by_shard(start), initial: Some(*initial), ..scan(*log) };
+                self.table_log(index, query, scan)?
             }
             (Some(Source::ViewRows { index, .. }), Mode::Finite) => {
                 Edge { is_view: true, lacks_time: true, ..self.add_scan(scan(*index))? }

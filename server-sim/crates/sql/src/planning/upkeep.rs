@@ -216,7 +216,8 @@ fn joins_streams(block: &Block, tables: &[Flow]) -> bool {
 fn table_flows(block: &Block, flows: &[Flow], context: &Context) -> Vec<Flow> {
     let flow = |table: &Table| match &table.rows {
         Rows::Source(source) => {
-            let is_view = matches!(context.sources.get(*source), Some(Source::View { .. }));
+            let is_view =
+                matches!(context.sources.get(*source), Some(Source::View { .. } | Source::TableLog { .. }));
             Flow { is_append_only: !is_view, ..Flow::default() }
         }
         Rows::Blocks(members) => {

@@ -35,8 +35,13 @@ pub(super) trait Stored: Accumulator {
     /// Merges another group's state into this one.
     fn join(&self, state: &mut Self::State, other: &Self::State);
 
-    /// Takes out a row that was added. Only an accumulator for [`Retraction::Subtract`](super::Retraction) does this.
+    /// Takes out a row that was added. See [`Column::remove_row`](super::Column::remove_row).
     fn subtract(&self, _state: &mut Self::State, _row: &[Value<'_>]) {}
+
+    /// See [`Column::failure`](super::Column::failure).
+    fn failure(&self, _state: &Self::State) -> Option<String> {
+        None
+    }
 
     /// See [`Column::set_arrival`](super::Column::set_arrival).
     fn set_arrival(&self, _arrival: u64) {}

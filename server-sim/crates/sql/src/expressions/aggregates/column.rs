@@ -31,8 +31,14 @@ pub(crate) trait Column: Debug + Send {
     /// A value is left out.
     fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), String>;
 
-    /// Takes the input values of one row out of a group, if the column is for [`Retraction::Subtract`](super::Retraction).
+    /// Takes the input values of one row out of a group, if the column is for [`Retraction::Subtract`](super::Retraction) or is
+    /// [reversible](super::Function::reversible_column).
     fn remove_row(&mut self, _group: usize, _inputs: &[Value<'_>]) {}
+
+    /// For a reversible column: why the result of a group omits values that it has accepted.
+    fn failure(&self, _group: usize) -> Option<String> {
+        None
+    }
 
     /// Sets the position of the next row in the order of arrival, for rows that are added in another order.
     fn set_arrival(&mut self, _arrival: u64) {}
@@ -199,6 +205,10 @@ impl<A: Stored> Column for States<A> {
         if let Some(values) = self.inputs.accepted(inputs) {
             self.update(group, |accumulator, state| accumulator.subtract(state, values));
         }
+    }
+
+    fn failure(&self, group: usize) -> Option<String> {
+        self.accumulator.failure(self.states.get(group)?)
     }
 
     fn set_arrival(&mut self, arrival: u64) {

@@ -5,6 +5,7 @@ use super::bits::Bits;
 use super::collect::{Collect, CollectFields};
 use super::column::{Column, Inputs, States};
 use super::distinct::DistinctHashes;
+use super::extremes::Extremes;
 use super::first_last::Pick;
 use super::hyperloglog::HyperLogLog;
 use super::min_max::{MinMax, Top};
@@ -15,7 +16,9 @@ use super::occurrences::Occurrences;
 use super::paged::{Duplicates, Paged};
 use super::percentile::{Fractions, Percentile};
 use super::quantile_sketch::ApproximatePercentile;
+use super::reversible_sum::ReversibleSum;
 use crate::expressions::sort_key::Direction;
+use crate::state::state_codec;
 use crate::values::{Value, quoted};
 use hstream_query::internal::StateFormat;
 
@@ -221,6 +224,37 @@ impl Function {
         match self.retraction() {
             Retraction::Subtract => States::of(Occurrences, self.inputs),
             Retraction::Merge | Retraction::Rebuild => self.column(StateFormat::Exact),
+        }
+    }
+
+    /// Creates a column whose [`Column::remove_row`] exactly undoes a row, if the function has one.
+    ///
+    /// Stored plans depend on which functions have one, so a further function needs a feature.
+    pub(crate) fn reversible_column(&self) -> Option<Box<dyn Column>> {
+        // The operator applies `FILTER` before it counts a value.
+        let inputs = if self.counts_values() { Inputs::SINGLE } else { self.inputs };
+        Some(match self.kind {
+            _ if self.inputs.values > 1 => return None,
+            Kind::Count => States::of(Count, inputs),
+            Kind::Sum => States::of(ReversibleSum { is_average: false }, inputs),
+            Kind::Average => States::of(ReversibleSum { is_average: true }, inputs),
+            Kind::Min => States::of(Extremes::<false>, inputs),
+            Kind::Max => States::of(Extremes::<true>, inputs),
+            _ => return None,
+        })
+    }
+
+    /// Whether the reversible column must get each value of a group only once, and has no stored state of its own.
+    pub(crate) fn counts_values(&self) -> bool {
+        self.is_distinct || matches!(self.kind, Kind::Min | Kind::Max)
+    }
+
+    /// Writes the bytes under which a value is [counted](Function::counts_values).
+    pub(crate) fn write_counted(&self, out: &mut Vec<u8>, value: &Value<'_>) {
+        match self.kind {
+            // The result has the scale of a current row.
+            Kind::Min | Kind::Max => state_codec::write_exact(out, value),
+            _ => state_codec::write(out, value),
         }
     }
 

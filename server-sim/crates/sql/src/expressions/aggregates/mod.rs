@@ -14,7 +14,9 @@ mod column;
 mod declared_types;
 mod distinct;
 pub(crate) mod exact_codec;
+mod extremes;
 mod first_last;
+mod float_sum;
 mod function;
 mod hyperloglog;
 mod min_max;
@@ -28,6 +30,7 @@ mod percentile;
 mod quantile_sketch;
 mod ranking;
 mod reference;
+mod reversible_sum;
 mod sorted_list;
 mod wide_sum;
 

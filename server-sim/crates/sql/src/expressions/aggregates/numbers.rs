@@ -28,6 +28,10 @@ impl Accumulator for Count {
 }
 
 impl Stored for Count {
+    fn subtract(&self, count: &mut i64, _: &[Value<'_>]) {
+        *count -= 1;
+    }
+
     fn join(&self, count: &mut i64, other: &i64) {
         *count += other;
     }

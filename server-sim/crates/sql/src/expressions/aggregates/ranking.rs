@@ -24,7 +24,7 @@ pub(super) fn normalised<'v>(value: &'v Value<'_>) -> Value<'v> {
     }
 }
 
-fn precedence(value: &Value<'_>) -> u8 {
+pub(super) fn precedence(value: &Value<'_>) -> u8 {
     match value {
         Value::Integer(_) | Value::Float(_) | Value::Decimal(_) => 7,
         Value::Date(_) | Value::Timestamp(_) => 6,

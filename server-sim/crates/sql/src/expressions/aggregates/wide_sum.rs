@@ -49,6 +49,14 @@ impl ExactSum {
     /// The stored form of other sums: the scale, whether there are wide terms, and a mantissa of 256 bits.
     pub(super) const LONG_FORM: u8 = 5;
 
+    pub(super) fn of_integers(sum: i128) -> ExactSum {
+        ExactSum { sum: Unrounded { mantissa: I256::new(sum), scale: 0 }, terms: Terms::Integers }
+    }
+
+    pub(super) fn of_decimals(sum: Unrounded, are_narrow: bool) -> ExactSum {
+        ExactSum { sum, terms: if are_narrow { Terms::Narrow } else { Terms::Wide } }
+    }
+
     /// Returns `None` if the whole part needs more than 76 digits.
     pub(super) fn plus(self, other: ExactSum) -> Option<ExactSum> {
         Some(ExactSum { sum: self.sum.plus(other.sum)?, terms: self.terms.max(other.terms) })
@@ -125,7 +133,7 @@ impl ExactSum {
 }
 
 /// A sum of intervals: months, days and microseconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct IntervalSum([i128; 3]);
 
 impl From<Interval> for IntervalSum {
@@ -135,6 +143,10 @@ impl From<Interval> for IntervalSum {
 }
 
 impl IntervalSum {
+    pub(super) fn times(self, factor: i64) -> IntervalSum {
+        IntervalSum(self.0.map(|part| part.saturating_mul(factor.into())))
+    }
+
     pub(super) fn plus(self, other: IntervalSum) -> IntervalSum {
         IntervalSum(std::array::from_fn(|part| self.0[part].saturating_add(other.0[part])))
     }

@@ -1,8 +1,9 @@
 //! Writes the results of groups to a flow.
 
-use super::output::{Output, Sink};
+use super::output::{Output, Sink, named};
 use super::table::Table;
 use crate::expressions::window::Span;
+use crate::logical::operator_plans::Role;
 use crate::operators::flow::{self, END, Input, Origin};
 use crate::operators::node::Outcome;
 use crate::operators::results::{Refusal, Results};
@@ -18,6 +19,19 @@ pub(super) enum FlowKind {
     Updating,
     /// Updating. As in a view read, a failed expression is not reported.
     ViewRows,
+    /// No rows. The results are evaluated only to track the current failures of a view.
+    Unread,
+}
+
+impl FlowKind {
+    /// The output of groups over an updating input.
+    pub(super) fn of_updating(role: Role) -> FlowKind {
+        match role {
+            Role::Subquery | Role::Results => FlowKind::Updating,
+            Role::ViewCopy => FlowKind::ViewRows,
+            Role::View => FlowKind::Unread,
+        }
+    }
 }
 
 pub(super) struct FlowSink<'a> {
@@ -41,7 +55,14 @@ impl<'a> FlowSink<'a> {
     pub(super) fn delete(&mut self, id: &[u8]) {
         if self.is_updating() {
             self.rows.delete(id);
+            self.errors.failed.iter_mut().for_each(|failed| failed.clear_result(id));
         }
+    }
+
+    /// Withdraws the result and the failures of a group that no longer exists.
+    pub(super) fn remove(&mut self, table: &Table, group: u32) {
+        self.clear_failures(table, &[group]);
+        self.omit(table, group);
     }
 
     pub(super) fn settle(&mut self, table: &Table, group: u32) {
@@ -65,6 +86,9 @@ impl Sink for FlowSink<'_> {
         key: String,
         write: impl FnOnce(&mut Vec<u8>) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
+        if self.kind == FlowKind::Unread {
+            return Ok(());
+        }
         self.id.clear();
         let id = self.is_updating().then(|| {
             table.write_id(group, &mut self.id);
@@ -83,8 +107,30 @@ impl Sink for FlowSink<'_> {
     }
 
     fn report(&mut self, reason: &'static str, why: String) {
-        if self.kind != FlowKind::ViewRows {
+        if !matches!(self.kind, FlowKind::ViewRows | FlowKind::Unread) {
             self.errors.leave_out_group(reason, why);
+        }
+    }
+
+    fn report_group(&mut self, (table, group): (&Table, u32), reason: &'static str, why: &str) {
+        let why = named(table, group, why);
+        self.id.clear();
+        table.write_id(group, &mut self.id);
+        match self.kind {
+            FlowKind::Final | FlowKind::AppendOnly => self.report(reason, why),
+            FlowKind::Updating => self.errors.leave_out_result(reason, &self.id, why),
+            FlowKind::ViewRows | FlowKind::Unread => {
+                self.errors.failed.iter_mut().for_each(|failed| failed.fail_result(&self.id, reason, &why));
+            }
+        }
+    }
+
+    fn clear_failures(&mut self, table: &Table, groups: &[u32]) {
+        let Some(failed) = &mut self.errors.failed else { return };
+        for group in groups {
+            self.id.clear();
+            table.write_id(*group, &mut self.id);
+            failed.clear_result(&self.id);
         }
     }
 

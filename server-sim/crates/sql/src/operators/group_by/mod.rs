@@ -11,6 +11,7 @@ mod input;
 mod options;
 mod output;
 pub(crate) mod pipeline_node;
+mod retracting;
 mod rows;
 mod state_schema;
 mod table;
@@ -138,7 +139,7 @@ impl GroupBy {
                 () if grouping.is_distinct => Emit::Created,
                 () => Emit::Changed,
             },
-            view: is_view.then(|| View::new(&grouping, &select.items)),
+            view: is_view.then(|| View::new(&grouping, &select.items, select.rules.strict)),
             output: Output::new(&grouping, select.items),
             read_view: None,
             closed_windows: (is_view && shape.is_some()).then(|| ClosedWindows::new(keep)),

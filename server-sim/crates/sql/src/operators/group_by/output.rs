@@ -66,6 +66,14 @@ pub(super) trait Sink {
     /// Records an error for a group.
     fn report(&mut self, reason: &'static str, why: String);
 
+    /// Like [`Sink::report`], and names the group in the message.
+    fn report_group(&mut self, (table, group): (&Table, u32), reason: &'static str, why: &str) {
+        self.report(reason, named(table, group, why));
+    }
+
+    /// Notes that the earlier errors of these groups no longer apply.
+    fn clear_failures(&mut self, _table: &Table, _groups: &[u32]) {}
+
     fn result_bytes(&self) -> usize;
 
     /// # Errors
@@ -138,6 +146,7 @@ impl Output {
         mut groups: &[u32],
         sink: &mut impl Sink,
     ) -> Result<(), SqlError> {
+        sink.clear_failures(table, groups);
         while !groups.is_empty() {
             let chunk_rows = self.evaluator.chunk_rows(self.needed.len()).min(groups.len());
             let mut rows = Chunk::new(self.needed.len(), chunk_rows);
@@ -154,7 +163,7 @@ impl Output {
             let (now, later) = groups.split_at(count);
             let evaluated = self.evaluator.evaluate(&rows, |failure| {
                 let reason = if failure.is_filter { HAVING_FAILED } else { NO_VALUE };
-                sink.report(reason, named(table, now[failure.row], &failure.why));
+                sink.report_group((table, now[failure.row]), reason, &failure.why);
             });
             let evaluated = evaluated.map_err(|error| Cause::Limit.error(error))?;
             let mut accepted = evaluated.rows.iter().enumerate().peekable();
@@ -165,7 +174,7 @@ impl Output {
                 };
                 self.columns.read(table, group, &self.fields.copied, &mut values);
                 if let Err((reason, why)) = self.add(table, group, &values, (&evaluated, index), sink) {
-                    sink.report(reason, named(table, group, &why));
+                    sink.report_group((table, group), reason, &why);
                     sink.omit(table, group);
                 }
                 sink.check_size()?;
@@ -207,7 +216,7 @@ fn key_of(table: &Table, group: u32) -> String {
 }
 
 /// Prefixes an error message with the group that it belongs to.
-fn named(table: &Table, group: u32, why: &str) -> String {
+pub(super) fn named(table: &Table, group: u32, why: &str) -> String {
     let key: String = key_of(table, group).chars().take(40).collect();
     if key.is_empty() { why.to_owned() } else { format!("group {key}: {why}") }
 }

@@ -18,8 +18,7 @@ use std::ops::ControlFlow;
 
 /// Fills the [`Table`] that every grouped query uses.
 #[derive(Debug)]
-pub(crate) struct ValueGroups<'g> {
-    grouping: &'g Grouping,
+pub(crate) struct ValueGroups {
     table: Table,
     /// The number and the `GROUP BY` values of each group whose key loses a type, such as that of the FLOAT 7.0.
     exact_values: Vec<u8>,
@@ -27,16 +26,16 @@ pub(crate) struct ValueGroups<'g> {
     key: Vec<u8>,
 }
 
-impl<'g> ValueGroups<'g> {
-    /// The grouping must have no window.
-    pub(crate) fn new(grouping: &'g Grouping) -> Self {
+impl ValueGroups {
+    /// The grouping must have no window. The other methods take the same one.
+    pub(crate) fn new(grouping: &Grouping) -> Self {
         // These states are never stored, so they need not be readable by an earlier release.
         let mut table = Table::new(grouping, StateFormat::Exact, false, DefaultHashBuilder::default());
         // Without `GROUP BY`, there is one group even if there are no rows.
         if grouping.by.is_empty() {
             table.begin(table.row(&[]), Span::default());
         }
-        ValueGroups { grouping, table, exact_values: Vec::new(), key: Vec::new() }
+        ValueGroups { table, exact_values: Vec::new(), key: Vec::new() }
     }
 
     /// Finds or creates the group with these `GROUP BY` values.
@@ -57,8 +56,8 @@ impl<'g> ValueGroups<'g> {
         group
     }
 
-    pub(crate) fn add(&mut self, row: &[Value<'_>], failures: &mut Failures) {
-        let Grouping { by, aggregates, .. } = self.grouping;
+    pub(crate) fn add(&mut self, grouping: &Grouping, row: &[Value<'_>], failures: &mut Failures) {
+        let Grouping { by, aggregates, .. } = grouping;
         let mut values: SmallVec<[Value<'_>; 4]> =
             by.iter().map(|key| failures.evaluate(&key.expression, row)).collect();
         let group = self.group(&values);
@@ -81,10 +80,11 @@ impl<'g> ValueGroups<'g> {
     /// Those of `each`.
     pub(crate) fn emit<E>(
         &self,
+        grouping: &Grouping,
         failures: &mut Failures,
         mut each: impl FnMut(&[Value<'_>], &mut Failures) -> Result<ControlFlow<()>, E>,
     ) -> Result<(), E> {
-        let having = self.grouping.having.as_ref().map(|(condition, _)| condition);
+        let having = grouping.having.as_ref().map(|(condition, _)| condition);
         let (mut rest, mut row) = (self.exact_values.as_slice(), Vec::new());
         let mut exact = std::iter::from_fn(move || Some((varint(&mut rest)?, sized(&mut rest)?))).peekable();
         for group in self.table.groups() {
@@ -93,8 +93,8 @@ impl<'g> ValueGroups<'g> {
                 Some((_, mut values)) => row.extend(std::iter::from_fn(|| exact_codec::read(&mut values))),
                 None => row.extend(self.table.by(group)),
             }
-            row.resize(self.grouping.by.len(), Value::Null);
-            row.extend((0..self.grouping.aggregates.len()).map(|index| self.table.value(group, index)));
+            row.resize(grouping.by.len(), Value::Null);
+            row.extend((0..grouping.aggregates.len()).map(|index| self.table.value(group, index)));
             if failures.holds(having, &row, HAVING_FAILED) && each(&row, failures)?.is_break() {
                 break;
             }

@@ -30,10 +30,12 @@ pub(super) struct View {
     columns: Vec<(String, Expression)>,
     /// Whether only closed windows are visible.
     is_final: bool,
+    /// Whether a read fails if any column or the condition fails for one of its groups.
+    is_strict: bool,
 }
 
 impl View {
-    pub(super) fn new(grouping: &Grouping, items: &[Item]) -> View {
+    pub(super) fn new(grouping: &Grouping, items: &[Item], is_strict: bool) -> View {
         let columns = items.iter().filter_map(|item| match item {
             Item::Field(name, expression) => Some((name.clone(), expression.clone())),
             Item::All | Item::Key(_) => None,
@@ -43,6 +45,7 @@ impl View {
             having: grouping.having.as_ref().map(|(condition, _)| condition.clone()),
             columns: columns.collect(),
             is_final: grouping.is_final,
+            is_strict,
         }
     }
 
@@ -144,14 +147,13 @@ impl Source for ViewRows<'_> {
         if view.group_columns.first_aggregate == 0 && table.len() == 0 {
             let mut empty = table.another();
             let group = empty.begin(empty.row(&[]), Span::default());
-            let _ = reader.read(&empty, [group].into_iter(), each);
-            return Ok(());
+            return reader.read(&empty, [group].into_iter(), each).map(drop);
         }
         let is_visible = |group: &u32| self.is_visible(*group);
         let flow = match &key {
             _ if view.is_final => ControlFlow::Continue(()),
-            Some(key) => reader.read(table, table.with_key(key).into_iter().filter(is_visible), each),
-            None => reader.read(table, table.groups().filter(is_visible), each),
+            Some(key) => reader.read(table, table.with_key(key).into_iter().filter(is_visible), each)?,
+            None => reader.read(table, table.groups().filter(is_visible), each)?,
         };
         if flow.is_break() {
             return Ok(());
@@ -159,7 +161,7 @@ impl Source for ViewRows<'_> {
         let values = |stored| Some(table.split_key(group_id(stored)?)?.1);
         self.closed_groups(
             |stored| key.is_none() || key.as_deref() == values(stored),
-            |chunk| Ok(reader.read(chunk, chunk.groups(), each)),
+            |chunk| reader.read(chunk, chunk.groups(), each),
         )
     }
 }
@@ -172,6 +174,7 @@ struct RowReader {
     having: Option<Expression>,
     /// `None` for a column that the read does not need.
     expressions: Vec<Option<Expression>>,
+    is_strict: bool,
 }
 
 impl RowReader {
@@ -180,11 +183,19 @@ impl RowReader {
         let having = view.having.clone().map(|condition| condition.at(now));
         let columns = view.columns.iter().zip(needed);
         let expressions: Vec<_> = columns
-            .map(|((_, expression), is_needed)| is_needed.then(|| expression.clone().at(now)))
+            .map(|((_, expression), is_needed)| {
+                (*is_needed || view.is_strict).then(|| expression.clone().at(now))
+            })
             .collect();
         let mut wanted = vec![false; view.group_columns.count];
         having.iter().chain(expressions.iter().flatten()).for_each(|expression| expression.mark(&mut wanted));
-        RowReader { group_columns: view.group_columns, wanted, having, expressions }
+        RowReader {
+            group_columns: view.group_columns,
+            wanted,
+            having,
+            expressions,
+            is_strict: view.is_strict,
+        }
     }
 
     fn read(
@@ -192,18 +203,32 @@ impl RowReader {
         table: &Table,
         groups: impl Iterator<Item = u32>,
         each: &mut RowVisitor<'_>,
-    ) -> ControlFlow<()> {
+    ) -> Result<ControlFlow<()>, SqlError> {
         let mut values = Vec::new();
         for group in groups {
             self.group_columns.read(table, group, &self.wanted, &mut values);
-            if self.having.as_ref().is_none_or(|condition| condition.holds(&values) == Ok(true)) {
-                // A failed expression is NULL in the view.
-                let row = self.expressions.iter().map(|expression| {
-                    expression.as_ref().and_then(|expression| expression.evaluate(&values).ok())
-                });
-                each(&row.map(|value| value.unwrap_or(Value::Null)).collect::<smallvec::SmallVec<[_; 8]>>())?;
+            let holds = self.having.as_ref().map_or(Ok(true), |condition| condition.holds(&values));
+            if !holds.or_else(|why| self.failed(why, false))? {
+                continue;
+            }
+            let mut row = smallvec::SmallVec::<[_; 8]>::with_capacity(self.expressions.len());
+            for expression in &self.expressions {
+                let value =
+                    expression.as_ref().map_or(Ok(Value::Null), |expression| expression.evaluate(&values));
+                row.push(value.or_else(|why| self.failed(why, Value::Null))?);
+            }
+            if each(&row).is_break() {
+                return Ok(ControlFlow::Break(()));
             }
         }
-        ControlFlow::Continue(())
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Returns the value of a failed expression in the default mode.
+    fn failed<T>(&self, why: String, default: T) -> Result<T, SqlError> {
+        match self.is_strict {
+            true => Err(Cause::Evaluation.error(format!("a group of this strict view fails: {why}"))),
+            false => Ok(default),
+        }
     }
 }

@@ -39,6 +39,10 @@ impl Node for Arrange {
         Ok(input.watermark)
     }
 
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+
     fn describe(&self) -> Vec<String> {
         vec!["Puts the fields into the written order of their tables.".to_owned()]
     }

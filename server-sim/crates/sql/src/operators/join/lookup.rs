@@ -8,11 +8,11 @@ use super::log::Log;
 use super::probe::{Budget, Probe};
 use super::reader::{Arrival, Reader};
 use super::row::{Row, ordered};
+use super::side_table::SideTable;
 use super::stored::{PROGRESS, Progress, TABLE_ROW, restored};
-use super::table::Table;
 use crate::logical::operator_plans::JoinPlan;
 use crate::operators::flow::{Input, Origin};
-use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
+use crate::operators::node::{CommitProgress, MAX_OUTPUT_BYTES, Node, Outcome};
 use crate::state::state_codec::{signed, write_signed};
 use hstream_query::engine::SqlError;
 
@@ -21,16 +21,21 @@ const MIN_STEP_ROWS: usize = 64;
 
 /// A hash join whose results never change.
 #[derive(Debug)]
-pub(super) struct LookupJoin {
+pub(super) struct LookupJoin<T> {
     plan: JoinPlan,
     /// The append-only side.
     side: usize,
     hasher: KeyHasher,
     readers: [Reader; 2],
     condition: Condition,
-    table: Table,
+    table: T,
+    /// A buffer for the fields of a partner.
+    partner: Vec<u8>,
     /// The rows that have not been joined yet, and the later changes of the table, which they must not see.
     pending: Log,
+    /// In a query that follows a table: the rows that have arrived while the table had only a part of a commit.
+    deferred: Option<Log>,
+    commit: CommitProgress,
     /// The search that the last step has interrupted.
     probe: Option<Probe>,
     /// The watermark of the output.
@@ -38,21 +43,28 @@ pub(super) struct LookupJoin {
     progress: Progress,
 }
 
-impl LookupJoin {
-    pub(super) fn new(plan: JoinPlan, side: usize) -> LookupJoin {
+impl<T: SideTable> LookupJoin<T> {
+    pub(super) fn new(plan: JoinPlan, side: usize, awaits_commits: bool) -> Self {
         let hasher = KeyHasher::default();
         LookupJoin {
             side,
             readers: [0, 1].map(|side| Reader::new(&plan, side, &hasher)),
+            table: T::new(1 - side, &hasher),
+            partner: Vec::new(),
             hasher,
             condition: Condition::new(&plan),
-            table: Table::new(1 - side),
             pending: Log::new(side, i64::MAX),
+            deferred: awaits_commits.then(|| Log::new(1 - side, i64::MAX)),
+            commit: CommitProgress::default(),
             probe: None,
             output: i64::MIN,
             progress: Progress::default(),
             plan,
         }
+    }
+
+    fn has_deferred_rows(&self) -> bool {
+        self.deferred.as_ref().is_some_and(Log::has_pending)
     }
 
     /// Takes the changes of the table, and then the rows to look up.
@@ -63,10 +75,19 @@ impl LookupJoin {
             false => self.table.apply((hash, change), 0, &mut outcome.changes),
         };
         self.readers[1 - side].read_changes((&inputs[1 - side], Origin::at(0)), &mut outcome.errors, take)?;
+        let defers = self.commit.has_work_left[1 - side] || (self.commit.is_open && self.has_deferred_rows());
+        if let Some(deferred) = self.deferred.as_mut().filter(|_| !defers) {
+            while let Some((hash, row)) = deferred.get(deferred.head()) {
+                self.pending.push(hash, &row);
+                deferred.pop();
+            }
+        }
+        let log = self.deferred.as_mut().filter(|_| defers).unwrap_or(&mut self.pending);
         self.readers[side].read(&inputs[side], &mut outcome.errors, |Arrival { row, hash, .. }, _| {
             let time = hash.map_or(LOOKUP_WITHOUT_KEY, |_| LOOKUP);
-            self.pending.push(hash.unwrap_or(0), &Row { time, ..row });
+            log.push(hash.unwrap_or(0), &Row { time, ..row });
         })?;
+        log.seal();
         self.pending.seal();
         Ok(())
     }
@@ -85,7 +106,7 @@ impl LookupJoin {
                 probe.next = entry;
                 return false;
             }
-            let partner = self.table.slot(slot).row();
+            let (partner, _) = self.table.row(slot, &mut self.partner);
             if probe.test(&self.condition, (&row, &partner), &mut outcome.errors) {
                 if !kind.emits_pairs() {
                     break;
@@ -105,18 +126,22 @@ impl LookupJoin {
             [PROGRESS] => {
                 let rest = &mut self.progress.restore(state)?;
                 self.pending.restore_position(rest)?;
+                self.deferred.iter_mut().try_for_each(|log| log.restore_position(rest))?;
                 self.table.restore_position(rest)?;
                 (self.probe, self.output) = (Probe::read(rest)?, signed(rest)?);
                 rest.is_empty().then_some(())
             }
             [TABLE_ROW, _, id @ ..] => self.table.restore(id, state, &self.hasher),
-            [kind, _, number @ ..] => self.pending.restore(*kind, number, state, &self.hasher),
+            [kind, side, number @ ..] => {
+                let deferred = self.deferred.as_mut().filter(|_| usize::from(*side) != self.side);
+                deferred.unwrap_or(&mut self.pending).restore(*kind, number, state, &self.hasher)
+            }
             _ => None,
         }
     }
 }
 
-impl Node for LookupJoin {
+impl<T: SideTable> Node for LookupJoin<T> {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
         let (side, was_busy, before) = (self.side, self.is_busy(), outcome.changes.len());
         self.condition.refresh_now();
@@ -131,15 +156,17 @@ impl Node for LookupJoin {
             }
             self.pending.pop();
         }
-        if !self.is_busy() {
+        if !self.is_busy() && !self.has_deferred_rows() {
             self.output = self.output.max(inputs[side].watermark);
         }
 
         self.table.save(&mut outcome.changes);
         self.pending.save(&mut outcome.changes);
+        self.deferred.iter_mut().for_each(|log| log.save(&mut outcome.changes));
         if was_busy || outcome.changes.len() > before {
             self.progress.save(&mut outcome.changes, |out| {
                 self.pending.write_position(out);
+                self.deferred.iter().for_each(|log| log.write_position(out));
                 self.table.write_position(out);
                 Probe::write(self.probe, out);
                 write_signed(out, self.output);
@@ -159,7 +186,12 @@ impl Node for LookupJoin {
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
         self.progress.part(part, each);
         self.pending.part(part, each);
+        self.deferred.iter().for_each(|log| log.part(part, each));
         self.table.part(part, each);
+    }
+
+    fn observe_commit(&mut self, progress: CommitProgress) {
+        self.commit = progress;
     }
 
     fn is_busy(&self) -> bool {
@@ -171,7 +203,9 @@ impl Node for LookupJoin {
     }
 
     fn held_bytes(&self) -> usize {
-        self.table.held_bytes() + self.pending.held_bytes()
+        self.table.held_bytes()
+            + self.pending.held_bytes()
+            + self.deferred.as_ref().map_or(0, Log::held_bytes)
     }
 
     fn memory_advice(&self) -> String {

@@ -19,11 +19,30 @@ pub(super) enum Joined<'a> {
     Alone(usize, &'a Row<'a>),
 }
 
+impl Joined<'_> {
+    /// Later operators store these ids, so their encoding must never change.
+    pub(super) fn write_id(self, out: &mut Vec<u8>) {
+        match self {
+            Joined::Pair((left, right)) => {
+                out.push(PAIR);
+                write_sized(out, left.id);
+                out.extend_from_slice(right.id);
+            }
+            Joined::Alone(side, row) => {
+                out.push(side as u8);
+                out.extend_from_slice(row.id);
+            }
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Change {
     id: Range<usize>,
     /// `None` withdraws the result.
     content: Option<Content>,
+    /// The result before the step, if there was one and the flow has old rows.
+    old: Option<Content>,
 }
 
 #[derive(Debug)]
@@ -41,15 +60,23 @@ pub(super) struct NetChanges {
     /// The hash of each id, and the index of its change.
     ids: HashTable<(u64, usize)>,
     hasher: DefaultHashBuilder,
+    has_old_rows: bool,
 }
 
 impl NetChanges {
-    /// Changes a result, given whether it exists before and after a change of an input.
-    pub(super) fn update(&mut self, result: Joined<'_>, (existed, exists): (bool, bool), origin: Origin) {
-        if existed || exists {
-            let content = exists.then(|| self.content(result, origin));
-            self.change(result).content = content;
+    pub(super) fn for_output(out: &Output) -> NetChanges {
+        NetChanges { has_old_rows: out.has_old_rows(), ..NetChanges::default() }
+    }
+
+    /// Changes a result, given its rows before and after a change of an input.
+    #[inline]
+    pub(super) fn update(&mut self, before: Option<Joined<'_>>, after: Option<Joined<'_>>, origin: Origin) {
+        let Some(result) = after.or(before) else { return };
+        let (known, index) = (self.changes.len(), self.change(result));
+        if self.has_old_rows && index == known {
+            self.changes[index].old = before.map(|before| self.content(before, origin));
         }
+        self.changes[index].content = after.map(|after| self.content(after, origin));
     }
 
     fn content(&mut self, result: Joined<'_>, origin: Origin) -> Content {
@@ -63,29 +90,19 @@ impl NetChanges {
         Content { origin, partition_key: start..middle, fields: middle..self.bytes.len() }
     }
 
-    /// Later operators store these ids, so their encoding must never change.
-    fn change(&mut self, result: Joined<'_>) -> &mut Change {
+    /// Returns the index of the change of a result, which it adds if there is none.
+    fn change(&mut self, result: Joined<'_>) -> usize {
         let start = self.bytes.len();
-        match result {
-            Joined::Pair((left, right)) => {
-                self.bytes.push(PAIR);
-                write_sized(&mut self.bytes, left.id);
-                self.bytes.extend_from_slice(right.id);
-            }
-            Joined::Alone(side, row) => {
-                self.bytes.push(side as u8);
-                self.bytes.extend_from_slice(row.id);
-            }
-        }
+        result.write_id(&mut self.bytes);
         let id = &self.bytes[start..];
         let hash = self.hasher.hash_one(id);
         let is_same = |(_, index): &(u64, usize)| self.bytes[self.changes[*index].id.clone()] == *id;
         let (_, index) =
             *self.ids.entry(hash, is_same, |(hash, _)| *hash).or_insert((hash, self.changes.len())).get();
         if index == self.changes.len() {
-            self.changes.push(Change { id: start..self.bytes.len(), content: None });
+            self.changes.push(Change { id: start..self.bytes.len(), content: None, old: None });
         }
-        &mut self.changes[index]
+        index
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -93,8 +110,12 @@ impl NetChanges {
     }
 
     pub(super) fn emit(self, out: &mut Output) {
-        for Change { id, content } in self.changes {
+        for Change { id, content, old } in self.changes {
             let id = &self.bytes[id];
+            if let Some(Content { partition_key, fields, .. }) = old {
+                let key = std::str::from_utf8(&self.bytes[partition_key]).unwrap_or_default();
+                out.push_old(id, key, |out| out.extend_from_slice(&self.bytes[fields]));
+            }
             match content {
                 None => out.delete(id),
                 Some(Content { origin, partition_key, fields }) => {

@@ -7,6 +7,8 @@ use crate::operators::node::MAX_OUTPUT_BYTES;
 use crate::operators::results::Results;
 use crate::state::state_codec::{signed, write_signed};
 
+/// The reason under which failures of the condition are counted.
+pub(super) const ON_FAILED: &str = "ON failed";
 /// The number of rows and pairs that a step examines.
 const MAX_STEP_WORK: usize = if cfg!(test) { 64 } else { 1 << 20 };
 
@@ -57,9 +59,20 @@ impl Probe {
         (row, partner): (&Row<'_>, &Row<'_>),
         errors: &mut Results,
     ) -> bool {
-        let is_match = condition.holds(ordered(self.side, row, partner)).unwrap_or_else(|why| {
+        self.count(condition.holds(ordered(self.side, row, partner)), row, errors)
+    }
+
+    /// Like [`Probe::test`], given the outcome of the condition.
+    #[inline]
+    pub(super) fn count(
+        &mut self,
+        outcome: Result<bool, String>,
+        row: &Row<'_>,
+        errors: &mut Results,
+    ) -> bool {
+        let is_match = outcome.unwrap_or_else(|why| {
             if !std::mem::replace(&mut self.has_failed, true) {
-                errors.leave_out("ON failed", row.origin.position, why);
+                errors.leave_out(ON_FAILED, row.origin.position, why);
             }
             false
         });

@@ -27,6 +27,7 @@ pub(super) struct Arrival<'a> {
 pub(super) struct Reader {
     /// Evaluates the keys, and then the event time.
     scan: Scan,
+    side: usize,
     keys: usize,
     has_interval: bool,
     has_event_time: bool,
@@ -36,12 +37,13 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(plan: &JoinPlan, side: usize, hasher: &KeyHasher) -> Reader {
-        let side = &plan.sides[side];
+        let (index, side) = (side, &plan.sides[side]);
         let time = side.time.as_ref().filter(|_| plan.interval_ms.is_some());
         let mut expressions: Vec<_> = side.keys.iter().chain(time).cloned().collect();
         let columns = narrow(&plan.columns, &mut expressions);
         Reader {
             scan: Scan::new(&columns, None, expressions),
+            side: index,
             keys: side.keys.len(),
             has_interval: plan.interval_ms.is_some(),
             has_event_time: time.is_some(),
@@ -64,6 +66,7 @@ impl Reader {
             return Ok(());
         }
         self.scan.refresh_now();
+        errors.failed.iter_mut().for_each(|failed| failed.input = self.side);
         let records = Records::read(input.batches, None, |row, why| errors.leave_out(NO_ROW, row, why));
         let mut key = Vec::new();
         self.scan.read(&records, errors, |evaluated, errors| {

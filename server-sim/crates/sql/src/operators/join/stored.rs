@@ -5,7 +5,7 @@
 //! | [`PROGRESS`] | [`VERSION`], which covers all entries, and the positions and times of the operator |
 //! | [`SEGMENT`], side, number | Consecutive rows of a log |
 //! | [`MARKS`], side, number | One bit for each of these rows |
-//! | [`TABLE_ROW`], side, id | A row of an updating side |
+//! | [`TABLE_ROW`], side, id | A row of an updating side. `paged_table` has other entries here. |
 
 use crate::state::changes::Changes;
 use hstream_query::engine::SqlError;

@@ -4,6 +4,7 @@ use super::action::{DELETE, SET};
 use super::index::{Entry, Index};
 use super::keys::KeyHasher;
 use super::row::Row;
+use super::side_table::SideTable;
 use super::stored::TABLE_ROW;
 use crate::state::changes::Changes;
 use crate::state::state_codec::{signed, write_signed};
@@ -13,22 +14,22 @@ use std::hash::BuildHasher as _;
 
 /// A row of the table, or a free slot.
 #[derive(Debug, Default)]
-pub(super) struct Slot {
+struct Slot {
     /// The encoded row. Empty if the slot is free.
     bytes: Vec<u8>,
     /// The hash of the key. `None` if the row cannot match.
-    pub(super) hash: Option<u64>,
+    hash: Option<u64>,
     /// Orders the rows of a key, also after a restore.
     sequence: i64,
     /// The number of partners, if the join tracks them.
-    pub(super) matches: u64,
+    matches: u64,
     part: u8,
     is_changed: bool,
 }
 
 impl Slot {
     #[inline]
-    pub(super) fn row(&self) -> Row<'_> {
+    fn row(&self) -> Row<'_> {
         Row::at(&self.bytes)
     }
 
@@ -55,55 +56,6 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(side: usize) -> Table {
-        Table {
-            side: side as u8,
-            slots: Vec::new(),
-            free: Vec::new(),
-            ids: HashTable::new(),
-            id_hasher: DefaultHashBuilder::default(),
-            index: Index::default(),
-            next_sequence: 0,
-            changed: Vec::new(),
-            bytes: 0,
-        }
-    }
-
-    /// Returns the slot of an id.
-    pub(super) fn find(&self, id: &[u8]) -> Option<usize> {
-        let hash = self.id_hasher.hash_one(id);
-        let found = self.ids.find(hash, |(known, slot)| *known == hash && self.slots[*slot].row().id == id);
-        found.map(|(_, slot)| *slot)
-    }
-
-    #[inline]
-    pub(super) fn slot(&self, slot: usize) -> &Slot {
-        &self.slots[slot]
-    }
-
-    /// Returns the slots of a hash in order, starting at `first`. Each comes with the value of `first` that starts at it.
-    #[inline]
-    pub(super) fn partners(&self, hash: u64, first: Entry) -> impl Iterator<Item = (Entry, usize)> {
-        self.index.entries(hash, first).map(|(sequence, slot)| ((sequence, 0), slot as usize))
-    }
-
-    /// Sets or deletes a row.
-    pub(super) fn apply(&mut self, (hash, change): (u64, &Row<'_>), matches: u64, changes: &mut Changes) {
-        if change.time == DELETE {
-            return self.remove(change.id, changes);
-        }
-        let slot = self.find(change.id).unwrap_or_else(|| self.allocate(change.id, self.next_sequence));
-        self.fill(slot, change, (change.time == SET).then_some(hash));
-        self.set_matches(slot, matches);
-    }
-
-    pub(super) fn set_matches(&mut self, slot: usize, matches: u64) {
-        self.slots[slot].matches = matches;
-        if !std::mem::replace(&mut self.slots[slot].is_changed, true) {
-            self.changed.push(slot);
-        }
-    }
-
     fn allocate(&mut self, id: &[u8], sequence: i64) -> usize {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot::default());
@@ -147,22 +99,69 @@ impl Table {
         self.free.push(slot);
         changes.remove(|out| write_key(out, self.side, id));
     }
+}
 
-    /// The average size of the rows of one key.
-    pub(super) fn bytes_per_key(&self) -> usize {
+impl SideTable for Table {
+    fn new(side: usize, _: &KeyHasher) -> Table {
+        Table {
+            side: side as u8,
+            slots: Vec::new(),
+            free: Vec::new(),
+            ids: HashTable::new(),
+            id_hasher: DefaultHashBuilder::default(),
+            index: Index::default(),
+            next_sequence: 0,
+            changed: Vec::new(),
+            bytes: 0,
+        }
+    }
+
+    fn find(&self, id: &[u8]) -> Option<usize> {
+        let hash = self.id_hasher.hash_one(id);
+        let found = self.ids.find(hash, |(known, slot)| *known == hash && self.slots[*slot].row().id == id);
+        found.map(|(_, slot)| *slot)
+    }
+
+    #[inline]
+    fn row<'a>(&'a self, slot: usize, _: &'a mut Vec<u8>) -> (Row<'a>, u64) {
+        (self.slots[slot].row(), self.slots[slot].matches)
+    }
+
+    fn key_hash(&self, slot: usize) -> Option<u64> {
+        self.slots[slot].hash
+    }
+
+    #[inline]
+    fn partners(&self, hash: u64, first: Entry) -> impl Iterator<Item = (Entry, usize)> {
+        self.index.entries(hash, first).map(|(sequence, slot)| ((sequence, 0), slot as usize))
+    }
+
+    fn apply(&mut self, (hash, change): (u64, &Row<'_>), matches: u64, changes: &mut Changes) {
+        if change.time == DELETE {
+            return self.remove(change.id, changes);
+        }
+        let slot = self.find(change.id).unwrap_or_else(|| self.allocate(change.id, self.next_sequence));
+        self.fill(slot, change, (change.time == SET).then_some(hash));
+        self.set_matches(slot, matches);
+    }
+
+    fn set_matches(&mut self, slot: usize, matches: u64) {
+        self.slots[slot].matches = matches;
+        if !std::mem::replace(&mut self.slots[slot].is_changed, true) {
+            self.changed.push(slot);
+        }
+    }
+
+    fn bytes_per_key(&self) -> usize {
         self.bytes / self.index.hashes().max(1)
     }
 
-    pub(super) fn held_bytes(&self) -> usize {
+    fn held_bytes(&self) -> usize {
         let slots = self.slots.capacity() * size_of::<Slot>();
         self.bytes + slots + self.ids.allocation_size() + self.index.held_bytes()
     }
-}
 
-/// Storing and restoring.
-impl Table {
-    /// Journals each row that the step has set, once.
-    pub(super) fn save(&mut self, changes: &mut Changes) {
+    fn save(&mut self, changes: &mut Changes) {
         for slot in self.changed.drain(..) {
             let slot = &mut self.slots[slot];
             if std::mem::take(&mut slot.is_changed) {
@@ -171,8 +170,7 @@ impl Table {
         }
     }
 
-    /// Returns `None` if the entry is malformed.
-    pub(super) fn restore(&mut self, id: &[u8], mut value: &[u8], hasher: &KeyHasher) -> Option<()> {
+    fn restore(&mut self, id: &[u8], mut value: &[u8], hasher: &KeyHasher) -> Option<()> {
         let rest = &mut value;
         let (sequence, matches) = (signed(rest)?, signed(rest)?.try_into().ok()?);
         let row = Row::read(rest)?;
@@ -183,15 +181,15 @@ impl Table {
         Some(())
     }
 
-    pub(super) fn write_position(&self, out: &mut Vec<u8>) {
+    fn write_position(&self, out: &mut Vec<u8>) {
         write_signed(out, self.next_sequence);
     }
 
-    pub(super) fn restore_position(&mut self, rest: &mut &[u8]) -> Option<()> {
+    fn restore_position(&mut self, rest: &mut &[u8]) -> Option<()> {
         signed(rest).map(|sequence| self.next_sequence = sequence)
     }
 
-    pub(super) fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+    fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
         let (mut key, mut value) = (Vec::new(), Vec::new());
         for slot in self.slots.iter().filter(|slot| u32::from(slot.part) == part && !slot.bytes.is_empty()) {
             key.clear();

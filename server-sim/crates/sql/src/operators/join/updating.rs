@@ -8,26 +8,27 @@ use super::description;
 use super::keys::KeyHasher;
 use super::log::Log;
 use super::net_changes::{Joined, NetChanges};
-use super::probe::{Budget, Probe};
+use super::probe::{Budget, ON_FAILED, Probe};
 use super::reader::Reader;
 use super::row::{Row, ordered};
+use super::side_table::SideTable;
 use super::stored::{PROGRESS, Progress, TABLE_ROW, restored};
-use super::table::{Slot, Table};
-use crate::logical::operator_plans::JoinPlan;
+use crate::logical::operator_plans::{JoinKind, JoinPlan};
+use crate::operators::failed_rows::FailedRows;
 use crate::operators::flow::{END, Input, Origin};
-use crate::operators::node::{Node, Outcome};
+use crate::operators::node::{InterimRows, Node, Outcome};
 use crate::operators::results::Results;
 use crate::state::state_codec::{signed, write_signed};
 use hstream_query::engine::SqlError;
 
 /// A symmetric hash join with retractions.
 #[derive(Debug)]
-pub(super) struct UpdatingJoin {
+pub(super) struct UpdatingJoin<T> {
     plan: JoinPlan,
     hasher: KeyHasher,
     readers: [Reader; 2],
     condition: Condition,
-    tables: [Table; 2],
+    tables: [T; 2],
     pending: [Log; 2],
     /// The search that the last step has interrupted.
     probe: Option<Probe>,
@@ -36,14 +37,14 @@ pub(super) struct UpdatingJoin {
     progress: Progress,
 }
 
-impl UpdatingJoin {
-    pub(super) fn new(plan: JoinPlan) -> UpdatingJoin {
+impl<T: SideTable> UpdatingJoin<T> {
+    pub(super) fn new(plan: JoinPlan) -> Self {
         let hasher = KeyHasher::default();
         UpdatingJoin {
             readers: [0, 1].map(|side| Reader::new(&plan, side, &hasher)),
+            tables: [0, 1].map(|side| T::new(side, &hasher)),
             hasher,
             condition: Condition::new(&plan),
-            tables: [0, 1].map(Table::new),
             pending: [0, 1].map(|side| Log::new(side, i64::MAX)),
             probe: None,
             output: i64::MIN,
@@ -69,8 +70,9 @@ impl UpdatingJoin {
         let (side, kind) = (probe.side, self.plan.kind);
         let (own, other) = (&self.tables[side], &self.tables[1 - side]);
         let Some((hash, change)) = self.pending[side].get(self.pending[side].head()) else { return true };
-        let old = own.find(change.id).map(|slot| own.slot(slot));
-        let (old_row, old_hash) = (old.map_or(Row::EMPTY, Slot::row), old.and_then(|old| old.hash));
+        let (old, [old_fields, partner_fields]) = (own.find(change.id), &mut work.fields);
+        let (old_row, old_matches) = old.map_or((Row::EMPTY, 0), |slot| own.row(slot, old_fields));
+        let old_hash = old.and_then(|slot| own.key_hash(slot));
         let new_hash = (change.time == SET).then_some(hash);
         // A subquery often emits its row again without a change. Comparing it with every left row would change no result.
         let is_repeat = old_hash.is_some()
@@ -89,37 +91,47 @@ impl UpdatingJoin {
                     probe.next = entry;
                     return false;
                 }
-                let (partner, matches) = (other.slot(slot).row(), other.slot(slot).matches);
-                let was_match =
-                    hash == old_hash && self.condition.holds(ordered(side, &old_row, &partner)) == Ok(true);
-                let is_match =
-                    hash == new_hash && probe.test(&self.condition, (&change, &partner), work.errors);
+                let (partner, matches) = other.row(slot, partner_fields);
+                let (old_pair, pair) = (ordered(side, &old_row, &partner), ordered(side, &change, &partner));
+                let held = if hash == old_hash { self.condition.holds(old_pair) } else { Ok(false) };
+                let holds = if hash == new_hash { self.condition.holds(pair) } else { Ok(false) };
+                if let Some(failed) = work.failed.as_mut().filter(|_| held.is_err() || holds.is_err()) {
+                    note_failure(failed, Joined::Pair(pair), holds.as_ref().err());
+                }
+                let (was_match, is_match) = (held == Ok(true), probe.count(holds, &change, work.errors));
                 if kind.emits_pairs() {
-                    let pair = Joined::Pair(ordered(side, &change, &partner));
-                    work.net.update(pair, (was_match, is_match), change.origin);
+                    let (before, after) = (Joined::Pair(old_pair), Joined::Pair(pair));
+                    work.net.update(was_match.then_some(before), is_match.then_some(after), change.origin);
                 }
                 if was_match != is_match && kind.tracks_matches(1 - side) {
                     let after = if is_match { matches + 1 } else { matches.saturating_sub(1) };
                     let [existed, exists] =
                         [matches, after].map(|count| kind.emits_alone(1 - side, count > 0));
                     if existed != exists {
-                        work.net.update(Joined::Alone(1 - side, &partner), (existed, exists), change.origin);
+                        let alone = Joined::Alone(1 - side, &partner);
+                        work.net.update(existed.then_some(alone), exists.then_some(alone), change.origin);
                     }
                     counts.push((slot, after));
                 }
             }
             (probe.is_second_pass, probe.next) = (true, Probe::FIRST_ENTRY);
         }
-        let existed = old.is_some_and(|old| kind.emits_alone(side, old.matches > 0));
+        let existed = old.is_some() && kind.emits_alone(side, old_matches > 0);
         let exists = change.time != DELETE && kind.emits_alone(side, probe.matches > 0);
-        work.net.update(Joined::Alone(side, &change), (existed, exists), change.origin);
+        let (before, after) = (Joined::Alone(side, &old_row), Joined::Alone(side, &change));
+        work.net.update(existed.then_some(before), exists.then_some(after), change.origin);
         true
     }
 
     /// Applies the pending changes, until the step ends.
     fn apply_pending(&mut self, outcome: &mut Outcome) {
-        let mut work =
-            Work { budget: Budget::default(), net: NetChanges::default(), errors: &mut outcome.errors };
+        let mut work = Work {
+            budget: Budget::default(),
+            net: NetChanges::for_output(&outcome.rows),
+            failed: outcome.errors.failed.take(),
+            errors: &mut outcome.errors,
+            fields: Default::default(),
+        };
         let mut counts = Vec::new();
         while let Some(side) = self.pending.iter().position(Log::has_pending) {
             let mut probe = self.probe.take().unwrap_or(Probe::new(side));
@@ -138,6 +150,7 @@ impl UpdatingJoin {
             self.pending[side].pop();
         }
         work.net.emit(&mut outcome.rows);
+        work.errors.failed = work.failed;
     }
 
     fn restore_entry(&mut self, key: &[u8], state: &[u8]) -> Option<()> {
@@ -165,9 +178,24 @@ struct Work<'a> {
     budget: Budget,
     net: NetChanges,
     errors: &'a mut Results,
+    /// It is taken out of `errors`, because a failure of the condition belongs to a pair and not to one row.
+    failed: Option<Box<FailedRows>>,
+    /// Buffers for the fields of a replaced row and of a partner.
+    fields: [Vec<u8>; 2],
 }
 
-impl Node for UpdatingJoin {
+/// Sets or ends the failure of the condition for a pair.
+#[cold]
+fn note_failure(failed: &mut FailedRows, pair: Joined<'_>, why: Option<&String>) {
+    let mut id = Vec::new();
+    pair.write_id(&mut id);
+    match why {
+        Some(why) => failed.fail_result(&id, ON_FAILED, why),
+        None => failed.clear_result(&id),
+    }
+}
+
+impl<T: SideTable> Node for UpdatingJoin<T> {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
         let (was_busy, before) = (self.is_busy(), outcome.changes.len());
         for (side, input) in inputs.iter().enumerate() {
@@ -206,12 +234,22 @@ impl Node for UpdatingJoin {
         self.tables.iter().for_each(|table| table.part(part, each));
     }
 
+    fn emits_old_rows(&self) -> bool {
+        true
+    }
+
+    fn interim_rows(&self, of_inputs: InterimRows) -> InterimRows {
+        // Further rows withdraw no result of these joins.
+        let only_grows = matches!(self.plan.kind, JoinKind::Inner | JoinKind::Semi);
+        of_inputs.max(if only_grows { InterimRows::AfterBuild } else { InterimRows::Always })
+    }
+
     fn is_busy(&self) -> bool {
         self.pending.iter().any(Log::has_pending)
     }
 
     fn held_bytes(&self) -> usize {
-        self.tables.iter().map(Table::held_bytes).chain(self.pending.iter().map(Log::held_bytes)).sum()
+        self.tables.iter().map(T::held_bytes).chain(self.pending.iter().map(Log::held_bytes)).sum()
     }
 
     fn memory_advice(&self) -> String {

@@ -3,6 +3,7 @@
 use super::rows::{Row, StoredRows, rows_of};
 use crate::operators::flow::{END, Input, Origin, Output};
 use crate::operators::node::{Node, Outcome};
+use crate::values::record::key_and_fields;
 use crate::values::struct_codec::{self, nested};
 use bytes::Bytes;
 use hashbrown::HashSet;
@@ -19,20 +20,39 @@ impl Changelog {
     pub(super) fn new(column: String, has_updating_input: bool) -> Changelog {
         Changelog { column, has_updating_input, rows: StoredRows::default() }
     }
+}
 
-    /// Emits a row with the change column, which replaces a field of the same name.
-    fn emit(&self, change: &str, row: Row<'_>, origin: Origin, output: &mut Output) {
-        let (fields, column) = (|| struct_codec::entries(row.fields).flatten(), self.column.as_bytes());
-        output.push(None, origin, row.key, |out| {
-            if fields().any(|(name, _)| name == column) {
-                for (name, value) in fields().filter(|(name, _)| *name != column) {
-                    struct_codec::copy_member(out, name, value);
-                }
-            } else {
-                out.extend_from_slice(row.fields);
+/// Emits a row with the change column, which replaces a field of the same name.
+pub(super) fn emit(column: &str, change: &str, row: Row<'_>, origin: Origin, output: &mut Output) {
+    let fields = || struct_codec::entries(row.fields).flatten();
+    output.push(None, origin, row.key, |out| {
+        if fields().any(|(name, _)| name == column.as_bytes()) {
+            for (name, value) in fields().filter(|(name, _)| *name != column.as_bytes()) {
+                struct_codec::copy_member(out, name, value);
             }
-            write_entry(out, &self.column, |out| struct_codec::text(out, STRING_VALUE, change));
-        });
+        } else {
+            out.extend_from_slice(row.fields);
+        }
+        write_entry(out, column, |out| struct_codec::text(out, STRING_VALUE, change));
+    });
+}
+
+/// Names the change from `old` to `row`, or returns `None` if they are equal. Emits the deletion of a row whose key has changed,
+/// because the two versions may go to different shards.
+fn compare(
+    column: &str,
+    old: Option<Row<'_>>,
+    (row, origin): (Row<'_>, Origin),
+    output: &mut Output,
+) -> Option<&'static str> {
+    match old {
+        None => Some("insert"),
+        Some(old) if old == row => None,
+        Some(old) if old.key == row.key => Some("update"),
+        Some(old) => {
+            emit(column, "delete", old, origin, output);
+            Some("insert")
+        }
     }
 }
 
@@ -51,7 +71,7 @@ impl Node for Changelog {
         let Some(input) = inputs.first() else { return Ok(END) };
         let Outcome { rows: output, changes, .. } = outcome;
         if !self.has_updating_input {
-            rows_of(input).for_each(|(row, origin)| self.emit("insert", row, origin, output));
+            rows_of(input).for_each(|(row, origin)| emit(&self.column, "insert", row, origin, output));
             return Ok(input.watermark);
         }
         // Untouched capacity uses no physical memory.
@@ -60,7 +80,7 @@ impl Node for Changelog {
         // Deletions come first, so that the last record of a partition key is never the deletion of a replaced row.
         for id in input.deleted {
             if let Some(known) = self.rows.seek(id) {
-                self.emit("delete", self.rows.row(known), Origin::at(input.watermark), output);
+                emit(&self.column, "delete", self.rows.row(known), Origin::at(input.watermark), output);
                 self.rows.remove(known, changes);
             }
         }
@@ -68,22 +88,14 @@ impl Node for Changelog {
         let mut upserts = Vec::with_capacity(input.ids.len());
         for ((row, origin), id) in rows_of(input).zip(input.ids) {
             let known = self.rows.seek(id);
-            let change = match known.map(|known| self.rows.row(known)) {
-                None => "insert",
-                Some(old) if old == row => continue,
-                Some(old) if old.key == row.key => "update",
-                // The two versions may go to different shards.
-                Some(old) => {
-                    self.emit("delete", old, origin, output);
-                    "insert"
-                }
-            };
+            let old = known.map(|known| self.rows.row(known));
+            let Some(change) = compare(&self.column, old, (row, origin), output) else { continue };
             if !settled.contains(id) {
                 self.rows.set(known, row, changes);
             }
             upserts.push((change, row, origin));
         }
-        upserts.into_iter().for_each(|(change, row, origin)| self.emit(change, row, origin, output));
+        upserts.into_iter().for_each(|(change, row, origin)| emit(&self.column, change, row, origin, output));
         for id in input.settled {
             self.rows.seek(id).into_iter().for_each(|known| self.rows.remove(known, changes));
         }
@@ -115,5 +127,35 @@ impl Node for Changelog {
 
     fn memory_advice(&self) -> String {
         "expire old results using WITH (TTL = …), or remove CHANGE_COLUMN".to_owned()
+    }
+}
+
+/// The changelog of an input that has old rows.
+pub(super) struct StatelessChangelog {
+    pub(super) column: String,
+}
+
+impl Node for StatelessChangelog {
+    fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
+        let (input, column, output) = (&inputs[0], &self.column, &mut outcome.rows);
+        let old_records = input.old_records();
+        let old = |id: &Bytes| {
+            let (key, fields) = key_and_fields(old_records.get(&id[..])?);
+            Some(Row { key, fields })
+        };
+        for row in input.deleted.iter().filter_map(old) {
+            emit(column, "delete", row, Origin::at(input.watermark), output);
+        }
+        let upserts = rows_of(input)
+            .zip(input.ids)
+            .filter_map(|(new, id)| Some((compare(column, old(id), new, output)?, new)));
+        for (change, (row, origin)) in upserts.collect::<Vec<_>>() {
+            emit(column, change, row, origin, output);
+        }
+        Ok(input.watermark)
+    }
+
+    fn describe(&self) -> Vec<String> {
+        vec![format!("Adds the column {} with insert, update or delete, and keeps no rows.", self.column)]
     }
 }

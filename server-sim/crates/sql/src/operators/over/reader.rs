@@ -134,7 +134,7 @@ impl Reader {
                 (incoming.row, incoming.id) = (row, input.ids.get(row).map_or(&[][..], |id| id));
                 match self.write_keys(evaluated, index, &mut incoming) {
                     Ok(()) => self.write_inputs(evaluated, index, functions, &mut incoming, errors),
-                    Err((reason, why)) => errors.leave_out(reason, records.place(row), why),
+                    Err((reason, why)) => errors.leave_out_row(reason, (&records, row), why),
                 }
                 take(&mut incoming, errors);
             }

@@ -1,5 +1,6 @@
 //! Runs a pipeline as a continuous query.
 
+use super::affected_rows::AffectedRows;
 use super::graph::{Pass, Pipeline};
 use crate::operators::results::refused;
 use crate::operators::view_rows::ReadView;
@@ -134,7 +135,19 @@ impl Operator for Continuous {
             .pipeline
             .view_rows()
             .ok_or_else(|| refused("only a view can be read without EMIT CHANGES"))?;
-        (self.read_view)(select, context, &*rows, max_bytes)
+        let rows = (self.read_view)(select, context, &*rows, max_bytes)?;
+        Ok(match self.current_failures() {
+            Some(view_failures) => Box::new(AffectedRows { rows, view_failures }),
+            None => rows,
+        })
+    }
+
+    fn observe_commit(&mut self, is_open: bool) {
+        self.pipeline.is_commit_open = is_open;
+    }
+
+    fn current_failures(&self) -> Option<Vec<(String, u64, String)>> {
+        self.pipeline.current_failures()
     }
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {

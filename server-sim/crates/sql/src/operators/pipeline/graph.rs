@@ -1,8 +1,9 @@
 //! Runs the stages of a query in order, and passes the rows of each to the next.
 
 use super::stage::{Operation, Stage};
+use crate::operators::failed_rows::FailedRows;
 use crate::operators::flow::{END, Flow, Input, Output};
-use crate::operators::node::{Node, Outcome};
+use crate::operators::node::{CommitProgress, Node, Outcome};
 use crate::operators::view_rows::Source;
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
@@ -34,6 +35,11 @@ pub(crate) struct Pipeline {
     shards: HashMap<u64, usize>,
     /// Whether a stage has yet to see the latest watermark.
     is_behind: bool,
+    /// See [`CommitProgress::is_open`].
+    pub(super) is_commit_open: bool,
+    /// Set in a view that follows a table. Each stage takes it for its step.
+    failed: Option<Box<FailedRows>>,
+    failed_prefix: Vec<u8>,
 }
 
 impl Pipeline {
@@ -51,7 +57,31 @@ impl Pipeline {
         }
         let (watermarks, produced) = (vec![None; stages.len()], vec![0; stages.len()]);
         let awaited = vec![i64::MIN; stages.len()];
-        Pipeline { watermarks, produced, awaited, stages, prefixes, shards, is_behind: true }
+        Pipeline {
+            watermarks,
+            produced,
+            awaited,
+            stages,
+            prefixes,
+            shards,
+            is_behind: true,
+            is_commit_open: false,
+            failed: None,
+            failed_prefix: Vec::new(),
+        }
+    }
+
+    /// Tracks the current failures under a state prefix, if there is one.
+    pub(crate) fn tracking_failures(self, prefix: Option<Vec<u8>>) -> Pipeline {
+        Pipeline {
+            failed: prefix.is_some().then(Box::default),
+            failed_prefix: prefix.unwrap_or_default(),
+            ..self
+        }
+    }
+
+    pub(super) fn current_failures(&self) -> Option<Vec<(String, u64, String)>> {
+        self.failed.as_ref().map(|failed| failed.current())
     }
 
     fn nodes(&self) -> impl Iterator<Item = &dyn Node> {
@@ -89,8 +119,11 @@ impl Pipeline {
         let mut withheld = vec![END; self.stages.len()];
         let mut waiting_joins = Vec::new();
         self.is_behind = false;
+        let has_changes = batches.iter().any(|batch| batch.shard != 0);
+        // Whether each stage, or a stage before it, is busy after its step.
+        let mut is_unfinished = vec![false; self.stages.len()];
         for (index, stage) in self.stages.iter_mut().enumerate() {
-            let Operation { node, inputs, prefix, joins_windows, .. } = match stage {
+            let Operation { node, inputs, prefix, joins_windows, old_rows, skips_repeats, .. } = match stage {
                 Stage::Operation(operation) => operation,
                 Stage::Scan(scan) => {
                     self.watermarks[index] = Some(watermark_of(scan.source));
@@ -99,6 +132,10 @@ impl Pipeline {
                     continue;
                 }
             };
+            let has_work_left =
+                [0, 1].map(|side| inputs.get(side).is_some_and(|input| is_unfinished[*input]));
+            node.observe_commit(CommitProgress { is_open: self.is_commit_open, has_work_left, has_changes });
+            is_unfinished[index] = inputs.iter().any(|input| is_unfinished[*input]);
             let earlier = inputs.iter().map(|input| withheld[*input]).min().unwrap_or(END);
             node.event_watermark().into_iter().for_each(|watermark| watermark.hold(earlier));
             let rows = |input: &usize| scanned[*input].clone().unwrap_or_else(|| flows[*input].batches());
@@ -118,14 +155,25 @@ impl Pipeline {
             if index < busy && self.watermarks[index].is_some() && inputs.iter().all(is_idle) {
                 self.is_behind = true;
             } else {
-                self.watermarks[index] = Some(node.step(&inputs, &mut outcome)?);
+                self.failed.iter_mut().for_each(|failed| failed.begin_stage(index, &inputs));
+                outcome.errors.failed = self.failed.take();
+                let stepped = old_rows.step(&mut **node, &inputs, &mut outcome);
+                self.failed = outcome.errors.failed.take();
+                self.failed.iter_mut().for_each(|failed| failed.end_stage(&inputs));
+                self.watermarks[index] = Some(stepped?);
             }
+            is_unfinished[index] |= node.is_busy();
             withheld[index] = earlier.min(node.withheld_event_time().unwrap_or(END));
             add_prefix(prefix.as_deref().unwrap_or_default(), outcome.changes.finish(), &mut pass.changes);
             pass.errors.extend(outcome.errors.into_step(Vec::new()).dropped);
             self.produced[index] = outcome.rows.bytes();
             scanned.push(None);
-            flows.push(outcome.rows.finish());
+            let mut flow = outcome.rows.finish();
+            flow.drop_needless(*skips_repeats);
+            flows.push(flow);
+        }
+        if let Some(failed) = &mut self.failed {
+            add_prefix(&self.failed_prefix, failed.finish().finish(), &mut pass.changes);
         }
         waiting_joins.into_iter().for_each(|(join, time)| self.await_inputs(join, time));
         pass.errors.iter_mut().for_each(|error| error.place = error.place.filter(|(shard, ..)| *shard != 0));
@@ -162,7 +210,7 @@ impl Pipeline {
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
-        self.nodes().map(Node::held_bytes).sum()
+        self.nodes().map(Node::held_bytes).chain(self.failed.iter().map(|failed| failed.held_bytes())).sum()
     }
 
     /// What to change about the operator that uses the most memory.
@@ -229,6 +277,10 @@ impl Pipeline {
     }
 
     pub(super) fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
+        if let Some((failed, own)) = self.failed.as_mut().zip(key.strip_prefix(&self.failed_prefix[..])) {
+            failed.insert(own, state);
+            return Ok(true);
+        }
         let mut own = key;
         while let Some((_, _, rest)) = split_state_prefix(own) {
             own = rest;
@@ -242,6 +294,9 @@ impl Pipeline {
     }
 
     pub(super) fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        for (key, state) in self.failed.iter().flat_map(|failed| failed.part(part)) {
+            each(&[&self.failed_prefix, key].concat(), state);
+        }
         for Operation { node, prefix, .. } in self.stages.iter().filter_map(Stage::operation) {
             let Some(prefix) = prefix else { continue };
             let mut full = prefix.clone();
@@ -278,7 +333,11 @@ impl Pipeline {
     }
 }
 
-fn add_prefix(prefix: &[u8], changes: Vec<(Bytes, Option<Bytes>)>, all: &mut Vec<(Bytes, Option<Bytes>)>) {
+pub(crate) fn add_prefix(
+    prefix: &[u8],
+    changes: Vec<(Bytes, Option<Bytes>)>,
+    all: &mut Vec<(Bytes, Option<Bytes>)>,
+) {
     let mut keys = BytesMut::with_capacity(changes.iter().map(|(key, _)| prefix.len() + key.len()).sum());
     all.extend(changes.into_iter().map(|(key, state)| {
         keys.extend_from_slice(prefix);

@@ -59,6 +59,10 @@ impl Node for Union {
         Ok(inputs.iter().map(|input| input.watermark).min().unwrap_or(END))
     }
 
+    fn is_repeatable(&self) -> bool {
+        !self.updating.contains(&false)
+    }
+
     fn describe(&self) -> Vec<String> {
         vec!["Merges the rows.".to_owned()]
     }

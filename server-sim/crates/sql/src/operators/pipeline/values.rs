@@ -1,7 +1,7 @@
 //! `VALUES`: emits constant rows once.
 
 use crate::operators::flow::{END, Input, Origin};
-use crate::operators::node::{Mode, Node, Outcome};
+use crate::operators::node::{InterimRows, Mode, Node, Outcome};
 use crate::values::record;
 use bytes::Bytes;
 use hstream_query::engine::SqlError;
@@ -39,6 +39,15 @@ impl Node for Values {
             outcome.changes.set(|out| out.extend_from_slice(KEY), |_| ());
         }
         Ok(if is_continuous { now } else { END })
+    }
+
+    /// No row ever has a previous version.
+    fn emits_old_rows(&self) -> bool {
+        true
+    }
+
+    fn interim_rows(&self, _: InterimRows) -> InterimRows {
+        InterimRows::Never
     }
 
     fn describe(&self) -> Vec<String> {

@@ -1,7 +1,7 @@
 //! Makes a query's copy of a view emit the rows that it began with.
 
 use crate::operators::flow::Input;
-use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
+use crate::operators::node::{InterimRows, MAX_OUTPUT_BYTES, Node, Outcome};
 use hstream_query::engine::{ShardProgress, SqlError};
 use hstream_query::internal::Cause;
 use hstream_query::{PARTS, part_of};
@@ -25,6 +25,10 @@ impl ViewCopy {
 impl Node for ViewCopy {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
         let watermark = self.view.step(inputs, outcome)?;
+        if self.next_part < PARTS && outcome.rows.has_old_rows() {
+            // The receiver has not seen the other rows yet, and gets only their current versions.
+            outcome.rows.retain(&|id| self.view.part_of_row(id) < self.next_part);
+        }
         // A step must not have an id twice, so the current rows wait for one without changes.
         if self.next_part < PARTS && outcome.rows.bytes() == 0 {
             while self.next_part < PARTS && outcome.rows.bytes() < *MAX_OUTPUT_BYTES {
@@ -60,6 +64,17 @@ impl Node for ViewCopy {
 
     fn narrow(&mut self, fields: &[String]) {
         self.view.narrow(fields);
+    }
+
+    fn emits_old_rows(&self) -> bool {
+        self.view.emits_old_rows()
+    }
+
+    fn interim_rows(&self, of_inputs: InterimRows) -> InterimRows {
+        match self.view.interim_rows(of_inputs) {
+            InterimRows::Never => InterimRows::Never,
+            _ => InterimRows::AfterCopy,
+        }
     }
 
     fn is_busy(&self) -> bool {

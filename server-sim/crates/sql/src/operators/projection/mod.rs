@@ -6,7 +6,7 @@ use crate::expressions::evaluator::step_too_large;
 use crate::logical::operator_plans::{Encoding, ProjectionPlan, Star};
 use crate::logical::select::Select;
 use crate::operators::flow::{Input, Origin};
-use crate::operators::node::{Node, Outcome};
+use crate::operators::node::{InterimRows, Node, Outcome};
 use crate::operators::results::{NO_ROW, Results};
 use crate::operators::scan::Scan;
 use crate::values::record::{HIDDEN, Records};
@@ -114,7 +114,7 @@ impl Node for Projection {
                 });
                 match written {
                     Ok(()) => is_kept.get_mut(row).into_iter().for_each(|is_kept| *is_kept = true),
-                    Err((reason, why)) => errors.leave_out(reason, origin.position, why),
+                    Err((reason, why)) => errors.leave_out_row(reason, (&records, row), why),
                 }
                 if output.bytes() > *MAX_STEP_BYTES {
                     return Err(Cause::Limit.error(step_too_large("the rows", *MAX_STEP_BYTES)));
@@ -125,6 +125,14 @@ impl Node for Projection {
         // An earlier version of a dropped row may have passed.
         input.ids.iter().zip(is_kept).filter(|(_, is_kept)| !is_kept).for_each(|(id, _)| output.delete(id));
         Ok(input.watermark)
+    }
+
+    fn is_repeatable(&self) -> bool {
+        self.scan.is_repeatable()
+    }
+
+    fn interim_rows(&self, of_inputs: InterimRows) -> InterimRows {
+        of_inputs
     }
 
     fn describe(&self) -> Vec<String> {

@@ -35,6 +35,11 @@ impl Column {
         }
     }
 
+    /// Whether the value belongs to the record that has caused a row, and not to the row.
+    pub(crate) fn is_origin(&self) -> bool {
+        matches!(self, Column::Id | Column::Time)
+    }
+
     /// The name of the field that holds the column. Metadata has none.
     pub(crate) fn field(&self) -> Option<String> {
         match self {

@@ -2,6 +2,7 @@
 
 use super::continuous::ContinuousGroups;
 use super::finite::FiniteGroups;
+use super::retracting::RetractingGroups;
 use super::updating::UpdatingGroups;
 use crate::binding::identity_of;
 use crate::logical::operator_plans::GroupSettings;
@@ -31,6 +32,9 @@ pub(crate) fn node(
             "TUMBLE, HOP and SESSION cannot read rows that change, such as those of a view or of a GROUP BY without a window: \
              put the window in the subquery, or use GROUP BY DATE_TRUNC(…)",
         )),
+        (Mode::Continuous, true) if settings.has_old_rows && RetractingGroups::supports(&select) => {
+            Ok((Box::new(RetractingGroups::new(select, settings.role, identity_of)), true))
+        }
         (Mode::Continuous, true) => {
             Ok((Box::new(UpdatingGroups::new(select, settings.role, identity_of)), true))
         }

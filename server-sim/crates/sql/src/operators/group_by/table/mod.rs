@@ -410,6 +410,10 @@ impl Table {
         self.key(group).is_some()
     }
 
+    pub(super) fn columns(&self) -> &[Box<dyn Column>] {
+        &self.columns
+    }
+
     /// The states of each aggregate.
     pub(super) fn columns_mut(&mut self) -> &mut [Box<dyn Column>] {
         &mut self.columns

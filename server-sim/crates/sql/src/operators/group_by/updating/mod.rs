@@ -13,7 +13,7 @@ mod writer;
 use super::flow_sink::{FlowKind, FlowSink, only, step_time};
 use super::identity::IdentityOf;
 use super::options::{describe_groups, describe_having, describe_time};
-use super::output::{Output, Sink as _};
+use super::output::Output;
 use super::rows::Rows;
 use super::state_schema::{GROUP_TIME, INPUT_ROW, SCHEMA, StateSchema};
 use super::view::{View, ViewRows};
@@ -89,7 +89,8 @@ impl UpdatingGroups {
             has_ttl: grouping.ttl.is_some(),
             may_be_undated: false,
             windows: Windows::new(None, 0, grouping.ttl),
-            view: matches!(role, Role::View | Role::ViewCopy).then(|| View::new(&grouping, &select.items)),
+            view: matches!(role, Role::View | Role::ViewCopy)
+                .then(|| View::new(&grouping, &select.items, select.rules.strict)),
             output: Output::new(&grouping, select.items),
             description,
             time_ms: 0,
@@ -167,10 +168,9 @@ impl UpdatingGroups {
         let records = Records::read(input.batches, None, |row, why| errors.leave_out(NO_ROW, row, why));
         let mut is_accepted = vec![false; input.ids.len()];
         scan.read(&records, errors, |evaluated, errors| {
-            let position = |index: usize| records.place(evaluated.rows[index]);
             let time = |index: usize| Ok(i64::try_from(records.time_ms(evaluated.rows[index])).unwrap_or(0));
             keys.read(evaluated, schema.key_count(), time, |index, (reason, why)| {
-                errors.leave_out(reason, position(index), why);
+                errors.leave_out_row(reason, (&records, evaluated.rows[index]), why);
             });
             for (index, (key, row)) in keys.iter().zip(&evaluated.rows).enumerate() {
                 let Some((key, id)) = key.zip(input.ids.get(*row)) else { continue };
@@ -179,7 +179,7 @@ impl UpdatingGroups {
                 writer.encode(key.key, evaluated, index);
                 writer.upsert(id, key, |aggregate, why| {
                     let why = format!("{}: {why}", schema.aggregates[aggregate].text);
-                    errors.leave_out(input::LEFT_OUT, position(index), why);
+                    errors.leave_out_row(input::LEFT_OUT, (&records, *row), why);
                 });
             }
             Ok(())
@@ -241,15 +241,15 @@ impl Node for UpdatingGroups {
 
         // A copy of a view gets its first row from `emit_current`.
         let is_first = self.schema.is_unstored() && self.view.is_none() && aggregation.table.len() == 0;
-        if self.role != Role::View {
-            let kind = if self.view.is_some() { FlowKind::ViewRows } else { FlowKind::Updating };
+        if self.role != Role::View || outcome.errors.failed.is_some() {
+            let kind = FlowKind::of_updating(self.role);
             let (table, sink) = (&aggregation.table, &mut FlowSink::new(kind, self.time_ms, outcome));
             // A group without aggregates has the same result after each of its rows.
             self.output.write(table, if self.input_counts.is_empty() { &created } else { &changed }, sink)?;
             if self.output.is_one_group() && (is_first || !removed.is_empty()) {
                 sink.emit_empty(&self.output, table)?;
             } else {
-                removed.iter().for_each(|group| sink.omit(table, *group));
+                removed.iter().for_each(|group| sink.remove(table, *group));
             }
         }
         removed.into_iter().for_each(|group| self.remove(group, &mut outcome.changes));

@@ -15,7 +15,7 @@ use harness::{Harness, query};
 use hstream_query::engine::{Context, Dialect};
 
 fn settings(role: Role) -> GroupSettings {
-    GroupSettings { role, has_updating_input: false, is_per_window: false }
+    GroupSettings { role, has_updating_input: false, has_old_rows: false, is_per_window: false }
 }
 
 fn bound(text: &str, role: Role, dialect: Dialect) -> Select {

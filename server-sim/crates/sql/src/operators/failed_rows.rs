@@ -1,0 +1,208 @@
+//! Tracks the failures that affect the current rows of a view.
+//!
+//! A failure of a row that can change ends with the row's next change. Any other failure lasts.
+//!
+//! | key | state |
+//! | --- | --- |
+//! | stage (2 bytes), [`Subject`], id | for each reason: the reason, the number of rows and the last message |
+
+use crate::operators::flow::Input;
+use crate::operators::materialize::RowTable;
+use crate::state::changes::Changes;
+use crate::state::state_codec::{text, write_sized};
+use crate::values::record::RecordPosition;
+use crate::values::struct_codec::{varint, write_varint};
+use hashbrown::HashMap;
+use std::collections::BTreeMap;
+
+/// A message can quote a value of any size.
+const MAX_MESSAGE_CHARS: usize = 400;
+
+/// The row that an id belongs to.
+#[derive(Debug, Clone, Copy)]
+enum Subject {
+    /// The failure lasts, and has no id.
+    None,
+    Result,
+    Input(usize),
+}
+
+/// The way in which an operator names an input row that has failed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum RowReference {
+    /// Its index in the [current input](FailedRows::input).
+    Index(usize),
+    Position(RecordPosition),
+    Unknown,
+}
+
+/// The rows that fail for one reason.
+#[derive(Debug, Default)]
+struct Tally {
+    rows: u64,
+    /// The entry whose message is shown.
+    example: Option<u32>,
+}
+
+/// The failed rows of all stages of a pipeline.
+#[derive(Debug, Default)]
+pub(crate) struct FailedRows {
+    entries: RowTable,
+    tallies: BTreeMap<String, Tally>,
+    stage: u16,
+    /// The index of the input that the operator is reading.
+    pub(crate) input: usize,
+    /// The input, the row, the reason and the message of each failure in the current stage.
+    reported: Vec<(usize, RowReference, &'static str, String)>,
+    changes: Changes,
+    key: Vec<u8>,
+}
+
+fn failures(mut state: &[u8]) -> impl Iterator<Item = (&str, u64, &str)> {
+    std::iter::from_fn(move || Some((text(&mut state)?, varint(&mut state)?, text(&mut state)?)))
+}
+
+fn write_failure(out: &mut Vec<u8>, (reason, rows, why): (&str, u64, &str)) {
+    write_sized(out, reason.as_bytes());
+    write_varint(out, rows);
+    write_sized(out, why.as_bytes());
+}
+
+impl FailedRows {
+    /// Begins the step of a stage, and ends the failures of the input rows that change.
+    pub(crate) fn begin_stage(&mut self, stage: usize, inputs: &[Input<'_>]) {
+        (self.stage, self.input) = (stage as u16, 0);
+        if self.tallies.is_empty() {
+            return;
+        }
+        for (number, input) in inputs.iter().enumerate() {
+            input.ids.iter().chain(input.deleted).for_each(|id| self.clear(Subject::Input(number), id));
+        }
+    }
+
+    pub(crate) fn report(&mut self, row: RowReference, reason: &'static str, why: &str) {
+        self.reported.push((self.input, row, reason, why.to_owned()));
+    }
+
+    /// Stores the reported failures under the ids of their rows.
+    pub(crate) fn end_stage(&mut self, inputs: &[Input<'_>]) {
+        let mut positions = HashMap::new();
+        if self.reported.iter().any(|(_, row, ..)| matches!(row, RowReference::Position(_))) {
+            for (number, input) in inputs.iter().enumerate() {
+                let rows = input.batches.iter().zip(input.ids);
+                positions.extend(rows.map(|(row, id)| ((row.shard, row.lsn, row.first), (number, id))));
+            }
+        }
+        for (input, row, reason, why) in std::mem::take(&mut self.reported) {
+            let found = match row {
+                RowReference::Index(row) => {
+                    inputs.get(input).and_then(|rows| rows.ids.get(row)).map(|id| (input, id))
+                }
+                RowReference::Position(position) => positions.get(&position).copied(),
+                RowReference::Unknown => None,
+            };
+            match found {
+                Some((input, id)) => self.add(Subject::Input(input), id, reason, &why),
+                None => self.add(Subject::None, &[], reason, &why),
+            }
+        }
+    }
+
+    /// Ends the failures of a result of the current stage, such as a group.
+    pub(crate) fn clear_result(&mut self, id: &[u8]) {
+        self.clear(Subject::Result, id);
+    }
+
+    pub(crate) fn fail_result(&mut self, id: &[u8], reason: &str, why: &str) {
+        self.add(Subject::Result, id, reason, why);
+    }
+
+    fn seek(&mut self, subject: Subject, id: &[u8]) -> Option<u32> {
+        self.key.clear();
+        self.key.extend(self.stage.to_be_bytes());
+        self.key.push(match subject {
+            Subject::None => 0,
+            Subject::Result => 1,
+            Subject::Input(number) => (number as u8).saturating_add(2),
+        });
+        self.key.extend_from_slice(id);
+        self.entries.find(&self.key)
+    }
+
+    fn clear(&mut self, subject: Subject, id: &[u8]) {
+        if !self.tallies.is_empty()
+            && let Some(entry) = self.seek(subject, id)
+        {
+            self.remove(entry);
+            self.changes.remove(|out| out.extend_from_slice(&self.key));
+        }
+    }
+
+    fn add(&mut self, subject: Subject, id: &[u8], reason: &str, why: &str) {
+        let (mut state, mut rows) = (Vec::new(), 1);
+        if let Some(entry) = self.seek(subject, id) {
+            for earlier in failures(self.entries.entry(entry).1) {
+                match subject {
+                    _ if earlier.0 != reason => write_failure(&mut state, earlier),
+                    Subject::None => rows += earlier.1,
+                    Subject::Result | Subject::Input(_) => {}
+                }
+            }
+            self.remove(entry);
+        }
+        let why = why.char_indices().nth(MAX_MESSAGE_CHARS).map_or(why, |(end, _)| &why[..end]);
+        write_failure(&mut state, (reason, rows, why));
+        let key = std::mem::take(&mut self.key);
+        self.insert(&key, &state);
+        self.changes.set(|out| out.extend_from_slice(&key), |out| out.extend_from_slice(&state));
+        self.key = key;
+    }
+
+    /// Adds an entry in memory.
+    pub(crate) fn insert(&mut self, key: &[u8], state: &[u8]) {
+        let entry = self.entries.insert(key, state, ());
+        for (reason, rows, _) in failures(state) {
+            let tally = self.tallies.entry(reason.to_owned()).or_default();
+            *tally = Tally { rows: tally.rows.saturating_add(rows), example: Some(entry) };
+        }
+    }
+
+    fn remove(&mut self, entry: u32) {
+        for (reason, rows, _) in failures(self.entries.entry(entry).1) {
+            let Some(tally) = self.tallies.get_mut(reason) else { continue };
+            tally.rows = tally.rows.saturating_sub(rows);
+            tally.example.take_if(|example| *example == entry);
+            if tally.rows == 0 {
+                self.tallies.remove(reason);
+            }
+        }
+        self.entries.remove(entry);
+    }
+
+    /// Ends a step, and returns its state changes.
+    pub(crate) fn finish(&mut self) -> Changes {
+        for (reason, tally) in self.tallies.iter_mut().filter(|(_, tally)| tally.example.is_none()) {
+            let found = self.entries.entries().find(|(_, state)| failures(state).any(|one| one.0 == reason));
+            tally.example = found.and_then(|(key, _)| self.entries.find(key));
+        }
+        std::mem::take(&mut self.changes)
+    }
+
+    /// Each reason, its number of rows, and the message for one of them.
+    pub(crate) fn current(&self) -> Vec<(String, u64, String)> {
+        let tallies = self.tallies.iter().map(|(reason, tally)| {
+            let state = tally.example.map(|entry| self.entries.entry(entry).1).unwrap_or_default();
+            let why = failures(state).find(|one| one.0 == reason).unwrap_or_default().2;
+            (reason.clone(), tally.rows, why.to_owned())
+        });
+        tallies.collect()
+    }
+
+    pub(crate) fn part(&self, part: u32) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.entries.part(part)
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.entries.held_bytes()
+    }
+}
