@@ -19,6 +19,16 @@ pub mod code {
     pub const QUERY_NEEDS_UPGRADE: i32 = 453;
     /// The SQL engine has failed.
     pub const QUERY_ENGINE_FAILED: i32 = 454;
+    /// A statement changes a table that does not exist.
+    pub const TABLE_NOT_FOUND: i32 = 455;
+    /// A new row has the primary key of an existing one.
+    pub const DUPLICATE_KEY: i32 = 456;
+    /// A `NOT NULL` column would be NULL.
+    pub const NULL_VIOLATION: i32 = 457;
+    /// A statement would change a row twice.
+    pub const CARDINALITY_VIOLATION: i32 = 458;
+    /// A statement waits for its outcome, and its table has stopped.
+    pub const TABLE_NOT_RUNNING: i32 = 459;
 }
 
 /// Body of a failed call.

@@ -41,6 +41,14 @@ impl Entry {
         self
     }
 
+    /// Adds a parameter that is known only now.
+    pub(crate) fn add(&mut self, name: &str, value: impl std::fmt::Display) {
+        if let Some(mut call) = self.0.take() {
+            call.change = call.change.with(name, value);
+            self.0 = Some(call);
+        }
+    }
+
     /// Ends a request of any protocol.
     pub(crate) fn finish<T>(mut self, routed: &call::Call, outcome: &Result<T, ServerError>) {
         let Some(call) = self.0.take() else { return };

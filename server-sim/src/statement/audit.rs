@@ -7,18 +7,23 @@ use crate::query::TableStatement;
 use hstream_query::engine::{Command, Kind, Statement};
 use hstream_query::internal::CatalogCommand;
 
-/// Describes a statement with the text `sql`, or returns `None` if it only reads or inserts.
-pub(super) fn change(command: &Command, sql: &str) -> Option<Change> {
+/// Describes a statement with the text `sql`, or returns `None` if it only reads or inserts into a stream.
+pub(super) fn change(node: &Access, command: &Command, sql: &str) -> Option<Change> {
     match command {
-        Command::Statement(Statement::Insert { stream, .. }) => of_rows(sql, stream, 1),
-        Command::InsertRows { stream, records } => of_rows(sql, stream, records.len()),
+        Command::Statement(Statement::Insert { stream, .. }) => of_rows(node, sql, stream, 1),
+        Command::InsertRows { stream, records } => of_rows(node, sql, stream, records.len()),
         Command::Statement(statement) | Command::IfNotExists(statement) => of_statement(statement, sql),
         Command::AlterStream { name, .. } => Some(Change::new("alter_stream", name).with("sql", sql)),
         Command::CreateLimitedStream { name, .. } => {
             Some(Change::new("create_stream", name).with("sql", sql))
         }
-        Command::AlterTable { name, .. } => Some(Change::new("alter_table", name).with("sql", sql)),
-        Command::SetHold { name, .. } => Some(Change::new("alter_query", name).with("sql", sql)),
+        Command::ChangeTable(change) => Some(Change::new(operation(change.verb.into()), &change.table)),
+        Command::AlterTable { name, .. } | Command::ClearWarnings(name) => {
+            Some(Change::new("alter_table", name).with("sql", sql))
+        }
+        Command::SetHold { name, .. } | Command::Refresh(_, name) => {
+            Some(Change::new("alter_query", name).with("sql", sql))
+        }
         Command::Catalog(command) => of_catalog(command).map(|change| change.with("sql", sql)),
         Command::Describe(..) | Command::ShowFunctions => None,
         _ => Some(Change::new("sql", "")),
@@ -28,23 +33,30 @@ pub(super) fn change(command: &Command, sql: &str) -> Option<Change> {
 /// Logs a failed statement that [`change`] has not described: one that could not be parsed, or an `INSERT`.
 pub(super) fn refused(node: &Access, sql: &str, error: &ServerError) {
     let Some((statement, name)) = TableStatement::of(sql) else { return };
-    match operation(statement) {
-        Some(operation) => Entry::refuse(node, Change::new(operation, &name), error),
-        None => appends::refused_by_name(node, &name, error),
+    match is_logged(node, statement, &name) {
+        true => Entry::refuse(node, Change::new(operation(statement), &name), error),
+        false => appends::refused_by_name(node, &name, error),
     }
 }
 
-/// `UPDATE` and `DELETE` are parsed into one change record per key. Their text has the values of rows, and is not logged.
-fn of_rows(sql: &str, table: &str, keys: usize) -> Option<Change> {
-    Some(Change::new(operation(TableStatement::of(sql)?.0)?, table).with("keys", keys))
+/// These statements are parsed into one change record per key. Their text has the values of rows, and is not logged.
+fn of_rows(node: &Access, sql: &str, target: &str, keys: usize) -> Option<Change> {
+    let statement = TableStatement::of(sql)?.0;
+    is_logged(node, statement, target).then(|| Change::new(operation(statement), target).with("keys", keys))
 }
 
-fn operation(statement: TableStatement) -> Option<&'static str> {
+/// An `INSERT` into a table can replace rows.
+fn is_logged(node: &Access, statement: TableStatement, target: &str) -> bool {
+    statement != TableStatement::Insert || node.as_server().queries.table_of_stream(target).is_some()
+}
+
+fn operation(statement: TableStatement) -> &'static str {
     match statement {
-        TableStatement::Insert => None,
-        TableStatement::Update => Some("update_rows"),
-        TableStatement::Delete => Some("delete_rows"),
-        TableStatement::Alter => Some("alter_table"),
+        TableStatement::Insert => "insert_rows",
+        TableStatement::Update => "update_rows",
+        TableStatement::Delete => "delete_rows",
+        TableStatement::Truncate => "truncate_table",
+        TableStatement::Alter => "alter_table",
     }
 }
 
@@ -56,6 +68,8 @@ fn of_catalog(command: &CatalogCommand) -> Option<Change> {
         CatalogCommand::AlterColumns(name, _) => Change::new("alter_stream", name),
         CatalogCommand::DropCascade { kind: Kind::Stream, name, .. } => Change::new("delete_stream", name),
         CatalogCommand::DropCascade { name, .. } => Change::new("delete_view", name),
+        CatalogCommand::SetOwner { kind: Kind::Connector, name, .. } => Change::new("alter_connector", name),
+        CatalogCommand::SetOwner { name, .. } => Change::new("alter_query", name),
         CatalogCommand::DescribeSelect(_) | CatalogCommand::ShowCreate(..) => return None,
     })
 }

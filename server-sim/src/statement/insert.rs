@@ -61,7 +61,8 @@ pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: 
     let stored: BTreeMap<usize, RecordId> = stored.into_iter().flatten().collect();
     // An error without a class may have been applied, so it takes precedence.
     match errors.into_iter().flatten().min_by_key(|error| error.class().is_some()) {
-        None => Ok(Reply::rows("record_id", stored.values().map(RecordId::to_string))),
+        None => Ok(Reply::rows("record_id", stored.values().map(RecordId::to_string))
+            .with_warnings(queries(node)?.unapplied_warning(name))),
         Some(error) if stored.is_empty() => Err(error),
         Some(error) => {
             // No JSON body, because a body tells clients that nothing was applied.

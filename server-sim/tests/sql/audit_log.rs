@@ -155,7 +155,7 @@ async fn changes_of_rows_are_logged_without_their_values() {
     ];
     run(&server.client(ADMIN).await, &setup).await;
     let (insert, delete) = ("INSERT INTO t VALUES (1, 'a');", "/* two */ delete from t WHERE id IN (1, 2);");
-    run(&app, &[insert, delete]).await;
+    run(&app, &[insert, "TRUNCATE t", delete]).await;
     server
         .post_json("w", "/v1/sql", &json!({"sql": "UPDATE t SET v = 'b' WHERE id = $1", "params": [1]}))
         .await;
@@ -171,11 +171,13 @@ async fn changes_of_rows_are_logged_without_their_values() {
     server.post_json("w", "/v1/streams/events/records", &records).await;
     assert!(server.try_http("r", "POST /v1/streams/events/records", &records.to_string()).await.is_err());
     let expected = [
+        r#"token="app" operation=insert_rows resource="t" outcome=Ok parameters={keys=1}"#,
+        r#"token="app" operation=truncate_table resource="t" outcome=Ok parameters={rows=1}"#,
         r#"token="app" operation=delete_rows resource="t" outcome=Ok parameters={keys=2}"#,
         r#"token="app" operation=update_rows resource="t" outcome=Ok parameters={keys=1}"#,
         r#"token="reader" operation=delete_rows resource="t" outcome=PermissionDenied parameters={keys=2}"#,
         r#"token="other" operation=delete_rows resource="t" outcome=PermissionDenied parameters={}"#,
-        r#"token="reader" operation=append resource="t" outcome=PermissionDenied parameters={}"#,
+        r#"token="reader" operation=insert_rows resource="t" outcome=PermissionDenied parameters={keys=1}"#,
         r#"token="app" operation=truncate_table resource="t" outcome=Ok parameters={}"#,
         r#"token="reader" operation=append resource="t" outcome=PermissionDenied parameters={}"#,
         r#"token="app" operation=truncate_table resource="events" outcome=Ok parameters={}"#,

@@ -5,7 +5,7 @@ use hstream_store::memory::scaled;
 use hstream_store::{Lsn, Result, ShardId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, watch};
 
 /// Maximum size of the batches that a query keeps back. It ends the hold if there are more.
 const MAX_DEFERRED_BYTES: usize = 8 << 20;
@@ -17,15 +17,55 @@ type Limits = Option<BTreeMap<ShardId, Lsn>>;
 #[derive(Debug, Clone, Default)]
 pub struct InputHold {
     limits: watch::Sender<Limits>,
-    turn: Arc<Mutex<()>>,
+    /// Each hold has it alone. The statements of a table share it.
+    turn: Arc<RwLock<()>>,
 }
 
 impl InputHold {
-    /// Waits for earlier holds to end. The query then takes no further batch until the guard allows it or is dropped.
+    /// Waits for earlier holds and statements to end. The query then takes no further batch until the guard allows it or is dropped.
     pub async fn begin(&self) -> HoldGuard {
-        let turn = self.turn.clone().lock_owned().await;
+        let turn = self.turn.clone().write_owned().await;
         self.limits.send_replace(Some(BTreeMap::new()));
         HoldGuard { limits: self.limits.clone(), _turn: turn }
+    }
+
+    /// Waits for earlier holds to end, and delays later ones until the guard is dropped.
+    pub(crate) async fn exclude(&self) -> OwnedRwLockReadGuard<()> {
+        self.turn.clone().read_owned().await
+    }
+
+    pub(crate) fn allowance(&self, shard: ShardId) -> Allowance {
+        match &*self.limits.borrow() {
+            None => Allowance::All,
+            Some(limits) => limits.get(&shard).map_or(Allowance::Nothing, |last| Allowance::UpTo(*last)),
+        }
+    }
+
+    pub(crate) fn changes(&self) -> watch::Receiver<Limits> {
+        self.limits.subscribe()
+    }
+
+    /// Ends a hold that the query cannot obey.
+    pub(crate) fn end(&self) {
+        self.limits.send_replace(None);
+    }
+}
+
+/// The batches of one shard that a query may process.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Allowance {
+    All,
+    Nothing,
+    UpTo(Lsn),
+}
+
+impl Allowance {
+    pub fn last(self) -> Lsn {
+        match self {
+            Allowance::All => Lsn::MAX,
+            Allowance::Nothing => 0,
+            Allowance::UpTo(last) => last,
+        }
     }
 }
 
@@ -33,7 +73,7 @@ impl InputHold {
 #[derive(Debug)]
 pub struct HoldGuard {
     limits: watch::Sender<Limits>,
-    _turn: OwnedMutexGuard<()>,
+    _turn: OwnedRwLockWriteGuard<()>,
 }
 
 impl HoldGuard {
@@ -57,7 +97,7 @@ impl Drop for HoldGuard {
 /// The events of a feed that wait for a hold to end. They keep their order within each shard.
 #[derive(Debug, Default)]
 pub(crate) struct Deferred {
-    hold: InputHold,
+    pub hold: InputHold,
     events: VecDeque<TailEvent>,
     bytes: usize,
 }
@@ -76,8 +116,14 @@ impl Deferred {
         self.bytes += size_of_event(&event);
         self.events.push_back(event);
         if is_full {
-            self.hold.limits.send_replace(None);
+            self.hold.end();
         }
+    }
+
+    pub fn has_batch_before(&self, time_ms: u64) -> bool {
+        self.events
+            .iter()
+            .any(|event| matches!(event, TailEvent::Batch { batch, .. } if batch.time_ms < time_ms))
     }
 
     /// Takes the first event that the query may process.

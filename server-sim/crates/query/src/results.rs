@@ -7,78 +7,29 @@ use crate::engine::Output;
 use crate::engine::table::Partitioner;
 use crate::failure::Failure;
 use crate::journal::{Change, Entry, ResultBatch};
+use crate::result_writer::{Open, ResultWriter, Sent};
 use crate::state_table::KeyKind;
-use crate::status::{QueryStats, Retry};
+use crate::status::QueryStats;
 use bytes::{Bytes, BytesMut};
 use futures::future::join_all;
 use hstream_records::encoder::{Batch, MAX_BATCH_BYTES, added_len};
-use hstream_store::{
-    FIRST_LSN, LogStore, Lsn, NewBatch, ProducerStamp, ReadLimits, ShardId, StampError, StoreError,
-};
+use hstream_store::{LogStore, Lsn, NewBatch, ShardId, StoredBatch};
 use hstreamdb_proto::api::BatchedRecord;
 use hstreamdb_proto::partition::key_hash;
 use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Encoding overhead of a batch, including the marker.
 const BATCH_OVERHEAD_BYTES: usize = 64;
-/// Limits of one read in the search for results that are already stored.
-const READ_LIMITS: ReadLimits = ReadLimits { max_batches: 256, max_bytes: 4 << 20 };
 /// Delay before and after a barrier. Readers order the batches of different shards by their append time in milliseconds.
 const BARRIER_DELAY: Duration = Duration::from_millis(2);
 
-/// The journalled producer state for one shard.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Sent {
-    /// The epoch for new results. It increases only when the store has lost the query's producer state.
-    #[prost(uint32, tag = "1")]
-    epoch: u32,
-    /// Sequence number of the next result.
-    #[prost(uint64, tag = "2")]
-    next: u64,
-    /// All results of this epoch with a lower sequence number are stored.
-    #[prost(uint64, tag = "3")]
-    stored: u64,
-    /// LSN of the last result that is known to be stored.
-    #[prost(uint64, tag = "4")]
-    last: Lsn,
-}
-
-impl Sent {
-    /// Whether the store may not have this batch.
-    fn may_lack(&self, batch: &ResultBatch) -> bool {
-        (batch.epoch, batch.sequence) >= (self.epoch, self.stored)
-    }
-}
-
-/// A batch of results that the store has not acknowledged.
-#[derive(Debug)]
-struct Open {
-    /// LSN of its journal entry.
-    entry: Lsn,
-    batch: ResultBatch,
-    /// Whether it may have been sent.
-    tried: bool,
-    /// It is sent after all batches of earlier phases. A barrier has a phase of its own.
-    phase: u64,
-}
-
-#[derive(Debug)]
-struct ResultWriter {
-    sent: Sent,
-    open: VecDeque<Open>,
-}
-
-impl Default for ResultWriter {
-    fn default() -> Self {
-        ResultWriter {
-            sent: Sent { epoch: 1, next: 0, stored: 0, last: FIRST_LSN - 1 },
-            open: VecDeque::new(),
-        }
-    }
-}
+/// Concurrent appends to a change log, which has a batch for each millisecond of its input.
+const CHANGE_LOG_WINDOW: usize = 64;
+/// A marker has the remainder of the sequence number by this.
+const MARKED_SEQUENCES: u64 = 1_000_000_000;
 
 /// The shards of a stream in key order, each with the inclusive end of its hash range.
 pub type Shards = Vec<(u128, ShardId)>;
@@ -94,8 +45,14 @@ pub(crate) enum Kind {
 
 /// Partitions the changes of a table, and splits them at those that change all rows.
 pub(crate) fn partitioned(mut outputs: Vec<Output>, partitioner: &Partitioner) -> Vec<(Kind, Vec<Output>)> {
+    let barriers = partitioner(&mut outputs);
+    split_at_barriers(outputs, barriers)
+}
+
+/// Separates the results with these indexes from the others.
+pub(crate) fn split_at_barriers(mut outputs: Vec<Output>, barriers: Vec<usize>) -> Vec<(Kind, Vec<Output>)> {
     let mut parts = Vec::new();
-    for barrier in partitioner(&mut outputs).into_iter().rev() {
+    for barrier in barriers.into_iter().rev() {
         parts.push((Kind::Results, outputs.split_off((barrier + 1).min(outputs.len()))));
         parts.push((Kind::Barrier, Vec::from_iter(outputs.pop())));
     }
@@ -112,6 +69,8 @@ pub(crate) struct Results {
     shards: Shards,
     /// The shards of the dead-letter stream.
     dead_letters: Shards,
+    /// The shard of a table's change log, and the store through which it is written.
+    change_log: Option<(ShardId, Arc<dyn LogStore>)>,
     /// Maximum size of a stored batch in bytes.
     max_bytes: usize,
     lanes: BTreeMap<ShardId, ResultWriter>,
@@ -134,6 +93,7 @@ impl Results {
             query,
             shards,
             dead_letters,
+            change_log: None,
             max_bytes,
             lanes: BTreeMap::new(),
             phase: 0,
@@ -182,25 +142,81 @@ impl Results {
             batch.push(&record);
         }
         ready.extend(growing);
-        let mut batches = Vec::with_capacity(ready.len());
-        for (shard, batch) in ready {
+        let ready = ready.into_iter().map(|(shard, batch)| (shard, batch.finish()));
+        let (batches, changes) = self.stamp(ready, matches!(kind, Kind::Barrier));
+        (batches, changes, too_large)
+    }
+
+    /// Gives finished batches their stamps. Also returns the matching journal changes.
+    pub fn stamp(
+        &mut self,
+        batches: impl Iterator<Item = (ShardId, NewBatch)>,
+        is_barrier: bool,
+    ) -> (Vec<ResultBatch>, Vec<Change>) {
+        let batches = Vec::from_iter(batches.map(|(shard, NewBatch { bytes, records, .. })| {
             let lane = self.lanes.entry(shard).or_default();
             let (epoch, sequence) = (lane.sent.epoch, lane.sent.next);
             lane.sent.next += 1;
-            let NewBatch { bytes, records, .. } = batch.finish();
             let batch = marked(bytes, self.query, epoch, sequence);
-            batches.push(ResultBatch {
-                shard,
-                epoch,
-                sequence,
-                records,
-                batch,
-                is_barrier: matches!(kind, Kind::Barrier),
-            });
-        }
+            ResultBatch { shard, epoch, sequence, records, batch, is_barrier }
+        }));
         let shards: BTreeSet<ShardId> = batches.iter().map(|batch| batch.shard).collect();
         let changes = shards.into_iter().filter_map(|shard| self.change(shard)).collect();
-        (batches, changes, too_large)
+        (batches, changes)
+    }
+
+    /// Maximum size of a stored batch in bytes.
+    pub fn max_bytes(&self) -> usize {
+        self.max_bytes
+    }
+
+    /// The size up to which a record certainly fits in a batch.
+    pub fn max_record_bytes(&self) -> usize {
+        let framing = Batch::len_alone(self.max_bytes) - self.max_bytes;
+        self.max_bytes.saturating_sub(BATCH_OVERHEAD_BYTES + 2 * framing)
+    }
+
+    /// Sets the change log. The batches for an earlier one are dropped.
+    pub fn set_change_log(&mut self, log: Option<(ShardId, Arc<dyn LogStore>)>) {
+        let new = log.as_ref().map(|(shard, _)| *shard);
+        if let Some((old, _)) = std::mem::replace(&mut self.change_log, log).filter(|old| Some(old.0) != new)
+        {
+            self.lanes.remove(&old);
+        }
+    }
+
+    /// Whether a shard is an output that has got results.
+    pub fn has_written(&self, shard: ShardId) -> bool {
+        self.lanes.contains_key(&shard)
+    }
+
+    /// Whether a batch is a result of this run or of an earlier one.
+    pub fn is_own(&self, shard: ShardId, batch: &StoredBatch) -> bool {
+        let Some(ResultWriter { sent, .. }) = self.lanes.get(&shard) else { return false };
+        marker(batch, self.query).is_some_and(|(epoch, sequence)| {
+            let age = (sent.next + MARKED_SEQUENCES - sequence) % MARKED_SEQUENCES;
+            (1..sent.epoch).contains(&epoch)
+                || (epoch == sent.epoch && (1..MARKED_SEQUENCES / 2).contains(&age))
+        })
+    }
+
+    /// LSN of the last acknowledged result in a shard.
+    pub fn last_lsn(&self, shard: ShardId) -> Option<Lsn> {
+        self.lanes.get(&shard).filter(|lane| !lane.is_last_unknown).map(|lane| lane.sent.last)
+    }
+
+    /// For each written shard, an LSN that no acknowledged result exceeds.
+    pub fn ends(&self) -> Vec<(ShardId, Lsn)> {
+        let end = |shard| self.last_lsn(shard).or_else(|| self.log.tail(shard).ok());
+        self.lanes.keys().filter_map(|shard| Some((*shard, end(*shard)?))).collect()
+    }
+
+    /// Returns the journal changes that spare a later run from resending the results that were acknowledged since the last call.
+    pub fn take_acknowledged(&mut self) -> Vec<Change> {
+        let known = self.lanes.iter_mut().filter(|(_, lane)| !lane.is_last_unknown);
+        let changed =
+            known.filter_map(|(shard, lane)| std::mem::take(&mut lane.has_acknowledged).then_some(*shard));
+        Vec::from_iter(changed).into_iter().filter_map(|shard| self.change(shard)).collect()
     }
 
     fn change(&self, shard: ShardId) -> Option<Change> {
@@ -226,10 +242,11 @@ impl Results {
         self.add(lsn, entry.results);
         // A journal can hold far more results than fit in memory, but only the last ones are unacknowledged.
         for Change { key, value } in entry.changes {
-            if let Some(lane) = KeyKind::Results.shard_of(&key).and_then(|shard| self.lanes.get_mut(&shard))
-                && let Some(Ok(sent)) = value.map(Sent::decode)
-            {
-                lane.open.retain(|open| sent.may_lack(&open.batch));
+            let Some(shard) = KeyKind::Results.shard_of(&key) else { continue };
+            match (self.lanes.get_mut(&shard), value.map(Sent::decode)) {
+                (Some(lane), Some(Ok(sent))) => lane.open.retain(|open| sent.may_lack(&open.batch)),
+                (Some(_), None) => drop(self.lanes.remove(&shard)),
+                _ => {}
             }
         }
     }
@@ -245,10 +262,11 @@ impl Results {
             self.lanes.entry(shard).or_default().sent = sent;
         }
         // The result stream may have changed since an earlier run.
+        let streams = self.shards.iter().chain(&self.dead_letters).map(|(_, shard)| *shard);
         let there: BTreeSet<ShardId> =
-            self.shards.iter().chain(&self.dead_letters).map(|(_, shard)| *shard).collect();
+            streams.chain(self.change_log.iter().map(|(shard, _)| *shard)).collect();
         self.lanes.retain(|shard, _| there.contains(shard));
-        for ResultWriter { sent, open } in self.lanes.values_mut() {
+        for ResultWriter { sent, open, .. } in self.lanes.values_mut() {
             open.retain(|open| sent.may_lack(&open.batch));
             open.iter_mut().for_each(|open| open.tried = true);
         }
@@ -275,14 +293,22 @@ impl Results {
                 return Ok(forgotten);
             }
         }
+        // The caller of a truncation must not append within its millisecond.
+        if std::mem::replace(&mut self.sent_phase, self.phase) != self.phase {
+            tokio::time::sleep(BARRIER_DELAY).await;
+        }
         Ok(Vec::new())
     }
 
     async fn send_phase(&mut self, phase: u64) -> Result<Vec<ShardId>, Failure> {
-        let (log, query, stats) = (&*self.log, self.query, &self.stats);
+        let (log, change_log, query, stats) = (&*self.log, &self.change_log, self.query, &self.stats);
         let lanes = self.lanes.iter_mut().filter(|(_, lane)| !lane.open.is_empty());
         let sent = join_all(lanes.map(|(shard, lane)| async move {
-            lane.send(log, *shard, query, phase, stats).await.map(|known| (!known).then_some(*shard))
+            let through = match change_log {
+                Some((logged, hidden)) if logged == shard => (&**hidden, CHANGE_LOG_WINDOW),
+                _ => (log, 1),
+            };
+            lane.send(through, *shard, query, phase, stats).await.map(|known| (!known).then_some(*shard))
         }));
         sent.await.into_iter().filter_map(Result::transpose).collect()
     }
@@ -293,7 +319,8 @@ impl Results {
     /// # Errors
     /// The store failed.
     pub async fn renumber(&mut self, shard: ShardId) -> Result<Entry, Failure> {
-        let log = self.log.clone();
+        let log =
+            self.change_log.as_ref().filter(|log| log.0 == shard).map_or(&self.log, |log| &log.1).clone();
         let Some(lane) = self.lanes.get_mut(&shard) else { return Ok(Entry::default()) };
         if lane.open.iter().any(|open| open.tried) {
             lane.find_stored(&*log, shard).await?;
@@ -316,81 +343,20 @@ impl Results {
     }
 }
 
-impl ResultWriter {
-    /// Sends the pending batches of a phase. Returns `false` if the store has lost the query's producer state.
-    async fn send(
-        &mut self,
-        log: &dyn LogStore,
-        shard: ShardId,
-        query: u128,
-        phase: u64,
-        stats: &QueryStats,
-    ) -> Result<bool, Failure> {
-        let mut tries = Retry::new(stats);
-        loop {
-            // A store without any producer state would accept sequence 0 again as a new result.
-            if self.open.front().is_some_and(|open| open.tried && open.batch.sequence == 0) {
-                self.find_stored(log, shard).await?;
-            }
-            let Some(open) = self.open.front_mut().filter(|open| open.phase == phase) else { break };
-            let ResultBatch { epoch, sequence, records, batch, .. } = &open.batch;
-            let stamp = ProducerStamp { id: query, epoch: *epoch, sequence: *sequence };
-            let new = NewBatch { bytes: batch.clone(), records: *records, producer: Some(stamp) };
-            match log.append(shard, new).await {
-                Ok(appended) => self.sent.last = self.sent.last.max(appended.lsn),
-                // An earlier attempt stored it.
-                Err(StoreError::Stamp(StampError::TooOld { .. })) => {}
-                // The store has lost the tail of the shard, or has evicted this producer.
-                Err(StoreError::Stamp(StampError::Expired | StampError::Gap { .. })) => return Ok(false),
-                Err(StoreError::Stamp(StampError::Fenced { .. })) => return Err(Failure::Lost),
-                Err(StoreError::ShardNotFound(_)) => return Err(Failure::NoResultStream(shard)),
-                Err(
-                    error @ (StoreError::Unreachable(_)
-                    | StoreError::DiskFull(_)
-                    | StoreError::Stamp(StampError::TableFull)),
-                ) => {
-                    open.tried = true;
-                    tries.again(format!("its results cannot be written: {error}")).await;
-                    continue;
-                }
-                Err(error) => return Err(error.into()),
-            }
-            self.sent.stored = open.batch.sequence + 1;
-            self.open.pop_front();
-        }
-        Ok(true)
-    }
-
-    /// Scans the shard after the last acknowledged result, and removes the pending batches that it finds there.
-    async fn find_stored(&mut self, log: &dyn LogStore, shard: ShardId) -> Result<(), Failure> {
-        log.catch_up(&[shard]).await?;
-        let (mut next, tail) = (self.sent.last + 1, log.tail(shard)?);
-        while next <= tail && !self.open.is_empty() {
-            let chunk = log.read(shard, next, READ_LIMITS).await?;
-            if chunk.next <= next {
-                break;
-            }
-            next = chunk.next;
-            for stored in chunk.batches {
-                if let Some(open) = self.open.front()
-                    && open.batch.batch == stored.bytes
-                {
-                    (self.sent.stored, self.sent.last) = (open.batch.sequence + 1, stored.lsn);
-                    self.open.pop_front();
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
 /// Adds a unique marker to a batch. The marker uses the publish time field, which readers receive as the append time instead.
 fn marked(batch: Bytes, query: u128, epoch: u32, sequence: u64) -> Bytes {
     let seconds = (query as i64) ^ (i64::from(epoch) << 32);
-    let mark = prost_types::Timestamp { seconds, nanos: (sequence % 1_000_000_000) as i32 };
+    let mark = prost_types::Timestamp { seconds, nanos: (sequence % MARKED_SEQUENCES) as i32 };
     let mark = BatchedRecord { publish_time: Some(mark), ..BatchedRecord::default() };
     // Concatenating two protobuf messages merges their fields.
     let mut batch = BytesMut::from(batch);
     batch.extend_from_slice(&mark.encode_to_vec());
     batch.freeze()
+}
+
+/// Returns the epoch and the sequence number in a batch's marker, if this query has marked it.
+fn marker(batch: &StoredBatch, query: u128) -> Option<(u32, u64)> {
+    let mark = BatchedRecord::decode(batch.bytes.clone()).ok()?.publish_time?;
+    let (epoch, sequence) = (mark.seconds ^ (query as i64), u64::try_from(mark.nanos).ok()?);
+    (epoch as u32 == 0 && sequence < MARKED_SEQUENCES).then_some(((epoch >> 32) as u32, sequence))
 }

@@ -99,8 +99,8 @@ async fn main_loop<R: Read>(
     let mut permit = quiesce.step().await;
     let mut run = Run::begin_with(start, operator, hooks).await?;
     drop(replay);
-    let mut feed = run.feed()?;
-    feed.obey(hold);
+    let (mut feed, link) = (run.feed()?, run.table_link().unwrap_or_default());
+    feed.obey(hold.clone());
     // The run is healthy once it has passed the row at which the previous run stopped, or has no work left.
     let mut unproven_until = Some(read_before.max(stats.status().read));
     let mut deleted: Option<Vec<ShardId>> = None;
@@ -109,9 +109,13 @@ async fn main_loop<R: Read>(
         run.advance().await?;
     }
     while !run.is_finished() {
+        if run.check_capacity().await {
+            feed = run.feed()?;
+            feed.obey(hold.clone());
+        }
         let has_more = run.input().fetch(&mut feed).await?;
-        let has_rows = run.input().has_batches();
-        if has_rows || run.is_due() {
+        let has_rows = run.input().has_records();
+        if run.input().has_batches() || run.is_due() || run.has_table_work() {
             run.advance().await?;
         }
         if let Some((shard, gap)) = run.input().take_gap() {
@@ -140,10 +144,14 @@ async fn main_loop<R: Read>(
             }
         }
         let lacks_memory = run.input().lacks_memory();
-        let has_input = !run.input().is_empty() || (feed.has_found() && !lacks_memory);
-        let rest = if has_input { None } else { run.rest().await? };
-        if unproven_until.take_if(|read| !(is_busy || lacks_memory) || stats.status().read > *read).is_some()
-        {
+        let has_input =
+            !run.input().is_empty() || (feed.has_found() && !lacks_memory && !run.input().waits_for_table());
+        // The next commit of a table is journalled while the results of this one are sent.
+        let commits_again =
+            run.has_statements() && (run.has_table_work() || (feed.has_unread() && !lacks_memory));
+        let rest = if has_input || commits_again { None } else { run.rest().await? };
+        let has_work = is_busy || lacks_memory || run.input().is_open();
+        if unproven_until.take_if(|read| !has_work || stats.status().read > *read).is_some() {
             stats.set_healthy();
         }
         if let Some(failure) =
@@ -151,6 +159,7 @@ async fn main_loop<R: Read>(
         {
             return run.end().await.and(Err(failure));
         }
+        let is_busy = is_busy || commits_again || run.has_table_work();
         let next = rest.into_iter().chain(run.due()).min();
         drop(permit);
         let is_stopped = tokio::select! {
@@ -162,6 +171,7 @@ async fn main_loop<R: Read>(
             }
             () = ready(()), if is_busy => false,
             ready = run.input().ready(&mut feed) => ready.map(|()| false)?,
+            () = link.woken() => false,
             () = view_reads.arrival() => false,
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => false,
         };

@@ -61,8 +61,12 @@ pub(crate) enum KeyKind {
     Totals = b't' as isize,
     /// The fields that the records have had.
     Fields = b'f' as isize,
+    /// The [progress](crate::follow::Progress) through the tables that the query follows.
+    Follow = b'b' as isize,
     /// The watermark.
     Clock = b'c' as isize,
+    /// A fact about the echoes or the change log of a table.
+    Table = b'l' as isize,
     /// An entry of the operator's state.
     State = b's' as isize,
 }

@@ -1,14 +1,18 @@
 //! The last state of a view whose query does not run.
 
-use crate::compute::run_blocking;
+use crate::compute::run_short;
 use crate::counters;
+use crate::engine::row_snapshot::RowSnapshot;
 use crate::engine::{Context, Operator, Query, RowSet};
 use crate::failure::Failure;
+use crate::follow::Progress;
 use crate::journal::Journal;
 use crate::memory::{StateMemory, snapshot_limit};
 use crate::recovery::{Recovered, recover};
+use crate::result_writer::last_stored;
+use crate::state_table::{KeyKind, StateTable};
 use crate::status::Status;
-use hstream_store::{LogStore, Lsn, ShardId, StoreError};
+use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId, StoreError};
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -17,7 +21,11 @@ use tokio::sync::Mutex;
 pub struct StoppedView {
     operator: Arc<Mutex<Box<dyn Operator>>>,
     status: Status,
+    journal: ShardId,
     journal_tail: Lsn,
+    /// The state apart from that of the operator.
+    table: StateTable,
+    progress: Progress,
     _memory: StateMemory,
 }
 
@@ -53,7 +61,15 @@ impl StoppedView {
         let Recovered { table, operator, memory, .. } = recovered?;
         let mut status = Status { held_bytes: table.bytes() + operator.held_bytes(), ..Status::default() };
         counters::restore(&mut status, &table);
-        Ok(StoppedView { operator: Arc::new(Mutex::new(operator)), status, journal_tail, _memory: memory })
+        Ok(StoppedView {
+            operator: Arc::new(Mutex::new(operator)),
+            status,
+            journal_tail,
+            progress: Progress::of(&table),
+            journal,
+            table,
+            _memory: memory,
+        })
     }
 
     /// Returns the counters of the view and the size of its state.
@@ -61,9 +77,38 @@ impl StoppedView {
         &self.status
     }
 
+    /// Internal. Returns whether a view with this many uses of followed tables has all their initial rows, and only whole commits.
+    #[doc(hidden)]
+    pub fn is_complete(&self, uses: usize) -> bool {
+        self.progress.is_complete(uses)
+    }
+
     /// Returns the last LSN of the journal that the state includes.
     pub fn journal_tail(&self) -> Lsn {
         self.journal_tail
+    }
+
+    /// Internal. Returns the first batch of a table's change log that the rows do not reflect. It is unknown until the table runs
+    /// again if its last commit is incomplete, or may be missing from the log.
+    ///
+    /// # Errors
+    /// The store failed.
+    #[doc(hidden)]
+    pub async fn log_position(&self, log: &dyn LogStore, shard: ShardId) -> Result<Option<Lsn>, Failure> {
+        if self.operator.lock().await.is_busy() {
+            return Ok(None);
+        } else if let Some(sent) = self.table.get(&KeyKind::Results.shard(shard)) {
+            return Ok(last_stored(sent.clone()).map(|last| last + 1));
+        }
+        // The next run begins the log with these rows.
+        log.catch_up(&[self.journal]).await?;
+        Ok((log.tail(self.journal)? == self.journal_tail).then_some(FIRST_LSN))
+    }
+
+    /// Internal. Returns the rows of a table.
+    #[doc(hidden)]
+    pub async fn rows(&self) -> Option<Arc<dyn RowSnapshot>> {
+        self.operator.lock().await.rows()
     }
 
     /// Evaluates `SELECT … FROM view`, as [`Operator::snapshot`] does.
@@ -77,6 +122,6 @@ impl StoppedView {
         max_bytes: usize,
     ) -> Result<Box<dyn RowSet>, Failure> {
         let operator = self.operator.clone().lock_owned().await;
-        run_blocking(move || operator.snapshot(&select, &context, snapshot_limit(max_bytes))).await
+        run_short(move || operator.snapshot(&select, &context, snapshot_limit(max_bytes))).await
     }
 }

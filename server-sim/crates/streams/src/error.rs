@@ -236,6 +236,17 @@ classes! {
     QueryNeedsUpgrade => InvalidArgument, QueryInvalidSql as QUERY_NEEDS_UPGRADE, "QueryNeedsUpgrade";
     /// The SQL engine has failed.
     QueryEngineFailed => InvalidArgument, QueryInvalidSql as QUERY_ENGINE_FAILED, "QueryEngineFailed";
+    /// A statement changes a table that does not exist.
+    TableNotFound => InvalidArgument, QueryInvalidSql as TABLE_NOT_FOUND, "TableNotFound";
+    /// A new row has the primary key of an existing one.
+    DuplicateKey => InvalidArgument, QueryInvalidSql as DUPLICATE_KEY, "DuplicateKey";
+    /// A `NOT NULL` column would be NULL.
+    NullViolation => InvalidArgument, QueryInvalidSql as NULL_VIOLATION, "NullViolation";
+    /// A statement would change a row twice.
+    CardinalityViolation => InvalidArgument, QueryInvalidSql as CARDINALITY_VIOLATION, "CardinalityViolation";
+
+    /// A statement waits for its outcome, and its table has stopped.
+    TableNotRunning => FailedPrecondition, QueryNotRunning as TABLE_NOT_RUNNING, "TableNotRunning";
 }
 
 impl ServerError {

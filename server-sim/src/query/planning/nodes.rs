@@ -7,7 +7,7 @@ use crate::query::definitions::capability::SqlCapability;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::release::StoredRelease;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::{FeatureNames, Release};
+use hstream_query::internal::{FeatureNames, Release, feature};
 
 impl Queries {
     /// Lists the present nodes whose published capabilities fail a test. A node that is starting has those of its last session.
@@ -66,6 +66,28 @@ impl Queries {
     /// Lists the present nodes with SQL that lack one of these features.
     pub(super) fn nodes_without(&self, features: &FeatureNames) -> Vec<NodeId> {
         self.nodes_lacking(|known| !known.sql || features.is_subset(&known.features))
+    }
+
+    /// Checks that a table can take a statement that waits for its outcome. `owner` is its node, unless that is this one.
+    ///
+    /// # Errors
+    /// [`Class::QueryNeedsUpgrade`].
+    pub(crate) fn check_outcomes(&self, table: &Definition, owner: Option<NodeId>) -> Result<()> {
+        if table.has_echoes && owner.is_none() {
+            return Ok(());
+        }
+        let mut nodes =
+            self.nodes_lacking(|known| !known.sql || known.features.contains(feature::OUTCOMES.0));
+        // Placement already keeps such a table from the nodes that have joined since.
+        nodes.retain(|node| !table.has_echoes || Some(*node) == owner);
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        let text = format!(
+            "the statement was not applied, because it waits for its outcome; upgrade these nodes, which run an earlier release: {}",
+            Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ")
+        );
+        Err(ServerError::new(Class::QueryNeedsUpgrade, text))
     }
 
     /// Returns those of the features that all present nodes with SQL have.

@@ -4,10 +4,13 @@ use super::cause::Cause;
 use super::context::Context;
 use super::error::SqlError;
 use super::row_set::{EncodedRows, RowSet};
+use super::row_snapshot::RowSnapshot;
 use super::statement::Query;
 use super::step::{Rows, ShardProgress, Step};
+use super::table_operator::TableOperator;
 use super::watcher::{Holdup, Watcher};
 use bytes::Bytes;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A running query.
@@ -69,8 +72,19 @@ pub trait Operator: Send {
         EncodedRows::boxed(self.select(select)?, max_bytes)
     }
 
+    /// Internal. Returns the current rows of a table. The operator must not be busy.
+    #[doc(hidden)]
+    fn rows(&self) -> Option<Arc<dyn RowSnapshot>> {
+        None
+    }
+
     /// Tells the operator about its source shards. The runtime calls this before each step.
     fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
+
+    /// Internal. Tells the operator whether a commit of a table, or the table's initial rows, will be incomplete after the next
+    /// step. The runtime calls this before each step.
+    #[doc(hidden)]
+    fn observe_commit(&mut self, _is_open: bool) {}
 
     /// Returns the largest number of rows for the next step. An operator lowers it if one row causes many results.
     ///
@@ -114,6 +128,12 @@ pub trait Operator: Send {
     /// A large part is read in several calls, so the order must stay the same until the next step.
     fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
 
+    /// Internal. Returns the further methods of an operator that maintains a table. A copy of a table has none.
+    #[doc(hidden)]
+    fn table(&mut self) -> Option<&mut dyn TableOperator> {
+        None
+    }
+
     /// Internal. Returns the watcher that sees the rows of each step, if there is one.
     #[doc(hidden)]
     fn watcher(&mut self) -> Option<&mut dyn Watcher> {
@@ -123,6 +143,13 @@ pub trait Operator: Send {
     /// Internal. Returns the reason why results wait although no records are unread.
     #[doc(hidden)]
     fn holdup(&mut self) -> Option<Holdup> {
+        None
+    }
+
+    /// Internal. Returns the failures that affect the current rows of a view: each reason, its number of rows, and one message.
+    /// Returns `None` if the operator does not track them.
+    #[doc(hidden)]
+    fn current_failures(&self) -> Option<Vec<(String, u64, String)>> {
         None
     }
 

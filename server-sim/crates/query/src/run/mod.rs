@@ -1,43 +1,40 @@
 //! One run of a query. It resumes where the previous run stopped and writes each result exactly once.
 
-use crate::compute::{Computed, ErrorPolicy, compute, run_blocking, step_cancelled};
+mod compaction;
+mod full_table;
+mod table;
+
+use crate::compute::{Computed, ErrorPolicy, compute, run_blocking, run_short, step_cancelled};
 use crate::counters;
+use crate::engine::change_class::Classifier;
 use crate::engine::table::Partitioner;
 use crate::engine::{Operator, Output, RowError, Step};
 use crate::failure::Failure;
 use crate::feed::Feed;
-use crate::input::Input;
+use crate::follow::{FollowedTable, Progress};
+use crate::input::{Input, StepInput};
 use crate::journal::{Change, Entry, Journal};
 use crate::journal_positions::advance;
-use crate::memory::{StateMemory, step_limit};
+use crate::memory::StateMemory;
 use crate::positions::Positions;
 use crate::quiesce::QuiesceGate;
 use crate::recovery::{Recovered, recover};
 use crate::results::{Kind, Results, Shards, partitioned};
 use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable, stored_number};
 use crate::status::QueryStats;
+use crate::table::TableHooks;
 use crate::watched_fields;
 use bytes::Bytes;
+use full_table::Growth;
 use futures::future::{BoxFuture, join};
 use hstream_store::memory::scaled;
-use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId, StoredBatch};
+use hstream_store::{LogStore, Lsn, ShardId, StoredBatch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use table::TableRun;
 use tokio::time::Instant;
 
-/// Bytes by which the journal may outgrow the state before compaction starts.
-const SLACK_BYTES: usize = if cfg!(test) { 512 } else { 1 << 20 };
-/// The same allowance for the number of changes, relative to the number of state entries.
-const SLACK_CHANGES: usize = if cfg!(test) { 64 } else { 1 << 18 };
-/// Bytes that one compaction round rewrites. It rewrites more if the preceding step changed more entries than that covers.
-const REWRITE_BYTES: usize = 256 << 10;
-/// A round that has rewritten this much begins no further part.
-const MAX_REWRITE_BYTES: usize = 64 << 20;
-/// Memory of a change besides its key and value.
-const CHANGE_OVERHEAD_BYTES: usize = size_of::<Change>() + 32;
-/// Minimum interval between trims, unless the journal has too many changes.
-const TRIM_INTERVAL: Duration = if cfg!(test) { Duration::from_millis(3) } else { Duration::from_secs(10) };
 /// Delay before journalling positions that produced no results. Reading those rows again is harmless.
 const POSITION_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// The steps of one stored batch share a journal entry up to this size. Beyond it, the journal records a position within the batch.
@@ -87,6 +84,12 @@ pub struct RunHooks {
     pub source_log: Option<SourceLog>,
     /// Set if the results are changes of a table with several shards.
     pub partitioner: Option<Partitioner>,
+    /// Set if the operator maintains a table.
+    pub table: Option<TableHooks>,
+    /// With it, a table that reaches a memory limit stops growing instead of failing.
+    pub classifier: Option<Classifier>,
+    /// Each use of a table whose log is among the sources. Their order is part of the stored state.
+    pub followed: Vec<FollowedTable>,
 }
 
 impl std::fmt::Debug for RunHooks {
@@ -103,6 +106,8 @@ pub struct Run {
     journal: Journal,
     results: Results,
     partitioner: Option<Partitioner>,
+    table_run: Option<TableRun>,
+    growth: Option<Growth>,
     table: StateTable,
     /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
@@ -138,11 +143,15 @@ impl Run {
     }
 
     pub(crate) async fn begin_with(
-        start: RunStart,
+        mut start: RunStart,
         operator: Box<dyn Operator>,
         hooks: RunHooks,
     ) -> Result<Run, Failure> {
+        hooks.table.iter().for_each(|table| start.results.clone_from(&table.own_stream));
         let (mut journal, mut results, opening) = open(&start).await?;
+        results.set_change_log(
+            hooks.table.as_ref().and_then(|table| Some((table.link.wanted_log()?, table.hidden.clone()))),
+        );
         let RunStart { log, sources, dead_letters, figures: stats, standstill: quiesce, .. } = start;
         let dead_letter_query = dead_letters.map(|dead_letters| dead_letters.query);
         let Recovered { table, mut operator, memory, obsolete, parts, counts } =
@@ -159,6 +168,10 @@ impl Run {
         };
         let mut input = Input::new(log, sources, table.number(&KeyKind::Clock.key(&[])).unwrap_or(0));
         input.seek(&table.positions());
+        if hooks.classifier.is_some() {
+            input.start_small();
+        }
+        input.follow(hooks.followed, Progress::of(&table), &stats).await?;
         let errors = Arc::new(ErrorPolicy { dead_letter_query, reported: table.reported() });
         {
             let mut status = stats.status();
@@ -172,6 +185,8 @@ impl Run {
             journal,
             results,
             partitioner: hooks.partitioner,
+            table_run: None,
+            growth: hooks.classifier.map(|classifier| Growth::new(classifier, &stats)),
             table,
             operator: Some(operator),
             memory: memory.into_running(),
@@ -186,6 +201,9 @@ impl Run {
             pending,
         };
         run.send().await?;
+        if let Some(table) = hooks.table {
+            run.begin_table(table, start.journal).await?;
+        }
         Ok(run)
     }
 
@@ -196,16 +214,15 @@ impl Run {
 
     /// Returns whether the run has processed this batch.
     pub fn has_read(&self, shard: ShardId, lsn: Lsn) -> bool {
-        self.input.positions().get(&shard).is_none_or(|next| next.batch > lsn)
-    }
-
-    pub(crate) fn input(&mut self) -> &mut Input {
-        &mut self.input
+        self.reader().positions().get(&shard).is_none_or(|next| next.batch > lsn)
     }
 
     /// Opens a feed at the current positions.
     pub(crate) fn feed(&mut self) -> Result<Feed, Failure> {
-        self.input.feed(self.operator.as_deref().ok_or_else(step_cancelled)?)
+        let operator = self.operator.take().ok_or_else(step_cancelled)?;
+        let feed = self.input().feed(&*operator);
+        self.operator = Some(operator);
+        feed
     }
 
     /// Whether the operator has work left from earlier rows.
@@ -213,9 +230,14 @@ impl Run {
         self.operator.as_ref().is_some_and(|operator| operator.is_busy())
     }
 
+    /// Whether the results reflect all rows so far, and only whole commits of tables.
+    pub(crate) fn is_settled(&self) -> bool {
+        !self.is_busy() && !self.input.is_open()
+    }
+
     /// When the operator next needs a step even without rows.
     pub(crate) fn due(&mut self) -> Option<Instant> {
-        self.input.next_step(self.operator.as_deref()?)
+        self.next_poll().or_else(|| self.input.next_step(self.operator.as_deref()?))
     }
 
     pub(crate) fn is_due(&mut self) -> bool {
@@ -246,7 +268,7 @@ impl Run {
         read: impl FnOnce(&dyn Operator) + Send + 'static,
     ) -> Result<(), Failure> {
         let operator = self.operator.take().ok_or_else(step_cancelled)?;
-        let inspected = run_blocking(move || {
+        let inspected = run_short(move || {
             read(&*operator);
             Ok(operator)
         });
@@ -269,16 +291,25 @@ impl Run {
 
     /// Processes the next rows of the input, if there are any, and journals the outcome as one entry.
     pub(crate) async fn advance(&mut self) -> Result<(), Failure> {
+        self.obey_wanted_log().await?;
         let mut entry = Entry::default();
         let mut bytes = self.add_step(&mut entry).await?;
-        while self.input.is_within_batch()
+        while self.reader().is_within_batch()
             && bytes < scaled(MAX_SHARED_ENTRY_BYTES)
             && !self.is_busy()
             && !self.is_finished()
         {
             bytes += self.add_step(&mut entry).await?;
         }
-        if entry.results.is_empty() && entry.changes.is_empty() {
+        self.add_statements(&mut entry).await?;
+        self.commit(entry).await
+    }
+
+    /// Journals the outcome of some steps, unless they have changed nothing.
+    async fn commit(&mut self, mut entry: Entry) -> Result<(), Failure> {
+        self.add_log_batches(&mut entry);
+        if entry.results.is_empty() && entry.changes.is_empty() && !self.may_be_fenced() {
+            self.note_journalled()?;
             return self.rest().await.map(drop);
         }
         self.write(entry).await
@@ -286,18 +317,45 @@ impl Run {
 
     /// Runs one step of the operator and adds its outcome to `entry`. Returns the number of added bytes.
     async fn add_step(&mut self, entry: &mut Entry) -> Result<usize, Failure> {
-        let operator = self.operator.take().ok_or_else(step_cancelled)?;
-        let input = self.input.take(&*operator);
+        if self.is_full() {
+            return self.add_full_step(entry).await;
+        }
+        let operator = self.operator.as_deref_mut().ok_or_else(step_cancelled)?;
+        let input = self.input.take(operator);
+        operator.observe_commit(self.input.is_open());
+        self.add_step_with(input, entry).await
+    }
+
+    async fn add_step_with(&mut self, mut input: StepInput, entry: &mut Entry) -> Result<usize, Failure> {
         let shards: BTreeSet<ShardId> = input.slices.iter().map(|slice| slice.fetched.shard).collect();
         let watermark_ms = input.watermark_ms;
+        if !self.prepare_table_step(&mut input, entry).await? {
+            self.pend_positions(shards);
+            self.count(0, 0, Vec::new());
+            return Ok(0);
+        }
+        let operator = self.operator.take().ok_or_else(step_cancelled)?;
         let computed = compute(operator, input, self.errors.clone()).await?;
         self.input.adapt(computed.read, &computed.step);
-        // This comes before the journal, which therefore holds only state that has fitted.
-        self.memory.resize(computed.operator.held_bytes()).await?;
+        self.add_computed(computed, shards, watermark_ms, entry).await
+    }
+
+    /// Takes the operator back after a step that has read these shards. Returns the number of bytes that it adds to `entry`.
+    async fn add_computed(
+        &mut self,
+        computed: Computed,
+        shards: BTreeSet<ShardId>,
+        watermark_ms: u64,
+        entry: &mut Entry,
+    ) -> Result<usize, Failure> {
+        // This comes before the journal, which therefore holds only state that has fitted. A table keeps its last step.
+        if self.growth.is_none() {
+            self.memory.resize(computed.operator.held_bytes()).await?;
+        }
         let Computed { operator, read, step: Step { results, changes, mut dropped }, dead_letters } =
             computed;
         self.operator = Some(operator);
-        let (mut bytes, mut written) = (0, 0);
+        let (mut bytes, mut written) = (self.add_effects(entry, &mut dropped).await?, 0);
         let results = match self.partitioner.clone().filter(|_| !results.is_empty()) {
             Some(partitioner) => run_blocking(move || Ok(partitioned(results, &partitioner))).await?,
             None => vec![(Kind::Results, results)],
@@ -320,8 +378,9 @@ impl Run {
             self.pend(KeyKind::Clock.key(&[]), Some(stored_number(watermark_ms)));
         }
         self.pend_positions(shards);
+        self.input.take_progress().into_iter().for_each(|(key, value)| self.pend(key, value));
         self.count(read, written, dropped);
-        if !self.is_busy() {
+        if self.is_settled() {
             self.stats.note_initial_results();
         }
         self.note_observations();
@@ -337,9 +396,17 @@ impl Run {
 
     /// Records that batches were trimmed or lost before they were read. They count as dropped.
     pub fn miss(&mut self, shard: ShardId, from: Lsn, to: Lsn) {
+        if self.is_full() {
+            self.input().skip(shard, from, to);
+        }
+        // The table counts the gap when its positions reach it.
+        if self.has_backlog() {
+            return self.note_skipped_input();
+        }
         let Some(error) = self.input.skip(shard, from, to) else { return };
         self.pend_positions([shard]);
         self.count(0, 0, vec![error]);
+        self.note_skipped_input();
     }
 
     /// Sends the pending results.
@@ -348,7 +415,8 @@ impl Run {
     /// See [`Failure`].
     pub async fn send(&mut self) -> Result<(), Failure> {
         let forgotten = self.results.send().await?;
-        self.renumber(forgotten).await
+        self.renumber(forgotten).await?;
+        self.note_sent()
     }
 
     /// Performs deferred work while the run is idle. Returns when to call it again.
@@ -415,9 +483,13 @@ impl Run {
         let (written, sent) = join(self.journal.append(&entry), self.results.send()).await;
         let (lsn, forgotten) = (written?, sent?);
         self.take_in(&entry);
+        self.note_sent()?;
         self.results.add(lsn, entry.results);
         self.renumber(forgotten).await?;
-        self.make_room(entry.changes.len()).await
+        self.note_journalled()?;
+        let last = self.journal.last();
+        self.make_room(entry.changes.len()).await?;
+        if self.journal.last() == last { Ok(()) } else { self.note_journalled() }
     }
 
     fn take_in(&mut self, entry: &Entry) {
@@ -433,95 +505,6 @@ impl Run {
 
     async fn renumber(&mut self, forgotten: Vec<ShardId>) -> Result<(), Failure> {
         renumber(&mut self.journal, &mut self.results, &mut self.table, forgotten).await
-    }
-
-    /// Compacts the journal: rewrites the oldest table parts and trims the entries before them. The amount of work scales with
-    /// `changed`, the number of entries that the last step changed.
-    async fn make_room(&mut self, changed: usize) -> Result<(), Failure> {
-        let Some(operator) = &self.operator else { return Ok(()) };
-        let known = self.table.bytes() + operator.held_bytes();
-        self.stats.status().held_bytes = known;
-        let has_too_many = self.journal.changes() >= 2 * self.counts.iter().sum::<usize>() + SLACK_CHANGES;
-        if !has_too_many && self.journal.len() < 2 * known + SLACK_BYTES {
-            return Ok(());
-        }
-        // Until the next trim no part is written twice.
-        let mut oldest: Vec<(Lsn, u32)> =
-            self.parts.iter().copied().zip(0..).filter(|(at, _)| *at <= self.trimmed_at).collect();
-        if oldest.is_empty() && !has_too_many && self.trimmed.elapsed() < TRIM_INTERVAL {
-            return Ok(());
-        }
-        oldest.sort_unstable();
-        let (mut entry, mut bytes, mut rewritten) = (Entry::default(), 0, 0);
-        for &(_, part) in &oldest {
-            if bytes > REWRITE_BYTES && (entry.changes.len() >= changed || bytes > scaled(MAX_REWRITE_BYTES))
-            {
-                break;
-            }
-            let (changes, count) = self.copy_part(part, 0);
-            self.counts.get_mut(part as usize).into_iter().for_each(|known| *known = count);
-            rewritten += 1;
-            if changes.len() < count {
-                self.rewrite_in_pieces(part, changes).await?;
-                break;
-            }
-            entry.parts.push(part);
-            let size = |change: &Change| change.key.len() + change.value.as_ref().map_or(0, Bytes::len);
-            bytes += changes.iter().map(size).sum::<usize>();
-            entry.changes.extend(changes);
-        }
-        let is_due = self.trimmed.elapsed() >= TRIM_INTERVAL || (has_too_many && rewritten == oldest.len());
-        if !entry.parts.is_empty() {
-            let lsn = self.journal.append(&entry).await?;
-            for part in entry.parts {
-                self.parts.get_mut(part as usize).into_iter().for_each(|at| *at = lsn);
-            }
-        }
-        if is_due && !self.quiesce.keeps_journals() {
-            (self.trimmed, self.trimmed_at) = (Instant::now(), self.journal.last());
-            let needed = self.parts.iter().copied().chain(self.results.oldest()).min();
-            self.journal.trim(needed.unwrap_or(FIRST_LSN)).await?;
-        }
-        Ok(())
-    }
-
-    /// Copies the entries of a part from the index `first` on, as many as one journal entry should hold. Also returns the number
-    /// of all its entries.
-    fn copy_part(&self, part: u32, first: usize) -> (Vec<Change>, usize) {
-        // It is a fraction of the memory limit, so a part has few pieces.
-        let max_bytes = if cfg!(test) { 256 } else { step_limit(2 << 30) / 4 };
-        let (mut changes, mut bytes, mut count) = (Vec::new(), 0, 0);
-        let mut add = |prefix: &[u8], key: &[u8], value: &[u8]| {
-            if count >= first && bytes < max_bytes {
-                bytes += CHANGE_OVERHEAD_BYTES + key.len() + value.len();
-                changes.push(Change {
-                    key: [prefix, key].concat().into(),
-                    value: Some(Bytes::copy_from_slice(value)),
-                });
-            }
-            count += 1;
-        };
-        self.table.part(part).for_each(|(key, value)| add(&[], key, value));
-        if let Some(operator) = &self.operator {
-            operator.part(part, &mut |key, state| add(&[KeyKind::State as u8], key, state));
-        }
-        (changes, count)
-    }
-
-    /// Rewrites a large part as ordinary changes, which repeat the current values. A crash in between therefore loses nothing.
-    /// A later run does not recognise the rewrite, and repeats it before it trims.
-    async fn rewrite_in_pieces(&mut self, part: u32, mut changes: Vec<Change>) -> Result<(), Failure> {
-        let (mut first_lsn, mut written) = (None, 0);
-        while !changes.is_empty() {
-            written += changes.len();
-            let lsn = self.journal.append(&Entry { changes, ..Entry::default() }).await?;
-            first_lsn.get_or_insert(lsn);
-            changes = self.copy_part(part, written).0;
-        }
-        if let Some((at, lsn)) = self.parts.get_mut(part as usize).zip(first_lsn) {
-            *at = lsn;
-        }
-        Ok(())
     }
 }
 

@@ -1,0 +1,74 @@
+//! The interface between the run of a table and its operator.
+
+use super::error::SqlError;
+use super::step::Output;
+use super::table_statement::{Applied, TableStatement};
+use crate::change_log::{ChangeBuffer, RowChange};
+use bytes::Bytes;
+
+/// The further methods of an [`Operator`](super::Operator) that maintains a table.
+///
+/// A commit can end only after a step that leaves the operator without [work](super::Operator::is_busy).
+pub trait TableOperator {
+    /// Sets whether the operator records the changes of its rows. At first it does not.
+    fn record_changes(&mut self, records: bool);
+
+    /// Takes the effects since the last call. The run calls it after each step.
+    fn take_effects(&mut self) -> Effects;
+
+    /// Applies a statement in memory, whole or not at all. The operator is not busy before the call.
+    ///
+    /// After one or more statements, the run calls [`Operator::step`](super::Operator::step) without rows. That step must yield
+    /// all their echoes, and enough state changes for a restored operator to complete them.
+    ///
+    /// # Errors
+    /// The statement has failed and has changed nothing. The table continues.
+    fn execute(&mut self, statement: &TableStatement, execution: &Execution<'_>)
+    -> Result<Applied, SqlError>;
+
+    /// Returns the size of the old and new rows that statements have changed since the last step.
+    fn uncommitted_bytes(&self) -> usize;
+
+    /// Returns the record for the table's own stream that sets the new row of a recorded change, or deletes its old row.
+    ///
+    /// # Errors
+    /// The row cannot be decoded.
+    fn echo(&self, change: RowChange<'_>) -> Result<Output, SqlError>;
+
+    /// Like [`Operator::restore`](super::Operator::restore), for changes in the order of the journal. `None` deletes the entry.
+    /// Returns whether the key existed.
+    ///
+    /// # Errors
+    /// The entry cannot be decoded.
+    fn replay(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError>;
+}
+
+/// The inputs and limits of one execution of a statement.
+#[derive(Debug, Clone, Copy)]
+pub struct Execution<'a> {
+    /// The rows of each of [`TableStatement::reads`], as encoded `google.protobuf.Struct`s.
+    pub inputs: &'a [Vec<Bytes>],
+    /// Whether the caller may read the table. Otherwise an error must quote no stored value.
+    pub shows_values: bool,
+    /// The time of the changes, in milliseconds since the Unix epoch.
+    pub time_ms: u64,
+    /// The statement fails if the rows would grow by more bytes.
+    pub max_growth: usize,
+    /// The statement fails if the record of one echo is larger.
+    pub max_echo_bytes: usize,
+    /// The statement fails if the old and new rows that it changes in one step are larger together.
+    pub max_changed_bytes: usize,
+    /// The statement fails if the rows of `RETURNING` are larger together.
+    pub max_returned_bytes: usize,
+}
+
+/// The effects of steps and statements, apart from the state changes.
+#[derive(Debug, Default)]
+pub struct Effects {
+    /// The recorded changes, also each row that a truncation removes. The old row of each is the previous new row of its key.
+    pub changes: ChangeBuffer,
+    /// The records that repeat the effects of statements in the table's own stream, in order.
+    pub echoes: Vec<Output>,
+    /// The indexes of the echoes that are truncate records, in order.
+    pub truncations: Vec<usize>,
+}

@@ -1,0 +1,106 @@
+//! `INSERT`, `UPDATE`, `DELETE` and `TRUNCATE` that wait for their outcome. The owner of the table applies them.
+//!
+//! A statement is tried again only after a refusal that proves that it was not applied.
+
+use super::change_reads::read_inputs;
+use super::outcome::{Reply, Returned};
+use crate::audit::Entry;
+use crate::auth::Right;
+use crate::cluster::ownership::Kind;
+use crate::error::{Class, Code, Result, ServerError};
+use crate::node_state::access::Access;
+use crate::operations::query::queries;
+use crate::query::SqlText;
+use crate::routing::call::Call;
+use hstream_query::engine::Command;
+use hstream_query::internal::{Applied, StatementRequest, TableStatement};
+use hstreamdb_proto::extension::{EXECUTE, ExecuteRequest};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Maximum wait for the owner to begin a statement.
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// Delay before the next attempt while the table moves or changes.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// Runs the statement that `text` was parsed to, and adds its row count to the audit `entry`.
+pub(super) async fn run(
+    node: &Access,
+    call: &Call,
+    mut statement: TableStatement,
+    text: SqlText<'_>,
+    entry: &mut Entry,
+) -> Result<Reply> {
+    let deadline = Instant::now() + BEGIN_TIMEOUT;
+    loop {
+        match attempt(node, call, statement, text, entry, deadline).await {
+            Ok(Some(reply)) => return Ok(reply),
+            Ok(None) if Instant::now() < deadline => {}
+            Err(error) if Instant::now() < deadline && call.try_reroute(&error) => {}
+            Ok(None) => return Err(table_changed()),
+            Err(error) => return Err(error),
+        }
+        sleep(RETRY_DELAY).await;
+        statement = Box::pin(parse_again(node, text)).await?;
+    }
+}
+
+/// Returns `None` if the statement was bound with an outdated definition of its table.
+async fn attempt(
+    node: &Access,
+    call: &Call,
+    statement: TableStatement,
+    text: SqlText<'_>,
+    entry: &mut Entry,
+    deadline: Instant,
+) -> Result<Option<Reply>> {
+    let queries = &node.stream(Right::Write, &statement.table)?.queries;
+    let shows_values = match node.caller().check(Right::Read, &statement.table) {
+        Err(denied) if statement.returning.is_some() || statement.reads_table => return Err(denied),
+        checked => checked.is_ok(),
+    };
+    let Some(table) = queries.table_of_stream(&statement.table) else { return Ok(None) };
+    let owner = call.other_owner(node, Kind::Query, &table.id).await.map_err(not_begun)?;
+    queries.check_outcomes(&table, owner.map(|owner| owner.node))?;
+    if let Some(owner) = owner {
+        let (sql, parameters) = (text.text.to_owned(), text.parameters.to_owned());
+        let request = ExecuteRequest { sql, parameters, ..ExecuteRequest::default() };
+        return call.forward(node, owner, EXECUTE, request).await.map(Reply::from_response).map(Some);
+    }
+    let (columns, reads_begun) = (statement.returning.clone(), Instant::now());
+    let mut read = read_inputs(node, &statement).await.map_err(not_begun)?;
+    let inputs = std::mem::take(&mut read.rows);
+    let request = StatementRequest { statement, inputs, shows_values };
+    let warning = queries.backlog_warning(&table);
+    let applied = queries.change_table(&table, request, deadline + reads_begun.elapsed()).await?;
+    Ok(applied.map(|Applied { row_count, rows, is_truncation }| {
+        entry.add("rows", row_count);
+        Reply::applied(shows_values.then_some(row_count), columns.map(|columns| Returned { columns, rows }))
+            .with_warnings(read.warnings)
+            .with_warnings(warning.or_else(|| queries.backlog_warning(&table)).filter(|_| !is_truncation))
+    }))
+}
+
+async fn parse_again(node: &Access, text: SqlText<'_>) -> Result<TableStatement> {
+    queries(node)?.refresh_names().await;
+    match queries(node)?.parse_text(node.caller(), text).await? {
+        (Command::ChangeTable(statement), _) => Ok(statement),
+        _ => Err(table_changed()),
+    }
+}
+
+fn table_changed() -> ServerError {
+    let text = "the statement was not applied, because its table was changed at the same time; try again";
+    ServerError::new(Class::ServerNotAvailable, text)
+}
+
+/// Converts an error that would leave the outcome open, although the statement has not reached its table.
+fn not_begun(error: ServerError) -> ServerError {
+    match (error.class(), error.code()) {
+        (None | Some(Class::ServerNotAvailable), Code::Unavailable) => ServerError::new(
+            Class::ServerNotAvailable,
+            format!("the statement was not applied: {}", error.detail()),
+        ),
+        _ => error,
+    }
+}

@@ -1,0 +1,63 @@
+//! Tests of the server's part in statements that return their outcome, and of the hidden change log.
+
+use crate::lifecycle::{read, refusal, run};
+use crate::with_tokens::{ADMIN, Server};
+use crate::{TIMEOUT, results};
+use hstream_testkit::eventually;
+use hstreamdb::{Client, ErrorKind, plain_row};
+use serde_json::{Value, json};
+
+async fn rows(client: &Client, sql: &str) -> Value {
+    client.execute_query(sql).await.expect(sql).into_iter().map(plain_row).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outcome_needs_a_running_table_and_its_details_need_the_right_to_read() {
+    let server = Server::start("w write:t\n");
+    let (admin, writer) = (server.client(ADMIN).await, server.client("w").await);
+    run(&admin, &["CREATE TABLE t (id INT PRIMARY KEY, n INT)", "INSERT INTO t VALUES (1, 10)"]).await;
+    let (counted, returned) = ("UPDATE t SET n = n + 1", "UPDATE t SET n = n + 1 RETURNING n");
+    assert_eq!(rows(&admin, counted).await, json!([{"row_count": 1}]));
+    assert_eq!(rows(&writer, counted).await, json!([]));
+    for sql in [returned, "DELETE FROM t WHERE n = (SELECT MAX(n) FROM t)", "TRUNCATE other"] {
+        assert_eq!(
+            writer.execute_query(sql).await.expect_err(sql).kind(),
+            ErrorKind::PermissionDenied,
+            "{sql}"
+        );
+    }
+    assert_eq!(rows(&admin, returned).await, json!([{"n": 13}]));
+    assert_eq!(
+        Value::from_iter(results(&admin, "t").await.iter().map(|row| row["n"].clone())),
+        json!([10, 11, 12, 13])
+    );
+    assert!(refusal(&admin, "TRUNCATE other").await.contains("there is no table other"));
+
+    run(&admin, &["PAUSE QUERY t"]).await;
+    let error = admin.execute_query(counted).await.unwrap_err();
+    assert!(error.kind() == ErrorKind::FailedPrecondition && !error.may_have_been_applied(), "{error}");
+    let stored = rows(&admin, "UPDATE t SET n = n * 2 WHERE id = 1").await.to_string();
+    assert!(stored.contains("table t is paused"), "{stored}");
+    run(&admin, &["RESUME QUERY t"]).await;
+    assert_eq!(rows(&admin, returned).await, json!([{"n": 27}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_log_begins_with_the_first_follower_and_is_trimmed_behind_it() {
+    const ROW_BYTES: u64 = 100_000;
+    let server = Server::start("");
+    let admin = server.client(ADMIN).await;
+    let log_bytes = async || {
+        let shown = server.try_http(ADMIN, "GET /v1/queries/t", "").await.unwrap().rest().await;
+        let (_, number) = shown.split_once("\"change_log_bytes\":").expect(&shown);
+        number.split([',', '}']).next().unwrap().parse::<u64>().unwrap()
+    };
+    let insert = |id| format!("INSERT INTO t VALUES ({id}, REPEAT('x', {ROW_BYTES})) WITH (WAIT = TRUE)");
+    run(&admin, &["CREATE TABLE t (id INT PRIMARY KEY, v TEXT)", &insert(1)]).await;
+    assert_eq!(log_bytes().await, 0);
+    run(&admin, &["CREATE VIEW v AS SELECT COUNT(*) AS n FROM t", "PAUSE QUERY v", &insert(2)]).await;
+    assert!(log_bytes().await > ROW_BYTES);
+    run(&admin, &["RESUME QUERY v"]).await;
+    assert_eq!(read(&admin, "v").await.unwrap(), json!([{"n": 2}]));
+    eventually("the log is trimmed", TIMEOUT, async || (log_bytes().await < ROW_BYTES).then_some(())).await;
+}
