@@ -11,7 +11,7 @@ use hstream_server::node::NodeConfig;
 use hstreamdb_proto::annotations::{APPEND_ANNOTATED, AnnotatedBatch, AppendAnnotatedRequest};
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::extension::{
-    APPEND_BATCHES, AppendBatchesRequest, EXECUTE_WITH_PARAMETERS, ExecuteWithParametersRequest,
+    APPEND_BATCHES, AppendBatchesRequest, EXECUTE, EXECUTE_WITH_PARAMETERS, ExecuteWithParametersRequest,
     OPEN_PRODUCER, OpenProducerRequest, PUSH_QUERY, PushQueryRequest, READ_SHARDS, ReadShardsRequest, SELECT,
     SelectRequest, ShardBatch,
 };
@@ -155,8 +155,14 @@ fn value(field: &FieldDescriptor, shard: u64, depth: usize) -> Field {
 
 /// Starts a node with a stream, a subscription, a reader and a record. Also returns the shard id.
 async fn start(dir: &tempfile::TempDir) -> (TestNode, u64) {
-    let tokens =
-        Tokens::new(["owner", "guest name=guest read:open-* write:open-* manage:open-*"].map(str::to_owned));
+    let tokens = Tokens::new(
+        [
+            "owner",
+            "guest name=guest read:open-* write:open-* manage:open-*",
+            "analyst name=analyst read-only",
+        ]
+        .map(str::to_owned),
+    );
     let node = TestNode::start_with(NodeConfig { tokens, ..with_http(dir.path()) }).await;
     let port = node.node.http_address().unwrap();
     for (path, body) in [
@@ -208,7 +214,7 @@ async fn rpcs_neither_reveal_nor_change_a_forbidden_stream() {
     // The streaming extensions and statements with parameters need valid requests, which follow below.
     let mut calls: Vec<(String, Bytes)> = services
         .filter(|method| method.parent_service().name() == "HStreamApi" || !method.is_server_streaming())
-        .filter(|method| method.name() != "ExecuteWithParameters")
+        .filter(|method| !matches!(method.name(), "ExecuteWithParameters" | "Execute"))
         .map(|method| {
             let message = about(&method.input(), shard, 0);
             (
@@ -235,6 +241,7 @@ async fn rpcs_neither_reveal_nor_change_a_forbidden_stream() {
         guest.call(EXECUTE_WITH_PARAMETERS, insert.clone()).await.unwrap_err().code(),
         Code::PermissionDenied
     );
+    calls.push((EXECUTE.into(), insert.clone()));
     calls.push((EXECUTE_WITH_PARAMETERS.into(), insert));
     let (stream_name, producer_name) = ("private-stream".into(), "job".into());
     let open: Bytes = OpenProducerRequest { stream_name, producer_name, instance: 1 }.encode_to_vec().into();
@@ -488,6 +495,33 @@ async fn a_read_by_key_ends_when_its_token_loses_the_right() {
         let ended =
             tokio::time::timeout(DEADLINE, responses.message()).await.expect("the call ends").unwrap_err();
         assert!(ended.message().contains("guest may not read orders"), "{ended}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_only_reads_records_and_moves_no_position() {
+    const ANALYST: &str = "Basic analyst";
+    let dir = tempfile::tempdir().unwrap();
+    let (node, shard) = start(&dir).await;
+    let (port, analyst) = (node.node.http_address().unwrap(), Caller::new(&node, ANALYST).await);
+    for path in ["streams/private-stream/records?from=earliest", "subscriptions/private-sub/status"] {
+        let answer = ask(port, Method::GET, &format!("/v1/{path}"), &[("authorization", ANALYST)], "").await;
+        assert!(answer.status.is_success(), "{path}: {}", answer.body);
+    }
+    let pool = DescriptorPool::decode(hstreamdb_proto::internal::PUBLIC_DESCRIPTORS).unwrap();
+    let changes = ["Create", "Delete", "Seek", "Alter", "Redrive"].map(|verb| format!("{verb}Subscription"));
+    let others = ["StreamingFetch", "CreateShardReader", "ReadShard", "DeleteShardReader"].map(str::to_owned);
+    for name in changes.into_iter().chain(others) {
+        let method =
+            pool.services().find_map(|service| service.methods().find(|one| one.name() == name)).unwrap();
+        let path = format!("/{}/{name}", method.parent_service().full_name());
+        let refused =
+            analyst.call(&path, about(&method.input(), shard, 0).encode_to_vec().into()).await.unwrap_err();
+        assert!(
+            refused.code() == Code::PermissionDenied && refused.message().contains("read-only"),
+            "{name}: {refused}"
+        );
     }
     node.stop().await;
 }

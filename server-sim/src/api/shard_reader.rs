@@ -1,6 +1,5 @@
 //! The shard reader RPCs: named readers that clients poll.
 
-use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::charge_response;
@@ -27,7 +26,7 @@ pub(super) async fn create(
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     let offset = Offset::of_shard(request.shard_offset)?
         .ok_or_else(|| ServerError::new(Class::InvalidShardOffset, "the offset is missing"))?;
-    let Resources { readers, log, .. } = node.shard(Right::Read, request.shard_id)?;
+    let Resources { readers, log, .. } = node.consuming_shard(request.shard_id)?;
     // Check the id before the shard, as upstream servers do. `create` checks it again.
     readers.check_free(&request.reader_id).await?;
     let start = Offset::start(Some(offset), &**log, request.shard_id).await?;
@@ -42,9 +41,8 @@ pub(super) async fn create(
         },
         timeout_ms: request.timeout,
     };
-    let create = move |node: Access| async move {
-        node.shard(Right::Read, reader.shard)?.readers.create(reader).await
-    };
+    let create =
+        move |node: Access| async move { node.consuming_shard(reader.shard)?.readers.create(reader).await };
     run_detached(node, create).await?;
     Ok(Response::new(wire::CreateShardReaderResponse {
         stream_name: request.stream_name,
@@ -65,7 +63,7 @@ pub(super) async fn read(
         // Most polls complete immediately and need not look up their shard.
         tokio::time::sleep(LONG_POLL).await;
         match readers.shard_of(&request.reader_id).await {
-            Ok(shard) => node.revoked(move |node| node.shard(Right::Read, shard).map(drop)).await,
+            Ok(shard) => node.revoked(move |node| node.consuming_shard(shard).map(drop)).await,
             Err(_) => std::future::pending().await,
         }
     };

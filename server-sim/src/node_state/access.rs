@@ -18,6 +18,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 use tonic::{Code, Extensions};
 
+static ALL_STREAMS: StreamPattern = StreamPattern::Beginning(String::new());
+
 /// Access to a node with the rights of one caller.
 #[derive(Debug, Clone)]
 pub(crate) struct Access {
@@ -137,13 +139,45 @@ impl Access {
         Ok(resources)
     }
 
-    /// Checks a right on the stream of a subscription.
+    /// Checks the right to create, use and change the subscriptions and polled readers of a stream.
+    ///
+    /// # Errors
+    /// [`Class::PermissionDenied`].
+    pub(crate) fn consuming(&self, stream: &str) -> Result<&Resources> {
+        self.caller.check_consuming(&StreamPattern::One(stream.to_owned()))?;
+        Ok(self.node.as_server())
+    }
+
+    /// Like [`Access::consuming`], for the stream of a shard.
+    ///
+    /// # Errors
+    /// As [`Access::shard`].
+    pub(crate) fn consuming_shard(&self, shard: ShardId) -> Result<&Resources> {
+        match self.shard(Right::Read, shard)?.streams.by_shard(shard) {
+            Some(stream) => self.consuming(&stream.name),
+            None => self.consuming_everything(),
+        }
+    }
+
+    /// Like [`Access::consuming`], for all streams.
+    ///
+    /// # Errors
+    /// [`Class::PermissionDenied`].
+    pub(crate) fn consuming_everything(&self) -> Result<&Resources> {
+        self.caller.check_consuming(&ALL_STREAMS)?;
+        Ok(self.node.as_server())
+    }
+
+    /// Checks a right on the stream of a subscription. `read-only` does not count as [`Right::Read`] here.
     ///
     /// # Errors
     /// [`Class::PermissionDenied`]; [`Class::SubscriptionNotFound`], unless the caller has the right on all
     /// streams.
     pub(crate) fn subscription(&self, right: Right, id: &str) -> Result<&Resources> {
         let resources = self.node.as_server();
+        if right == Right::Read && !self.caller.rights().allow_consuming(&ALL_STREAMS) {
+            return self.consuming(&resources.subscriptions.get(id)?.stream_name);
+        }
         if !self.caller.rights().allow_everywhere(right) {
             self.caller.check(right, &resources.subscriptions.get(id)?.stream_name)?;
         }
@@ -157,8 +191,8 @@ impl Access {
     /// store errors.
     pub(crate) async fn reader(&self, id: &str) -> Result<&Resources> {
         let resources = self.node.as_server();
-        if !self.caller.rights().allow_everywhere(Right::Read) {
-            self.shard(Right::Read, resources.readers.shard_of(id).await?)?;
+        if !self.caller.rights().allow_consuming(&ALL_STREAMS) {
+            self.consuming_shard(resources.readers.shard_of(id).await?)?;
         }
         Ok(resources)
     }
@@ -242,7 +276,7 @@ impl Access {
     /// # Errors
     /// [`Class::PermissionDenied`].
     pub(crate) fn everything(&self, right: Right) -> Result<&Resources> {
-        self.streams(right, &StreamPattern::Beginning(String::new()))
+        self.streams(right, &ALL_STREAMS)
     }
 
     /// Checks the right to see information about the cluster.

@@ -31,7 +31,7 @@ pub(crate) fn check_creation<'a>(
     if holds_records {
         node.stream(Right::Manage, stream)?;
     }
-    let subscriptions = &node.stream(Right::Read, stream)?.subscriptions;
+    let subscriptions = &node.consuming(stream)?.subscriptions;
     if settings.shared || settings.strict_order {
         node.check_no_older_node()?;
     }

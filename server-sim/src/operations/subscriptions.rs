@@ -148,7 +148,7 @@ pub(crate) async fn redrive(
     // The consumers receive the dead letters as records of their stream, so a redrive is a write.
     let authorise = |dead_letters: &str| {
         node.subscription(Right::Write, id)?;
-        node.stream(Right::Read, dead_letters).map(drop)
+        node.consuming(dead_letters).map(drop)
     };
     let redriven = checked(node, Right::Read, id)?.redrive(id, authorise).await?;
     Ok(wire::RedriveSubscriptionResponse { records: redriven.records, is_complete: redriven.is_complete })

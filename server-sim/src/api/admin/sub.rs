@@ -111,7 +111,7 @@ impl Sub {
                     creation_time: None,
                 };
                 counts::check_subscription(&subscription)?;
-                let Resources { subscriptions, .. } = node.stream(Right::Read, &subscription.stream_name)?;
+                let Resources { subscriptions, .. } = node.consuming(&subscription.stream_name)?;
                 calls::create(subscriptions, &MetadataMap::new(), subscription)
                     .await
                     .map(|_| CommandOutput::ok())
@@ -135,7 +135,7 @@ impl Sub {
             }
             Sub::DeleteAll { force } => {
                 // If one deletion fails, still delete the others.
-                let Resources { subscriptions, .. } = node.everything(Right::Read)?;
+                let Resources { subscriptions, .. } = node.consuming_everything()?;
                 let deletions = subscriptions.with_prefix("").into_iter().map(|definition| async move {
                     let request = DeleteSubscriptionRequest { subscription_id: definition.id.clone(), force };
                     let call = OwnedCall::new(Kind::Subscription, &definition.id, &Request::new(request));

@@ -38,7 +38,7 @@ pub(super) async fn fetch(
     let node = &node.current().map_err(status)?;
     let stream = node.subscription(Right::Read, &id).and_then(|resources| resources.subscriptions.get(&id));
     let stream = stream.map_err(status)?.stream_name.clone();
-    let revoked = node.revoked(move |node| node.stream(Right::Read, &stream).map(drop)).boxed().shared();
+    let revoked = node.revoked(move |node| node.consuming(&stream).map(drop)).boxed().shared();
     call.rest = call.rest.take_until(revoked.clone()).boxed();
     Ok(encoded(route(node, call).await?.map(|responses| until_revoked(responses, revoked))))
 }

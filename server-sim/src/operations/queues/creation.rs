@@ -50,7 +50,7 @@ async fn create_parts(node: &Access, request: &CreateQueueRequest, parts: &Parts
     let name = &request.name;
     let new_stream = stream::checked(node, &parts.jobs)?;
     node.stream(Right::Write, &parts.dead_letters.stream_name)?;
-    let Resources { streams, subscriptions, queries, .. } = node.stream(Right::Read, name)?;
+    let Resources { streams, subscriptions, queries, .. } = node.consuming(name)?;
     // Job queues came with the same release as annotations.
     if let Some(earlier) = queries.node_without_annotations() {
         let text =

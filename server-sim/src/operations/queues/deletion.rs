@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// Fails with `WrongServer`, before any change, on any node but the subscription's owner.
 pub(crate) async fn delete(node: &Access, request: &DeleteQueueRequest) -> Result<()> {
     let (name, dead_letter_name) = (&request.name, dead_letter_name(&request.name)?);
-    node.stream(Right::Read, name)?;
+    node.consuming(name)?;
     let resources = node.stream(Right::Manage, name)?;
     let Some(definition) = find_subscription(resources, name).await? else {
         return Err(ServerError::new(Class::SubscriptionNotFound, name.as_str()));

@@ -111,6 +111,23 @@ impl Principal {
         Err(self.refused(right, &what))
     }
 
+    /// Checks the right to create, use and change the subscriptions and polled readers of these streams.
+    ///
+    /// # Errors
+    /// As [`Principal::check`].
+    #[doc(hidden)]
+    pub fn check_consuming(&self, streams: &StreamPattern) -> Result<(), ServerError> {
+        if self.rights.allow_consuming(streams) {
+            return Ok(());
+        }
+        self.check_all(Right::Read, streams)?;
+        let text = format!(
+            "{} has the right read-only on {streams}; subscriptions and polled readers need read",
+            self.name
+        );
+        Err(ServerError::new(Class::PermissionDenied, text))
+    }
+
     /// Encodes the principal for other nodes: the name and the rights, each on one line.
     pub fn to_text(&self) -> String {
         format!("{}\n{}", self.name, self.rights)

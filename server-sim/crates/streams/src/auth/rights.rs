@@ -1,7 +1,8 @@
 //! Rights that a token grants on all streams, on one stream, or on a name prefix.
 //!
 //! Rights are written as words: `read`, `write:clicks`, `manage:orders-*,returns-*`, or `all` for everything. The word
-//! `connectors` allows the included connectors, and concerns no stream.
+//! `connectors` allows the included connectors, and concerns no stream. `read-only` is `read` without subscriptions and
+//! polled readers, whose positions other clients share.
 
 use hstreamdb_proto::parse::name;
 use std::fmt;
@@ -45,6 +46,35 @@ impl Right {
 
     fn includes(self, other: Right) -> bool {
         self == other || other == Right::Describe
+    }
+}
+
+/// One word of a token's rights.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Grant {
+    Whole(Right),
+    /// [`Right::Read`] for records and rows alone.
+    ReadOnly,
+}
+
+impl Grant {
+    fn all() -> impl Iterator<Item = Grant> {
+        Right::ALL.into_iter().map(Grant::Whole).chain([Grant::ReadOnly])
+    }
+
+    fn word(self) -> &'static str {
+        match self {
+            Grant::Whole(right) => right.word(),
+            // Earlier releases refuse a word that starts like a right. They could take any other as a part of the token.
+            Grant::ReadOnly => "read-only",
+        }
+    }
+
+    fn includes(self, other: Right) -> bool {
+        match self {
+            Grant::Whole(right) => right.includes(other),
+            Grant::ReadOnly => Right::Read.includes(other),
+        }
     }
 }
 
@@ -104,7 +134,9 @@ impl fmt::Display for StreamPattern {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ParseRightError {
     /// The word does not start with a known right.
-    #[error("rights are all, describe, read, write and manage, as in read:orders-*, and connectors")]
+    #[error(
+        "rights are all, describe, read, read-only, write and manage, as in read:orders-*, and connectors"
+    )]
     Word,
     /// The text after the colon is not a list of stream names or prefixes.
     #[error(
@@ -117,7 +149,7 @@ pub enum ParseRightError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rights {
     /// `None` grants everything, including operations that concern no stream.
-    streams: Option<Arc<[(Right, StreamPattern)]>>,
+    streams: Option<Arc<[(Grant, StreamPattern)]>>,
     connectors: bool,
 }
 
@@ -170,7 +202,13 @@ impl Rights {
         self.any(|granted, _| granted.includes(right))
     }
 
-    fn any(&self, holds: impl Fn(Right, &StreamPattern) -> bool) -> bool {
+    /// Returns whether the subscriptions and polled readers of every stream that matches `names` may be used and changed.
+    #[doc(hidden)]
+    pub fn allow_consuming(&self, names: &StreamPattern) -> bool {
+        self.any(|granted, of| granted == Grant::Whole(Right::Read) && of.hold(names))
+    }
+
+    fn any(&self, holds: impl Fn(Grant, &StreamPattern) -> bool) -> bool {
         self.streams.as_ref().is_none_or(|granted| granted.iter().any(|(right, names)| holds(*right, names)))
     }
 
@@ -190,6 +228,13 @@ impl Rights {
         let right = word.split([':', ',', '=']).next().unwrap_or(word);
         let mut known = Right::ALL.iter().map(|right| right.word()).chain(["all"]);
         known.any(|known| known.eq_ignore_ascii_case(right))
+    }
+
+    /// Whether a line starts with `read-only`, which tokens and user names of earlier releases can do too.
+    pub(super) fn starts_with_read_only(line: &str) -> bool {
+        line.split([':', ' ', '\t'])
+            .next()
+            .is_some_and(|word| word.eq_ignore_ascii_case(Grant::ReadOnly.word()))
     }
 
     /// Whether a word is a right or starts like one, as `readonly` does.
@@ -215,8 +260,7 @@ impl Rights {
                 connectors = true;
                 continue;
             }
-            let right =
-                Right::ALL.into_iter().find(|known| known.word() == right).ok_or(ParseRightError::Word)?;
+            let right = Grant::all().find(|known| known.word() == right).ok_or(ParseRightError::Word)?;
             for names in names.split(',') {
                 granted.push((right, names.parse()?));
             }
@@ -322,7 +366,7 @@ mod tests {
 
         #[test]
         fn rights_are_read_as_they_are_written(
-            words in proptest::collection::vec("(describe|read|write|manage)(:[a-c]{1,3}\\*?(,[a-c]{1,3}\\*?){0,2})?", 1..4),
+            words in proptest::collection::vec("(describe|read|read-only|write|manage)(:[a-c]{1,3}\\*?(,[a-c]{1,3}\\*?){0,2})?", 1..4),
             name in "[a-c]{1,4}",
         ) {
             let held = rights(&words.join(" ")).unwrap();

@@ -117,6 +117,9 @@ impl Entry {
         let has_rights = rest
             .iter()
             .any(|word| word.starts_with(NAME_PREFIX) || word.contains(':') || Rights::resembles_right(word));
+        if !has_rights && Rights::starts_with_read_only(line) {
+            return Err(ParseEntryError::MissingToken);
+        }
         // The right to connectors is useless alone, so among ordinary words it stays a part of the token.
         if words.first().is_some_and(|first| first.eq_ignore_ascii_case(CONNECTORS))
             && (has_rights || rest.is_empty())
@@ -235,7 +238,7 @@ mod tests {
 
     #[test]
     fn a_misspelt_right_or_a_comment_does_not_become_part_of_the_token() {
-        for line in ["abc readonly", "abc read-only", "abc READ", "abc read,write", "abc ALL"] {
+        for line in ["abc readonly", "abc read_only", "abc READ", "abc read,write", "abc ALL"] {
             assert_eq!(Entry::read(line), Err(ParseEntryError::Right(ParseRightError::Word)), "{line:?}");
         }
         for line in ["abc # note", "abc #read:orders", "abc read:orders # note"] {

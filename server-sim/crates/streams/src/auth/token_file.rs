@@ -1,5 +1,6 @@
 //! Reads the token file, or the folder of token files, that `--token-path` names.
 
+use super::rights::Rights;
 use super::token::Entry;
 use hstreamdb_proto::parse::{encoding, lines};
 use std::fs::DirEntry;
@@ -69,6 +70,9 @@ impl TokenFile {
                       write or manage after it",
                 ));
             }
+            if Rights::starts_with_read_only(content) {
+                self.warnings.push(about(&"its first word looks like a right, but is used as the token"));
+            }
             self.entries.push(entry);
         }
         Ok(())
@@ -92,6 +96,7 @@ mod tests {
             ("longtoken1\n\traed:orders\n", "line 2: it is indented"),
             ("longtoken1 read:orders,\n    clicks\n", "line 1: the colon must be followed"),
             ("longtoken1 read:orders\n    clicks\n", "line 2: it is indented"),
+            ("longtoken1\nread-only:orders\n", "line 2: the token is missing"),
             ("longtoken1 readonly\n", "line 1: rights are"),
             ("longtoken1 # note\n", "line 1: a comment"),
         ] {
