@@ -237,3 +237,58 @@ mod system {
         cluster.shutdown().await;
     }
 }
+
+#[tokio::test]
+async fn requests_set_the_defaults_of_statements() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = TestNode::start_with(with_http(dir.path())).await;
+    let sql = async |body| call(node.node.http_address().unwrap(), "", "POST /v1/sql", body).await;
+    sql(json!({"sql": "CREATE TABLE t (k INT PRIMARY KEY, price DECIMAL(5,2))"})).await;
+    let insert = "INSERT INTO t VALUES ($1, 1.5)";
+    assert!(sql(json!({"sql": insert, "params": [1]})).await.1[0]["record_id"].is_string());
+    assert_eq!(sql(json!({"sql": insert, "params": [1], "wait": true})).await.1, json!([{"row_count": 1}]));
+    assert_eq!(sql(json!({"sql": "SELECT 1 / (k - 1) FROM t", "strict": true})).await.0, 400);
+    assert_eq!(sql(json!({"sql": "DELETE FROM t RETURNING *"})).await.1, json!([{"k": 1, "price": 1.5}]));
+    let long = "SELECT COUNT(*) FROM GENERATE_SERIES(1, 50000) a, GENERATE_SERIES(1, 50000) b";
+    assert_eq!(sql(json!({"sql": long, "timeout_ms": 1})).await.0, 504);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_lineage_and_the_tables_are_those_that_the_token_may_see() {
+    let dir = tempfile::tempdir().unwrap();
+    let tokens =
+        Tokens::new(["admin name=ops read write manage", "guest name=guest read-only:t"].map(str::to_owned));
+    let node = TestNode::start_with(NodeConfig { tokens, ..with_http(dir.path()) }).await;
+    let address = node.node.http_address().unwrap();
+    for sql in [
+        "CREATE STREAM unused",
+        "CREATE STREAM s (k INT)",
+        "CREATE TABLE t (k INT PRIMARY KEY) FROM s",
+        "CREATE TABLE u (k INT PRIMARY KEY)",
+        "CREATE VIEW v AS SELECT COUNT(*) AS n FROM t",
+        "CREATE VIEW w AS SELECT k FROM u JOIN v ON k = n",
+    ] {
+        post(address, "/v1/sql", json!({"sql": sql})).await;
+    }
+    let read =
+        async |token, path: &str| call(address, token, &format!("GET /console/{path}"), Value::Null).await;
+    for (token, selection, expected) in [
+        ("admin", "", json!([["s", []], ["t", [0]], ["u", []], ["v", [1]], ["w", [2, 3]]])),
+        ("admin", "kind=view&name=v", json!([["v", [1]], ["t", [3]], ["w", [0]], ["s", []]])),
+        ("admin", "kind=stream&name=u", json!([["u", []], ["w", [0]]])),
+        ("guest", "", json!([["t", []], ["v", [0]]])),
+        ("guest", "filter=s", json!([])),
+    ] {
+        let lineage = read(token, &format!("lineage?{selection}")).await.1;
+        let found =
+            lineage["resources"].as_array().unwrap().iter().map(|one| json!([one["name"], one["inputs"]]));
+        assert_eq!(found.collect::<Value>(), expected, "{token} {selection}");
+    }
+    let table = read("guest", "tables/t").await.1;
+    assert!(table["query"]["owner"] == "ops" && table["columns"][0]["is_key"] == true, "{table}");
+    assert_eq!(read("guest", "tables").await.1["total"], 1);
+    assert_eq!((read("guest", "tables/u").await.0, read("admin", "tables/v").await.0), (403, 404));
+    assert_eq!(read("admin", "streams/s").await.1["columns"][0]["data_type"], "INTEGER");
+    node.stop().await;
+}

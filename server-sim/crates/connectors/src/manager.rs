@@ -9,8 +9,8 @@ use super::fencing::Fencing;
 use super::placement;
 use super::registry::ConnectorKind;
 use super::restored;
-use super::sink;
 use super::view_feed::ViewFeeds;
+use super::{sink, source, webhook};
 use async_trait::async_trait;
 use hstream_cluster::NodeId;
 use hstream_cluster::ownership::placement::place;
@@ -159,6 +159,24 @@ impl Connectors {
             ConnectorKind::Sink => sink::lags(&self.context.start, connector).await,
             ConnectorKind::Source => Vec::new(),
         }
+    }
+
+    /// Returns the target streams of a source, as far as it has chosen them, and the error stream of any connector.
+    ///
+    /// # Errors
+    /// An error of the store.
+    #[doc(hidden)]
+    pub async fn written_streams(&self, connector: &Definition) -> Result<Vec<String>> {
+        let Ok(settings) = connector.settings() else { return Ok(Vec::new()) };
+        let mut streams = match (connector.kind, settings.stream.or_else(|| webhook::stream(connector))) {
+            (ConnectorKind::Sink, _) => Vec::new(),
+            (ConnectorKind::Source, Some(only)) => vec![only],
+            (ConnectorKind::Source, None) => {
+                source::target_streams(&*self.context.start.meta, &connector.saved()).await?
+            }
+        };
+        streams.extend(settings.error_stream);
+        Ok(streams)
     }
 
     /// Returns the sink that is this reader of a stream.

@@ -2,7 +2,8 @@
 
 use super::listing::Page;
 use super::{
-    charts, connectors, log_tail, overview, previews, queries, records, search, store, streams, subscriptions,
+    charts, connectors, lineage, log_tail, overview, previews, queries, records, search, store, streams,
+    subscriptions, tables,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -65,6 +66,8 @@ fn generated() -> String {
     all.visit::<streams::Detail>();
     all.visit::<Page<subscriptions::Row>>();
     all.visit::<subscriptions::Detail>();
+    all.visit::<tables::Detail>();
+    all.visit::<lineage::Lineage>();
     all.texts.into_values().fold(HEADER.to_owned(), |file, text| file + "\n" + &text)
 }
 

@@ -34,13 +34,13 @@ pub(super) struct Row {
     kind: &'static str,
     target: String,
     node: Option<u32>,
-    status: String,
+    pub(super) status: String,
     /// One-line progress summary.
     line: String,
     /// The error of the last run.
-    error: Option<String>,
+    pub(super) error: Option<String>,
     /// Number of consecutive failed runs.
-    failures: u32,
+    pub(super) failures: u32,
     restarts: u32,
     next_ms: Option<u64>,
     records: u64,
@@ -48,7 +48,7 @@ pub(super) struct Row {
 }
 
 /// Builds a row from the owner's live status if available, otherwise from the last stored status.
-fn row(shown: &ConnectorInfo, seen: &ClusterStats) -> Row {
+pub(super) fn row(shown: &ConnectorInfo, seen: &ClusterStats) -> Row {
     let report = seen.connectors.get(&shown.definition.name).cloned();
     let ConnectorFigures { name, status, line, error, failures, restarts, next_ms, records, bytes } =
         report.unwrap_or_else(|| node_stats::connector(shown));

@@ -11,8 +11,9 @@
 //! | `view` | the inputs that most endpoints need |
 //! | `listing` | filtering, sorting and pagination |
 //! | `log_tail` | the tail of a connector's log |
-//! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `records`, `store` | the endpoints of each view |
+//! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `tables`, `lineage`, `records`, `store` | the endpoints of each view |
 //! | `holders`, `lost_records` | the holders of a stream; the records that a reader has lost |
+//! | `columns` | the declared columns of a stream or a table |
 //! | `search` | finds records by time and key |
 //! | `previews` | counts the effect of a seek or a trim |
 //!
@@ -22,10 +23,12 @@
 mod answers;
 mod charts;
 mod cluster;
+mod columns;
 mod connectors;
 mod error;
 mod history;
 mod holders;
+mod lineage;
 mod listing;
 mod log_tail;
 mod lost_records;
@@ -42,6 +45,7 @@ mod store;
 mod streams;
 mod subscription_status;
 mod subscriptions;
+mod tables;
 mod view;
 
 use super::context::HttpContext;
@@ -86,6 +90,9 @@ pub(super) fn routes(context: &HttpContext) -> Router<HttpContext> {
         .route("/console/connectors/{name}/log", get(log_tail::show))
         .route("/console/queries", get(queries::list))
         .route("/console/queries/{name}", get(queries::show))
+        .route("/console/tables", get(tables::list))
+        .route("/console/tables/{name}", get(tables::show))
+        .route("/console/lineage", get(lineage::show))
         .layer(Extension(console))
         .merge(page::routes())
 }

@@ -25,6 +25,7 @@ pub(super) enum Sort {
     /// Sorts by the age of the oldest unread record.
     OldestMs,
     Dropped,
+    HeldBytes,
 }
 
 #[derive(Debug, Serialize)]
@@ -34,6 +35,7 @@ pub(super) struct Row {
     /// The result stream or the view.
     result: String,
     is_view: bool,
+    is_table: bool,
     pub(super) node: Option<u32>,
     pub(super) status: &'static str,
     /// The reason why the query waits, is stalled or has failed.
@@ -46,16 +48,18 @@ pub(super) struct Row {
     /// Records per second appended to the result stream.
     results: f64,
     dropped: u64,
+    held_bytes: u64,
 }
 
 impl Row {
     pub(super) fn of(shown: &QueryDetails, seen: &ClusterStats) -> Row {
-        let QueryDetails { definition, report, node, behind, is_estimate } = shown;
+        let QueryDetails { definition, report, node, behind, is_estimate, .. } = shown;
         let result = &definition.result;
         Row {
             name: definition.id.clone(),
             result: result.name.clone(),
             is_view: definition.is_view,
+            is_table: definition.is_table(),
             node: node.map(|node| node.0),
             status: report
                 .state(definition.intent, definition.terminated)
@@ -67,6 +71,7 @@ impl Row {
             is_estimate: *is_estimate,
             results: seen.streams.get(&result.stream.0).map_or(0.0, |stream| stream.records_in),
             dropped: report.dropped.values().map(|dropped| dropped.rows).sum(),
+            held_bytes: report.held_bytes,
         }
     }
 }
@@ -77,19 +82,26 @@ pub(super) async fn all(node: &Access) -> Result<Vec<QueryDetails>, Problem> {
 }
 
 pub(super) async fn list(
-    View { node, seen, .. }: View,
+    view: View,
     Query(listing): Query<Listing<Sort>>,
 ) -> Result<Json<Page<Row>>, Problem> {
+    Ok(Json(page(&view, &listing, &all(&view.node).await?)))
+}
+
+pub(super) fn page(
+    View { node, seen, .. }: &View,
+    listing: &Listing<Sort>,
+    all: &[QueryDetails],
+) -> Page<Row> {
     let matches = listing.matcher();
-    let all = all(&node).await?;
     let found = all.iter().filter(|shown| {
         let definition = &shown.definition;
         let streams = definition.sources.iter().map(|source| &source.name).chain([&definition.result.name]);
         matches(&definition.id) || streams.into_iter().any(|name| matches(name))
     });
-    let rows: Vec<Row> = found.map(|shown| Row::of(shown, &seen)).collect();
+    let rows: Vec<Row> = found.map(|shown| Row::of(shown, seen)).collect();
     let is_restricted = !node.sees_all_streams();
-    Ok(Json(Page { is_restricted, ..listing.cut(rows, |rows| sort(rows, listing.sort)) }))
+    Page { is_restricted, ..listing.cut(rows, |rows| sort(rows, listing.sort)) }
 }
 
 fn sort(rows: &mut [Row], by: Sort) {
@@ -99,6 +111,7 @@ fn sort(rows: &mut [Row], by: Sort) {
         Sort::Status => one.status.cmp(other.status),
         Sort::RecordsBehind => one.records_behind.cmp(&other.records_behind),
         Sort::OldestMs => other.oldest_ms.unwrap_or(u64::MAX).cmp(&one.oldest_ms.unwrap_or(u64::MAX)),
+        Sort::HeldBytes => one.held_bytes.cmp(&other.held_bytes),
         Sort::Dropped => one.dropped.cmp(&other.dropped),
     });
 }
@@ -113,7 +126,10 @@ pub(super) struct Detail {
     created_ms: u64,
     read: u64,
     written: u64,
-    held_bytes: u64,
+    /// The size of its journal and change log in the store.
+    stored_bytes: u64,
+    /// The token whose rights it runs with, if it depends on one.
+    owner: Option<String>,
     lost: LostRecords,
     reasons: Vec<Reason>,
     /// Warnings about the statement, such as a field that no record has had.
@@ -135,33 +151,36 @@ struct Reason {
     why: String,
 }
 
-pub(super) async fn show(
-    View { node, seen, .. }: View,
-    Path(name): Path<String>,
-) -> Result<Json<Detail>, Problem> {
-    let shown = with_store_timeout(live_query(&node, &name)).await?;
-    let QueryDetails { definition, report, .. } = &shown;
-    let reasons = report.dropped.iter().map(|(reason, dropped)| Reason {
-        reason: reason.clone(),
-        records: dropped.rows,
-        last: dropped.last.clone(),
-        why: dropped.why.clone(),
-    });
-    Ok(Json(Detail {
-        row: Row::of(&shown, &seen),
-        sql: definition.sql.clone(),
-        sources: definition.sources.iter().map(|source| source.name.clone()).collect(),
-        created_ms: definition.created_ms,
-        read: report.read,
-        written: report.written,
-        held_bytes: report.held_bytes,
-        lost: report.removed_unread.into(),
-        reasons: reasons.collect(),
-        warnings: report.warning_messages(),
-        can_read: match definition.is_view {
-            true => definition.check_read(node.caller()).is_ok(),
-            false => node.stream(Right::Read, &definition.result.name).is_ok(),
-        },
-        can_change: definition.check_change(node.caller()).is_ok(),
-    }))
+pub(super) async fn show(view: View, Path(name): Path<String>) -> Result<Json<Detail>, Problem> {
+    Ok(Json(Detail::of(&view, &with_store_timeout(live_query(&view.node, &name)).await?)))
+}
+
+impl Detail {
+    pub(super) fn of(View { node, seen, .. }: &View, shown: &QueryDetails) -> Detail {
+        let QueryDetails { definition, report, .. } = shown;
+        let reasons = report.dropped.iter().map(|(reason, dropped)| Reason {
+            reason: reason.clone(),
+            records: dropped.rows,
+            last: dropped.last.clone(),
+            why: dropped.why.clone(),
+        });
+        Detail {
+            row: Row::of(shown, seen),
+            sql: definition.sql.clone(),
+            sources: definition.sources.iter().map(|source| source.name.clone()).collect(),
+            created_ms: definition.created_ms,
+            read: report.read,
+            written: report.written,
+            stored_bytes: shown.journal_bytes + shown.change_log_bytes,
+            owner: definition.owner().map(str::to_owned),
+            lost: report.removed_unread.into(),
+            reasons: reasons.collect(),
+            warnings: report.warning_messages(),
+            can_read: match definition.is_view {
+                true => definition.check_read(node.caller()).is_ok(),
+                false => node.stream(Right::Read, &definition.result.name).is_ok(),
+            },
+            can_change: definition.check_change(node.caller()).is_ok(),
+        }
+    }
 }

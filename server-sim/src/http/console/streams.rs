@@ -1,5 +1,6 @@
 //! Console endpoints for streams: the list, and one stream with its shards.
 
+use super::columns::{DeclaredColumn, declared_columns};
 use super::holders::{StreamHolds, holds_of};
 use super::listing::{Listing, Page, cut};
 use super::view::{View, find_stream};
@@ -13,6 +14,7 @@ use crate::stream::{Shard, Stream, StreamId};
 use axum::Json;
 use axum::extract::{Path, Query};
 use futures::{StreamExt as _, stream};
+use hstream_query::internal::SchemaKind;
 use hstreamdb_proto::internal::StreamFigures;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -177,6 +179,9 @@ pub(super) struct Detail {
     can_write: bool,
     can_manage: bool,
     traffic: Traffic,
+    columns: Vec<DeclaredColumn>,
+    /// Whether it holds the changes of the table with its name.
+    is_of_table: bool,
     subscriptions: Vec<String>,
     /// The queries that read the stream. `None` stands for a push query, or one that the caller may not see.
     queries: Vec<Option<String>>,
@@ -232,6 +237,7 @@ pub(super) async fn show(
         bytes: held(shard).bytes,
         is_estimate: held(shard).is_estimate,
     });
+    let schema = node.as_server().streams.schema(&stream);
     Ok(Json(Detail {
         name: stream.name.clone(),
         created_ms: stream.created_ms,
@@ -246,6 +252,8 @@ pub(super) async fn show(
         can_write: can(Right::Write),
         can_manage: can(Right::Manage),
         traffic: seen.streams.get(&stream.id.0).map(Traffic::of).unwrap_or_default(),
+        columns: declared_columns(schema.as_deref()),
+        is_of_table: schema.is_some_and(|schema| schema.kind == SchemaKind::Table),
         subscriptions: readers.map(|subscription| subscription.id.clone()).collect(),
         queries: reading_queries(&node, stream.id),
         dead_letter_users: DeadLetterUsers::of(&node, &stream.name, stream.id),

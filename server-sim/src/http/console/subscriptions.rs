@@ -190,11 +190,7 @@ pub(super) async fn show(
     let can_change = viewer.subscription(Right::Read, &id).is_ok();
     let can_redrive = can_change
         && viewer.subscription(Right::Write, &id).is_ok()
-        && definition
-            .policy
-            .dead_letter
-            .as_ref()
-            .is_some_and(|to| viewer.node.stream(Right::Read, &to.name).is_ok());
+        && definition.policy.dead_letter.as_ref().is_some_and(|to| viewer.node.consuming(&to.name).is_ok());
     let Viewer { node, .. } = viewer;
     let queue = with_store_timeout(node.as_server().subscriptions.queue_settings(&definition));
     let problem = with_store_timeout(node.as_server().subscriptions.dead_letter_problem(&definition));

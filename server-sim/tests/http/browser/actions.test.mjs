@@ -374,6 +374,27 @@ test('the SQL editor shows resources as tables', async () => {
   }
 })
 
+test('a change shows its outcome, and a table its rows and lineage', async () => {
+  await call('POST', 'sql', { sql: 'CREATE VIEW part_count AS SELECT COUNT(*) AS n FROM parts' })
+  await page.goto(url('#/sql'))
+  await runSql(`INSERT INTO parts (id) VALUES ${Array.from({ length: 25 }, (_, id) => `(${id})`)}`)
+  await page.getByText('Done: 25 rows changed.').waitFor()
+  await runSql(`UPDATE parts SET label = 'where ${MARKUP}' RETURNING id`)
+  await confirm('Run')
+  await page.getByText('Done: 25 rows.').waitFor()
+
+  await page.goto(url('#/tables'))
+  await page.getByRole('link', { name: 'parts' }).click()
+  await click('Next')
+  await page.getByText('21–25 of 25 rows').waitFor()
+  const cells = await page.getByRole('table', { name: 'Rows' }).locator('td').allInnerTexts()
+  assert.deepEqual(cells.slice(0, 2), ['20', `where ${MARKUP}`])
+  await page.getByRole('link', { name: /part_count.*Fed by table parts/ }).click()
+  await page.getByRole('heading', { level: 1, name: 'part_count' }).waitFor()
+  await page.goto(url('#/lineage'))
+  await page.getByRole('link', { name: /feed_items.*Fed by source feed/ }).waitFor()
+})
+
 test('a search by condition shows the stored digits, and deleting a source names its queries', async () => {
   const text = '{"n":23958446825181076828,"tag":"x"}'
   await call('POST', 'streams', { stream_name: 'exact' })
@@ -500,6 +521,8 @@ test('every view fits a phone, and charts follow the colour scheme', async () =>
     ['subscriptions/billing', 'canvas'],
     ['queries/copied', 'pre'],
     ['connectors/feed', '.lead'],
+    ['tables/parts', '.lineage'],
+    ['lineage', 'svg'],
     ['sql', 'textarea'],
     ['', 'canvas'],
   ]

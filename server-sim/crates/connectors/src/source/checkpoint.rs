@@ -1,7 +1,7 @@
 //! The data that a source's task stores between runs, apart from the source's states.
 
 use super::name::Names;
-use crate::airbyte::{AirbyteStream, Catalog, States, StreamName};
+use crate::airbyte::{AirbyteStream, Catalog, States};
 use crate::registry::Program;
 use crate::run::Failure;
 use bytes::Bytes;
@@ -163,9 +163,9 @@ pub(crate) async fn declared_key(
     Ok(declared_stream(meta, task, target).await?.map(|stream| stream.primary_key))
 }
 
-/// Returns whether the source with the checkpoint prefix `task` has the given target stream.
-pub(super) async fn writes(meta: &dyn MetaStore, task: &str, target: &str) -> Result<bool, StoreError> {
-    Ok(origin(meta, task, target).await?.is_some())
+/// Returns the target streams of the source with the checkpoint prefix `task`.
+pub(crate) async fn target_streams(meta: &dyn MetaStore, task: &str) -> Result<Vec<String>, StoreError> {
+    Ok(stored_names(meta, task).await?.into_targets().collect())
 }
 
 async fn declared_stream(
@@ -173,18 +173,17 @@ async fn declared_stream(
     task: &str,
     target: &str,
 ) -> Result<Option<AirbyteStream>, StoreError> {
-    let Some(name) = origin(meta, task, target).await? else { return Ok(None) };
+    let Some(name) = stored_names(meta, task).await?.origin(target) else { return Ok(None) };
     let offered = list(meta, task, OFFERED).await?.pop();
     Ok(offered.and_then(|(_, stored)| {
         DiscoveredStreams::parse(&stored)?.catalog.streams.into_iter().find(|stream| stream.name == name)
     }))
 }
 
-/// Returns the source's name for a target stream.
-async fn origin(meta: &dyn MetaStore, task: &str, target: &str) -> Result<Option<StreamName>, StoreError> {
+async fn stored_names(meta: &dyn MetaStore, task: &str) -> Result<Names, StoreError> {
     let runs = list(meta, task, RUNS).await?.pop();
     let runs = runs.and_then(|(_, stored)| serde_json::from_slice::<Checkpoint>(&stored).ok());
-    Ok(runs.and_then(|runs| runs.names.origin(target)))
+    Ok(runs.map(|runs| runs.names).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ mod target;
 mod tests;
 mod truncation;
 
-pub(crate) use checkpoint::{declared_key, declared_properties, state_file};
+pub(crate) use checkpoint::{declared_key, declared_properties, state_file, target_streams};
 pub(crate) use listing::{cached_catalog, check_selection, list_streams};
 pub(crate) use positions::Positions;
 pub(crate) use target::open as open_stream;

@@ -104,6 +104,11 @@ impl Names {
         self.find(stream).map(|named| named.stream.as_str())
     }
 
+    /// Returns the assigned names.
+    pub fn into_targets(self) -> impl Iterator<Item = String> {
+        self.streams.into_iter().map(|named| named.stream)
+    }
+
     fn find(&self, stream: &StreamName) -> Option<&Named> {
         self.streams.iter().find(|known| known.name == stream.name && known.namespace == stream.namespace)
     }

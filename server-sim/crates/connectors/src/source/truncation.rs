@@ -1,6 +1,6 @@
 //! Turns a TRUNCATE message into the records that empty the tables of a stream.
 
-use super::checkpoint::writes;
+use super::checkpoint::target_streams;
 use super::target::Target;
 use crate::catalog::Catalog;
 use crate::registry::ConnectorKind;
@@ -35,7 +35,7 @@ impl OtherSources {
             }
             let is_writer = match other.settings().map(|settings| settings.stream) {
                 Ok(Some(exact)) => exact == stream,
-                _ => writes(&*self.meta, &other.saved(), stream).await?,
+                _ => target_streams(&*self.meta, &other.saved()).await?.iter().any(|target| target == stream),
             };
             if is_writer {
                 return Ok(true);

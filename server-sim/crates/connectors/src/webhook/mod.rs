@@ -30,4 +30,4 @@ pub(crate) mod traffic;
 pub(crate) use description::{catalog, is, program, spec};
 pub use receiving::{Receipt, Refusal, Request};
 pub(crate) use reporting::run;
-pub(crate) use target::{check, prepare};
+pub(crate) use target::{check, prepare, stream};

@@ -35,6 +35,11 @@ pub(crate) async fn prepare(context: &ConnectorContext, definition: &Definition)
     open_stream(&context.streams, &settings, &stream).await.map(drop).map_err(|failure| failed(failure.why))
 }
 
+/// Returns the stream of a webhook, or `None` for another connector.
+pub(crate) fn stream(definition: &Definition) -> Option<String> {
+    is_webhook(definition).then(|| Config::of(definition).ok())?.map(|config| config.stream)
+}
+
 /// Returns this node's counter for a webhook.
 pub(super) fn counter(context: &ConnectorContext, definition: &Definition) -> Arc<Counter> {
     let exists = |task: &str| context.catalog.read().definitions().any(|one| one.task == task);

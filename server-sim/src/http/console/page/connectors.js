@@ -5,7 +5,9 @@ import { act, dialog, notify } from './dialog.js'
 import { button, element, facts, fill, heading, slot, tag } from './elements.js'
 import { lostRecords } from './holds.js'
 import { field, select } from './fields.js'
+import { lineageSection } from './lineage.js'
 import { ask, call } from './server.js'
+import { mark, status } from './status.js'
 import { filter, noneYet, pager, table } from './table.js'
 import { bytes, count, counted, moment, stored } from './text.js'
 
@@ -14,17 +16,6 @@ import { bytes, count, counted, moment, stored } from './text.js'
 /** @returns {import('./main.js').View} */
 export function connectors() {
   return { title: 'Connectors', path: () => `connectors?${address().query}`, show }
-}
-
-/** @param {Connector} connector */
-function mark({ status }) {
-  const marks = /** @type {{ [status: string]: string }} */ ({ RUNNING: 'good', FAILED: 'bad', NEW: 'warn' })
-  return marks[status] ?? 'off'
-}
-
-/** @param {Connector} connector */
-function status(connector) {
-  return tag(mark(connector), connector.status.toLowerCase())
 }
 
 /**
@@ -97,11 +88,13 @@ function show(container, page) {
 export function connector(name) {
   const path = `connectors/${encodeURIComponent(name)}`
   const log = element('pre', { tabindex: '0', 'aria-label': 'Recent log output' })
-  let last = 0
+  const flow = lineageSection()
+  let [last, isSink] = [0, false]
   return {
     title: `Connector ${name}`,
     path: () => path,
     async also(signal) {
+      await flow.look(isSink ? 'sink' : 'source', name, signal)
       /** @type {LogTail | undefined} */
       const end = await ask(`${path}/log?last=${last}`, signal)
       if (end === undefined) return
@@ -111,7 +104,10 @@ export function connector(name) {
       // Keep the scroll position if the user has scrolled up.
       if (isAtEnd) log.scrollTop = log.scrollHeight
     },
-    show: (container, answer) => detail(container, answer, log),
+    show(container, answer) {
+      isSink = answer.kind === 'SINK'
+      detail(container, answer, log, flow.container)
+    },
   }
 }
 
@@ -169,8 +165,9 @@ async function resetStream(path) {
  * @param {Element} container
  * @param {ConnectorDetail} seen
  * @param {HTMLElement} log
+ * @param {HTMLElement} flow
  */
-function detail(container, seen, log) {
+function detail(container, seen, log, flow) {
   fill(
     container,
     heading(element('a', { href: link(['connectors']) }, 'Connectors'), stored(seen.name), actions(seen)),
@@ -194,6 +191,7 @@ function detail(container, seen, log) {
           { class: 'notes' },
           seen.notes.map((note) => element('li', {}, stored(note))),
         ),
+    slot(flow),
     element('h2', {}, 'Recent log output'),
     slot(log),
     element('h2', {}, 'Configuration'),

@@ -18,7 +18,7 @@ export function lostRecords({ records, is_lower_bound: isLowerBound }) {
 function holderLink({ kind, name }) {
   if (name === null) return 'hidden from your token'
   // The query of a table or a view can have another name, so the link searches for it.
-  const href = ['subscription', 'connector'].includes(kind)
+  const href = ['subscription', 'connector', 'table'].includes(kind)
     ? link([`${kind}s`, name])
     : link(['queries'], { filter: name })
   return element('a', { href }, stored(name))

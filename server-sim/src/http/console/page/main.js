@@ -3,6 +3,7 @@
 import { address } from './address.js'
 import { connector, connectors } from './connectors.js'
 import { element, fill } from './elements.js'
+import { lineage } from './lineage.js'
 import { condition, overview } from './overview.js'
 import { queries, query } from './queries.js'
 import { record } from './records.js'
@@ -11,6 +12,7 @@ import { Refused, ask, reason } from './server.js'
 import { sql } from './sql.js'
 import { stream, streams } from './streams.js'
 import { subscription, subscriptions } from './subscriptions.js'
+import { oneTable, tables } from './tables.js'
 import { moment, stored } from './text.js'
 
 /** @import { Overview } from './answers.js' */
@@ -66,6 +68,10 @@ function chosen() {
       return name === undefined ? connectors() : connector(name)
     case 'queries':
       return name === undefined ? queries() : query(name)
+    case 'tables':
+      return name === undefined ? tables() : oneTable(name)
+    case 'lineage':
+      return lineage()
     case 'sql':
       return sql()
     case 'records':

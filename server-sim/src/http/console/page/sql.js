@@ -4,9 +4,9 @@ import { address, link } from './address.js'
 import { dialog } from './dialog.js'
 import { element, fill } from './elements.js'
 import { unnested } from './listing.js'
+import { resultTable } from './results.js'
 import { reason } from './server.js'
-import { isAboutResources, isDestructive, run } from './statement.js'
-import { table } from './table.js'
+import { isAboutResources, isChange, isDestructive, returnsRows, run } from './statement.js'
 import { count, counted, stored } from './text.js'
 
 /** @import { Row } from './statement.js' */
@@ -17,15 +17,14 @@ import { count, counted, stored } from './text.js'
  * @property {number} received
  * @property {string[]} warnings
  * @property {boolean} isLive
+ * @property {boolean} isChange whether the statement changes rows
+ * @property {number} [rowCount] the number of rows that it has changed
  * @property {'running' | 'ended' | 'stopped' | 'limited' | 'failed'} state
  * @property {string} failure
  */
 
 /** Maximum rows shown: the first ones of a finite result, or the newest ones of a live result. */
 const MAX_ROWS = 500
-const MAX_COLUMNS = 100
-/** Maximum characters shown of a value. */
-const MAX_VALUE_CHARS = 2000
 /** Minimum interval between updates of the table. */
 const RENDER_MS = 250
 
@@ -77,7 +76,10 @@ function open(container, left) {
     if (!isDestructive(statement)) return void execute(statement)
     dialog({
       title: 'Run this statement?',
-      content: [element('p', {}, 'It can permanently delete records or state.'), element('pre', {}, stored(statement))],
+      content: [
+        element('p', {}, 'It can permanently delete records, rows or state.'),
+        element('pre', {}, stored(statement)),
+      ],
       verb: 'Run',
       isDestructive: true,
       submit: async () => (execute(statement), null),
@@ -101,7 +103,15 @@ function open(container, left) {
  */
 async function follow(statement, signal, report) {
   /** @type {Outcome} */
-  const outcome = { rows: [], received: 0, warnings: [], isLive: false, state: 'running', failure: '' }
+  const outcome = {
+    rows: [],
+    received: 0,
+    warnings: [],
+    isLive: false,
+    isChange: isChange(statement),
+    state: 'running',
+    failure: '',
+  }
   let timer = 0
   const changed = () => (timer ||= setTimeout(() => ((timer = 0), report(outcome)), RENDER_MS))
   /** @param {Row} row */
@@ -115,6 +125,14 @@ async function follow(statement, signal, report) {
     changed()
     return true
   }
+  /** @param {Row} row */
+  function addReply(row) {
+    if (row.has('row_count')) outcome.rowCount = Number(row.get('row_count'))
+    else if (row.has('warning')) outcome.warnings.push(JSON.parse(row.get('warning') ?? '""'))
+    else return add(row)
+    return true
+  }
+  const addRow = outcome.isChange && !returnsRows(statement) ? addReply : add
   report(outcome)
   try {
     await run(statement, signal, {
@@ -122,7 +140,7 @@ async function follow(statement, signal, report) {
         outcome.isLive = isLive
         changed()
       },
-      row: isAboutResources(statement) ? (row) => unnested(row).every(add) : add,
+      row: isAboutResources(statement) ? (row) => unnested(row).every(add) : addRow,
       warnings(messages) {
         outcome.warnings = messages
         changed()
@@ -140,7 +158,10 @@ async function follow(statement, signal, report) {
 }
 
 /** @param {Outcome} outcome */
-function summary({ state, received, isLive }) {
+function summary({ state, received, isLive, isChange, rowCount }) {
+  if (rowCount !== undefined) return `Done: ${counted(rowCount, 'row')} changed.`
+  if (isChange && state === 'stopped') return 'Stopped waiting. The change may have been applied.'
+  if (isChange && state === 'limited') return `Done. The first ${count(MAX_ROWS)} rows are shown.`
   const rows = counted(received, 'row') + (received > MAX_ROWS ? `, of which the newest ${MAX_ROWS} are shown` : '')
   return {
     running: isLive ? `Live: ${rows}. The newest row is first.` : 'Running …',
@@ -151,27 +172,11 @@ function summary({ state, received, isLive }) {
   }[state]
 }
 
-/** @param {string | undefined} json */
-function value(json) {
-  if (json === undefined || json === 'null') return element('span', { class: 'null' }, 'NULL')
-  const text = json.startsWith('"') ? JSON.parse(json) : json
-  const isCut = text.length > MAX_VALUE_CHARS
-  return [stored(text.slice(0, MAX_VALUE_CHARS)), isCut ? element('span', { class: 'null' }, ' (truncated)') : null]
-}
-
 /**
  * @param {Element} container
  * @param {Outcome} outcome
  */
 function show(container, outcome) {
-  const rows = outcome.isLive ? [...outcome.rows].reverse() : outcome.rows
-  const names = [...new Set(outcome.rows.flatMap(({ row }) => [...row.keys()]))]
-  const columns = names.slice(0, MAX_COLUMNS).map((name) => ({
-    title: stored(name),
-    isNumber: rows.every(({ row }) => /^(-?\d|null$)/.test(row.get(name) ?? 'null')),
-    cell: (/** @type {Outcome['rows'][0]} */ { row }) => value(row.get(name)),
-  }))
-  const omitted = names.length > MAX_COLUMNS ? [`Only the first ${MAX_COLUMNS} columns are shown.`] : []
   // A live count would be announced without end.
   const role = outcome.state === 'running' ? null : 'status'
   fill(
@@ -181,12 +186,8 @@ function show(container, outcome) {
       'div',
       {},
       outcome.state === 'failed' ? element('pre', { class: 'failure', role: 'alert' }, stored(outcome.failure)) : null,
-      [...outcome.warnings, ...omitted].map((text) => element('p', { class: 'warning' }, stored(text))),
+      outcome.warnings.map((text) => element('p', { class: 'warning' }, stored(text))),
     ),
-    rows.length === 0
-      ? null
-      : table('Results', [{ title: '#', cell: ({ number }) => count(number) }, ...columns], rows, ({ number }) =>
-          String(number),
-        ),
+    resultTable('Results', outcome.rows, outcome.isLive),
   )
 }

@@ -12,6 +12,9 @@ import { send } from './server.js'
  * @property {(messages: string[]) => void} warnings all warnings so far
  */
 
+/** The user can stop a statement earlier. */
+const TIMEOUT_MS = 24 * 3600 * 1000
+
 /**
  * Resolves when the rows have ended, or the listener has cancelled the statement.
  * @param {string} sql
@@ -19,7 +22,7 @@ import { send } from './server.js'
  * @param {Listener} listener
  */
 export async function run(sql, signal, listener) {
-  const response = await send('POST', '/v1/sql', { sql, warnings: true }, signal)
+  const response = await send('POST', '/v1/sql', { sql, warnings: true, wait: true, timeout_ms: TIMEOUT_MS }, signal)
   const isLive = response.headers.get('content-type') === 'application/x-ndjson'
   listener.start?.(isLive)
   if (response.body === null) return
@@ -49,11 +52,23 @@ function hasFields(value, names) {
 }
 
 /**
- * Returns whether a statement can delete records or the state of a query.
+ * Returns whether a statement can delete records or the state of a query, or changes every row of a table.
  * @param {string} sql
  */
 export function isDestructive(sql) {
-  return /^\W*(DROP|TERMINATE|ALTER|CREATE\s+OR\s+REPLACE)\b/i.test(withoutComments(sql))
+  return /^\W*(DROP|TERMINATE|ALTER|TRUNCATE|CREATE\s+OR\s+REPLACE|(UPDATE|DELETE)(?!.*\bWHERE\b))\b/is.test(
+    keywords(sql),
+  )
+}
+
+/** @param {string} sql */
+export function isChange(sql) {
+  return /^\W*(INSERT|UPDATE|DELETE|TRUNCATE)\b/i.test(keywords(sql))
+}
+
+/** @param {string} change */
+export function returnsRows(change) {
+  return /\bRETURNING\b/i.test(keywords(change))
 }
 
 /**
@@ -61,12 +76,15 @@ export function isDestructive(sql) {
  * @param {string} sql
  */
 export function isAboutResources(sql) {
-  return /^\W*(SHOW|DESC|DESCRIBE|CREATE|ALTER)\b/i.test(withoutComments(sql))
+  return /^\W*(SHOW|DESC|DESCRIBE|CREATE|ALTER)\b/i.test(keywords(sql))
 }
 
-/** @param {string} sql */
-function withoutComments(sql) {
-  return sql.replace(/(--|\/\/)[^\r\n]*|\/\*.*?\*\//gs, ' ')
+/**
+ * Removes comments, strings and quoted names.
+ * @param {string} sql
+ */
+function keywords(sql) {
+  return sql.replace(/(--|\/\/)[^\r\n]*|\/\*.*?\*\/|'[^']*'|"[^"]*"/gs, ' ')
 }
 
 /**

@@ -2,8 +2,10 @@
 
 import { address, link } from './address.js'
 import { TRAFFIC, charts } from './charts.js'
+import { columns } from './columns.js'
 import { button, element, facts, fill, heading, slot } from './elements.js'
 import { holders } from './holds.js'
+import { lineageSection } from './lineage.js'
 import { records } from './records.js'
 import { identifier } from './statement.js'
 import { createQueue } from './queue_actions.js'
@@ -80,15 +82,16 @@ function show(container, page) {
  */
 export function stream(name) {
   const path = `streams/${encodeURIComponent(name)}`
-  const [newest, history] = [records(path), charts(`${path}/charts`, TRAFFIC)]
+  const [newest, history, flow] = [records(path), charts(`${path}/charts`, TRAFFIC), lineageSection()]
   let canRead = false
   return {
     title: `Stream ${name}`,
     path: () => `${path}?page=${address().query.get('page') ?? 1}`,
-    also: (signal) => Promise.all([history.look(signal), canRead && newest.look(signal)]),
+    also: (signal) =>
+      Promise.all([history.look(signal), canRead && newest.look(signal), flow.look('stream', name, signal)]),
     show(container, answer) {
       canRead = answer.can_read
-      detail(container, answer, history.container, newest.container)
+      detail(container, answer, history.container, newest.container, flow.container)
     },
   }
 }
@@ -143,8 +146,9 @@ function subscriptions({ name, subscriptions: all }) {
  * @param {StreamDetail} stream
  * @param {HTMLElement} history
  * @param {HTMLElement} newest
+ * @param {HTMLElement} flow
  */
-function detail(container, stream, history, newest) {
+function detail(container, stream, history, newest, flow) {
   const { traffic, shards } = stream
   const parts = (/** @type {string} */ first, /** @type {string} */ second) => [
     `${first}, `,
@@ -153,6 +157,15 @@ function detail(container, stream, history, newest) {
   fill(
     container,
     heading(element('a', { href: link(['streams']) }, 'Streams'), stored(stream.name), actions(stream)),
+    stream.is_of_table
+      ? element(
+          'p',
+          { class: 'lead' },
+          'This stream holds the changes of the table ',
+          element('a', { href: link(['tables', stream.name]) }, stored(stream.name)),
+          '.',
+        )
+      : null,
     facts([
       ['Written', parts(`${rate(traffic.records_in)} records/s`, `${bytes(traffic.bytes_in)}/s`)],
       ['Read', parts(`${rate(traffic.records_out)} records/s`, `${bytes(traffic.bytes_out)}/s`)],
@@ -168,6 +181,8 @@ function detail(container, stream, history, newest) {
     slot(history),
     element('h2', {}, 'Newest records'),
     stream.can_read ? slot(newest) : element('p', { class: 'note' }, 'Your token may not read this stream.'),
+    columns(stream.columns),
+    slot(flow),
     element('h2', {}, 'Shards'),
     table(
       'Shards',
