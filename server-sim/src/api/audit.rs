@@ -54,6 +54,7 @@ unlogged! {
     wire::ExecuteViewQueryRequest, wire::ExecuteViewQueryWithNamespaceRequest,
     Streaming<wire::ReadStreamByKeyRequest>, Streaming<wire::StreamingFetchRequest>,
     Streaming<extension::PushQueryRequest>, Streaming<extension::SelectRequest>, extension::ExecuteWithParametersRequest,
+    extension::ExecuteRequest,
 }
 
 // Descriptions, lookups and statistics.

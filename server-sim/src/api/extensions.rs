@@ -68,6 +68,7 @@ service! {
         select(Streaming<wire::SelectRequest>) -> Self::SelectStream = |node, request| select(node, request).await;
         execute_with_parameters(wire::ExecuteWithParametersRequest) -> CommandQueryResponse
             = |node, request| sql::execute_with_parameters(node, request).await;
+        execute(wire::ExecuteRequest) -> wire::ExecuteResponse = |node, request| sql::execute_with_defaults(node, request).await;
 
         test_connector(wire::InspectConnectorRequest) -> wire::TestConnectorResponse = |node, request| {
             let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);

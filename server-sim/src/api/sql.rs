@@ -8,12 +8,14 @@ use crate::operations::query;
 use crate::query::{NewQuery, SqlText};
 use crate::routing::call::Call;
 use crate::routing::forwarded_identity::default_dialect;
+use crate::routing::forwarding::charged;
 use crate::routing::remote_result::EncodedRows;
 use crate::statement::{Options, Outcome, OutcomeKind, Prepared, Reply, Streams};
 use bytes::Bytes;
+use hstream_query::internal::RequestDefaults;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
-use hstreamdb_proto::extension::ExecuteWithParametersRequest;
+use hstreamdb_proto::extension::{ExecuteRequest, ExecuteResponse, ExecuteWithParametersRequest};
 use prost::Message as _;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -55,14 +57,11 @@ pub(super) async fn execute_encoded(
             "SELECT … EMIT CHANGES never ends: run it with `hstream sql`, client.query or POST /v1/sql",
         ));
     }
-    let encoded = |reply: Reply| EncodedRows {
-        rows: reply.into_rows().map(|row| row.encode_to_vec().into()).collect(),
-    };
     match statement.run(&call, options).await {
         Ok(Outcome::Rows(rows)) => {
             whole_result(node, options.read_deadline, *rows, in_view_row).await.map_err(status)
         }
-        outcome => call.respond(outcome.and_then(Outcome::into_reply).map(encoded)),
+        outcome => respond(node, &call, &request, outcome, encoded).await,
     }
 }
 
@@ -79,8 +78,44 @@ pub(super) async fn execute_with_parameters(
             "only INSERT … VALUES, UPDATE, DELETE and EXPLAIN take parameters in this call; run a SELECT with select or query",
         ));
     }
-    let reply = statement.run(&call, options).await.and_then(Outcome::into_reply);
-    call.respond(reply.map(|reply| wire::CommandQueryResponse { result_set: reply.into_rows().collect() }))
+    let outcome = statement.run(&call, options).await;
+    respond(node, &call, &request, outcome, encoded).await.and_then(decoded)
+}
+
+pub(super) async fn execute_with_defaults(
+    node: &Access,
+    request: Request<ExecuteRequest>,
+) -> Result<Response<ExecuteResponse>, Status> {
+    let (call, options) = (Call::of(&request), options(&request));
+    let ExecuteRequest { sql, parameters, wait, strict } = request.get_ref();
+    let defaults = RequestDefaults { strict: *strict, wait: *wait };
+    let sql = query::queries(node).map_err(status)?.with_defaults(sql, defaults);
+    let text = SqlText { parameters, ..SqlText::new(&sql, default_dialect(node, request.metadata())) };
+    let statement = Prepared::new(node, text).await.map_err(status)?;
+    if statement.kind() != OutcomeKind::Reply {
+        return Err(wrong_call("this call runs no SELECT; use Select or PushQuery"));
+    }
+    let outcome = statement.run(&call, options).await;
+    respond(node, &call, &request, outcome, Reply::into_response).await
+}
+
+fn encoded(reply: Reply) -> EncodedRows {
+    EncodedRows { rows: reply.into_rows() }
+}
+
+/// Converts the outcome of a statement other than `SELECT`. If it was forwarded, the response names the owner.
+async fn respond<Q, R: prost::Message>(
+    node: &Access,
+    call: &Call,
+    request: &Request<Q>,
+    outcome: Result<Outcome, ServerError>,
+    convert: fn(Reply) -> R,
+) -> Result<Response<R>, Status> {
+    let reply = outcome.and_then(Outcome::into_reply);
+    let has_rows = reply.as_ref().is_ok_and(|reply| reply.returned.is_some());
+    let mut response = call.respond(reply.map(convert))?;
+    call.name_owner(node, request, response.metadata_mut());
+    if has_rows { charged(node, Ok(response)).await } else { Ok(response) }
 }
 
 pub(super) async fn read_view(

@@ -5,14 +5,17 @@ use super::forwarding::{Destination, Role, forward};
 use super::origin::Origin;
 use super::peer::untyped_client;
 use super::placement;
+use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use hstream_streams::status::status;
 use hstreamdb_proto::internal::call_unary;
-use hstreamdb_proto::metadata::OWNER_UNREACHABLE;
+use hstreamdb_proto::metadata::{OWNER_UNREACHABLE, STATEMENT_OWNER};
 use prost::Message;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 /// Response metadata that tells a forwarding node that the call is already in an audit log.
@@ -25,6 +28,8 @@ pub(crate) struct Call {
     pub is_forwarded: bool,
     is_logged: AtomicBool,
     is_owner_unreachable: AtomicBool,
+    /// The owner that has served it in place of this node.
+    served_by: OnceLock<NodeId>,
 }
 
 impl Call {
@@ -69,7 +74,22 @@ impl Call {
         let keys = outcome.as_ref().map_or_else(Status::metadata, Response::metadata);
         self.is_logged.store(keys.contains_key(LOGGED), Ordering::Relaxed);
         self.is_owner_unreachable.store(keys.contains_key(OWNER_UNREACHABLE), Ordering::Relaxed);
+        if outcome.is_ok() && matches!(to.role, Role::Owner(_)) {
+            self.served_by.get_or_init(|| to.node);
+        }
         outcome.map(Response::into_inner).map_err(server_error)
+    }
+
+    /// If the request was forwarded, adds the address at which its client reaches the owner.
+    pub(crate) fn name_owner<T>(&self, node: &Access, request: &Request<T>, keys: &mut MetadataMap) {
+        let Some(owner) = self.served_by.get().and_then(|id| node.members().get(*id).cloned()) else {
+            return;
+        };
+        let listener = Origin::of(request).listener;
+        let address = owner.advertised.through(listener.as_deref()).first().map(ToString::to_string);
+        if let Some(address) = address.and_then(|address| address.parse().ok()) {
+            keys.insert(STATEMENT_OWNER, address);
+        }
     }
 
     /// Prepares another attempt if the error says that the resource has moved. Only the node that the client called does that.

@@ -143,7 +143,8 @@ pub(crate) async fn to_named_node<Q: Clone, R: Message, F: Future<Output = Outco
     Some(charged(node, forward(node, to, &Origin::of(request), request.get_ref().clone(), send).await).await)
 }
 
-async fn charged<R: Message>(node: &Access, outcome: Outcome<R>) -> Outcome<R> {
+/// Counts a large response towards the node's response memory.
+pub(crate) async fn charged<R: Message>(node: &Access, outcome: Outcome<R>) -> Outcome<R> {
     let mut response = outcome?;
     let bytes = response.get_ref().encoded_len();
     if bytes > MAX_UNCHARGED_BYTES {

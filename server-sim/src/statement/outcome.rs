@@ -4,12 +4,17 @@ use super::changes::Changes;
 use super::select::Opened;
 use crate::error::{Class, Result, ServerError};
 use crate::operations::structure::structure;
+use bytes::Bytes;
+use hstreamdb_proto::extension::ExecuteResponse;
 use hstreamdb_proto::structure::Object;
+use prost::Message as _;
 use prost_types::Struct;
 use serde_json::{Value, json};
 
 /// The label of a row that is a warning.
 const WARNING: &str = "warning";
+/// The label of the number of changed rows.
+const ROW_COUNT: &str = "row_count";
 
 /// The result of a statement.
 pub(crate) enum Outcome {
@@ -47,7 +52,7 @@ pub(super) fn unsupported() -> ServerError {
     ServerError::new(Class::InvalidSqlStatement, "this call cannot run this kind of statement")
 }
 
-/// The result of a statement other than `SELECT`: at most one column, and warnings.
+/// The result of a statement other than `SELECT`: at most one column or the rows of `RETURNING`, and warnings.
 #[derive(Debug, Default)]
 pub(crate) struct Reply {
     /// The name of the column, such as `created_stream` or `record_id`. Empty if the statement returns nothing.
@@ -55,9 +60,26 @@ pub(crate) struct Reply {
     /// The value of each row.
     pub values: Vec<Value>,
     pub warnings: Vec<String>,
+    /// The number of changed rows, if the statement has waited for its outcome and the caller may know it.
+    pub row_count: Option<u64>,
+    pub returned: Option<Returned>,
+}
+
+/// The result of `RETURNING`.
+#[derive(Debug, Default)]
+pub(crate) struct Returned {
+    pub columns: Vec<String>,
+    /// Each is an encoded `Struct` with its fields in column order.
+    pub rows: Vec<Bytes>,
 }
 
 impl Reply {
+    /// The outcome of a change of a table.
+    pub(super) fn applied(row_count: Option<u64>, returned: Option<Returned>) -> Reply {
+        let shown = Reply::rows(ROW_COUNT, row_count.filter(|_| returned.is_none()));
+        Reply { row_count, returned, ..shown }
+    }
+
     pub(super) fn row(column: &str, value: impl Into<Value>) -> Reply {
         Reply::rows(column, [value])
     }
@@ -66,7 +88,7 @@ impl Reply {
         Reply {
             column: column.to_owned(),
             values: values.into_iter().map(Into::into).collect(),
-            warnings: Vec::new(),
+            ..Reply::default()
         }
     }
 
@@ -75,14 +97,34 @@ impl Reply {
         self
     }
 
-    /// Converts to the form of upstream servers: each row has one field, whose name identifies the content. Warnings come last.
-    pub(crate) fn into_rows(self) -> impl Iterator<Item = Struct> {
-        let Reply { column, values, warnings } = self;
-        let rows = values.into_iter().map(move |value| Value::from_iter([(column.clone(), value)]));
-        rows.chain(warnings.into_iter().map(|text| json!({WARNING: text}))).filter_map(structure)
+    /// Encodes the rows in the form of upstream servers: each has one field, whose name identifies the content. Warnings come
+    /// last. The rows of `RETURNING` come alone, because a warning would look like one of them.
+    pub(crate) fn into_rows(self) -> Vec<Bytes> {
+        let ExecuteResponse { mut rows, columns, warnings, .. } = self.into_response();
+        if columns.is_empty() {
+            rows.extend(labelled(WARNING, warnings));
+        }
+        rows
     }
 
-    /// Reverses [`Reply::into_rows`], for the response of another node.
+    pub(crate) fn into_response(self) -> ExecuteResponse {
+        let Reply { column, values, warnings, row_count, returned } = self;
+        let Returned { columns, mut rows } = returned.unwrap_or_default();
+        rows.extend(labelled(&column, values));
+        ExecuteResponse { rows, columns, row_count, warnings }
+    }
+
+    /// Reverses [`Reply::into_response`], for the response of another node.
+    pub(super) fn from_response(response: ExecuteResponse) -> Reply {
+        let ExecuteResponse { rows, columns, row_count, warnings } = response;
+        let reply = match columns.is_empty() {
+            true => Reply::from_rows(&Vec::from_iter(rows.into_iter().flat_map(Struct::decode))),
+            false => Reply::applied(row_count, Some(Returned { columns, rows })),
+        };
+        Reply { row_count, warnings, ..reply }
+    }
+
+    /// Reverses [`Reply::into_rows`] for a statement without `RETURNING`.
     pub(super) fn from_rows(rows: &[Struct]) -> Reply {
         let mut reply = Reply::default();
         for row in rows {
@@ -99,4 +141,10 @@ impl Reply {
         }
         reply
     }
+}
+
+/// Encodes each value as a row with the single field `label`.
+fn labelled(label: &str, values: Vec<impl Into<Value>>) -> impl Iterator<Item = Bytes> {
+    let rows = values.into_iter().filter_map(move |value| structure(Value::from_iter([(label, value)])));
+    rows.map(|row| row.encode_to_vec().into())
 }

@@ -201,3 +201,30 @@ async fn stream_recreated_through_another_node_reuses_its_query_name() {
     execute(&mut nodes[0], "DROP STREAM s;").await;
     cluster.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_client_learns_the_owner_of_a_table_from_its_first_change() {
+    let folder = TempDir::new().unwrap();
+    let config =
+        NodeConfig { port: 0, internal_port: 0, data_dir: folder.path().to_owned(), ..NodeConfig::default() };
+    let cluster = TestCluster::builder()
+        .config(on_chosen_store(config))
+        .auto_init(true)
+        .nodes(2)
+        .start()
+        .await
+        .unwrap();
+    let creator = Client::connect(&cluster.url()).await.unwrap();
+    creator.execute_query("CREATE TABLE t (k INT PRIMARY KEY, n INT)").await.unwrap();
+    for node in creator.nodes() {
+        let client = Client::connect(&format!("hstream://{}", node.address)).await.unwrap();
+        // The table may still move to another node.
+        poll("the client calls the owner", async || {
+            let inserted = client.execute_query("INSERT INTO t VALUES (1, 0) RETURNING k").await;
+            let error = client.execute_query("UPDATE public.t SET n = 1 / n").await.unwrap_err();
+            let owner = creator.lookup_resource(ResourceKind::Query, "t").await.unwrap().address;
+            inserted.is_ok() && error.node() == Some(&*owner.to_string())
+        })
+        .await;
+    }
+}

@@ -159,6 +159,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
         Fault::WrongErrors,
         "a table takes inserts, updates and deletes, and declared columns refuse wrong names and values",
     ),
+    (Fault::WrongErrors, "a change that waits returns its count, its rows or its error"),
     (Fault::WrongErrors, "a query without FROM returns one row, and parameters stay data"),
     (Fault::WrongErrors, "a push query binds parameters and ends at its limit"),
     (Fault::WrongErrors, "a record of a result stream can be read as plain values"),

@@ -116,15 +116,21 @@ impl Calls {
         self.within(CONNECTOR_CALL_TIMEOUT, message, call).await
     }
 
-    /// Runs a statement other than a `SELECT`. It has the limits and the counter of the RPC `method`, like other REST requests.
+    /// Runs a statement other than a `SELECT`. It counts as the RPC `method` and has its limits, like other REST requests.
     ///
     /// # Errors
     /// The statement's error.
-    pub(super) async fn statement(&self, method: &str, statement: Prepared) -> Result<Reply, Problem> {
+    pub(super) async fn statement(
+        &self,
+        method: &str,
+        statement: Prepared,
+        timeout: Option<Duration>,
+    ) -> Result<Reply, Problem> {
         let (node, call) = (self.context.node()?, Call::default());
         let run = node.calls.run_as(method, Box::pin(statement.run(&call, Options::default())));
         // The statement may have to wait for a connector program.
-        let outcome = response::within(CONNECTOR_CALL_TIMEOUT, node.config.store.is_some(), run).await;
+        let limit = timeout.unwrap_or(CONNECTOR_CALL_TIMEOUT);
+        let outcome = response::within(limit, node.config.store.is_some() && timeout.is_none(), run).await;
         let reply = outcome.and_then(|outcome| outcome.and_then(Outcome::into_reply).map_err(status));
         self.context.call_counts.add_grpc(method, reply.as_ref().map_or_else(Status::code, |_| Code::Ok));
         reply.map_err(status_to_problem)

@@ -58,8 +58,8 @@ struct QueryInfo {
     result: String,
     #[schema(format = DateTime)]
     creation_time: String,
-    /// `RUNNING`, `RESUMING`, `PAUSED`, `TERMINATED` or `ABORTED`. An aborted query does not restart by
-    /// itself.
+    /// `RUNNING`, `RESUMING`, `PAUSED`, `TERMINATED` or `ABORTED`. An aborted query restarts by
+    /// itself only if it has `needed_memory_bytes`.
     status: String,
     /// The reason why the query waits, is stalled or has failed.
     trouble: Option<String>,
@@ -81,6 +81,16 @@ struct QueryInfo {
     is_removed_unread_lower_bound: bool,
     /// Id of the node that runs the query.
     node: Option<u32>,
+    /// Name of the token whose rights the query runs with, unless it depends on no token.
+    owner: Option<String>,
+    /// Whether the query maintains a table that has no memory to grow.
+    is_full: bool,
+    /// The free memory with which a query that has stopped for lack of it resumes.
+    needed_memory_bytes: Option<u64>,
+    /// Size of the query's journal in the store, in one replica.
+    journal_bytes: u64,
+    /// Size of a table's change log in the store, in one replica.
+    change_log_bytes: u64,
 }
 
 /// Rows that were dropped for one reason.
@@ -100,7 +110,9 @@ fn state_name(state: TaskStatusPb) -> String {
 }
 
 impl From<QueryDetails> for QueryInfo {
-    fn from(QueryDetails { definition, report, node, behind, is_estimate }: QueryDetails) -> Self {
+    fn from(
+        QueryDetails { definition, report, node, behind, is_estimate, journal_bytes, change_log_bytes }: QueryDetails,
+    ) -> Self {
         let dropped = report.dropped.iter().map(|(reason, dropped)| Dropped {
             reason: reason.clone(),
             rows: dropped.rows,
@@ -126,6 +138,13 @@ impl From<QueryDetails> for QueryInfo {
             removed_unread_records: report.removed_unread.records,
             is_removed_unread_lower_bound: report.removed_unread.is_lower_bound,
             node: node.map(|node| node.0),
+            owner: definition.owner().map(str::to_owned),
+            is_full: report.full.is_some(),
+            needed_memory_bytes: report
+                .current_shortage(definition.intent)
+                .map(|shortage| shortage.needed_bytes),
+            journal_bytes,
+            change_log_bytes,
         }
     }
 }
@@ -169,7 +188,7 @@ async fn create_query(
             calls.here(message, call).await?
         }
         None => {
-            let reply = calls.statement("ExecuteQuery", statement.map_err(error_to_problem)?).await?;
+            let reply = calls.statement("ExecuteQuery", statement.map_err(error_to_problem)?, None).await?;
             let id = reply.values.first().and_then(|id| id.as_str());
             let message = GetQueryRequest { id: id.unwrap_or_default().to_owned() };
             let call = |mut client: Client, request| async move { client.get_query(request).await };

@@ -7,22 +7,25 @@ use super::calls::Calls;
 use super::grpc_status::{error_to_problem, status_to_problem};
 use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
+use crate::api::response;
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;
+use crate::operations::query::queries;
 use crate::routing::call::Call;
 use crate::statement::{Options, Outcome, OutcomeKind, Prepared};
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use futures::FutureExt as _;
-use hstreamdb_proto::label::PlainStruct;
+use hstream_query::internal::RequestDefaults;
 use hstreamdb_proto::parse::encoding;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use std::num::NonZeroU32;
+use std::time::Duration;
 use tonic::Status;
 use tower::{Layer as _, Service as _, service_fn};
 use utoipa::ToSchema;
@@ -34,7 +37,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 }
 
 /// A statement.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Sql {
     /// Any SQL statement.
@@ -44,9 +47,20 @@ struct Sql {
     #[schema(value_type = Option<serde_json::Value>)]
     params: Option<Box<RawValue>>,
     /// For `SELECT … EMIT CHANGES`: add a line `{"warnings": […]}` when its warnings change. For other
-    /// `SELECT` statements: if the result has warnings, end the array with such an element.
+    /// `SELECT` statements and for `RETURNING`: if the result has warnings, end the array with such an element.
     #[serde(default)]
     warnings: bool,
+    /// A change of a table waits for its outcome, and returns `[{"row_count": n}]` or its error. While the cluster has a node
+    /// before 0.8, it returns record ids instead. `WITH (WAIT = …)` in the statement takes precedence.
+    #[serde(default)]
+    wait: bool,
+    /// Run the statement in strict mode, unless it has `WITH (STRICT = …)`.
+    #[serde(default)]
+    strict: bool,
+    /// Fail with 504 if the response has not begun after this many milliseconds. A change may still be applied. Default: 150,000,
+    /// and no limit for a `SELECT` or with `params`.
+    #[schema(value_type = Option<u32>, minimum = 1)]
+    timeout_ms: Option<NonZeroU32>,
 }
 
 /// Runs a SQL statement and returns its rows. The body is JSON or the plain statement.
@@ -63,29 +77,37 @@ async fn run_sql(
     calls: Calls,
     request: Request,
 ) -> Result<Response, Problem> {
-    let Sql { sql, params, warnings } = statement(request, &context).await?;
+    let Sql { sql, params, warnings, wait, strict, timeout_ms } = statement(request, &context).await?;
     let (node, memory) = (calls.access()?, context.memory);
     let parameters = parameters(params.as_deref())?;
+    let timeout = timeout_ms.map(|ms| Duration::from_millis(ms.get().into()));
+    let sql = queries(&node).map_err(error_to_problem)?.with_defaults(&sql, RequestDefaults { strict, wait });
     let statement = Prepared::with_defaults(&node, &sql, parameters).await.map_err(error_to_problem)?;
     if !parameters.is_empty() && !statement.takes_parameters() {
         return Err(bad_request(
             "params: only SELECT, INSERT … VALUES, UPDATE, DELETE, DESCRIBE SELECT and EXPLAIN take parameters",
         ));
     }
-    if statement.kind() == OutcomeKind::Reply {
-        let method = if parameters.is_empty() { "ExecuteQuery" } else { "ExecuteWithParameters" };
-        let rows = Vec::from_iter(calls.statement(method, statement).await?.into_rows());
-        return Ok(Json(Vec::from_iter(rows.iter().map(PlainStruct))).into_response());
+    let is_read = statement.kind() != OutcomeKind::Reply;
+    if !is_read && parameters.is_empty() {
+        // `ExecuteQuery` reserves memory for a listing, which a change must not hold while it waits.
+        let method = if statement.waits_for_outcome() { "Execute" } else { "ExecuteQuery" };
+        return rows::reply(calls.statement(method, statement, timeout).await?, warnings, &memory).await;
     }
     let respond = async move {
         match statement.run(&Call::default(), Options::default()).await.map_err(error_to_problem)? {
             Outcome::Changes(changes) => {
                 Ok(([(CONTENT_TYPE, NDJSON)], changes::follow(*changes, warnings, memory)).into_response())
             }
-            outcome => rows::respond(outcome.into_rows().map_err(error_to_problem)?, warnings).await,
+            Outcome::Rows(rows) => rows::respond(*rows, warnings).await,
+            Outcome::Reply(reply) => rows::reply(reply, warnings, &memory).await,
         }
     };
-    as_read(&node, respond).await
+    let respond = if is_read { as_read(&node, respond).boxed() } else { respond.boxed() };
+    match timeout {
+        Some(timeout) => response::within(timeout, false, respond).await.map_err(status_to_problem)?,
+        None => respond.await,
+    }
 }
 
 /// Returns the parameters as text, so that long numbers keep their digits. The text is empty if there are none.
@@ -135,9 +157,5 @@ async fn statement(request: Request, context: &HttpContext) -> Result<Sql, Probl
         "application/json" => true,
         _ => text.trim_start().starts_with('{'),
     };
-    if is_json {
-        parse(text.as_bytes())
-    } else {
-        Ok(Sql { sql: text.into_owned(), params: None, warnings: false })
-    }
+    if is_json { parse(text.as_bytes()) } else { Ok(Sql { sql: text.into_owned(), ..Sql::default() }) }
 }

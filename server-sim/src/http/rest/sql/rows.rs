@@ -1,10 +1,11 @@
-//! Sends the finite result of a `SELECT` as one JSON array, page by page.
+//! Sends the finite result of a statement as one JSON array, page by page.
 
+use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::http::rest::grpc_status::error_to_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
-use crate::statement::{Opened, Pages};
+use crate::statement::{Opened, Pages, Reply};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
@@ -47,6 +48,28 @@ pub(super) async fn respond((mut first, mut rest): Opened, with_warnings: bool) 
         response.headers_mut().insert(WARNINGS, warnings);
     }
     Ok(response)
+}
+
+/// Sends the result of another statement. The rows of `RETURNING` have their warnings like those of a `SELECT`.
+///
+/// # Errors
+/// A row cannot be written as JSON.
+pub(super) async fn reply(
+    mut reply: Reply,
+    with_warnings: bool,
+    memory: &ResponseMemory,
+) -> Result<Response, Problem> {
+    let mut page = SelectResponse { end: true, ..SelectResponse::default() };
+    let Some(returned) = reply.returned.take() else {
+        page.rows = reply.into_rows();
+        return respond((page, None), false).await;
+    };
+    let warning = |message| QueryWarning { reason: "statement".to_owned(), rows: 0, message };
+    (page.rows, page.warnings) = (returned.rows, reply.warnings.into_iter().map(warning).collect());
+    let bytes: usize = page.rows.iter().map(|row| row.len()).sum();
+    // The change is applied, so a lack of memory can delay its response but must not refuse it.
+    let _charge = if bytes > MAX_BUFFERED_BYTES { memory.answer(bytes).await.ok() } else { None };
+    respond((page, None), with_warnings).await
 }
 
 async fn write(
