@@ -12,6 +12,11 @@ pub(crate) async fn alter(node: &Access, change: TableChange) -> Result<Vec<Stri
     run_detached(node, async move |node| queries(&node)?.alter_table(node.caller(), change).await).await
 }
 
+/// Clears the warnings of a table that this node serves.
+pub(crate) async fn clear_warnings(node: &Access, name: String) -> Result<()> {
+    run_detached(node, async move |node| queries(&node)?.clear_warnings(node.caller(), &name).await).await
+}
+
 /// Drops a view or a table that this node serves. Only a `statement` that says `TABLE` drops a table.
 pub(crate) async fn drop_view(node: &Access, name: &str, statement: &str) -> Result<()> {
     let queries = queries(node)?;

@@ -2,6 +2,7 @@
 
 use crate::lifecycle::{read, refusal, run, trim};
 use crate::schemas::{select, warnings};
+use crate::tables::{assert_warns, read_warnings};
 use crate::with_tokens::{ADMIN, Server};
 use crate::{TIMEOUT, start};
 use hstream_server::store::Expect;
@@ -84,8 +85,11 @@ async fn an_altered_table_keeps_its_rows_across_a_kill() {
     let server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();
     run(&client, &TABLE).await;
-    run(&client, &["CREATE VIEW v AS SELECT COUNT(*) AS c FROM t;", "ALTER TABLE t ADD COLUMN note TEXT;"])
-        .await;
+    run(
+        &client,
+        &["CREATE VIEW v AS SELECT COUNT(*) AS c FROM t WHERE n > 0;", "ALTER TABLE t ADD COLUMN note TEXT;"],
+    )
+    .await;
     run(&client, &["INSERT INTO t (id, n, note) VALUES (3, 30, 'x');"]).await;
     assert_eq!(read(&client, "v").await.unwrap(), json!([{"c": 3}]));
     expect_refusal(&client, "ALTER TABLE t DROP COLUMN n;", "while table t is read by query v").await;
@@ -101,45 +105,65 @@ async fn an_altered_table_keeps_its_rows_across_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_needs_a_new_column_is_refused_until_the_readers_are_replaced() {
+async fn views_equal_their_select_after_columns_are_added_widened_and_dropped() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
-    let views = [
-        "CREATE OR REPLACE VIEW v AS SELECT id, n FROM t;",
-        "CREATE OR REPLACE VIEW w AS SELECT MAX(n) AS top FROM v;",
-    ];
     run(&client, &TABLE).await;
-    run(&client, &views).await;
-    run(&client, &["CREATE VIEW ended AS SELECT id FROM t;", "TERMINATE QUERY ended;"]).await;
-    run(&client, &["ALTER TABLE t ADD COLUMN m BIGINT DEFAULT 5;"]).await;
-    let changes = [
-        "UPDATE t SET n = t.n + m WHERE id IN (1, 2);",
-        "INSERT INTO t (id) VALUES (2) ON CONFLICT (id) DO UPDATE SET n = t.n + t.m;",
-        "INSERT INTO t (id) VALUES (2) ON CONFLICT (id) DO UPDATE SET n = 0 WHERE t.m = 0;",
-        "UPDATE t SET n = 0 WHERE id = 2 AND m = 0;",
-        "UPDATE t SET n = 0, m = 1 / (n - n) WHERE id = 2;",
-        "DELETE FROM t WHERE id = 1 AND m = 6;",
-    ];
-    for sql in changes {
-        expect_refusal(&client, sql, "added (m) after table t was copied by queries v, w, so nothing").await;
+    for sql in [
+        "CREATE VIEW v AS SELECT id, n / 2 AS half FROM t",
+        "CREATE VIEW w AS SELECT MIN(half)::FLOAT AS low FROM v",
+        "ALTER TABLE t ADD COLUMN m BIGINT DEFAULT 2",
+        "UPDATE t SET n = n + m, m = n WHERE id = 1",
+        "ALTER TABLE t DROP COLUMN m",
+        "PAUSE QUERY w",
+    ] {
+        run(&client, &[sql]).await;
     }
-    let harmless = [
-        "UPDATE t SET m = 3 + 3, n = n * 1 WHERE id = 1 AND n > 0;",
-        "INSERT INTO t VALUES (3, 0, 7), (4, 0, 0);",
-        "INSERT INTO t VALUES (3, 0, 9) ON CONFLICT (id) DO UPDATE SET n = EXCLUDED.m;",
-        "DELETE FROM t WHERE id = 4;",
-    ];
-    run(&client, &harmless).await;
-    let rows = json!([{"id": 1, "n": 11}, {"id": 2, "n": 20}, {"id": 3, "n": 9}]);
-    assert_eq!(read(&client, "v").await.unwrap(), rows);
-    run(&client, &views[..1]).await;
-    expect_refusal(&client, changes[0], "copied by query w,").await;
-    run(&client, &views[1..]).await;
-    run(&client, &changes).await;
-    let rows = json!([{"id": 2, "n": 30}, {"id": 3, "n": 9}]);
-    assert_eq!(select(&client, "SELECT id, n FROM t ORDER BY id").await, rows);
-    assert_eq!(read(&client, "v").await.unwrap(), rows);
-    assert_eq!(read(&client, "w").await.unwrap(), json!([{"top": 30}]));
+    assert_eq!(read_warnings(&client, "v").await, [""; 0]);
+    let widen = "ALTER TABLE t ALTER COLUMN n TYPE NUMERIC";
+    expect_refusal(&client, widen, "is read by query w;").await;
+    run(&client, &["RESUME QUERY w"]).await;
+    assert_eq!(warnings(&client, widen).await, [""; 0]);
+    assert_eq!(read(&client, "w").await.unwrap(), json!([{"low": 6.5}]));
+
+    run(&client, &["UPDATE t SET n = 1 / (n - n) WHERE id = 1"]).await;
+    assert_warns(&read_warnings(&client, "t").await, "ALTER TABLE t CLEAR WARNINGS");
+    run(&client, &["ALTER TABLE t CLEAR WARNINGS"]).await;
+    assert_eq!([read_warnings(&client, "t").await, read_warnings(&client, "w").await].concat(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_select_fills_a_table_once_or_continuously() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    run(&client, &TABLE).await;
+    run(
+        &client,
+        &["CREATE TABLE backup (a INT PRIMARY KEY, b INT)", "CREATE TABLE mirror (id INT PRIMARY KEY)"],
+    )
+    .await;
+    expect_refusal(&client, "INSERT INTO backup (a, b) SELECT id, 1 / (2 - id) FROM t", "division by zero")
+        .await;
+    run(&client, &["INSERT INTO mirror SELECT id FROM t WITH (CHANGE_COLUMN = 'op')"]).await;
+    for (sql, mirrored) in [
+        ("INSERT INTO backup SELECT * FROM t WITH (WAIT = TRUE)", json!([{"id": 1}, {"id": 2}])),
+        ("DELETE FROM t WHERE EXISTS (SELECT 1 FROM backup WHERE a = t.id AND b > 15)", json!([{"id": 1}])),
+    ] {
+        run(&client, &[sql]).await;
+        eventually(sql, TIMEOUT, async || (read(&client, "mirror").await.unwrap() == mirrored).then_some(()))
+            .await;
+    }
+    assert_eq!(read(&client, "backup").await.unwrap(), json!([{"a": 1, "b": 11}, {"a": 2, "b": 20}]));
+
+    run(&client, &["CREATE STREAM s", "INSERT INTO s (id, email) VALUES (1, 'a')"]).await;
+    for (sql, text) in [
+        ("INSERT INTO mirror SELECT id FROM s", "ignores the records that were already in s"),
+        ("CREATE TABLE f (id INT PRIMARY KEY, emial TEXT) FROM s", "did you mean email"),
+        ("ALTER TABLE f ADD COLUMN email TEXT", "until their next change"),
+        ("INSERT INTO s SELECT id FROM t WITH (CHANGE_COLUMN = 'op')", "keeps the deleted rows"),
+    ] {
+        assert_warns(&warnings(&client, sql).await, text);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

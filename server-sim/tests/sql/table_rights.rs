@@ -97,14 +97,15 @@ async fn messages_name_only_the_readers_that_the_caller_may_list() {
     let setup = [
         "CREATE TABLE t (id INT PRIMARY KEY, n INT);",
         "CREATE TABLE other (id INT PRIMARY KEY);",
-        "CREATE VIEW private AS SELECT n FROM t JOIN other ON t.id = other.id;",
+        "CREATE VIEW private AS SELECT t.* FROM t JOIN other ON t.id = other.id;",
     ];
     run(&server.client(ADMIN).await, &setup).await;
     let mut messages = warnings(&owner, "ALTER TABLE t ADD COLUMN m INT;").await;
-    for sql in ["DROP TABLE t;", "ALTER TABLE t DROP COLUMN n;", "UPDATE t SET n = m WHERE id = 1;"] {
+    for sql in ["DROP TABLE t;", "ALTER TABLE t DROP COLUMN n;"] {
         messages.push(refusal(&owner, sql).await);
     }
-    assert_eq!(messages.len(), 4);
+    expect_denied(&owner, "ALTER TABLE t ALTER n TYPE BIGINT;", "may not replace that view").await;
+    assert_eq!(messages.len(), 3);
     for message in messages {
         assert!(
             message.contains("a query that this token cannot list") && !message.contains("private"),
@@ -113,6 +114,27 @@ async fn messages_name_only_the_readers_that_the_caller_may_list() {
     }
     run(&server.client(ADMIN).await, &["CREATE VIEW shared AS SELECT n FROM t;"]).await;
     expect_refusal(&owner, "DROP TABLE t;", "read by queries shared and 1 more;").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_keeps_its_rows_when_another_token_takes_it_over() {
+    let others = "bob name=bob read manage\nweak name=weak manage\n";
+    let server = Server::start(&format!("{others}ann name=ann read write manage\n"));
+    let (admin, ann) = (server.client(ADMIN).await, server.client("ann").await);
+    let setup =
+        ["CREATE STREAM s;", "CREATE TABLE t (id INT PRIMARY KEY) FROM s;", "INSERT INTO s (id) VALUES (1);"];
+    run(&ann, &setup).await;
+    assert!(answer(&admin, "DESCRIBE t;").await.contains(r#""owner":"ann""#));
+    expect_denied(&ann, "ALTER TABLE t OWNER TO bob;", "needs the right").await;
+    expect_denied(&admin, "ALTER TABLE t OWNER TO weak;", "weak may not read s").await;
+    expect_denied(&server.client("weak").await, "ALTER TABLE t OWNER TO CURRENT_USER;", "may not read s")
+        .await;
+    expect_refusal(&admin, "ALTER TABLE t OWNER TO missing;", "no token named missing").await;
+    server.set_tokens(others);
+    eventually("the table has stopped", TIMEOUT, async || read(&admin, "t").await.err()).await;
+    assert_eq!(answer(&admin, "ALTER TABLE t OWNER TO bob;").await, r#"[{"owner":"bob"}]"#);
+    assert_eq!(read(&admin, "t").await.unwrap(), json!([{"id": 1}]));
+    assert_eq!(answer(&admin, "ALTER QUERY t OWNER TO CURRENT_USER;").await, r#"[{"owner":null}]"#);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

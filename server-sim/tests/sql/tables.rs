@@ -68,7 +68,7 @@ async fn rows_outlive_their_records_a_kill_and_changed_columns() {
         select(&client, "SELECT units::BIGINT AS units FROM total", "[]").await,
         json!([{"units": 12}])
     );
-    assert!(refusal(&client, "ALTER TABLE stock DROP note").await.contains("total"));
+    assert!(refusal(&client, "ALTER TABLE stock DROP units").await.contains("total"));
     assert!(
         refusal(&client, "UPDATE total SET units = 0 WHERE units = 12")
             .await
@@ -165,7 +165,7 @@ async fn a_table_follows_the_changes_in_all_shards_of_a_stream() {
     assert_eq!(shown(&client, "t").await["rowsDropped"][0]["reason"], "wrong type");
     assert!(refusal(&client, "DELETE FROM t WHERE id = 1").await.contains("append the change to changes"));
     let plan = client.execute_query("EXPLAIN CREATE VIEW v AS SELECT COUNT(*) AS n FROM t").await.unwrap();
-    assert!(plan[0]["explain"].as_str().unwrap().contains("with the columns id."), "{plan:?}");
+    assert!(plan[0]["explain"].as_str().unwrap().contains("with the columns id,"), "{plan:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -249,7 +249,7 @@ async fn views_warn_about_outdated_copies_until_they_are_replaced_in_order() {
     let client = Client::connect(&server.url()).await.unwrap();
     run(&client, &SUMMED).await;
     assert_eq!(read_warnings(&client, "v").await, [""; 0]);
-    run(&client, &["ALTER TABLE t ADD COLUMN m INT"]).await;
+    run(&client, &["CREATE OR REPLACE VIEW v AS SELECT * FROM t", "ALTER TABLE t ADD COLUMN m INT"]).await;
     assert_warns(
         &read_warnings(&client, "v").await,
         "view v has a copy of an earlier definition of table t,",

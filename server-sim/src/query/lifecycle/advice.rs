@@ -10,9 +10,6 @@ use hstream_query::engine::{Context, Statement};
 use hstream_query::internal::{Release, quoted_name};
 use std::collections::BTreeSet;
 
-/// The keywords with which a query over streams can withdraw a result.
-const WITHDRAWING_WORDS: [&str; 3] = ["HAVING", "QUALIFY", "EXCEPT"];
-
 fn shared_name(name: &str) -> String {
     format!(
         "{name} is both a stream and a view: a continuous query reads the stream, and a SELECT that ends reads the view; \
@@ -36,8 +33,10 @@ impl Queries {
             warnings.extend(engine.warnings(&select, &context));
         }
         warnings.extend(self.context.outdated_copies(query).map(|warning| warning.message));
+        warnings.extend(self.stopped_tables(query).into_iter().map(|warning| warning.message));
         warnings.extend(self.shared_names(query));
-        warnings.extend(self.kept_deletions(query));
+        warnings.extend(self.filling_warning(query));
+        warnings.extend(self.ignored_deletions(query));
         warnings.extend(self.sampled_warnings(query).await);
         warnings
     }
@@ -69,22 +68,6 @@ impl Queries {
             return Err(ServerError::plain(Code::AlreadyExists, text));
         }
         Ok((!view.is_table).then(|| shared_name(name)))
-    }
-
-    /// Returns the warning for a query that fills a table, if it may withdraw results and cannot tell the table.
-    fn kept_deletions(&self, query: &Definition) -> Option<String> {
-        let name = &query.result.name;
-        self.context.filled_table(query)?;
-        let (inputs, words) = (query.inputs(), self.context.engine().ok()?.words(&query.sql));
-        let may_withdraw = inputs.iter().all(|input| input.as_view().is_some())
-            || WITHDRAWING_WORDS.iter().any(|word| words.has(word));
-        let has_column = self.columns_of(query).ok()?.iter().any(|(_, source)| source == "CHANGE_COLUMN");
-        (may_withdraw && !has_column).then(|| {
-            format!(
-                "a row that leaves the result of the SELECT stays in table {name}; to delete it there, give both the table \
-                 and the SELECT the option WITH (CHANGE_COLUMN = 'op')"
-            )
-        })
     }
 
     /// Returns the warning for `CREATE TABLE IF NOT EXISTS`, if the name has other columns, another key or is a view.
@@ -131,6 +114,12 @@ impl Queries {
         if self.node_without_holds().is_none() && held.iter().copied().any(has_retention) {
             return Some(format!(
                 "{subject} holds its unread records beyond their retention, until it is resumed or dropped"
+            ));
+        }
+        if let Some((table, _)) = query.followed().next() {
+            return Some(format!(
+                "{subject} holds its unread changes of table {}, until it is resumed or dropped",
+                table.name
             ));
         }
         let remedy = match held.is_empty() {

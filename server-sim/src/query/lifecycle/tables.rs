@@ -143,9 +143,9 @@ impl Queries {
     ///
     /// # Errors
     /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; `FAILED_PRECONDITION` if the table does not run, or if a query
-    /// depends on a dropped column; store errors.
+    /// depends on a dropped or widened column; store errors.
     pub async fn alter_table(&self, caller: &Principal, change: TableChange) -> Result<Vec<String>> {
-        let TableChange { name, statement, previous, dropped } = change;
+        let TableChange { name, statement, previous, dropped, widened } = change;
         let table = self.view(&name).await?;
         table.check_change(caller)?;
         // After a restart or a move, the supervisor needs the turn to start the table.
@@ -162,18 +162,18 @@ impl Queries {
         after.sql = statement;
         self.check_plan(&mut after)?;
         // A new column publishes a further field of the followed stream.
-        if before.own_stream().is_none() && self.adds_columns(&before, &after)? {
+        let adds_fields = before.own_stream().is_none() && self.adds_columns(&before, &after)?;
+        if adds_fields {
             before.check_read_records(caller)?;
         }
         self.context.catalog.catch_up().await?;
-        if let Some(column) = dropped.first() {
-            self.check_uncopied(caller, &name, column)?;
-        }
+        self.check_readers(caller, &name, &dropped, &widened)?;
         if query.view_reads().is_none() {
             let text = format!("table {name} has stopped while it was being altered; try again");
             return Err(ServerError::new(Class::ServerNotAvailable, text));
         }
         self.catch_up_with_changes(caller, &before).await?;
+        self.check_alter_fits(&before, &after)?;
         query.end(STOP_GRACE).await;
         self.stopped_views.evict(&before.id);
         // If this write fails, the supervisor restarts the table with the statement that is stored.
@@ -183,9 +183,35 @@ impl Queries {
             Ok(())
         });
         let after = change.await?;
+        let unfilled = (adds_fields && self.report_of(&after.id).read > 0).then(|| {
+            format!(
+                "the existing rows of table {name} have the default or NULL in a new column until their next change, whatever \
+                 their records had; to read the stored records again, drop the table and create it with that column"
+            )
+        });
         self.manager.start(&query, claim, self.report_of(&after.id).task, after.intent.revision);
         tracing::info!(table = name, "the columns of a table were changed");
-        Ok(Vec::from_iter(self.outdated_readers(caller, &after)))
+        Ok(unfilled.into_iter().chain(self.outdated_readers(caller, &after)).collect())
+    }
+
+    /// Ends the warnings about the changes that a table on this node has dropped so far. Its status keeps their counts.
+    ///
+    /// # Errors
+    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; `FAILED_PRECONDITION` if the table does not run; store errors.
+    pub(crate) async fn clear_warnings(&self, caller: &Principal, name: &str) -> Result<()> {
+        let table = self.view(name).await?;
+        table.check_change(caller)?;
+        self.catch_up_with_changes(caller, &table).await?;
+        let query = self.manager.entry(&table.id);
+        let _turn = query.turn.lock().await;
+        let (claim, mut report) = (self.manager.claim(&table.id).await?, self.report_of(&table.id));
+        report.count_removed(self.context.streams.known_removed_unread(&table.reader_id()));
+        let change = query.change(&claim, |stored| {
+            stored.cleared_rows =
+                report.dropped.into_iter().map(|(reason, lost)| (reason, lost.rows)).collect();
+            Ok(())
+        });
+        change.await.map(drop)
     }
 
     /// Whether a new definition of a table has a column that the previous one lacks.
@@ -224,4 +250,6 @@ pub struct TableChange {
     pub previous: String,
     /// The columns that it removes.
     pub dropped: Vec<String>,
+    /// The columns that it widens, and for each whether its stored values are converted.
+    pub widened: Vec<(String, bool)>,
 }

@@ -3,7 +3,7 @@
 use super::context::QueryContext;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
-use crate::query::definitions::report::Warning;
+use crate::query::definitions::report::{GONE, Warning};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A search for the outdated copies behind one query.
@@ -36,7 +36,9 @@ impl Outdated<'_> {
             };
             if self.visit(&current) {
                 is_outdated = true;
-            } else if self.context.change_of(copy).is_some() {
+            } else if self.context.change_of(copy).is_some()
+                && !self.context.is_unaffected(query, copy, &current)
+            {
                 is_outdated = true;
                 self.changed.insert(current.reader_id().to_string());
             }
@@ -60,9 +62,10 @@ impl QueryContext {
     pub(in crate::query) fn about_copies(&self, query: &Definition) -> Vec<Warning> {
         let names = BTreeSet::from_iter(query.all_copies().map(|copy| copy.name.as_str()));
         let incomplete = names.into_iter().filter_map(|name| {
-            let source = self.catalog.read().view(name)?.reader_id();
+            let view = self.catalog.read().view(name)?.clone();
+            let source = view.reader_id();
             let removed = self.streams.known_removed_unread(&source);
-            (removed.records > 0).then(|| Warning {
+            (removed.records > view.cleared_rows.get(GONE).copied().unwrap_or(0)).then(|| Warning {
                 reason: "incomplete".to_owned(),
                 message: format!(
                     "{} reads {source}, which lost {removed} to retention or a trim",

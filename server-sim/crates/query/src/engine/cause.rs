@@ -9,6 +9,14 @@ pub enum Cause {
     Plan,
     /// An expression has no value, and there is no row to drop instead.
     Evaluation,
+    /// The table that the statement changes does not exist.
+    NoTable,
+    /// A new row has the primary key of an existing one.
+    DuplicateKey,
+    /// A `NOT NULL` column would be NULL.
+    NotNull,
+    /// `ON CONFLICT DO UPDATE` would change a row twice.
+    Cardinality,
     /// The node has too little memory left.
     Memory,
     /// The rows or the state exceed a limit.
@@ -30,15 +38,31 @@ impl Cause {
     /// Returns `None` for an error of an earlier stage, or with the class of another engine.
     pub fn of(error: &SqlError) -> Option<Cause> {
         use Cause::{Evaluation, Internal, Limit, Memory, Plan, Release, State};
-        [Plan, Evaluation, Memory, Limit, State, Release, Internal]
-            .into_iter()
-            .find(|cause| cause.class() == error.class)
+        [
+            Plan,
+            Evaluation,
+            Memory,
+            Limit,
+            State,
+            Release,
+            Internal,
+            Cause::NoTable,
+            Cause::DuplicateKey,
+            Cause::NotNull,
+            Cause::Cardinality,
+        ]
+        .into_iter()
+        .find(|cause| cause.class() == error.class)
     }
 
     fn class(self) -> &'static str {
         match self {
             Cause::Plan => "Plan",
             Cause::Evaluation => "Evaluation",
+            Cause::NoTable => "NoTable",
+            Cause::DuplicateKey => "DuplicateKey",
+            Cause::NotNull => "NotNull",
+            Cause::Cardinality => "Cardinality",
             Cause::Memory => "Memory",
             Cause::Limit => "Limit",
             Cause::State => "State",

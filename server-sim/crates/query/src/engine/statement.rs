@@ -1,6 +1,7 @@
 //! Parsed statements.
 
 use super::step::Output;
+use super::table_statement::TableStatement;
 use hstream_records::internal::{ColumnChange, Schema};
 use hstreamdb_proto::management::AlterStreamRequest;
 use std::sync::Arc;
@@ -160,10 +161,21 @@ pub enum Command {
         previous: String,
         /// The dropped columns.
         dropped: Vec<String>,
+        /// The widened columns, and for each whether its stored values are converted.
+        widened: Vec<(String, bool)>,
     },
+    /// Internal. `ALTER TABLE name CLEAR WARNINGS`.
+    #[doc(hidden)]
+    ClearWarnings(String),
+    /// Internal. A change of a table whose caller waits for the outcome.
+    #[doc(hidden)]
+    ChangeTable(TableStatement),
     /// Internal. A further statement that changes or reads only the catalog.
     #[doc(hidden)]
     Catalog(CatalogCommand),
+    /// Internal. `REFRESH VIEW name` or `REFRESH QUERY name`, which repeats a stored statement. A table is a view.
+    #[doc(hidden)]
+    Refresh(Kind, String),
     /// Internal. `ALTER VIEW name SET (HOLD_RECORDS = …)`, or the same for a query. A table is a view.
     #[doc(hidden)]
     SetHold {
@@ -199,6 +211,15 @@ pub enum CatalogCommand {
     AlterStream(AlterStreamRequest),
     /// `ALTER STREAM name ADD COLUMN …` and the like, with the changes in order.
     AlterColumns(String, Vec<ColumnChange>),
+    /// `ALTER … OWNER TO`. A table is a view.
+    SetOwner {
+        /// The kind of resource.
+        kind: Kind,
+        /// Name of the resource.
+        name: String,
+        /// Name of the token; `None` for `CURRENT_USER`.
+        owner: Option<String>,
+    },
     /// `DESCRIBE SELECT …`.
     DescribeSelect(Query),
     /// `SHOW CREATE VIEW name` and the like. A table is a view.

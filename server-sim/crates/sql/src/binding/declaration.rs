@@ -89,7 +89,7 @@ impl Binder<'_> {
         })
     }
 
-    fn canonical_type(&self, tokens: &Range<usize>) -> Result<String, SqlError> {
+    pub(super) fn canonical_type(&self, tokens: &Range<usize>) -> Result<String, SqlError> {
         let parsed = ColumnType::parse(&self.source.compact(tokens.clone()));
         parsed.map(|data_type| data_type.to_string()).map_err(|why| self.error(tokens.start, &why))
     }

@@ -58,6 +58,16 @@ impl Binder<'_> {
         value: &Located,
         column: &DeclaredColumn,
     ) -> Result<Value<'static>, SqlError> {
+        let read = self.constant_for(value, column)?;
+        column.fit(read).map_err(|why| self.bind_error(value.tokens.start, &why))
+    }
+
+    /// Like [`Binder::assigned`], before the conversion to the column's type.
+    pub(super) fn constant_for(
+        &mut self,
+        value: &Located,
+        column: &DeclaredColumn,
+    ) -> Result<Value<'static>, SqlError> {
         let kind = column.types().only();
         // A number in a JSON column stays a plain number.
         let outer = std::mem::replace(&mut self.is_postgres, kind.is_some());
@@ -74,7 +84,7 @@ impl Binder<'_> {
             _ => None,
         };
         let read = read.unwrap_or(Ok(evaluated)).map_err(|why| format!("column {}: {why}", column.name));
-        read.and_then(|read| column.fit(read)).map_err(|why| self.bind_error(value.tokens.start, &why))
+        read.map_err(|why| self.bind_error(value.tokens.start, &why))
     }
 
     pub(super) fn operand<'e>(&mut self, expr: &'e Expr) -> Result<Operand<'e>, SqlError> {

@@ -38,7 +38,7 @@ impl Cursor<'_> {
         let rows = if self.has_standard_syntax() { self.list(row)? } else { vec![row(self)?] };
         if is_word(self.peek(0), "ON") || is_word(self.peek(0), "RETURNING") {
             return Err(self.refused(
-                "ON CONFLICT and RETURNING are not supported: INSERT appends to a stream, and replaces the row of a table",
+                "ON CONFLICT and RETURNING are not supported for a stream, which INSERT appends to: they need a table",
             ));
         }
         Ok(Statement::Insert(Insert { stream, columns, rows }))

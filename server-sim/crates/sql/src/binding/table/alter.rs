@@ -2,9 +2,11 @@
 
 use super::definition::{bind, plan, with_definition};
 use crate::binding::scope::Binder;
+use crate::logical::assignment::{Widening, widening};
 use crate::syntax::columns::ColumnDefinition;
-use crate::syntax::table::{Alteration, Target};
-use crate::values::declared::DeclaredColumn;
+use crate::syntax::table::Alteration;
+use crate::syntax::table_change::Target;
+use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
 use hstream_query::engine::{Command, SqlError};
 use hstream_query::internal::{Schema, SchemaColumn};
 
@@ -28,7 +30,7 @@ impl Binder<'_> {
                 source.text(&table.tail).to_owned(),
             ))
         })?;
-        let mut dropped: Vec<String> = Vec::new();
+        let (mut dropped, mut widened): (Vec<String>, _) = (Vec::new(), Vec::new());
         for alteration in alterations {
             match alteration {
                 Alteration::Add { column, if_not_exists: true }
@@ -52,12 +54,29 @@ impl Binder<'_> {
                     defaults.remove(index);
                     dropped.push(schema.columns.remove(index).name);
                 }
+                Alteration::Type(name, tokens) => {
+                    let (index, new) =
+                        (self.target_column(&target.name, &schema, name)?, self.canonical_type(tokens)?);
+                    let column = &mut schema.columns[index];
+                    let effect = checked_widening(column, &new, schema.primary_key.contains(&column.name));
+                    let effect = effect.map_err(|why| self.bind_error(tokens.start, &why))?;
+                    if column.data_type != new {
+                        widened.push((column.name.clone(), effect == Widening::ConvertsValues));
+                    }
+                    column.data_type = new;
+                }
             }
         }
         let statement =
             format!("CREATE TABLE {name} ({}) {tail}", column_list(&schema, &defaults)).trim_end().to_owned();
         plan(&statement).map_err(|error| self.error(target.at, &error.text))?;
-        Ok(Command::AlterTable { name: target.name.clone(), statement, previous: stored.to_owned(), dropped })
+        Ok(Command::AlterTable {
+            name: target.name.clone(),
+            statement,
+            previous: stored.to_owned(),
+            dropped,
+            widened,
+        })
     }
 
     /// Binds a new column, whose default is also the value in the existing rows.
@@ -73,6 +92,20 @@ impl Binder<'_> {
             _ => return Ok(column),
         };
         Err(self.error(written.at, problem))
+    }
+}
+
+fn checked_widening(column: &SchemaColumn, new: &str, is_key: bool) -> Result<Widening, String> {
+    let (name, from, to) = (&column.name, ColumnType::parse(&column.data_type)?, ColumnType::parse(new)?);
+    match widening(from, to) {
+        // A date has another row id than its midnight.
+        Some(Widening::ConvertsValues) if is_key && from.scalar == Scalar::Date => {
+            Err(format!("column {name} is part of the primary key, so it must stay a DATE"))
+        }
+        Some(effect) => Ok(effect),
+        None => Err(format!(
+            "the type of column {name} can only be widened, and {to} does not include {from}: add a column, and fill it with UPDATE"
+        )),
     }
 }
 

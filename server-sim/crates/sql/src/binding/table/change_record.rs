@@ -1,6 +1,7 @@
 //! Writes the change records of statements.
 
 use crate::logical::table::{TablePlan, field, partition_key, write_id};
+use crate::values::change::Fields;
 use crate::values::struct_codec::{self, nested};
 use crate::values::{Value, record};
 use chrono::{DateTime, Utc};
@@ -66,6 +67,18 @@ pub(super) fn change_record(
         }
     });
     written.map(|()| Output { key: partition, record: out.into() }).map_err(|error| error.to_string())
+}
+
+/// Encodes the deletion of the row with these fields.
+///
+/// # Errors
+/// They have no valid key.
+pub(crate) fn deletion_record(table: &TablePlan, row: &Fields<'_>) -> Result<Output, String> {
+    let key = table
+        .key
+        .iter()
+        .map(|column| table.columns[*column].declared.read(row.iter().copied()).map(Value::into_owned));
+    change_record(table, &key.collect::<Result<Vec<_>, _>>()?, Change::Delete(&Deferred::default()))
 }
 
 impl Deferred {

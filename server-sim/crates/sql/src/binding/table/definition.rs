@@ -1,6 +1,6 @@
 //! Binds `CREATE TABLE`.
 
-use super::row_expression::{is_volatile, over_table};
+use super::row_expression::{is_volatile, over_table, quoted};
 use crate::binding::options::{Configurable, is_unlimited_time};
 use crate::binding::scope::Binder;
 use crate::expressions::Expression;
@@ -16,7 +16,8 @@ use crate::values::declared::DeclaredColumn;
 use chrono::Utc;
 use hstream_query::engine::{Context, Options, Query, SqlError};
 use hstream_query::internal::{Rules, Schema, SchemaKind, feature};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 /// The first three configure the table's own stream.
@@ -32,6 +33,30 @@ pub(crate) fn plan(text: &str) -> Result<TablePlan, SqlError> {
     with_definition(text, |table, source| bind(table, source).map(|(plan, ..)| plan))
 }
 
+/// Like [`plan`], from a cache. Binding a definition takes longer than binding a statement that changes one row.
+pub(super) fn cached_plan(text: &str) -> Result<Arc<TablePlan>, SqlError> {
+    const MAX_PLANS: usize = 128;
+    static PLANS: RwLock<BTreeMap<String, Arc<TablePlan>>> = RwLock::new(BTreeMap::new());
+    if let Some(known) = PLANS.read().ok().and_then(|plans| plans.get(text).cloned()) {
+        return Ok(known);
+    }
+    let table = Arc::new(plan(text)?);
+    // A computed default can be far larger than its text.
+    let default_bytes = |column: &TableColumn| match &column.default {
+        Some(Expression::Constant(value)) => value.text_bytes(),
+        _ => 0,
+    };
+    if table.columns.iter().map(default_bytes).sum::<usize>() <= text.len()
+        && let Ok(mut plans) = PLANS.write()
+    {
+        if plans.len() == MAX_PLANS {
+            plans.clear();
+        }
+        plans.insert(text.to_owned(), table.clone());
+    }
+    Ok(table)
+}
+
 /// Binds the query of a table. The root block selects the table's columns.
 pub(crate) fn blocks(query: &Query, context: &Context) -> Result<Blocks, SqlError> {
     let (table, features) = (plan(&query.text)?, FeatureUse::new(context));
@@ -42,15 +67,12 @@ pub(crate) fn blocks(query: &Query, context: &Context) -> Result<Blocks, SqlErro
             text: "a table needs release 0.7 on every node".to_owned(),
         });
     }
-    let columns: Vec<String> = table.schema.columns.iter().map(|column| quoted(&column.name)).collect();
-    let mut blocks = over_table(&table, &columns.join(", "), "", "")?;
+    let columns: Vec<String> =
+        table.schema.columns.iter().map(|column| format!("{0} AS {0}", quoted(&column.name))).collect();
+    let (mut blocks, _) = over_table(&table, &columns.join(", "), "", Context::latest())?;
     blocks.root.select.query = query.clone();
     (blocks.features, blocks.table) = (features, Some(table));
     Ok(blocks)
-}
-
-fn quoted(name: &str) -> String {
-    format!("\"{0}\" AS \"{0}\"", name.replace('"', "\"\""))
 }
 
 /// Parses the stored statement of a table.

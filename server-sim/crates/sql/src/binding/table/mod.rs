@@ -1,20 +1,26 @@
 //! Binds the statements about tables.
 //!
-//! A table is a view whose query is its `CREATE TABLE`. `INSERT`, `UPDATE` and `DELETE` become change records for its stream.
+//! A table is a view whose query is its `CREATE TABLE`. `INSERT`, `UPDATE` and `DELETE` become change records for its stream,
+//! or a plan for its owner if they have an outcome.
 
 mod alter;
+mod change_plan;
 mod change_record;
 mod changes;
+mod clauses;
 mod definition;
 mod row_expression;
 
+pub(crate) use change_record::deletion_record;
 pub(crate) use definition::{blocks, is_table, plan};
-pub(crate) use row_expression::{Clause, is_volatile, row_expression};
+pub(crate) use row_expression::{Clause, is_volatile, quoted, row_expression};
 
 use super::scope::Binder;
-use crate::logical::table::TablePlan;
 use crate::syntax::Source;
-use crate::syntax::table::{TableStatement, Target};
+use crate::syntax::table::TableStatement;
+use crate::syntax::table_change::{Body, ChangeStatement, Insert, Inserted, Target};
+use chrono::{SubsecRound as _, Utc};
+use clauses::RowScope;
 use hstream_query::engine::{Command, Context, SqlError, Statement};
 
 /// Binds a statement. Returns `None` if it is also a statement about a stream, and must be bound as that.
@@ -37,15 +43,14 @@ pub(super) fn statement(
             let stored = stored_text(&target, source, context, "ALTER TABLE changes only tables")?;
             binder.alter_table(&target, stored, &alterations)?
         }
-        TableStatement::Insert(target, rows) => {
-            binder.insert_rows(&writable(&target, source, context)?, &rows)?
+        TableStatement::ClearWarnings(target) => {
+            stored_text(&target, source, context, "ALTER TABLE changes only tables")?;
+            Command::ClearWarnings(target.name)
         }
-        TableStatement::InsertSelect(target, select) => {
-            return binder.check_selected(&writable(&target, source, context)?, &select).map(|()| None);
-        }
-        TableStatement::Change(target, action) => {
-            binder.change_rows(&writable(&target, source, context)?, target.at, &action)?
-        }
+        TableStatement::Change(statement) => match binder.change(&statement, context)? {
+            Some(command) => command,
+            None => return Ok(None),
+        },
     };
     binder.check_parameters().map(|()| Some(command))
 }
@@ -57,19 +62,55 @@ fn stored_text<'c>(
     rule: &str,
 ) -> Result<&'c str, SqlError> {
     let message = || format!("there is no table {}, and {rule}", target.name);
-    context.tables.get(&target.name).map(String::as_str).ok_or_else(|| source.error(target.at, &message()))
+    context.tables.get(&target.name).map(String::as_str).ok_or_else(|| SqlError {
+        at: source.error(target.at, "").at,
+        ..hstream_query::internal::Cause::NoTable.error(message())
+    })
 }
 
-/// Returns the table that a statement appends changes for.
-fn writable(target: &Target, source: &Source<'_>, context: &Context) -> Result<TablePlan, SqlError> {
-    let rule = "UPDATE and DELETE need one: a stream is append-only, and a view follows its query; \
-                CREATE TABLE … (… PRIMARY KEY) makes rows that can change";
-    let table = plan(stored_text(target, source, context, rule)?)?;
-    match &table.follows {
-        None => Ok(table),
-        Some(stream) => Err(source.error(
-            target.at,
-            &format!("table {} follows the stream {stream}, so statements cannot change it: append the change to {stream}", table.name),
-        )),
+impl Binder<'_> {
+    /// Returns `None` for a continuous `INSERT … SELECT`.
+    fn change(
+        &mut self,
+        statement: &ChangeStatement,
+        context: &Context,
+    ) -> Result<Option<Command>, SqlError> {
+        let ChangeStatement { target, body, returning, .. } = statement;
+        let rule = match body {
+            Body::Truncate => {
+                "TRUNCATE is not supported for a view or a stream; `hstream stream trim` empties a stream"
+            }
+            _ => {
+                "UPDATE and DELETE need one: a stream is append-only, and a view follows its query; \
+                 CREATE TABLE … (… PRIMARY KEY) makes rows that can change"
+            }
+        };
+        let definition = stored_text(target, self.source, context, rule)?;
+        let table = &*definition::cached_plan(definition)?;
+        if let (name, Some(stream)) = (&table.name, &table.follows) {
+            let message = format!(
+                "table {name} follows the stream {stream}, so statements cannot change it: append the change to {stream}"
+            );
+            return Err(self.error(target.at, &message));
+        }
+        let waits = context.waits || context.is_strict;
+        if let (
+            Body::Insert(Insert { columns: None, rows: Inserted::Select(select, _), conflict: None }),
+            None,
+        ) = (body, returning)
+            && (!waits || select.emit.is_some())
+        {
+            return self.check_selected(table, select).map(|()| None);
+        }
+        self.is_postgres = true;
+        let now = Utc::now().trunc_subsecs(6);
+        let scope = RowScope { table, context, now, excluded: None, is_qualified: false, has_outcome: false };
+        if !waits
+            && returning.is_none()
+            && let Some(records) = self.change_records(scope, body)?
+        {
+            return Ok(Some(records));
+        }
+        self.change_plan(RowScope { has_outcome: true, ..scope }, statement, definition).map(Some)
     }
 }

@@ -9,8 +9,10 @@ use crate::logical::query::Blocks;
 use crate::logical::select::{Item, Select};
 use crate::logical::table::TablePlan;
 use crate::syntax::with_cursor;
+use crate::values::record::Column;
 use crate::values::{Types, Value};
 use hstream_query::engine::{Context, SqlError};
+use hstream_query::internal::Release;
 
 /// The place of an expression in its statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,32 +31,68 @@ pub(crate) fn row_expression(
     text: &str,
     parameters: &str,
 ) -> Result<Expression, String> {
-    typed_row_expression(table, clause, text, parameters).map(|(expression, _)| expression)
+    typed_row_expression(table, clause, text, Context::latest().with_parameters(parameters))
+        .map(|(expression, ..)| expression)
 }
 
-/// Like [`row_expression`], with the types of an assigned value.
+/// Like [`row_expression`], with the types of an assigned value, and whether release 0.7 has all its functions.
 pub(super) fn typed_row_expression(
     table: &TablePlan,
     clause: Clause,
     text: &str,
-    parameters: &str,
-) -> Result<(Expression, Types), String> {
+    context: Context,
+) -> Result<(Expression, Types, bool), String> {
     // The name of the result column cannot be that of a declared column.
-    let blocks = match clause {
-        Clause::Set => typed_over_table(table, &format!("({text}\n) AS \"\t\""), "", parameters),
-        Clause::Where => typed_over_table(table, "1 AS \"\t\"", &format!(" WHERE ({text}\n)"), parameters),
+    let (blocks, types) = match clause {
+        Clause::Set => over_row(table, &format!("({text}\n) AS \"\t\""), "", context)?,
+        Clause::Where => over_row(table, "1 AS \"\t\"", &format!(" WHERE ({text}\n)"), context)?,
     };
-    let (blocks, types) = blocks.map_err(|error| error.text)?;
-    let is_simple = blocks.is_simple();
-    let Select { columns, mut items, filter, grouping, .. } = blocks.root.select;
-    let mut expression = match (clause, items.pop(), filter) {
-        _ if !is_simple || grouping.is_some() => {
-            return Err("a change of a table cannot have subqueries, aggregates or OVER".to_owned());
-        }
+    let is_released = blocks.newest_function.is_none_or(|(_, release)| release <= Release::new(0, 7));
+    let Select { columns, mut items, filter, .. } = blocks.root.select;
+    let expression = match (clause, items.pop(), filter) {
         (Clause::Set, Some(Item::Field(_, value)), None) if items.is_empty() => value,
         (Clause::Where, _, Some((condition, _))) => condition,
         _ => return Err(format!("{text} is not one expression")),
     };
+    Ok((renumbered(table, &columns, expression)?, types.first().copied().unwrap_or(Types::ANY), is_released))
+}
+
+/// Binds the items of `RETURNING`.
+pub(super) fn row_items(
+    table: &TablePlan,
+    text: &str,
+    context: Context,
+) -> Result<Vec<(String, Expression)>, String> {
+    let Select { columns, items, .. } = over_row(table, text, "", context)?.0.root.select;
+    let items = items.into_iter().map(|item| match item {
+        Item::Field(name, value) => Ok((name, renumbered(table, &columns, value)?)),
+        Item::All | Item::Key(_) => Err("RETURNING cannot set @key".to_owned()),
+    });
+    items.collect()
+}
+
+/// Like [`over_table`], for clauses that read one row.
+fn over_row(
+    table: &TablePlan,
+    items: &str,
+    clauses: &str,
+    context: Context,
+) -> Result<(Blocks, Vec<Types>), String> {
+    let (blocks, types) = over_table(table, items, clauses, context).map_err(|error| error.text)?;
+    match blocks.is_simple() && blocks.root.select.grouping.is_none() {
+        true => Ok((blocks, types)),
+        false => {
+            Err("this clause reads one row, so it cannot have subqueries, aggregates or OVER".to_owned())
+        }
+    }
+}
+
+/// Replaces the column numbers of a `SELECT` with those of the table.
+fn renumbered(
+    table: &TablePlan,
+    columns: &[Column],
+    mut expression: Expression,
+) -> Result<Expression, String> {
     let mut unknown = None;
     expression.substitute(&mut |column| {
         let field = columns.get(column).and_then(|column| column.field());
@@ -68,36 +106,29 @@ pub(super) fn typed_row_expression(
     });
     match unknown {
         Some(name) => Err(format!("{} has no column {name}", table.name)),
-        None => Ok((expression, types)),
+        None => Ok(expression),
     }
 }
 
-/// Binds `SELECT items FROM table`, followed by `clauses`.
+pub(crate) fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// Binds `SELECT items FROM table`, followed by `clauses`. Also returns the types of the items.
 pub(super) fn over_table(
     table: &TablePlan,
     items: &str,
     clauses: &str,
-    parameters: &str,
-) -> Result<Blocks, SqlError> {
-    typed_over_table(table, items, clauses, parameters).map(|(blocks, _)| blocks)
-}
-
-/// Like [`over_table`], with the types of the first item.
-fn typed_over_table(
-    table: &TablePlan,
-    items: &str,
-    clauses: &str,
-    parameters: &str,
-) -> Result<(Blocks, Types), SqlError> {
-    let mut context = Context::latest().with_parameters(parameters);
+    mut context: Context,
+) -> Result<(Blocks, Vec<Types>), SqlError> {
     context.schemas.insert(table.name.clone(), table.schema.clone());
-    let text = format!("SELECT {items} FROM \"{}\"{clauses}", table.name.replace('"', "\"\""));
+    let text = format!("SELECT {items} FROM {}{clauses}", quoted(&table.name));
     with_cursor(&text, context.rules(), |cursor, source| {
         let select = cursor.select()?;
         cursor.end()?;
         let mut binder = Binder::new(source, &context)?;
         let (blocks, _) = binder.query(&select, Purpose::Read)?;
-        Ok((blocks, binder.result.first().map_or(Types::ANY, |column| column.types)))
+        Ok((blocks, binder.result.iter().map(|column| column.types).collect()))
     })
 }
 

@@ -16,6 +16,7 @@ pub(crate) use operator::watched;
 pub(crate) use view::missing_in_view;
 
 use crate::binding::{self, Purpose};
+use crate::values::change::{field, object};
 use crate::values::declared::DeclaredColumn;
 use crate::values::record::{Column, Columns, HIDDEN, Records};
 use crate::values::struct_codec;
@@ -99,6 +100,8 @@ pub(crate) struct FieldWatch {
     sets: Vec<SetTypes>,
     /// Only a finite `SELECT` reports it here. `CREATE` reports that of a continuous query.
     surprise: Option<Warning>,
+    /// Whether the records are the changes of a table, which can wrap their fields.
+    reads_changes: bool,
     is_stored: bool,
 }
 
@@ -107,6 +110,8 @@ impl FieldWatch {
     pub(crate) fn new(query: &Query, context: &Context, purpose: Purpose) -> FieldWatch {
         let Ok(blocks) = binding::blocks(query, context, purpose) else { return FieldWatch::default() };
         let surprise = super::surprises::warning(&blocks.surprises);
+        let table =
+            blocks.table.as_ref().filter(|table| table.follows.is_some()).map(|table| table.schema.clone());
         let Needs { fields, orders, matches, aliases, qualifiers } = Needs::of(blocks);
         let schema_of = |source: usize| context.schemas.get(query.sources.get(source)?);
         let sources = (0..query.sources.len()).filter_map(|source| {
@@ -116,7 +121,7 @@ impl FieldWatch {
                 // The rows of a view's copy do not arrive as records.
                 Some(_) => return None,
             };
-            let schema = schema_of(source).cloned();
+            let schema = table.as_ref().or(schema_of(source)).cloned();
             Some((source, Watched { index, records: 0, names: BTreeSet::new(), schema, has_ended: false }))
         });
         let sources: BTreeMap<usize, Watched> = sources.collect();
@@ -141,6 +146,7 @@ impl FieldWatch {
             aliases,
             qualifiers,
             surprise,
+            reads_changes: table.is_some(),
             ..FieldWatch::default()
         }
     }
@@ -156,7 +162,7 @@ impl FieldWatch {
     /// Returns the warnings of a finished `SELECT`. Records that it has not read may have a field, so it then reports only a
     /// name that resembles another.
     pub(crate) fn final_warnings(&self) -> Vec<Warning> {
-        let warnings = self.describe(|need, hint| {
+        let warnings = self.describe(true, |need, hint| {
             match need.sources.iter().all(|source| self.sources[source].has_ended) {
                 true => Some(format!("no record of {}", self.label(need))),
                 false if hint.is_empty() => None,
@@ -167,9 +173,10 @@ impl FieldWatch {
     }
 
     /// `subject` names the records that lack a field, or suppresses its warning.
-    fn describe(&self, subject: impl Fn(&Need, &str) -> Option<String>) -> Vec<Warning> {
+    fn describe(&self, shows_hints: bool, subject: impl Fn(&Need, &str) -> Option<String>) -> Vec<Warning> {
         let missing = self.awaited.iter().filter_map(|Awaited { need, hint }| {
             let hint = hint.as_deref().filter(|hint| !need.is_declared || !hint.is_empty())?;
+            let hint = if shows_hints { hint } else { "; check the spelling of this column" };
             let message = format!("{} had the field {}{hint}", subject(need, hint)?, need.field);
             Some(Warning { reason: MISSING_FIELD, message })
         });
@@ -206,7 +213,11 @@ impl FieldWatch {
             }
             if is_naming || records.iter().any(|record| wanted.may_match(record)) {
                 let run = [Rows { records, ..*batch }];
-                let records = Records::read(&run, (!is_naming).then_some(&wanted.columns), |_, _| ());
+                let records = Records::read(
+                    &run,
+                    (!is_naming && !self.reads_changes).then_some(&wanted.columns),
+                    |_, _| (),
+                );
                 if self.examine(source, &records, (wanted, is_naming)) {
                     search = None;
                 }
@@ -233,8 +244,15 @@ impl FieldWatch {
         let Some(watched) = self.sources.get_mut(&source) else { return false };
         watched.records += records.len();
         let (mut found, mut has_closed) = (BTreeSet::new(), false);
-        let fields = (0..records.len())
-            .flat_map(|row| struct_codec::members(records.fields(row)).map_while(|one| one));
+        let reads_changes = self.reads_changes;
+        let members = |object| struct_codec::members(object).map_while(|one| one);
+        let fields =
+            (0..records.len()).flat_map(|row| members(records.fields(row))).flat_map(|(name, value)| {
+                let is_wrapper =
+                    reads_changes && [field::KEY, field::VALUE].contains(&name) && !wanted.has(name);
+                let wrapped = is_wrapper.then(|| object(value).unwrap_or_default());
+                members(wrapped.unwrap_or_default()).chain(wrapped.is_none().then_some((name, value)))
+            });
         for (name, value) in fields {
             let is_listable = name.len() <= MAX_NAME_BYTES && !name.starts_with(HIDDEN);
             if is_naming && is_listable && watched.names.len() < MAX_NAMES && !watched.names.contains(name) {
@@ -324,7 +342,9 @@ impl Watcher for FieldWatch {
 
     fn warnings(&self, coverage: Coverage) -> Vec<Warning> {
         let records = if coverage == Coverage::All { "no record" } else { "none of the newest records" };
-        self.describe(|need, _| Some(format!("{records} of {}", self.label(need))))
+        // The readers of a table may not know the other fields of its stream. Only its creator gets a sample.
+        let shows_hints = !self.reads_changes || coverage == Coverage::Newest;
+        self.describe(shows_hints, |need, _| Some(format!("{records} of {}", self.label(need))))
     }
 
     fn awaits_fields(&self) -> bool {

@@ -80,14 +80,16 @@ impl IncompleteChanges {
         });
     }
 
+    /// Sets or deletes an entry, and returns whether it existed.
+    ///
     /// # Errors
     /// The entry cannot be decoded.
-    pub(super) fn restore(&mut self, id: &[u8], state: &[u8]) -> Result<(), SqlError> {
+    pub(super) fn replay(&mut self, id: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
+        let Some(state) = state else { return Ok(self.0.remove(id).is_some()) };
         let (&[shard, batch, index, time_ms], []) = state.as_chunks() else { return Err(unreadable_state()) };
         let [shard, batch, index, time_ms] = [shard, batch, index, time_ms].map(u64::from_be_bytes);
         let index = index.try_into().map_err(|_| unreadable_state())?;
-        self.0.insert(id.to_vec(), Origin { position: (shard, batch, index), time_ms });
-        Ok(())
+        Ok(self.0.insert(id.to_vec(), Origin { position: (shard, batch, index), time_ms }).is_some())
     }
 
     pub(super) fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {

@@ -1,31 +1,29 @@
 //! The operator of a table: it applies change records in order, and keeps the newest row of each key.
 //!
-//! Its state is that of [`StoredRows`]. The id of a row is its primary key, and its fields are the columns in order.
-//! [`Truncation`] and [`IncompleteChanges`] add entries of their own.
+//! Its state is that of [`TableRows`]. [`Truncation`] and [`IncompleteChanges`] add entries of their own.
 
 use super::clauses::{Clauses, FAILED_CHANGE};
-use super::current_rows::{CurrentRows, Lookup};
 use super::incomplete::{INCOMPLETE, IncompleteChanges};
-use super::rows::{Row, StoredRows};
+use super::table_rows::{TableRows, set_state_key};
 use super::truncation::{TRUNCATION, Truncation};
 use crate::logical::table::{TablePlan, field, partition_key, write_id};
 use crate::operators::flow::{END, Input, Origin};
-use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
-use crate::operators::results::{NO_ROW, Refusal, unreadable_state, write_field};
-use crate::operators::view_rows::Source;
+use crate::operators::node::{Node, Outcome};
+use crate::operators::results::{NO_ROW, Refusal, write_field};
+use crate::state::changes::Changes;
+use crate::state::ordered_key;
+use crate::state::row_store::{RowStore, StoredRow};
+use crate::values::Value;
 use crate::values::change::{Action, Change, Fields, is_truncation};
 use crate::values::record::{Records, WRONG_TYPE};
-use crate::values::{Value, struct_codec};
 use chrono::DateTime;
-use hashbrown::HashSet;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Rows, SqlError};
+use hstream_query::internal::{Cause, ChangeBuffer, scaled};
 use smallvec::SmallVec;
 use std::borrow::Cow;
-use std::ops::Range;
 
 /// Maximum size of a row. Updates could otherwise double it each time.
-const MAX_ROW_BYTES: usize = 8 << 20;
+pub(crate) const MAX_ROW_BYTES: usize = 8 << 20;
 /// The size of the rows that one step should change at most. A small record can change a large row.
 const STEP_BYTES: usize = 64 << 20;
 /// A step that writes more than this fails, before it exhausts the memory.
@@ -43,97 +41,166 @@ enum Effect {
     Incomplete,
 }
 
-pub(super) struct Table {
+pub(crate) struct Table {
     plan: TablePlan,
     /// Whether it emits its changes. The id of an emitted row is its state key.
     is_copy: bool,
-    rows: StoredRows,
-    /// The restored rows whose stored entries have other columns.
-    outdated: Vec<u32>,
+    rows: TableRows,
     truncation: Truncation,
     incomplete: IncompleteChanges,
     /// The watermark of the last step.
     watermark_ms: u64,
-    largest_row: usize,
     clauses: Clauses,
-    /// Buffers for the id and the fields of a row.
+    /// Buffers for the id, the ordered key and the fields of a row.
     id: Vec<u8>,
+    key: Vec<u8>,
     fields: Vec<u8>,
 }
 
 impl Table {
-    pub(super) fn new(plan: TablePlan, is_copy: bool) -> Table {
-        let (rows, outdated, truncation, incomplete, watermark_ms, clauses, id, fields) = Default::default();
-        Table {
-            plan,
-            is_copy,
-            rows,
-            outdated,
-            truncation,
-            incomplete,
-            watermark_ms,
-            largest_row: 1,
-            clauses,
-            id,
-            fields,
+    pub(crate) fn new(plan: TablePlan, is_copy: bool) -> Table {
+        let (rows, truncation, incomplete, watermark_ms, clauses, id, key, fields) = Default::default();
+        Table { plan, is_copy, rows, truncation, incomplete, watermark_ms, clauses, id, key, fields }
+    }
+
+    pub(crate) fn plan(&self) -> &TablePlan {
+        &self.plan
+    }
+
+    /// The rows. While the table is busy, they include those that a truncation has yet to remove.
+    pub(crate) fn store(&self) -> &RowStore {
+        self.rows.store()
+    }
+
+    /// Sets whether steps return their changes. No row may have changed since the last step.
+    pub(crate) fn record_changes(&mut self, records: bool) {
+        self.rows.keeps_old_rows = records;
+    }
+
+    /// Sets or deletes a row for a statement, while the table is not busy. The next step journals the row.
+    pub(crate) fn write(&mut self, key: &[u8], fields: Option<&[u8]>, time_ms: u64, journal: &mut Changes) {
+        self.incomplete.resolve(set_state_key(&mut self.id, key), journal);
+        self.rows.write(key, fields, Origin { time_ms, ..Origin::at(0) });
+    }
+
+    /// Begins to remove all rows.
+    pub(crate) fn truncate(&mut self, time_ms: u64, journal: &mut Changes) {
+        self.truncation.begin(time_ms, journal);
+        self.incomplete.resolve_all(journal);
+    }
+
+    /// Runs a step. Returns the changes since the last one, if they are recorded.
+    ///
+    /// # Errors
+    /// The rows grow too much.
+    pub(crate) fn apply_all(
+        &mut self,
+        batches: &[Rows<'_>],
+        watermark_ms: u64,
+        outcome: &mut Outcome,
+    ) -> Result<ChangeBuffer, SqlError> {
+        self.rows.rewrite_outdated(&mut outcome.changes);
+        let records = Records::read(batches, None, |place, why| outcome.errors.leave_out(NO_ROW, place, why));
+        let max_bytes = self.held_bytes() + MAX_STEP_GROWTH;
+        for row in 0..records.len() {
+            let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
+            let fields = change_fields(&self.plan, &records, row);
+            if is_truncation(&self.plan, &fields) {
+                let was_active = self.truncation.is_active();
+                self.truncate(origin.time_ms, &mut outcome.changes);
+                // A step with records removes a bounded number of earlier rows, however many truncations it has.
+                if !was_active {
+                    self.truncation.advance(&mut self.rows, &mut outcome.changes);
+                }
+            } else if let Err((reason, why)) = self.apply(&fields, origin, outcome) {
+                outcome.errors.leave_out(reason, origin.position, why);
+            }
+            if self.held_bytes() > max_bytes {
+                let (name, advice) = (&self.plan.name, self.memory_advice());
+                return Err(
+                    Cause::Limit.error(format!("the rows of table {name} take more than 2 GiB: {advice}"))
+                );
+            }
+        }
+        if batches.is_empty() && self.truncation.is_active() {
+            self.truncation.advance(&mut self.rows, &mut outcome.changes);
+        }
+        let changes = self.rows.publish(&mut outcome.changes, self.is_copy.then_some(&mut outcome.rows));
+        self.watermark_ms = watermark_ms;
+        self.incomplete.report_due(watermark_ms, outcome);
+        Ok(if self.rows.keeps_old_rows { changes } else { ChangeBuffer::default() })
+    }
+
+    /// Sets or deletes a state entry, in any order of keys. Returns whether it existed.
+    ///
+    /// # Errors
+    /// The entry cannot be decoded.
+    pub(crate) fn replay(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
+        match key {
+            [TRUNCATION, id @ ..] => Ok(self.truncation.replay(id, state.is_some())),
+            [INCOMPLETE, id @ ..] => self.incomplete.replay(id, state),
+            _ => self.rows.replay(&self.plan, key, state),
         }
     }
 
-    /// Applies a change in memory, and makes its row the current one. Returns whether the row has changed.
-    fn apply(&mut self, record: &[u8], origin: Origin, outcome: &mut Outcome) -> Result<bool, Refusal> {
+    /// Applies a change record in memory.
+    fn apply(&mut self, record: &[u8], origin: Origin, outcome: &mut Outcome) -> Result<(), Refusal> {
         let (misfit, time_ms) = (|why| (WRONG_TYPE, why), origin.time_ms);
         let change = Change::parse(&self.plan, record).map_err(misfit)?;
         set_row_id(&mut self.id, &self.plan, &change, time_ms).map_err(misfit)?;
-        let stored = self.rows.seek(&self.id);
-        let known = stored.filter(|_| !self.truncation.hides(&self.id));
-        let effect = self.effect(&change, known, time_ms)?;
-        match effect {
+        self.key.clear();
+        ordered_key::of_id(&mut self.key, &self.id).ok_or_else(|| misfit("the key is damaged".to_owned()))?;
+        let fields = match self.effect(&change, time_ms)? {
             Effect::Set if self.fields.len() > MAX_ROW_BYTES => {
                 return Err((
                     FAILED_CHANGE,
                     format!("the row would have more than {} MiB", MAX_ROW_BYTES >> 20),
                 ));
             }
-            Effect::Set | Effect::Remove => self.incomplete.resolve(&self.id, &mut outcome.changes),
-            Effect::Incomplete => self.incomplete.add(&self.id, origin, outcome),
-            Effect::None => {}
-        }
-        match (effect, known) {
-            (Effect::Set, _) if known.is_none_or(|known| self.rows.row(known).fields != self.fields) => {
-                self.largest_row = self.largest_row.max(self.fields.len());
-                self.rows.store(stored, Row { key: "", fields: &self.fields });
+            Effect::Set => {
                 self.truncation.spare(&self.id, &mut outcome.changes);
+                Some(&self.fields[..])
             }
-            (Effect::Remove, Some(known)) => self.rows.forget(known),
-            _ => return Ok(false),
-        }
-        Ok(true)
+            Effect::Remove => None,
+            Effect::Incomplete => {
+                self.incomplete.add(&self.id, origin, outcome);
+                return Ok(());
+            }
+            Effect::None => return Ok(()),
+        };
+        self.incomplete.resolve(&self.id, &mut outcome.changes);
+        self.rows.write(&self.key, fields, origin);
+        Ok(())
     }
 
-    fn effect(&mut self, change: &Change<'_>, known: Option<u32>, time_ms: u64) -> Result<Effect, Refusal> {
-        let Table { plan, rows, clauses, fields: out, .. } = self;
-        let old = || known.map(|known| decoded(plan, rows.row(known).fields));
+    fn effect(&mut self, change: &Change<'_>, time_ms: u64) -> Result<Effect, Refusal> {
+        let Table { plan, rows, clauses, truncation, id, key, fields: out, .. } = self;
+        let reads_row = match &change.action {
+            Action::Upsert { unchanged } => !unchanged.is_empty(),
+            Action::Update { .. } => true,
+            Action::Delete { clauses } => !clauses.is_empty(),
+        };
+        let known = if reads_row && !truncation.hides(id) { rows.store().get(key) } else { None };
+        let old = known.map(|row| decoded(plan, row));
         out.clear();
-        let unchanged: &[String] = match (&change.action, known) {
+        let unchanged: &[String] = match (&change.action, &old) {
             (Action::Upsert { unchanged }, _) => unchanged,
             (Action::Update { inserts: true, .. }, None) => &[],
             (Action::Delete { clauses: [] }, _) => return Ok(Effect::Remove),
             (Action::Update { .. } | Action::Delete { .. }, None) => return Ok(Effect::None),
-            (Action::Update { clauses: encoded, .. } | Action::Delete { clauses: encoded }, Some(_)) => {
+            (Action::Update { clauses: encoded, .. } | Action::Delete { clauses: encoded }, Some(old)) => {
                 clauses.load(plan, encoded)?;
-                let old = old().unwrap_or_default();
-                if !clauses.hold(&old)? {
+                if !clauses.hold(old)? {
                     return Ok(Effect::None);
                 } else if matches!(change.action, Action::Delete { .. }) {
                     return Ok(Effect::Remove);
                 }
                 for (index, column) in plan.kept() {
-                    write_field(out, &column.declared.name, &clauses.value(plan, index, &old)?)?;
+                    write_field(out, &column.declared.name, &clauses.value(plan, index, old)?)?;
                 }
                 return Ok(Effect::Set);
             }
         };
-        let old = if unchanged.is_empty() { None } else { old() };
         for (index, column) in plan.columns.iter().enumerate() {
             let is_unchanged = unchanged.iter().any(|name| column.declared.accepts_name(name.as_bytes()))
                 && !plan.key.contains(&index);
@@ -148,52 +215,6 @@ impl Table {
             }
         }
         Ok(Effect::Set)
-    }
-
-    /// Journals and emits the last state of each changed row, in the order of the last changes.
-    fn publish(&mut self, ids: &[u8], changed: &[(Range<usize>, Origin)], outcome: &mut Outcome) {
-        let mut seen = HashSet::with_capacity(changed.len());
-        let last: Vec<_> = changed.iter().rev().filter(|(id, _)| seen.insert(&ids[id.clone()])).collect();
-        for (id, origin) in last.into_iter().rev() {
-            let id = &ids[id.clone()];
-            let known = self.rows.seek(id);
-            match known {
-                Some(known) => self.rows.journal(known, &mut outcome.changes),
-                None => outcome.changes.remove(|out| out.extend_from_slice(self.rows.current_key())),
-            }
-            match known {
-                _ if !self.is_copy => {}
-                Some(known) => {
-                    outcome.rows.push(Some(self.rows.current_key()), *origin, &partition_key(id), |out| {
-                        out.extend_from_slice(self.rows.row(known).fields);
-                    })
-                }
-                None => outcome.rows.delete(self.rows.current_key()),
-            }
-        }
-    }
-
-    /// Gives a stored row the current columns. A new column has its default.
-    fn reshape(&mut self, number: u32) -> Option<()> {
-        let stored: Fields<'_> =
-            struct_codec::entries(self.rows.row(number).fields).collect::<Option<_>>()?;
-        let names = self.plan.kept().map(|(_, column)| column.declared.name.as_bytes());
-        if names.eq(stored.iter().map(|(name, _)| *name)) {
-            return Some(());
-        }
-        self.fields.clear();
-        for (_, column) in self.plan.kept() {
-            let name = &column.declared.name;
-            match stored.iter().find(|(known, _)| *known == name.as_bytes()) {
-                Some((_, value)) => struct_codec::copy_member(&mut self.fields, name, value),
-                None => write_field(&mut self.fields, name, &column.default_at(DateTime::UNIX_EPOCH).ok()?)
-                    .ok()?,
-            }
-        }
-        drop(stored);
-        self.rows.store(Some(number), Row { key: "", fields: &self.fields });
-        self.outdated.push(number);
-        Some(())
     }
 }
 
@@ -240,63 +261,16 @@ fn column_value<'r>(
 }
 
 /// The values of a stored row, with NULL for the columns that are not kept.
-fn decoded<'r>(plan: &TablePlan, fields: &'r [u8]) -> Values<'r> {
+fn decoded<'r>(plan: &TablePlan, row: StoredRow<'r>) -> Values<'r> {
     let mut values: Values<'r> = smallvec::smallvec![Value::Null; plan.columns.len()];
-    for ((index, _), (_, value)) in plan.kept().zip(struct_codec::entries(fields).map_while(|entry| entry)) {
-        values[index] = struct_codec::read(value).unwrap_or(Value::Null);
-    }
+    plan.kept().zip(row.values()).for_each(|((index, _), value)| values[index] = value);
     values
 }
 
 impl Node for Table {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
         let Some(input) = inputs.first() else { return Ok(END) };
-        let mut rewritten = 0;
-        while rewritten < *MAX_OUTPUT_BYTES
-            && let Some(number) = self.outdated.pop()
-        {
-            rewritten += self.rows.row(number).fields.len();
-            self.rows.journal(number, &mut outcome.changes);
-        }
-        let errors = &mut outcome.errors;
-        let records = Records::read(input.batches, None, |place, why| errors.leave_out(NO_ROW, place, why));
-        let (mut ids, mut changed, max_bytes) = (Vec::new(), Vec::new(), self.held_bytes() + MAX_STEP_GROWTH);
-        // A step can have many passes with records, which must not all remove rows.
-        let mut removes_rows = input.batches.is_empty();
-        for row in 0..records.len() {
-            let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
-            let fields = change_fields(&self.plan, &records, row);
-            if is_truncation(&self.plan, &fields) {
-                removes_rows |= !self.truncation.is_active();
-                self.truncation.begin(&mut outcome.changes);
-                self.incomplete.resolve_all(&mut outcome.changes);
-                continue;
-            }
-            match self.apply(&fields, origin, outcome) {
-                Ok(false) => {}
-                Ok(true) => {
-                    ids.extend_from_slice(&self.id);
-                    changed.push((ids.len() - self.id.len()..ids.len(), origin));
-                }
-                Err((reason, why)) => outcome.errors.leave_out(reason, origin.position, why),
-            }
-            if self.held_bytes() > max_bytes {
-                return Err(Cause::Limit.error(format!(
-                    "the rows of table {} take more than 2 GiB: {}",
-                    self.plan.name,
-                    self.memory_advice()
-                )));
-            }
-        }
-        if removes_rows && self.truncation.is_active() {
-            self.truncation.advance(&mut self.rows, &mut outcome.changes, |id| {
-                ids.extend_from_slice(id);
-                changed.push((ids.len() - id.len()..ids.len(), Origin::at(input.watermark)));
-            });
-        }
-        self.publish(&ids, &changed, outcome);
-        self.watermark_ms = input.watermark.try_into().unwrap_or(0);
-        self.incomplete.report_due(self.watermark_ms, outcome);
+        self.apply_all(input.batches, input.watermark.try_into().unwrap_or(0), outcome)?;
         Ok(input.watermark)
     }
 
@@ -309,16 +283,7 @@ impl Node for Table {
     }
 
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        match key {
-            [TRUNCATION, id @ ..] => self.truncation.restore(id),
-            [INCOMPLETE, id @ ..] => self.incomplete.restore(id, state)?,
-            _ => {
-                let number = self.rows.restore(key, state)?;
-                self.reshape(number).ok_or_else(unreadable_state)?;
-                self.largest_row = self.largest_row.max(self.rows.row(number).fields.len());
-            }
-        }
-        Ok(true)
+        self.replay(key, Some(state)).map(|_| true)
     }
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
@@ -328,7 +293,7 @@ impl Node for Table {
     }
 
     fn is_busy(&self) -> bool {
-        !self.outdated.is_empty() || self.truncation.is_active()
+        self.rows.has_outdated() || self.truncation.is_active()
     }
 
     fn wait_ms(&self) -> Option<u64> {
@@ -336,30 +301,22 @@ impl Node for Table {
     }
 
     fn max_step_rows(&self) -> usize {
-        (STEP_BYTES / self.largest_row).max(1)
+        (scaled(STEP_BYTES) / self.rows.largest_row.max(1)).max(1)
     }
 
     fn held_bytes(&self) -> usize {
-        self.rows.held_bytes() + self.outdated.len() * size_of::<u32>()
+        self.rows.held_bytes()
     }
 
     fn memory_advice(&self) -> String {
         "delete rows, or declare fewer columns".to_owned()
     }
 
-    fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
-        let columns = self.plan.columns.iter().map(|column| column.declared.name.as_str()).collect();
-        let key = self.plan.key.iter().map(|column| (*column, self.plan.columns[*column].declared.types()));
-        let lookup = Some((Lookup::ById, key.collect()));
-        Some(Box::new(CurrentRows { columns, has_all: false, rows: &self.rows, lookup, order: &[] }))
-    }
-
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
-        for (key, row) in self.rows.rows_in(part) {
-            let partition = partition_key(StoredRows::id_in(key));
-            outcome
-                .rows
-                .push(Some(key), Origin::at(time_ms), &partition, |out| out.extend_from_slice(row.fields));
+        let mut key = Vec::new();
+        for row in self.store().part(part) {
+            let partition = partition_key(set_state_key(&mut key, row.key));
+            outcome.rows.push(Some(&key), Origin::at(time_ms), &partition, |out| row.write_fields(out));
         }
         Ok(())
     }

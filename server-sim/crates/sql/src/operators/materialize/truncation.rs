@@ -7,7 +7,8 @@
 //! | 3 | empty; rows remain to be removed |
 //! | 3, row id | empty; the row is a survivor |
 
-use super::rows::StoredRows;
+use super::table_rows::{TableRows, set_state_key};
+use crate::operators::flow::Origin;
 use crate::operators::node::MAX_OUTPUT_BYTES;
 use crate::state::changes::Changes;
 use hstream_query::part_of;
@@ -19,6 +20,8 @@ pub(super) const TRUNCATION: u8 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Truncation {
     is_active: bool,
+    /// The time of the deletions. It is 0 after a restart.
+    time_ms: u64,
     /// Row ids. There are at most as many as one step has records, because a busy table gets no more.
     survivors: BTreeSet<Vec<u8>>,
 }
@@ -36,7 +39,8 @@ impl Truncation {
     }
 
     /// Makes all stored rows count as deleted.
-    pub(super) fn begin(&mut self, changes: &mut Changes) {
+    pub(super) fn begin(&mut self, time_ms: u64, changes: &mut Changes) {
+        self.time_ms = time_ms;
         self.forget_survivors(changes);
         changes.set(key(&[]), |_| {});
         self.is_active = true;
@@ -55,18 +59,19 @@ impl Truncation {
         }
     }
 
-    /// Removes some rows from memory, and passes their ids to `removed`.
-    pub(super) fn advance(
-        &mut self,
-        rows: &mut StoredRows,
-        changes: &mut Changes,
-        mut removed: impl FnMut(&[u8]),
-    ) {
-        let (numbers, has_more) = rows.lowest(*MAX_OUTPUT_BYTES, |id| self.hides(id));
-        for number in numbers {
-            removed(rows.id(number));
-            rows.forget(number);
-        }
+    /// Removes the hidden rows with the lowest keys.
+    pub(super) fn advance(&mut self, rows: &mut TableRows, changes: &mut Changes) {
+        let (mut buffer, mut fields, mut keys, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
+        let has_more =
+            rows.store().iter().filter(|row| self.hides(set_state_key(&mut buffer, row.key))).any(|row| {
+                let is_left = bytes >= *MAX_OUTPUT_BYTES;
+                fields.clear();
+                row.write_fields(&mut fields);
+                bytes += row.key.len() + fields.len() + size_of::<Origin>();
+                keys.extend((!is_left).then(|| row.key.to_vec()));
+                is_left
+            });
+        keys.iter().for_each(|key| rows.write(key, None, Origin { time_ms: self.time_ms, ..Origin::at(0) }));
         if !has_more {
             self.forget_survivors(changes);
             changes.remove(key(&[]));
@@ -78,10 +83,13 @@ impl Truncation {
         std::mem::take(&mut self.survivors).iter().for_each(|id| changes.remove(key(id)));
     }
 
-    /// `id` is the key without its first byte.
-    pub(super) fn restore(&mut self, id: &[u8]) {
-        self.is_active = true;
-        self.survivors.extend((!id.is_empty()).then(|| id.to_vec()));
+    /// Sets or deletes an entry, and returns whether it existed. `id` is its key without the first byte.
+    pub(super) fn replay(&mut self, id: &[u8], is_set: bool) -> bool {
+        match (id, is_set) {
+            ([], _) => std::mem::replace(&mut self.is_active, is_set),
+            (_, true) => !self.survivors.insert(id.to_vec()),
+            (_, false) => self.survivors.remove(id),
+        }
     }
 
     pub(super) fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {

@@ -3,6 +3,7 @@
 mod capture;
 mod copies;
 mod forms;
+mod outcomes;
 mod statements;
 
 use crate::Sql;

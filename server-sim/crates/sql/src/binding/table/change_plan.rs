@@ -1,0 +1,288 @@
+//! Binds a statement with an outcome to the plan that the table's owner evaluates.
+//!
+//! An `UPDATE` or a `DELETE` that reads other rows becomes a `SELECT` of the keys and the new values, so it has all forms of
+//! subqueries and joins.
+
+use super::clauses::{Parameters, RowScope, excluded_name};
+use super::row_expression::{Clause, over_table, quoted, row_items};
+use crate::binding::bound::Bound;
+use crate::binding::coercion::structured;
+use crate::binding::purpose::Purpose;
+use crate::binding::scope::Binder;
+use crate::expressions::Expression;
+use crate::logical::query::Blocks;
+use crate::logical::select::Item;
+use crate::logical::table::TablePlan;
+use crate::logical::table_change::{
+    Assignments, ChangeAction, ChangePlan, Conflict, Matches, NewRows, Selection,
+};
+use crate::syntax::ast;
+use crate::syntax::table_change::{Action, Body, ChangeStatement, Insert, Inserted, Text};
+use crate::values::Value;
+use crate::values::record::Column;
+use hstream_query::engine::{Command, Context, Options, Query, Source, SqlError};
+use hstream_query::internal::{SchemaColumn, TableStatement, Verb};
+use std::sync::Arc;
+
+impl Binder<'_> {
+    /// The statement has no reads yet, because they depend on the plan of its `SELECT`.
+    pub(super) fn change_plan(
+        &mut self,
+        scope: RowScope<'_>,
+        statement: &ChangeStatement,
+        definition: &str,
+    ) -> Result<Command, SqlError> {
+        let (verb, action) = match &statement.body {
+            Body::Truncate => (Verb::Truncate, ChangeAction::Delete(Matches::Where(None))),
+            Body::Insert(insert) => {
+                let conflict = self.conflict(scope, insert)?;
+                (Verb::Insert, ChangeAction::Insert(self.new_rows(scope, insert)?, conflict))
+            }
+            Body::Change(action) => {
+                let (matches, assignments) = match action.reads_other_rows {
+                    true => self.selected_matches(scope, statement, action)?,
+                    false => {
+                        (Matches::Where(self.row_condition(scope, action)?), self.assignments(scope, action)?)
+                    }
+                };
+                match assignments.is_empty() {
+                    true => (Verb::Delete, ChangeAction::Delete(matches)),
+                    false => (Verb::Update, ChangeAction::Update(matches, assignments)),
+                }
+            }
+        };
+        let returning = statement.returning.as_ref().map(|text| self.returning(scope, text)).transpose()?;
+        let names = returning.as_ref().map(|items| items.iter().map(|(name, _)| name.clone()).collect());
+        let plan = ChangePlan { action, returning: returning.unwrap_or_default() };
+        Ok(Command::ChangeTable(TableStatement {
+            table: scope.table.name.clone(),
+            definition: definition.to_owned(),
+            verb,
+            returning: names,
+            reads_table: plan.selection().is_some_and(|selection| selection.target.is_some()),
+            reads: Vec::new(),
+            bound: Arc::new(plan),
+        }))
+    }
+
+    fn returning(
+        &mut self,
+        scope: RowScope<'_>,
+        written: &Text,
+    ) -> Result<Vec<(String, Expression)>, SqlError> {
+        let mut parameters = Parameters::default();
+        let text = self.spelled(scope, written, &mut parameters)?;
+        let items = row_items(scope.table, &text, self.clause_context(&parameters))
+            .map_err(|why| self.bind_error(written.at, &why))?;
+        Ok(items.into_iter().map(|(name, value)| (name, value.at(scope.now))).collect())
+    }
+
+    fn row_condition(
+        &mut self,
+        scope: RowScope<'_>,
+        action: &Action,
+    ) -> Result<Option<Expression>, SqlError> {
+        let stored = action.condition.as_ref().map(|text| self.row_text(scope, Clause::Where, text));
+        Ok(stored.transpose()?.map(|stored| stored.expression.at(scope.now)))
+    }
+
+    fn assignments(&mut self, scope: RowScope<'_>, action: &Action) -> Result<Assignments, SqlError> {
+        let columns = action.assignments.iter().zip(self.assigned_columns(scope.table, action)?);
+        let assignments =
+            columns.map(|((_, written), column)| match self.assigned_literal(scope, column, written)? {
+                Some(value) => Ok((column, Expression::Constant(value))),
+                None => Ok((
+                    column,
+                    self.assigned_expression(scope, column, &written.text)?.expression.at(scope.now),
+                )),
+            });
+        assignments.collect()
+    }
+
+    fn conflict(&mut self, scope: RowScope<'_>, insert: &Insert) -> Result<Conflict, SqlError> {
+        Ok(match &insert.conflict {
+            None if self.rules.strict => Conflict::Fail,
+            None => Conflict::Replace,
+            Some((_, action)) if action.assignments.is_empty() => Conflict::Keep,
+            Some((_, action)) => {
+                // Only the table's own columns can be assigned.
+                self.assigned_columns(scope.table, action)?;
+                let scope = RowScope { table: &with_excluded(scope.table), ..scope };
+                Conflict::Update(self.assignments(scope, action)?, self.row_condition(scope, action)?)
+            }
+        })
+    }
+
+    fn new_rows(&mut self, scope: RowScope<'_>, insert: &Insert) -> Result<NewRows, SqlError> {
+        let listed = self.inserted_columns(scope.table, insert)?;
+        match &insert.rows {
+            Inserted::Select(select, text) => self.selected_rows(scope, listed.as_deref(), select, text),
+            Inserted::Values(rows) => {
+                let rows = rows.iter().map(|row| self.inserted_row(scope, listed.as_deref(), row));
+                rows.collect::<Result<_, _>>().map(NewRows::Values)
+            }
+        }
+    }
+
+    /// Binds the `SELECT` of an `INSERT`, whose results fill the columns by position.
+    fn selected_rows(
+        &mut self,
+        scope: RowScope<'_>,
+        listed: Option<&[usize]>,
+        select: &ast::Select,
+        written: &Text,
+    ) -> Result<NewRows, SqlError> {
+        let continuous =
+            "this INSERT runs once, so its SELECT takes neither EMIT nor the options of a continuous query";
+        if let Some((at, _)) = select.emit {
+            return Err(self.error(at, continuous));
+        }
+        let (at, mut parameters, (blocks, options)) =
+            (written.at, Parameters::default(), self.query(select, Purpose::Read)?);
+        if options != Options::default() || blocks.change_column.is_some() {
+            return Err(self.error(at, continuous));
+        }
+        let query = Query {
+            text: self.spelled(scope, written, &mut parameters)?,
+            ..blocks.root.select.query.clone()
+        };
+        let selection =
+            self.selection(at, scope.table, query, &blocks, select_context(scope, &parameters))?;
+        if selection.columns.len() < self.result.len() {
+            return Err(
+                self.bind_error(at, "two columns of the SELECT have the same name: rename one with AS")
+            );
+        }
+        // Windowed groups may have their bounds as further columns.
+        let (positions, mut values) =
+            (self.positions(at, scope.table, listed, self.result.len())?, Vec::new());
+        for (column, position) in scope.table.columns.iter().zip(positions) {
+            let Some(position) = position else {
+                values.push(Expression::Constant(self.column_value(scope, at, column, None)?));
+                continue;
+            };
+            values.push(match (blocks.root.select.items.get(position), column.declared.data_type) {
+                // A string literal takes the type of its column.
+                (Some(Item::Field(_, Expression::Constant(literal @ Value::Text(text)))), Some(to))
+                    if self.result[position].types.declared().is_none() =>
+                {
+                    let value = structured(to, text).unwrap_or_else(|| Ok(literal.clone()));
+                    Expression::Constant(value.map_err(|why| self.bind_error(at, &why))?)
+                }
+                _ => {
+                    let result = Bound {
+                        expression: Expression::Column(position),
+                        types: self.result[position].types,
+                    };
+                    self.assigned_result(at, result, &column.declared)?
+                }
+            });
+        }
+        Ok(NewRows::Selected(selection, values))
+    }
+
+    fn selected_matches(
+        &mut self,
+        scope: RowScope<'_>,
+        statement: &ChangeStatement,
+        action: &Action,
+    ) -> Result<(Matches, Assignments), SqlError> {
+        let (scope, table, at) = (RowScope { is_qualified: true, ..scope }, scope.table, statement.target.at);
+        let alias = quoted(statement.alias.as_ref().unwrap_or(&table.name));
+        // Errors begin with these names.
+        let named =
+            |value: &str, name: &str| format!("{value} AS {}", quoted(&format!("column {name:.248}")));
+        let mut items: Vec<String> = table
+            .schema
+            .primary_key
+            .iter()
+            .map(|name| named(&format!("{alias}.{}", quoted(name)), name))
+            .collect();
+        let (mut parameters, mut assignments, mut computed) = (Parameters::default(), Vec::new(), Vec::new());
+        for ((_, written), column) in action.assignments.iter().zip(self.assigned_columns(table, action)?) {
+            if let Some(value) = self.assigned_literal(scope, column, written)? {
+                assignments.push((column, Expression::Constant(value)));
+                continue;
+            }
+            computed.push((written.text.at, column));
+            items.push(named(
+                &self.spelled(scope, &written.text, &mut parameters)?,
+                &table.columns[column].declared.name,
+            ));
+        }
+        let mut clauses = format!(" AS {alias}");
+        for (prefix, text) in [(", ", &action.tables), (" WHERE ", &action.condition)] {
+            if let Some(text) = text {
+                clauses.extend([prefix, &self.spelled(scope, text, &mut parameters)?]);
+            }
+        }
+        let context = select_context(scope, &parameters);
+        let (blocks, types) = over_table(table, &items.join(", "), &clauses, context.clone())
+            .map_err(|error| self.bind_error(at, &error.text))?;
+        if blocks.root.select.grouping.is_some() || !blocks.root.calls.is_empty() {
+            return Err(self.bind_error(at, "an aggregate or OVER in UPDATE must be in a subquery"));
+        }
+        let results = (table.columns.len()..).zip(types).skip(table.key.len());
+        for ((at, column), (index, types)) in computed.into_iter().zip(results) {
+            let result = Bound { expression: Expression::Column(index), types };
+            assignments.push((column, self.assigned_result(at, result, &table.columns[column].declared)?));
+        }
+        let selection = self.selection(at, table, blocks.root.select.query.clone(), &blocks, context)?;
+        Ok((Matches::Selected(selection), assignments))
+    }
+
+    /// If the `SELECT` reads the table, the owner runs it, and gets the other sources as rows.
+    fn selection(
+        &self,
+        at: usize,
+        table: &TablePlan,
+        query: Query,
+        blocks: &Blocks,
+        mut context: Context,
+    ) -> Result<Box<Selection>, SqlError> {
+        let Some(columns) = blocks.root.columns() else {
+            return Err(self.bind_error(
+                at,
+                "results fill the columns by position, and these have none: list them instead of *",
+            ));
+        };
+        let target = query.sources.iter().position(|name| *name == table.name);
+        let mut read = blocks.subqueries.iter().chain([&blocks.root]).flat_map(|block| {
+            block.select.columns.iter().chain(block.owners.iter().flatten().map(|(_, column)| column))
+        });
+        let is_metadata =
+            |column: &&Column| matches!(column, Column::Key | Column::Id | Column::Time | Column::Attributes);
+        if let Some(column) = target.and_then(|_| read.find(is_metadata)) {
+            let message =
+                format!("a statement that reads the table that it changes cannot use {}", column.name());
+            return Err(self.bind_error(at, &message));
+        }
+        for (index, name) in query.sources.iter().enumerate() {
+            let columns = match context.schemas.get(name) {
+                Some(schema) => schema.columns.iter().map(|column| column.name.clone()).collect(),
+                None => vec!["*".to_owned()],
+            };
+            context.sources.push(Source::ViewRows { index, columns });
+        }
+        Ok(Box::new(Selection { query, context, columns, target }))
+    }
+}
+
+fn select_context(scope: RowScope<'_>, parameters: &Parameters) -> Context {
+    scope.context.clone().with_parameters(parameters.to_json().unwrap_or_default())
+}
+
+/// Returns the table with a second set of columns, for `EXCLUDED`.
+fn with_excluded(table: &TablePlan) -> TablePlan {
+    let mut both = table.clone();
+    for (index, (mut column, declared)) in
+        table.columns.iter().cloned().zip(&table.schema.columns).enumerate()
+    {
+        column.declared.name = excluded_name(index);
+        Arc::make_mut(&mut both.schema)
+            .columns
+            .push(SchemaColumn::of_field(&column.declared.name, &declared.data_type));
+        both.columns.push(column);
+    }
+    both
+}

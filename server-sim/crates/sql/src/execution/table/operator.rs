@@ -1,0 +1,169 @@
+//! Runs a [`Table`] for its owner. Its state keys are those of a pipeline with that one stage, as in its copies.
+
+use super::draft::{Draft, Limits};
+use super::echo::{echo, truncation};
+use super::evaluation::Evaluation;
+use crate::binding::MAX_SOURCES;
+use crate::logical::table::TablePlan;
+use crate::logical::table_change::{ChangeAction, ChangePlan, Matches};
+use crate::operators::current_rows::CurrentRows;
+use crate::operators::materialize::Table;
+use crate::operators::node::{Node as _, Outcome};
+use crate::operators::pipeline::add_prefix;
+use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, SqlError, Step};
+use hstream_query::internal::{
+    Applied, Cause, Effects, Execution, RowChange, RowSnapshot, TableOperator, TableStatement,
+};
+use hstream_query::state_prefix;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Minimum interval between steps that no caller waits for. Each step journals a changed row once.
+const MIN_STEP_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(crate) struct OwnedTable {
+    table: Table,
+    prefix: [u8; 5],
+    /// The outcome of the next step, to which statements add.
+    outcome: Outcome,
+    effects: Effects,
+    uncommitted_bytes: usize,
+    /// The watermark of the last step. `None` before the first.
+    watermark_ms: Option<u64>,
+}
+
+impl OwnedTable {
+    pub(crate) fn new(plan: TablePlan, context: &Context) -> OwnedTable {
+        let (table, prefix) = (Table::new(plan, false), state_prefix(context.generation, MAX_SOURCES as u8));
+        OwnedTable {
+            table,
+            prefix,
+            outcome: Outcome::default(),
+            effects: Effects::default(),
+            uncommitted_bytes: 0,
+            watermark_ms: None,
+        }
+    }
+
+    fn current_rows(&self) -> CurrentRows {
+        CurrentRows::of_table(self.table.plan(), self.table.store().clone())
+    }
+}
+
+impl TableOperator for OwnedTable {
+    fn record_changes(&mut self, records: bool) {
+        self.table.record_changes(records);
+    }
+
+    fn take_effects(&mut self) -> Effects {
+        std::mem::take(&mut self.effects)
+    }
+
+    fn execute(
+        &mut self,
+        statement: &TableStatement,
+        execution: &Execution<'_>,
+    ) -> Result<Applied, SqlError> {
+        let plan = statement
+            .bound
+            .downcast_ref::<ChangePlan>()
+            .filter(|_| execution.inputs.len() == statement.reads.len());
+        let plan = plan.ok_or_else(|| Cause::Internal.error("the statement lacks its plan or its inputs"))?;
+        let (table, rows) = (self.table.plan(), self.table.store());
+        if let (ChangeAction::Delete(Matches::Where(None)), []) = (&plan.action, &plan.returning[..])
+            && let Some(record) = truncation(table)
+        {
+            let row_count = rows.len() as u64;
+            self.table.truncate(execution.time_ms, &mut self.outcome.changes);
+            self.effects.truncations.push(self.effects.echoes.len());
+            self.effects.echoes.push(record);
+            return Ok(Applied { row_count, rows: Vec::new(), is_truncation: true });
+        }
+        let draft =
+            Evaluation { table, rows, limits: Limits { execution, started: Instant::now() } }.run(plan)?;
+        self.uncommitted_bytes += draft.changed_bytes();
+        let Draft { rows, echoes, applied, .. } = draft;
+        for (key, fields) in rows {
+            self.table.write(&key, fields.as_deref(), execution.time_ms, &mut self.outcome.changes);
+        }
+        self.effects.echoes.extend(echoes);
+        Ok(applied)
+    }
+
+    fn uncommitted_bytes(&self) -> usize {
+        self.uncommitted_bytes
+    }
+
+    fn echo(&self, change: RowChange<'_>) -> Result<Output, SqlError> {
+        echo(self.table.plan(), change)
+    }
+
+    fn replay(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
+        key.strip_prefix(&self.prefix).map_or(Ok(false), |own| self.table.replay(own, state))
+    }
+}
+
+impl Operator for OwnedTable {
+    fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
+        self.replay(key, Some(state)).map(|_| key.starts_with(&self.prefix))
+    }
+
+    fn step(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
+        let (mut outcome, mut changes) = (std::mem::take(&mut self.outcome), Vec::new());
+        (self.watermark_ms, self.uncommitted_bytes) = (Some(watermark_ms), 0);
+        self.effects.changes.append(self.table.apply_all(batches, watermark_ms, &mut outcome)?);
+        add_prefix(&self.prefix, outcome.changes.finish(), &mut changes);
+        Ok(outcome.errors.into_step(changes))
+    }
+
+    fn due_ms(&self) -> Option<u64> {
+        let Some(now) = self.watermark_ms else { return Some(0) };
+        self.table.wait_ms().map(|wait| now.saturating_add(wait))
+    }
+
+    fn pace(&self) -> Duration {
+        MIN_STEP_INTERVAL
+    }
+
+    fn snapshot(
+        &self,
+        select: &Query,
+        context: &Context,
+        max_bytes: usize,
+    ) -> Result<Box<dyn RowSet>, SqlError> {
+        self.current_rows().select(select, context, max_bytes)
+    }
+
+    fn rows(&self) -> Option<Arc<dyn RowSnapshot>> {
+        Some(Arc::new(self.current_rows()))
+    }
+
+    fn table(&mut self) -> Option<&mut dyn TableOperator> {
+        Some(self)
+    }
+
+    fn max_step_rows(&self) -> usize {
+        self.table.max_step_rows()
+    }
+
+    fn is_busy(&self) -> bool {
+        self.watermark_ms.is_none() || self.table.is_busy()
+    }
+
+    /// The changes of one key may be in several shards.
+    fn needs_time_order(&self) -> bool {
+        true
+    }
+
+    fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        let mut full = self.prefix.to_vec();
+        self.table.part(part, &mut |key, state| {
+            full.splice(self.prefix.len().., key.iter().copied());
+            each(&full, state);
+        });
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.table.held_bytes()
+    }
+}

@@ -1,0 +1,70 @@
+//! The logical plan of a statement that the owner of a table evaluates.
+
+use crate::expressions::Expression;
+use crate::values::Value;
+use hstream_query::engine::{Context, Query};
+
+/// Columns of the table, each with its new value.
+pub(crate) type Assignments = Vec<(usize, Expression)>;
+
+/// A bound `INSERT`, `UPDATE`, `DELETE` or `TRUNCATE`. Its expressions number the table's columns first, and have no `NOW()`.
+#[derive(Debug)]
+pub(crate) struct ChangePlan {
+    pub(crate) action: ChangeAction,
+    /// The items of `RETURNING`, over the new row or the deleted one.
+    pub(crate) returning: Vec<(String, Expression)>,
+}
+
+#[derive(Debug)]
+pub(crate) enum ChangeAction {
+    Insert(NewRows, Conflict),
+    Update(Matches, Assignments),
+    Delete(Matches),
+}
+
+#[derive(Debug)]
+pub(crate) enum NewRows {
+    /// Each row has all columns.
+    Values(Vec<Vec<Value<'static>>>),
+    /// One expression for each column, over only the columns of a result.
+    Selected(Box<Selection>, Vec<Expression>),
+}
+
+/// The effect of a new row whose key exists.
+#[derive(Debug)]
+pub(crate) enum Conflict {
+    Replace,
+    Fail,
+    Keep,
+    /// `DO UPDATE` and its condition. The columns of `EXCLUDED` follow those of the table.
+    Update(Assignments, Option<Expression>),
+}
+
+/// The rows that `UPDATE` or `DELETE` changes.
+#[derive(Debug)]
+pub(crate) enum Matches {
+    Where(Option<Expression>),
+    /// Each result begins with a primary key. For the assignments, its columns follow those of the table.
+    Selected(Box<Selection>),
+}
+
+/// The finite `SELECT` of a statement.
+#[derive(Debug)]
+pub(crate) struct Selection {
+    pub(crate) query: Query,
+    pub(crate) context: Context,
+    pub(crate) columns: Vec<String>,
+    /// The index of the changed table among the sources.
+    pub(crate) target: Option<usize>,
+}
+
+impl ChangePlan {
+    pub(crate) fn selection(&self) -> Option<&Selection> {
+        match &self.action {
+            ChangeAction::Insert(NewRows::Selected(selection, _), _)
+            | ChangeAction::Update(Matches::Selected(selection), _)
+            | ChangeAction::Delete(Matches::Selected(selection)) => Some(selection),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Reads the other sources of a statement that changes a table.
+
+use super::select::{ReadOrigin, Selection, Streams};
+use crate::error::{Class, Result, ServerError};
+use crate::node_state::access::Access;
+use crate::operations::query::queries;
+use crate::query::{SqlText, is_own_failure};
+use crate::routing::call::Call;
+use bytes::Bytes;
+use hstream_query::engine::{Command, Statement};
+use hstream_query::internal::{Holder, StateMemory, StatementRead, TableStatement, step_limit};
+
+/// Maximum size of the rows that one statement reads from other sources.
+const MAX_BYTES: usize = 256 << 20;
+
+/// The results of [`TableStatement::reads`].
+#[derive(Default)]
+pub(super) struct Inputs {
+    pub rows: Vec<Vec<Bytes>>,
+    /// The warnings about the sources.
+    pub warnings: Vec<String>,
+    bytes: usize,
+    memory: Option<StateMemory>,
+}
+
+/// Runs the reads as the caller. After an error, nothing was applied.
+pub(super) async fn read_inputs(node: &Access, statement: &TableStatement) -> Result<Inputs> {
+    let mut inputs = Inputs::default();
+    for read in &statement.reads {
+        Box::pin(inputs.add(node, read)).await?;
+    }
+    Ok(inputs)
+}
+
+impl Inputs {
+    async fn add(&mut self, node: &Access, StatementRead { sql, parameters }: &StatementRead) -> Result<()> {
+        let text = SqlText { parameters, ..SqlText::new(sql, None) };
+        let (Command::Statement(Statement::Select { query, .. }), context) =
+            queries(node)?.parse_text(node.caller(), text).await?
+        else {
+            return Err(ServerError::new(Class::QueryEngineFailed, "the read of a statement is no SELECT"));
+        };
+        let selection = Selection { sql: sql.clone(), query, context, namespace: String::new() };
+        // The read begins on this node, even if another has forwarded the statement.
+        let origin = ReadOrigin::new(&Call::default(), None);
+        let ((mut page, mut rest), mut rows) =
+            (selection.open(node, &origin, Streams::Scan).await?, Vec::new());
+        loop {
+            if let Some(failure) = page.warnings.iter().find(|warning| is_own_failure(warning)) {
+                return Err(not_applied(Class::InvalidQuerySql, &failure.message));
+            }
+            self.grow(page.rows.iter().map(|row| size_of::<Bytes>() + row.len()).sum()).await?;
+            self.warnings.extend(page.warnings.into_iter().map(|warning| warning.message));
+            rows.extend(page.rows);
+            let Some(pages) = rest.as_mut().filter(|_| !page.end) else { break };
+            page = pages.next().await?;
+        }
+        self.rows.push(rows);
+        Ok(())
+    }
+
+    async fn grow(&mut self, bytes: usize) -> Result<()> {
+        self.bytes += bytes;
+        if self.bytes > step_limit(MAX_BYTES) {
+            let why = format!(
+                "it reads more than {} MiB from other sources: select one range of keys at a time",
+                step_limit(MAX_BYTES) >> 20
+            );
+            return Err(not_applied(Class::QueryLimitExceeded, &why));
+        }
+        let memory = self.memory.get_or_insert_with(|| StateMemory::new(Holder::Statement));
+        memory.resize(self.bytes).await.map_err(|error| not_applied(Class::QueryOutOfMemory, &error.text))
+    }
+}
+
+fn not_applied(class: Class, why: &str) -> ServerError {
+    ServerError::new(class, format!("the statement was not applied, because {why}"))
+}
