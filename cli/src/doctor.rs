@@ -3,6 +3,7 @@
 use crate::access::{Access, HTTP_PORT, http_status, is_about_option, speaks_http, with_options};
 use crate::node_problems::{self, NodeProblem};
 use crate::show::Show;
+use crate::stopped_work::{self, StoppedWork};
 use crate::table::table;
 use crate::text::{self, plain};
 use anyhow::Result;
@@ -87,10 +88,28 @@ pub(crate) async fn run(access: &Access, is_connection_only: bool, show: Show) -
                 findings.problem(&resource, format!("node {node}: {notice}"), advice);
             }
             check_retention(&client, &mut findings).await;
+            check_work(&client, &mut findings).await;
         }
         let _ = client.close(STEP_TIMEOUT).await;
     }
     findings.show(show)
+}
+
+/// Warns of stopped queries and failed connectors. A full table is a problem, like a full disk.
+async fn check_work(client: &Client, findings: &mut Findings) {
+    let unknown = "stopped queries and connectors are unknown: try again when the store is reachable";
+    let stopped = match timeout(STEP_TIMEOUT, stopped_work::find(client)).await {
+        Ok(Ok(stopped)) => stopped,
+        Ok(Err(error)) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied) => return,
+        Ok(Err(error)) => return findings.warning("queries", error.to_string(), unknown),
+        Err(_) => return findings.warning("queries", "the check timed out".to_owned(), unknown),
+    };
+    for StoppedWork { kind, notice, advice, refuses_writes } in stopped {
+        match refuses_writes {
+            true => findings.problem(kind, notice, advice),
+            false => findings.warning(kind, notice, &advice),
+        }
+    }
 }
 
 /// Warns of lost records, and of holds that need attention.

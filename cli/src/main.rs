@@ -29,6 +29,7 @@ mod show;
 mod sql;
 mod stats;
 mod stdout;
+mod stopped_work;
 mod stream;
 mod stream_storage;
 mod subscribe;

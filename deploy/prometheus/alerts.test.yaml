@@ -106,6 +106,22 @@ tests:
               summary: "Connector late has waited for a free slot for 30 minutes"
               description: "Sinks and change capture never end, so they keep their slots. Raise `max-running`, or pause another connector."
 
+  - name: a full table is an alert
+    interval: 1m
+    input_series:
+      - series: hstream_table_full{table="orders"}
+        values: "0 0 1x10"
+      - series: hstream_table_full{table="stock"}
+        values: "0x12"
+    alert_rule_test:
+      - alertname: HStreamTableFull
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, table: orders }
+            exp_annotations:
+              summary: "Table orders is full and accepts only deletions"
+              description: "Delete rows, drop a column, or raise the memory limit. Stored changes wait, and apply when the table has room."
+
   - name: a query that has stopped is an alert, and one that falls behind unless its user has paused it
     interval: 1m
     input_series:
@@ -127,8 +143,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, query: late }
             exp_annotations:
-              summary: "Query late has aborted and will not restart automatically"
-              description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY late;` resumes it from where it stopped."
+              summary: "Query late has aborted"
+              description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY late;` resumes it from where it stopped. After a lack of memory, it resumes by itself when a node has room."
       - alertname: HStreamQueryFallsBehind
         eval_time: 30m
         exp_alerts:

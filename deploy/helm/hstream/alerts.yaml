@@ -210,8 +210,16 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Query {{ $labels.query }} has aborted and will not restart automatically"
-          description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY {{ $labels.query }};` resumes it from where it stopped."
+          summary: "Query {{ $labels.query }} has aborted"
+          description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY {{ $labels.query }};` resumes it from where it stopped. After a lack of memory, it resumes by itself when a node has room."
+
+      - alert: HStreamTableFull
+        expr: max by (table) (hstream_table_full) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Table {{ $labels.table }} is full and accepts only deletions"
+          description: "Delete rows, drop a column, or raise the memory limit. Stored changes wait, and apply when the table has room."
 
       - alert: HStreamQueryFallsBehind
         # Paused queries are excluded.

@@ -24,9 +24,9 @@ const MAX_INLINE_BYTES: usize = 1 << 20;
 /// One large batch is examined at a time, because no memory budget covers its decompressed records.
 static LARGE_BATCH: Semaphore = Semaphore::const_new(1);
 
-/// Begins the entry of an admitted batch. It leaves a line if the batch empties a table.
+/// Begins the entry of an admitted batch that a table reads. It leaves a line if the batch empties a table.
 pub(crate) async fn begin(node: &Access, shard: ShardId, batch: &Bytes) -> Entry {
-    let truncates = is_table_shard(node, shard) && Box::pin(has_truncation(batch)).await == Some(true);
+    let truncates = Box::pin(has_truncation(batch)).await == Some(true);
     Entry::begin(node, truncates.then(|| change(node, "truncate_table", shard)))
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn refused_by_name(node: &Access, stream: &str, error: &ServerError) 
     }
 }
 
-fn is_table_shard(node: &Access, shard: ShardId) -> bool {
+pub(crate) fn is_table_shard(node: &Access, shard: ShardId) -> bool {
     node.as_server().queries.context().catalog.read().is_table_shard(shard)
 }
 

@@ -1,5 +1,6 @@
 //! The append hot path, shared by gRPC, REST and SQL.
 
+use super::full_table;
 use crate::audit::{self, Entry};
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
@@ -100,7 +101,12 @@ async fn admit(
     // Report an invalid batch before a missing shard, as upstream servers do: clients retry only the latter.
     match check(node, records, may_have_annotations) {
         Ok((bytes, records)) => {
-            let entry = audit::appends::begin(node, shard, &bytes).await;
+            let entry = if audit::appends::is_table_shard(node, shard) {
+                Box::pin(full_table::check_append(node, shard, &bytes)).await?;
+                audit::appends::begin(node, shard, &bytes).await
+            } else {
+                Entry::begin(node, None)
+            };
             Ok((resources, NewBatch { bytes, records, producer }, entry))
         }
         Err(error) => {

@@ -186,7 +186,7 @@ pub(crate) async fn delete(node: &Access, request: wire::DeleteConnectorRequest)
     .await
 }
 
-fn to_wire(shown: ConnectorInfo) -> wire::Connector {
+pub(crate) fn to_wire(shown: ConnectorInfo) -> wire::Connector {
     let ConnectorInfo { definition, status, node, program } = shown;
     let created = i64::try_from(definition.created_ms).unwrap_or(i64::MAX);
     wire::Connector {

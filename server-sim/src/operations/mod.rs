@@ -8,6 +8,7 @@ pub(crate) mod connector;
 pub(crate) mod connector_inspection;
 pub(crate) mod counts;
 pub(crate) mod detached;
+mod full_table;
 pub(crate) mod node_stats;
 mod process_usage;
 pub(crate) mod producer_names;

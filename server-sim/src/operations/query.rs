@@ -38,6 +38,10 @@ pub(crate) async fn create(node: &Access, call: &Call, new: NewQuery) -> Result<
     if new.sql.trim().is_empty() {
         return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
     }
+    if queries.options_of(&new.sql).cascade == Some(true) {
+        let text = "this call creates one query, so it takes no CASCADE: run the text as a SQL statement";
+        return Err(ServerError::new(Class::InvalidQuerySql, text));
+    }
     queries.refresh_names().await;
     let id = queries.replaced_by(node.caller(), new.text()).unwrap_or_else(|| new.id.clone());
     let owner = match call.other_owner(node, Kind::Query, &id).await? {
@@ -122,6 +126,15 @@ pub(crate) async fn pause(node: &Access, request: wire::PauseQueryRequest) -> Re
     run_detached(node, async move |node| node.query(&id).await?.pause(&id).await).await
 }
 
+/// Resumes a strict query, which treats the failed rows among the stored ones as a default query does.
+pub(crate) async fn resume_after_errors(node: &Access, id: String) -> Result<()> {
+    to_change(node, &id).await?;
+    run_detached(node, async move |node| {
+        node.query(&id).await?.resume_skipping(&id, crate::store::now_ms() + 1).await
+    })
+    .await
+}
+
 pub(crate) async fn resume(node: &Access, request: wire::ResumeQueryRequest) -> Result<()> {
     let id = request.id;
     to_change(node, &id).await?;
@@ -195,6 +208,12 @@ pub(crate) fn to_json(shown: &QueryDetails) -> Value {
         "lagMs": u64::try_from(shown.behind.age(now_ms()).as_millis()).unwrap_or(u64::MAX),
         "lagIsEstimate": shown.is_estimate,
         "heldBytes": report.held_bytes,
+        "journalBytes": shown.journal_bytes,
+        "changeLogBytes": shown.change_log_bytes,
+        "isTable": shown.definition.is_table(),
+        "isFull": report.full.is_some(),
+        "neededMemoryBytes": report.current_shortage(shown.definition.intent).map(|shortage| shortage.needed_bytes),
+        "owner": shown.definition.owner(),
         "dialect": shown.definition.dialect_number(),
         "notice": shown.definition.notice,
     })

@@ -4,6 +4,7 @@ use super::columns::columns_json;
 use super::fields;
 use super::outcome::Reply;
 use crate::error::{Class, Result, ServerError};
+use crate::io::ConnectorInfo;
 use crate::node_state::access::Access;
 use crate::operations::query::{self, queries};
 use crate::operations::query_progress::{live_queries, live_query};
@@ -23,8 +24,7 @@ pub(super) async fn show(node: &Access, kind: Kind) -> Result<Reply> {
         Kind::Query => ("queries", live_queries(node).await.iter().map(query::to_json).collect()),
         Kind::View => ("views", view::visible(node).await?.iter().map(view_json).collect()),
         Kind::Connector => {
-            let connectors = connector::list(node, wire::ListConnectorsRequest {}).await?.connectors;
-            ("connectors", connectors.iter().map(connector_json).collect())
+            ("connectors", node.visible_connectors().await?.into_iter().map(connector_json).collect())
         }
     };
     Ok(Reply::row(label, all))
@@ -103,8 +103,8 @@ async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Reply> {
             description
         }
         Kind::Connector => {
-            let found = connector::get(node, wire::GetConnectorRequest { name: name.to_owned() }).await?;
-            json!({"kind": "connector", "name": name, "settings": connector_json(&found)})
+            let found = node.connector(name).await?.connectors.get(name).await?;
+            json!({"kind": "connector", "name": name, "settings": connector_json(found)})
         }
     };
     Ok(Reply::row("description", description))
@@ -171,6 +171,7 @@ fn view_json(shown: &QueryDetails) -> Value {
         "sql": view.sql,
         "schema": view.schema,
         "queryName": view.query_name,
+        "owner": shown.definition.owner(),
         "dialect": shown.definition.dialect_number(),
     });
     if shown.definition.is_table() {
@@ -179,7 +180,8 @@ fn view_json(shown: &QueryDetails) -> Value {
     settings
 }
 
-fn connector_json(connector: &wire::Connector) -> Value {
+fn connector_json(shown: ConnectorInfo) -> Value {
+    let (owner, connector) = (json!(shown.definition.owner()), connector::to_wire(shown));
     json!({
         "name": connector.name,
         "type": connector.r#type,
@@ -188,5 +190,6 @@ fn connector_json(connector: &wire::Connector) -> Value {
         "status": connector.status,
         "dockerStatus": connector.docker_status,
         "config": connector.config,
+        "owner": owner,
     })
 }

@@ -4,7 +4,7 @@ use super::catalog::{self, is_missing};
 use super::create_query::{create_if_missing, create_query};
 use super::create_stream::create_stream;
 use super::outcome::{Reply, unsupported};
-use super::{columns, hold, insert, show_create};
+use super::{columns, hold, insert, refresh, show_create};
 use crate::error::{Code, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::{self, queries};
@@ -64,14 +64,22 @@ pub(super) async fn run(
         Command::IfNotExists(statement) => create_if_missing(node, &statement, text, context).await,
         Command::InsertRows { stream, records } => insert::insert(node, &stream, &records, context).await,
         Command::Describe(kind, name) => catalog::describe(node, kind, &name).await,
-        Command::AlterTable { name, statement, previous, dropped } => {
+        Command::AlterTable { name, statement, previous, dropped, widened } => {
             let reply = Reply::row("altered_table", name.as_str());
-            let altered = table::alter(node, TableChange { name, statement, previous, dropped }).await;
+            let altered =
+                table::alter(node, TableChange { name, statement, previous, dropped, widened }).await;
             altered.map(|warnings| reply.with_warnings(warnings))
+        }
+        Command::ClearWarnings(name) => {
+            table::clear_warnings(node, name.clone()).await.map(|()| Reply::row("altered_table", name))
         }
         Command::SetHold { kind, name, holds_records } => {
             hold::set_hold(node, kind, name, holds_records).await
         }
+        Command::Catalog(CatalogCommand::SetOwner { kind, name, owner }) => {
+            super::transfer::set_owner(node, kind, name, owner).await
+        }
+        Command::Refresh(kind, name) => refresh::refresh(node, kind, name, text).await,
         Command::ShowFunctions => catalog::functions(node),
         Command::Catalog(CatalogCommand::AlterStream(request)) => alter_stream(node, request).await,
         Command::AlterStream { name, duration_secs, retention_bytes } => {
@@ -136,6 +144,9 @@ async fn run_statement(
         Statement::Pause(_, id) => {
             query::pause(node, wire::PauseQueryRequest { id: id.clone() }).await?;
             Ok(Reply::default().with_warnings(queries(node)?.stop_warning(&id)))
+        }
+        Statement::Resume(_, id) if queries(node)?.options_of(text).skip_errors == Some(true) => {
+            done(query::resume_after_errors(node, id).await)
         }
         Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
         Statement::Explain(query) => {

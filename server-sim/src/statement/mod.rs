@@ -10,10 +10,12 @@
 //! | `owner` | runs a statement on the owner of its target |
 //! | `dispatch` | maps each statement to its implementation on this node |
 //! | `select`, `changes` | `SELECT` without and with `EMIT CHANGES` |
-//! | `insert` | `INSERT … VALUES`, `UPDATE` and `DELETE` |
+//! | `insert` | `INSERT … VALUES`, `UPDATE` and `DELETE` that return once they are stored |
+//! | `table_change` | changes of a table that wait for their outcome |
 //! | `create_stream`, `create_query` | `CREATE` |
 //! | `columns`, `hold` | `ALTER` |
 //! | `cascade` | `DROP … CASCADE` |
+//! | `refresh` | `REFRESH`, and the option `CASCADE` |
 //! | `catalog`, `show_create` | `SHOW` and `DESCRIBE` |
 //! | `fields`, `proposal` | the fields in a sample of a stream, and a declaration for them |
 //! | `view_feeds` | the queries that connectors create in order to read views |
@@ -21,6 +23,7 @@
 mod audit;
 mod cascade;
 mod catalog;
+mod change_reads;
 mod changes;
 mod columns;
 mod create_query;
@@ -33,8 +36,11 @@ mod outcome;
 mod owner;
 mod prepared;
 mod proposal;
+mod refresh;
 mod select;
 mod show_create;
+mod table_change;
+mod transfer;
 mod view_feeds;
 
 pub(crate) use changes::{Changes, follows_streams};

@@ -11,6 +11,7 @@ use crate::routing::call::Call;
 use crate::routing::forwarding::Destination;
 use crate::routing::paths;
 use hstream_query::engine::{Command, Context, Kind, Statement};
+use hstream_query::internal::CatalogCommand;
 use hstreamdb_proto::api::{CommandQuery, CommandQueryResponse};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -34,7 +35,11 @@ pub(super) async fn run(
     let mut attempts = 1;
     loop {
         // A new query runs on this node, unless another node has claimed its name in a concurrent or an interrupted statement.
-        let claimed = created.filter(|id| attempts > 1 && node.ownership.is_elsewhere(Owned::Query, id));
+        // It is also placed by its name if this node lacks memory. Parameters are not forwarded.
+        let claimed = created.filter(|id| match attempts {
+            1 => context.parameters.is_empty() && node.as_server().queries.is_too_full_for_new_query(),
+            _ => node.ownership.is_elsewhere(Owned::Query, id),
+        });
         let owner = match (&target, claimed) {
             (Some((kind, id)), _) => call.other_owner(node, *kind, id).await?,
             (None, Some(id)) => call.other_owner(node, Owned::Query, id).await?,
@@ -64,10 +69,12 @@ async fn target(node: &Access, command: &Command, text: SqlText<'_>) -> Result<O
     let statement = match command {
         Command::Statement(statement) => statement,
         // The owner of a table alters it, as it drops it.
-        Command::AlterTable { name, .. } => {
+        Command::AlterTable { name, .. } | Command::ClearWarnings(name) => {
             &Statement::Drop { kind: Kind::View, name: name.clone(), if_exists: false }
         }
-        Command::SetHold { kind, name, .. } => {
+        Command::SetHold { kind, name, .. }
+        | Command::Refresh(kind, name)
+        | Command::Catalog(CatalogCommand::SetOwner { kind, name, .. }) => {
             &Statement::Drop { kind: *kind, name: name.clone(), if_exists: false }
         }
         _ => return Ok(None),

@@ -31,13 +31,22 @@ impl ViewFeeds for ClusterFeeds {
     }
 
     async fn create(&self, caller: &Principal, feed: &str, view: &str) -> Result<()> {
+        self.create_keyed(caller, feed, view, &[]).await
+    }
+
+    async fn has_other_key(&self, feed: &str, key: &[String]) -> bool {
+        let Ok(node) = self.access(Principal::anonymous()) else { return false };
+        node.as_server().queries.feed_has_other_key(feed, key).await
+    }
+
+    async fn create_keyed(&self, caller: &Principal, feed: &str, view: &str, key: &[String]) -> Result<()> {
         check_name(Class::InvalidQueryId, feed)?;
         let node = self.access(caller.clone())?;
         let queries = queries(&node)?;
         if queries.named(feed).await.is_ok() {
             return Err(ServerError::new(Class::QueryExists, feed));
         }
-        queries.create(caller, queries.new_feed(caller, feed, view).await?).await.map(drop)
+        queries.create(caller, queries.new_keyed_feed(caller, feed, view, key).await?).await.map(drop)
     }
 
     async fn set_hold(&self, caller: &Principal, feed: &str, holds_records: bool) -> Result<()> {
@@ -48,6 +57,14 @@ impl ViewFeeds for ClusterFeeds {
                 let text = format!("\"hold_records\" cannot be applied to query {feed}: {why}");
                 Err(ServerError::plain(error.code(), text))
             }
+            _ => Ok(()),
+        }
+    }
+
+    async fn transfer(&self, owner: &Principal, feed: &str) -> Result<()> {
+        let sql = format!("ALTER QUERY `{feed}` OWNER TO CURRENT_USER;");
+        match run_step(&self.access(owner.clone())?, sql).await.map_err(without_redirect) {
+            Err(error) if error.code() != Code::NotFound => Err(error),
             _ => Ok(()),
         }
     }

@@ -17,7 +17,7 @@
 //! | `connector`, `run_loop` | the local state and the run loop of one connector |
 //! | `schedule`, `run_slots` | the delay between runs; concurrency limits |
 //! | `definition`, `status` | the stored definition; the status line |
-//! | `rights` | access control |
+//! | `rights`, `transfer` | access control, and the change of the owning token |
 //! | `catalog`, `context` | the in-memory mirror; shared state |
 //! | `specs`, `scratch_dir` | cached specifications; directories for short commands |
 //! | `registry` | the programs that the operator allows |
@@ -98,6 +98,7 @@ mod supervision;
 pub mod task_log;
 #[cfg(test)]
 mod tests;
+mod transfer;
 pub mod units;
 mod upstream_options;
 pub mod view_feed;

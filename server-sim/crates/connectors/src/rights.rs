@@ -96,6 +96,12 @@ impl Definition {
         Ok(())
     }
 
+    /// Internal. Returns the name of the token whose rights the connector runs with, unless it depends on no token.
+    #[doc(hidden)]
+    pub fn owner(&self) -> Option<&str> {
+        self.maker.as_deref()
+    }
+
     /// Makes the connector run with the rights of `caller`.
     pub(super) fn belongs_to(&mut self, caller: &Principal) {
         self.maker = caller.as_maker();
@@ -106,7 +112,7 @@ impl Definition {
     /// # Errors
     /// A sentence with the reason and the remedy.
     pub(super) fn check_maker(&self, tokens: &Tokens) -> Result<(), String> {
-        let remedy = "give the right to the token, or change the connector's configuration with another one";
+        let remedy = "give the right to the token, or choose another one with ALTER CONNECTOR … OWNER TO";
         tokens.check_maker(self.maker.as_deref(), remedy, |maker| self.check_use(maker))
     }
 }

@@ -38,12 +38,36 @@ pub trait ViewFeeds: Debug + Send + Sync {
     /// The store fails, or the query's node cannot be reached. The call can be repeated.
     async fn remove(&self, feed: &str, view: &str) -> Result<()>;
 
+    /// Internal. Like [`ViewFeeds::create`], for a sink that keeps one row for each value of `key`.
+    ///
+    /// # Errors
+    /// As [`ViewFeeds::create`].
+    #[doc(hidden)]
+    async fn create_keyed(&self, caller: &Principal, feed: &str, view: &str, _key: &[String]) -> Result<()> {
+        self.create(caller, feed, view).await
+    }
+
+    /// Internal. Whether a feed was created for another key, and so cannot keep one row for each value of this one.
+    #[doc(hidden)]
+    async fn has_other_key(&self, _feed: &str, _key: &[String]) -> bool {
+        false
+    }
+
     /// Internal. Sets whether the query of a feed holds the streams that it reads. Does nothing if it does not exist.
     ///
     /// # Errors
     /// `caller` may not hold these streams, or the query's node cannot be reached.
     #[doc(hidden)]
     async fn set_hold(&self, _caller: &Principal, _feed: &str, _holds_records: bool) -> Result<()> {
+        Ok(())
+    }
+
+    /// Internal. Makes the query of a feed run with the rights of `owner`. Does nothing if it does not exist.
+    ///
+    /// # Errors
+    /// `owner` could not create the query, or the query's node cannot be reached.
+    #[doc(hidden)]
+    async fn transfer(&self, _owner: &Principal, _feed: &str) -> Result<()> {
         Ok(())
     }
 

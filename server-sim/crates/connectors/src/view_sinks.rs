@@ -21,6 +21,23 @@ impl Definition {
         self.check_view_key()
     }
 
+    /// Returns the key of the sink's table, if that differs from the key of the view.
+    fn own_key(&self) -> Option<Vec<String>> {
+        let key = self.settings().ok()?.primary_key;
+        let is_of_view = self.view_key.as_ref().is_some_and(|all| all.iter().all(|name| key.contains(name)));
+        (!is_of_view && !key.is_empty()).then_some(key)
+    }
+
+    /// Returns the key of the sink's table if it may not identify a row of the view, and otherwise no columns. A column without a
+    /// type can have both `7` and `"7"`.
+    fn ambiguous_key(&self) -> Vec<String> {
+        let key = self.settings().map(|settings| settings.primary_key).unwrap_or_default();
+        let is_typed = |name: &String| {
+            self.view_columns.iter().any(|column| column.name == *name && !column.data_type.is_empty())
+        };
+        if self.own_key().is_none() && key.iter().all(is_typed) { Vec::new() } else { key }
+    }
+
     fn check_view_key(&self) -> Result<()> {
         let Some(view) = self.view() else { return Ok(()) };
         let Some(key) = &self.view_key else {
@@ -62,7 +79,7 @@ impl ConnectorContext {
     pub async fn prepare_input(&self, caller: &Principal, definition: &Definition) -> Result<()> {
         let Some(view) = definition.view() else { return self.update_holds(caller, definition).await };
         let feed = feed_name(&definition.name);
-        self.feeds()?.create(caller, &feed, view).await.map_err(|error| match error.class() {
+        self.feeds()?.create_keyed(caller, &feed, view, &definition.ambiguous_key()).await.map_err(|error| match error.class() {
             Some(Class::QueryExists | Class::StreamExists) => refused(format!(
                 "the sink needs a query and a stream named {feed}, and that name is taken; drop them, or give the \
                  connector another name"
@@ -88,6 +105,14 @@ impl ConnectorContext {
             self.feeds()?.set_hold(caller, &feed_name(&definition.name), definition.holds_records()).await?;
         }
         Ok(())
+    }
+
+    /// Gives the feed of a sink to `owner`, if the sink has one.
+    pub async fn transfer_feed(&self, definition: &Definition, owner: &Principal) -> Result<()> {
+        match definition.view() {
+            Some(_) => self.feeds()?.transfer(owner, &feed_name(&definition.name)).await,
+            None => Ok(()),
+        }
     }
 
     /// Returns the token with whose rights a connector runs.
@@ -129,7 +154,15 @@ impl ConnectorContext {
     /// Explains why the table of a sink does not follow its view.
     pub async fn feed_warning(&self, definition: &Definition) -> Option<String> {
         let view = definition.view()?;
-        let of_feed = self.feeds().ok()?.warning(&feed_name(&definition.name), view).await;
+        let (feeds, feed) = (self.feeds().ok()?, feed_name(&definition.name));
+        let mut of_feed = feeds.warning(&feed, view).await;
+        if let (None, Some(key)) = (&of_feed, definition.own_key())
+            && feeds.has_other_key(&feed, &key).await
+        {
+            of_feed = Some(format!(
+                "query {feed} was not created for this \"primary_key\", so the table can differ from view {view}; reset the sink"
+            ));
+        }
         let of_keys = key_warning(&*self.meta, &definition.saved(), view).await;
         let of_gap = gap_warning(&*self.meta, &definition.saved(), view).await;
         of_feed.into_iter().chain(of_keys).chain(of_gap).reduce(|first, second| format!("{first}; {second}"))

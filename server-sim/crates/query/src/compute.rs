@@ -4,14 +4,12 @@ use crate::dead_letters::dead_letter;
 use crate::engine::{Operator, Output, RowError, Rows, SqlError, Step};
 use crate::failure::{Failure, engine_failure};
 use crate::input::{Slice, StepInput};
+use crate::lanes::Lane;
 use crate::positions::Positions;
-use std::sync::{Arc, LazyLock};
-use tokio::sync::Semaphore;
+use std::sync::Arc;
 
-/// Limits concurrent steps across all queries to half of the CPUs.
-static COMPUTE_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| {
-    Semaphore::new(std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2)))
-});
+/// The size with which a record counts at least, because a batch may be compressed.
+const MIN_RECORD_BYTES: usize = 64;
 
 /// The outcome of one step.
 pub(crate) struct Computed {
@@ -50,15 +48,17 @@ pub(crate) async fn compute(
     input: StepInput,
     errors: Arc<ErrorPolicy>,
 ) -> Result<Computed, Failure> {
-    run_blocking(move || {
+    let size = |slice: &Slice| slice.fetched.batch.bytes.len().max(slice.records.len() * MIN_RECORD_BYTES);
+    let bytes = if operator.is_busy() { usize::MAX } else { input.slices.iter().map(size).sum() };
+    Lane::Long.unless_small(bytes).run(move || {
         let (mut rows, mut unreadable) = (Vec::with_capacity(input.slices.len()), Vec::new());
-        for Slice { source, fetched, records } in &input.slices {
+        for Slice { source, fetched, records } in input.slices.iter().filter(|slice| !slice.records.is_empty()) {
             let (source, shard, lsn, time_ms) =
                 (*source, fetched.shard, fetched.batch.lsn, fetched.batch.time_ms);
-            match fetched.unpacked() {
+            match fetched.records() {
                 Ok(unpacked) => {
                     let (first, range) = (records.start, records.start as usize..records.end as usize);
-                    let records = unpacked.records().get(range).unwrap_or_default();
+                    let records = unpacked.get(range).unwrap_or_default();
                     rows.push(Rows { source, shard, lsn, time_ms, first, records });
                 }
                 Err(why) => unreadable.extend(records.clone().map(|index| RowError {
@@ -78,7 +78,7 @@ pub(crate) async fn compute(
             !errors.is_reported(error)
         });
         let query = errors.dead_letter_query.as_deref();
-        let dead_letters = query.map_or_else(Vec::new, |query| dead_letter(query, &step.dropped, &rows));
+        let dead_letters = query.map_or_else(Vec::new, |query| dead_letter(query, &step.dropped, &input.slices));
         Ok::<_, SqlError>(Computed { operator, read, step, dead_letters })
     })
     .await
@@ -88,11 +88,14 @@ pub(crate) async fn compute(
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SqlError> + Send + 'static,
 ) -> Result<T, Failure> {
-    // The semaphore is never closed.
-    let permit = COMPUTE_PERMITS.acquire().await.ok();
-    let done = tokio::task::spawn_blocking(work).await;
-    drop(permit);
-    Ok(done.map_err(|error| engine_failure(format!("the engine has failed: {error}")))??)
+    Lane::Long.run(work).await
+}
+
+/// Like [`run_blocking`], for a read or a statement.
+pub(crate) async fn run_short<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, SqlError> + Send + 'static,
+) -> Result<T, Failure> {
+    Lane::Short.run(work).await
 }
 
 /// The error for an operator that was lost with a cancelled step.

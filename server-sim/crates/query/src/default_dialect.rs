@@ -4,6 +4,7 @@ use crate::engine::conformer::Conformer;
 use crate::engine::feature::FeatureNames;
 use crate::engine::release::Release;
 use crate::engine::replacement::Replacement;
+use crate::engine::server_options::{RequestDefaults, ServerOptions};
 use crate::engine::table::{Partitioner, TableInfo, ViewFetch};
 use crate::engine::words::Words;
 use crate::engine::{
@@ -79,8 +80,11 @@ impl Engine for WithDefaultDialect {
         fn view_fetches(select: &Query, context: &Context) -> Vec<ViewFetch>;
         fn copied_columns(query: &Query, context: &Context) -> Vec<(String, Option<Vec<String>>)>;
         fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlError>;
-        fn take_hold_records(text: &str) -> Result<Option<(bool, String)>, SqlError>;
-        fn partitioner(table: &Query) -> Option<Partitioner>;
+        fn add_options(text: &str, defaults: RequestDefaults) -> Option<String>;
+        fn take_options(text: &str) -> Result<Option<(ServerOptions, String)>, SqlError>;
+        fn classifier(table: &Query) -> Option<crate::internal::Classifier>;
+        fn partitioner(table: &Query, change_column: Option<String>) -> Option<Partitioner>;
+        fn syntax_features(text: &str) -> FeatureNames;
         fn features() -> FeatureNames;
         fn used_features(query: &Query, context: &Context) -> Result<FeatureNames, SqlError>;
     }

@@ -5,6 +5,7 @@
 
 use crate::engine::cause::Cause;
 use crate::failure::Failure;
+use crate::lanes::Lane;
 use crate::memory::{Holder, wait_for_buffer};
 use crate::status::{QueryStats, Retry};
 use bytes::Bytes;
@@ -312,7 +313,10 @@ impl Journal {
         let stored: usize = pieces.iter().map(Bytes::len).sum();
         // The buffer doubles while it is filled, and the decoded changes take about as much again.
         wait_for_buffer(Holder::Recovery, stored + 3 * stated.unwrap_or(stored).min(MAX_ENTRY_BYTES)).await?;
-        let entry = unpack(pieces, compressed)?;
+        let entry = match Lane::Long.unless_small(stated.unwrap_or(stored)) {
+            Lane::Short => unpack(pieces, compressed)?,
+            lane => lane.run(move || Ok(unpack(pieces, compressed))).await??,
+        };
         self.count(lsn, &entry);
         Ok(entry)
     }

@@ -10,8 +10,9 @@
 //! | `run` | One run: recovery, steps and journal compaction |
 //! | `input`, `step_size` | Source positions; divides fetched batches into steps |
 //! | `feed`, `time_order` | Read the source shards alternately, or merge them by append time |
+//! | `follow` | Gives a query the initial rows and the changes of its tables |
 //! | `hold` | Stops the input at given batches, for a read of several views |
-//! | `compute` | Runs steps on the blocking thread pool |
+//! | `compute`, `lanes` | Run steps on the blocking thread pool, and keep short work apart from long work |
 //! | `dead_letters` | Builds dead-letter records |
 //! | `scan` | Finite queries over stored records |
 //! | `transient` | Push queries without a journal |
@@ -21,22 +22,28 @@
 //! | `journal`, `journal_copy` | The write-ahead journal, and moving it to another shard |
 //! | `journal_positions` | Reads a query's durable positions on any node |
 //! | `state_table` | The key-value state that the journal describes |
-//! | `recovery`, `restore` | Rebuild operator state from the journal |
-//! | `results` | Writes results exactly once |
+//! | `recovery`, `restore`, `table_replay` | Rebuild operator state from the journal |
+//! | `table`, `change_log` | The run of a table, with its statements and snapshots, and the log of its changes |
+//! | `results`, `result_writer` | Write results exactly once |
 //! | `memory` | Keeps the state of all queries within the node's memory limit |
+//! | `capacity`, `eviction` | Decide when a table is full, and stop views before that |
 //! | `quiesce` | Suspends runs during a backup |
 //! | `status`, `counters`, `failure` | Statistics, and errors that end a run |
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod change_log;
+mod capacity;
 mod compute;
 mod counters;
 mod dead_letters;
 mod default_dialect;
 mod deprecated;
 pub mod engine;
+mod eviction;
 mod failure;
 mod feed;
+mod follow;
 mod hold;
 mod input;
 #[doc(hidden)]
@@ -44,11 +51,13 @@ pub mod internal;
 mod journal;
 mod journal_copy;
 mod journal_positions;
+mod lanes;
 mod memory;
 mod positions;
 mod quiesce;
 mod recovery;
 mod restore;
+mod result_writer;
 mod results;
 mod run;
 pub mod scan;
@@ -58,6 +67,8 @@ mod state_table;
 mod status;
 mod step_size;
 mod stopped_view;
+mod table_replay;
+mod table;
 #[doc(hidden)]
 pub mod test_engine;
 #[cfg(test)]

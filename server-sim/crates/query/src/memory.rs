@@ -1,10 +1,11 @@
 //! Decides whether the state of a query or statement may grow. Decision 0006 has the reasons.
 //!
 //! Estimates of state are too low, so the decision uses the measured usage of the process. Estimates only say when to measure,
-//! and how much to keep free for tables that double.
+//! and how much to keep free for hash tables that double.
 
 use crate::engine::SqlError;
 use crate::engine::cause::Cause;
+use crate::eviction::{Evictable, evict_largest};
 use hstream_records::internal::MemoryPool;
 use hstream_store::memory::{self, MemoryLimit};
 use parking_lot::Mutex;
@@ -23,12 +24,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Reads of views share a measurement for this long.
 const SAMPLE_LIFETIME: Duration = Duration::from_millis(100);
 
+/// A table never doubles. This fraction of its size stays free for the rows that snapshots keep after a change.
+const TABLE_GROWTH_SHARE: usize = 8;
 /// A smaller allocation is not checked in advance, because the reserve covers it.
 const MIN_CHECKED_BYTES: usize = 1 << 20;
 
-/// The estimated state of all holders, and of the statements among them.
+/// The estimated state of all holders, and of the statements and the tables among them.
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
 static STATEMENT_BYTES: AtomicUsize = AtomicUsize::new(0);
+static TABLE_BYTES: AtomicUsize = AtomicUsize::new(0);
 static RELEASED_BYTES: AtomicU64 = AtomicU64::new(0);
 static REFUSALS: AtomicU64 = AtomicU64::new(0);
 
@@ -47,8 +51,18 @@ pub enum Holder {
     Statement,
     /// A continuous query or a view.
     Query,
+    /// A table. It evicts queries before it is refused.
+    Table,
     /// State that is read from a journal. It gets more room, so that a query that ran can run again.
     Recovery,
+    /// The same for a table.
+    TableRecovery,
+}
+
+impl Holder {
+    fn is_table(self) -> bool {
+        matches!(self, Holder::Table | Holder::TableRecovery)
+    }
 }
 
 /// The memory of the process at one instant.
@@ -70,11 +84,9 @@ impl MemoryUsage {
     pub fn now() -> MemoryUsage {
         let (limit, held) = (memory::limit(), HELD_BYTES.load(Ordering::Relaxed));
         let measured = memory::used_bytes(limit.counts_mappings).unwrap_or(held + held / 2);
-        // An rlimit counts a doubled table at once. Otherwise only rehashing needs both copies, and no query exceeds 2 GiB.
-        let growth = if limit.counts_mappings { held } else { (held / 2).min(2 << 30) };
         MemoryUsage {
             limit,
-            used_bytes: measured + growth,
+            used_bytes: measured + reserved_bytes(limit),
             released_bytes: RELEASED_BYTES.load(Ordering::Relaxed),
             refusals: REFUSALS.load(Ordering::Relaxed),
         }
@@ -85,6 +97,43 @@ impl MemoryUsage {
         self.used_bytes > ceiling(self.limit.bytes, Holder::Statement, usize::MAX) / 10 * 9
     }
 
+    /// Returns the memory that is left for large queries and tables.
+    pub fn free_bytes(&self) -> usize {
+        self.room(Holder::Query, usize::MAX)
+    }
+
+    /// Returns the memory with which a stopped query or table of this size could start again.
+    pub fn room_to_resume(&self, is_table: bool, bytes: usize) -> usize {
+        match is_table {
+            true => self.room(Holder::TableRecovery, bytes),
+            // Beyond that, a table would evict it again.
+            false if Evictable::is_large(bytes) => self.free_bytes(),
+            false => self.room(Holder::Query, bytes),
+        }
+    }
+
+    /// Returns the memory beyond [`MemoryUsage::free_bytes`] that restoring a table may use.
+    pub fn table_recovery_bytes() -> usize {
+        let of = |holder| ceiling(memory::limit().bytes, holder, usize::MAX);
+        of(Holder::TableRecovery) - of(Holder::Query)
+    }
+
+    /// Returns whether a state of this size may be restored for a read.
+    pub fn can_restore(&self, is_table: bool, bytes: usize) -> bool {
+        let holder = if is_table { Holder::TableRecovery } else { Holder::Recovery };
+        self.cost(is_table, bytes) <= self.room(holder, bytes)
+    }
+
+    /// Returns the least usage that a state of this size adds.
+    pub fn cost(&self, is_table: bool, bytes: usize) -> usize {
+        bytes + if is_table { growth_bytes(self.limit, 0, bytes) } else { growth_bytes(self.limit, bytes, 0) }
+    }
+
+    /// Returns the memory that is left for a state of this size.
+    pub(crate) fn room(&self, holder: Holder, bytes: usize) -> usize {
+        ceiling(self.limit.bytes, holder, bytes).saturating_sub(self.used_bytes)
+    }
+
     /// Returns the memory that is left for short-lived buffers.
     fn spare_bytes(&self) -> usize {
         let unused = ceiling(self.limit.bytes, Holder::Query, 0).saturating_sub(self.used_bytes);
@@ -92,13 +141,29 @@ impl MemoryUsage {
     }
 }
 
+/// Returns the room that is kept for the growth of states with these sizes.
+fn growth_bytes(limit: MemoryLimit, queries: usize, tables: usize) -> usize {
+    // An rlimit counts a doubled hash table at once. Otherwise only rehashing needs both copies, and no query exceeds 2 GiB.
+    tables / TABLE_GROWTH_SHARE + if limit.counts_mappings { queries } else { (queries / 2).min(2 << 30) }
+}
+
+fn reserved_bytes(limit: MemoryLimit) -> usize {
+    let tables = TABLE_BYTES.load(Ordering::Relaxed);
+    growth_bytes(limit, HELD_BYTES.load(Ordering::Relaxed).saturating_sub(tables), tables)
+}
+
+/// Returns whether statements hold memory, which they will free soon.
+pub(crate) fn has_large_statements() -> bool {
+    STATEMENT_BYTES.load(Ordering::Relaxed) > 0
+}
+
 fn refuse(holder: Holder, bytes: usize) -> SqlError {
     REFUSALS.fetch_add(1, Ordering::Relaxed);
     // Only the caller knows whether a query can be resumed.
     let (subject, retry) = match holder {
         Holder::Statement => ("this SELECT", ", and try again"),
-        Holder::Query => ("the query", ""),
-        Holder::Recovery => ("restoring the state", ""),
+        Holder::Query | Holder::Table => ("the query", ""),
+        Holder::Recovery | Holder::TableRecovery => ("restoring the state", ""),
     };
     let text = format!(
         "{subject} needs more memory than the node has left: it has reached {} MiB, and the node's memory \
@@ -133,9 +198,12 @@ fn is_small(limit: usize, bytes: usize) -> bool {
 fn ceiling(limit: usize, holder: Holder, bytes: usize) -> usize {
     let reserve = ((32 << 20) + limit / 8).min(1 << 30);
     let quarters = match holder {
+        Holder::TableRecovery => 2,
+        // Many small tables must leave room for their reads.
+        Holder::Table if is_small(limit, bytes) => 3,
         _ if is_small(limit, bytes) => 2,
         Holder::Recovery => 3,
-        Holder::Query => 4,
+        Holder::Query | Holder::Table => 4,
         Holder::Statement => 5,
     };
     limit.saturating_sub(reserve / 4 * quarters)
@@ -156,8 +224,8 @@ impl StateMemory {
 
     /// Turns the share of a recovered state into that of a running query.
     pub(crate) fn into_running(mut self) -> StateMemory {
-        debug_assert_eq!(self.holder, Holder::Recovery);
-        self.holder = Holder::Query;
+        debug_assert_ne!(self.holder, Holder::Statement);
+        self.holder = if self.holder.is_table() { Holder::Table } else { Holder::Query };
         self
     }
 
@@ -196,11 +264,12 @@ impl StateMemory {
         wait_until(self.holder, self.bytes, || self.has_room()).await
     }
 
-    fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         let MemoryUsage { limit, used_bytes, .. } = MemoryUsage::now();
         used_bytes <= ceiling(limit.bytes, self.holder, self.bytes)
             && (is_small(limit.bytes, self.bytes)
-                || HELD_BYTES.load(Ordering::Relaxed) <= mappable_bytes(limit))
+                || self.holder.is_table()
+                || reserved_bytes(limit) <= mappable_bytes(limit))
     }
 
     fn set(&mut self, bytes: usize) {
@@ -208,6 +277,8 @@ impl StateMemory {
         HELD_BYTES.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
         if self.holder == Holder::Statement {
             STATEMENT_BYTES.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        } else if self.holder.is_table() {
+            TABLE_BYTES.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
         }
         RELEASED_BYTES.fetch_add(before.saturating_sub(bytes) as u64, Ordering::Relaxed);
     }
@@ -222,16 +293,19 @@ impl Drop for StateMemory {
 }
 
 async fn wait_until(holder: Holder, bytes: usize, has_room: impl Fn() -> bool) -> Result<(), SqlError> {
-    let began = Instant::now();
+    let mut began = Instant::now();
     loop {
         // It cannot panic, and the runtime cancels it only when it shuts down.
         let _ = tokio::task::spawn_blocking(memory::release_free_memory).await;
         if has_room() {
             return Ok(());
         }
-        let outlasts = holder != Holder::Statement && STATEMENT_BYTES.load(Ordering::Relaxed) > 0;
+        let outlasts = holder != Holder::Statement && has_large_statements();
         if began.elapsed() >= if outlasts { LONG_WAIT } else { SHORT_WAIT } {
-            return Err(refuse(holder, bytes));
+            if !(holder.is_table() && evict_largest()) {
+                return Err(refuse(holder, bytes));
+            }
+            began = Instant::now();
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -288,7 +362,7 @@ impl CopyMeter {
 }
 
 /// Lowers the size limit of a view's snapshot to the memory that the node has left.
-pub(crate) fn snapshot_limit(max_bytes: usize) -> usize {
+pub fn snapshot_limit(max_bytes: usize) -> usize {
     static SAMPLE: Mutex<Option<(std::time::Instant, usize)>> = Mutex::new(None);
     let mut sample = SAMPLE.lock();
     sample.take_if(|(taken, _)| taken.elapsed() >= SAMPLE_LIFETIME);

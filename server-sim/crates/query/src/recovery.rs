@@ -1,6 +1,7 @@
 //! Replays a journal into the state table and an operator.
 
-use crate::compute::run_blocking;
+use crate::lanes::Lane;
+use crate::table_replay::TableReplay;
 use crate::engine::{Operator, SqlError};
 use crate::failure::Failure;
 use crate::journal::{Change, Entry, Journal};
@@ -49,7 +50,7 @@ impl JournalState {
         // A journal has about two versions of each entry.
         if self.entries.bytes() > self.compacted_bytes + self.compacted_bytes / 16 {
             let mut entries = std::mem::take(&mut self.entries);
-            self.entries = run_blocking(move || {
+            self.entries = Lane::Restore.run(move || {
                 entries.compact();
                 Ok(entries)
             })
@@ -101,30 +102,55 @@ pub(crate) struct Recovered {
     pub counts: Vec<usize>,
 }
 
-/// Replays the entries up to `up_to`. `each` then receives every entry with its LSN.
+/// Receives the operator's changes during a replay.
+enum Target {
+    Table(TableReplay),
+    Buffer(JournalState, Box<dyn Operator>),
+}
+
+/// Replays the entries up to `up_to`. `each` then receives every entry with its LSN, possibly without the operator's changes.
 ///
 /// # Errors
 /// [`Failure::Damaged`], [`Failure::Engine`], or a store error.
 pub(crate) async fn recover(
     journal: &mut Journal,
     up_to: Lsn,
-    operator: Box<dyn Operator>,
+    mut operator: Box<dyn Operator>,
     mut each: impl FnMut(Lsn, Entry),
 ) -> Result<Recovered, Failure> {
-    let (mut state, mut parts) = (JournalState::new(), vec![FIRST_LSN; PARTS as usize]);
+    let mut target = match operator.table() {
+        Some(_) => Target::Table(TableReplay::new(operator)),
+        None => Target::Buffer(JournalState::new(), operator),
+    };
+    let mut parts = vec![FIRST_LSN; PARTS as usize];
     let mut replay = journal.begin_replay(up_to)?;
     while !replay.is_complete() {
         for packed in journal.continue_replay(&mut replay).await? {
-            let (lsn, entry) = (packed.lsn, journal.unpack(packed).await?);
-            state.apply(&entry).await?;
+            let (lsn, mut entry) = (packed.lsn, journal.unpack(packed).await?);
+            match &mut target {
+                Target::Table(rows) => rows.apply(&mut entry).await?,
+                Target::Buffer(state, _) => state.apply(&entry).await?,
+            }
             for part in &entry.parts {
                 parts.get_mut(*part as usize).into_iter().for_each(|at| *at = lsn);
             }
             each(lsn, entry);
         }
     }
+    match target {
+        Target::Table(mut rows) => {
+            let operator = rows.flush().await?;
+            let TableReplay { table, memory, counts, .. } = rows;
+            Ok(Recovered { table, operator, memory, obsolete: Vec::new(), parts, counts })
+        }
+        Target::Buffer(state, operator) => hand_over(state, operator, parts).await,
+    }
+}
+
+/// Passes the collected state to an operator, in key order.
+async fn hand_over(state: JournalState, operator: Box<dyn Operator>, parts: Vec<Lsn>) -> Result<Recovered, Failure> {
     let JournalState { table, entries, memory, .. } = state;
-    run_blocking(move || {
+    Lane::Restore.unless_small(entries.bytes()).run(move || {
         let (mut restorer, mut obsolete) = (Restorer::new(operator, memory), Vec::new());
         let counts = entries.hand_over(|key, state| {
             if !restorer.restore(key, state)? {

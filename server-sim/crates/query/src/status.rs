@@ -1,5 +1,7 @@
 //! Progress and statistics of a query.
 
+use crate::capacity::TableLimit;
+use crate::engine::change_class::ColumnSet;
 use crate::engine::watcher::{Holdup, Warning};
 use crate::positions::Positions;
 use crate::watermark::IDLE_LAG_MS;
@@ -42,6 +44,17 @@ pub struct DroppedRows {
     pub why: String,
 }
 
+/// The condition of a table that cannot grow.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fullness {
+    /// The limit that it has reached.
+    pub limit: TableLimit,
+    /// Whether a change waits.
+    pub has_backlog: bool,
+    /// The columns that the expressions of waiting changes may name.
+    pub named_columns: ColumnSet,
+}
+
 /// A shared handle to a query's live [`Status`]. Clones refer to the same status.
 #[derive(Debug, Clone, Default)]
 pub struct QueryStats(Arc<LiveStatus>);
@@ -51,6 +64,8 @@ struct LiveStatus {
     status: Mutex<Status>,
     warnings: Mutex<Vec<Warning>>,
     holdup: Mutex<Option<Holdup>>,
+    build: Mutex<Option<String>>,
+    fullness: watch::Sender<Option<Fullness>>,
     /// The shard of the journal, and the positions that it has.
     journalled: Mutex<Option<(ShardId, Positions)>>,
     is_finished: AtomicBool,
@@ -106,6 +121,30 @@ impl QueryStats {
         self.0.journalled.lock().clone().filter(|known| known.0 == journal).map(|known| known.1)
     }
 
+    /// Internal. Sets what an earlier owner has reported. It is shown until a run has restored the state.
+    #[doc(hidden)]
+    pub fn inherit(&self, held_bytes: usize, reached: Option<TableLimit>) {
+        self.status().held_bytes = held_bytes;
+        let unscanned = |limit| Fullness { limit,  has_backlog: true, named_columns: ColumnSet(u64::MAX) };
+        self.set_fullness(reached.map(unscanned));
+    }
+
+    /// Internal. Returns the condition of a table while it is full.
+    #[doc(hidden)]
+    pub fn fullness(&self) -> Option<Fullness> {
+        self.0.fullness.borrow().clone()
+    }
+
+    /// Internal. Returns a receiver of [`QueryStats::fullness`].
+    #[doc(hidden)]
+    pub fn watch_fullness(&self) -> watch::Receiver<Option<Fullness>> {
+        self.0.fullness.subscribe()
+    }
+
+    pub(crate) fn set_fullness(&self, fullness: Option<Fullness>) {
+        self.0.fullness.send_if_modified(|known| std::mem::replace(known, fullness) != *known);
+    }
+
     pub(crate) fn set_journalled(&self, journal: ShardId, positions: Positions) {
         *self.0.journalled.lock() = Some((journal, positions));
     }
@@ -114,6 +153,16 @@ impl QueryStats {
         if let Some((_, positions)) = &mut *self.0.journalled.lock() {
             positions.extend(moved);
         }
+    }
+
+    /// Internal. While the query lacks initial rows of a table, says what it does, as a predicate.
+    #[doc(hidden)]
+    pub fn build(&self) -> Option<String> {
+        self.0.build.lock().clone()
+    }
+
+    pub(crate) fn set_build(&self, activity: Option<String>) {
+        *self.0.build.lock() = activity;
     }
 
     pub(crate) fn set_warnings(&self, warnings: Vec<Warning>) {

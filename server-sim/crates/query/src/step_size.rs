@@ -29,6 +29,11 @@ impl StepSize {
         (target_bytes < OUTPUT_BYTES).then_some(StepSize { target_bytes, max_rows: FIRST_ROWS })
     }
 
+    /// Begins with single rows.
+    pub fn start_small(&mut self) {
+        self.max_rows = 1;
+    }
+
     /// Returns the size with which a batch counts towards the limit of a fetch.
     pub fn weight(stored_bytes: usize, unpacked_bytes: usize) -> usize {
         stored_bytes.max(unpacked_bytes / UNPACKED_DIVISOR)

@@ -1,7 +1,8 @@
 //! Reads the state of a view from its journal, for a query that copies the view.
 
-use crate::compute::run_blocking;
+use crate::lanes::Lane;
 use crate::failure::Failure;
+use crate::follow::Progress;
 use crate::journal::{Journal, Replay};
 use crate::memory::StateMemory;
 use crate::positions::Positions;
@@ -20,6 +21,7 @@ pub struct ViewState {
     /// The entries in key order, in the encoding of [`crate::restore::entries`].
     pub(crate) pages: Vec<Vec<u8>>,
     positions: Positions,
+    pub(crate) progress: Progress,
     _memory: StateMemory,
 }
 
@@ -47,8 +49,8 @@ impl ViewState {
             state => state?,
         };
         let JournalState { table, entries, memory, .. } = state;
-        let pages = run_blocking(move || Ok(entries.into_pages(scaled(MAX_PAGE_BYTES)))).await?;
-        Ok(ViewState { pages, positions: table.positions(), _memory: memory })
+        let pages = Lane::Restore.unless_small(entries.bytes()).run(move || Ok(entries.into_pages(scaled(MAX_PAGE_BYTES)))).await?;
+        Ok(ViewState { pages, positions: table.positions(), progress: Progress::of(&table), _memory: memory })
     }
 
     /// Returns the next record to process in each shard. A shard is absent if the view has not read from it.

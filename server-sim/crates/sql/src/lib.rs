@@ -38,8 +38,8 @@ use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
 };
 use hstream_query::internal::{
-    Conformer, FeatureNames, Partitioner, Release, Replacement, Schema, SchemaKind, TableInfo, ViewFetch,
-    Words, feature,
+    Conformer, FeatureNames, Partitioner, Release, Replacement, RequestDefaults, Schema, SchemaKind,
+    ServerOptions, TableInfo, ViewFetch, Words, feature,
 };
 use logical::query::VIEW_NEEDS_GROUPS;
 use logical::select::Select;
@@ -66,13 +66,19 @@ impl Engine for Sql {
     }
 
     fn parse(&self, text: &str, context: &Context) -> Result<Command, SqlError> {
-        binding::statement(text, context)
+        binding::statement(text, context).and_then(execution::table::with_reads)
     }
 
     fn plan(&self, query: &Query, context: &Context) -> Result<Box<dyn Operator>, SqlError> {
-        let blocks = binding::blocks(query, context, Purpose::Stream)?;
+        let mut blocks = binding::blocks(query, context, Purpose::Stream)?;
+        let is_pipeline = planning::is_pipeline(&blocks, context);
+        if !is_pipeline {
+            planning::check_whole_records(&mut blocks.root, context);
+        }
         let limit = blocks.root.select.limit.filter(|_| !query.is_view);
-        let operator: Box<dyn Operator> = if planning::is_pipeline(&blocks, context) {
+        let operator: Box<dyn Operator> = if let Some(table) = blocks.table {
+            Box::new(execution::table::OwnedTable::new(table, context))
+        } else if is_pipeline {
             let (pipeline, schedule) = planning::continuous(blocks, context)?;
             Box::new(Continuous::new(pipeline, schedule, view_read::read))
         } else if blocks.root.select.grouping.is_some() {
@@ -121,7 +127,8 @@ impl Engine for Sql {
             return old_text.is_some()
                 && old_text == new_text
                 && old.1.parameters == new.1.parameters
-                && old.1.has_same_plan(new.1);
+                && old.1.has_same_plan(new.1)
+                && planning::follows_with_ttl(old.0, old.1) == planning::follows_with_ttl(new.0, new.1);
         }
         let [old, new] = [old, new].map(|(query, context)| binding::select(query, context, Purpose::Stream));
         old.ok().zip(new.ok()).is_some_and(|(old, new)| group_by::keeps_groups(&old, &new))
@@ -158,8 +165,14 @@ impl Engine for Sql {
         })
     }
 
-    fn partitioner(&self, table: &Query) -> Option<Partitioner> {
-        binding::table::plan(&table.text).ok().map(operators::materialize::partitioner)
+    fn classifier(&self, table: &Query) -> Option<hstream_query::internal::Classifier> {
+        binding::table::plan(&table.text).ok().map(operators::materialize::classifier)
+    }
+
+    fn partitioner(&self, table: &Query, change_column: Option<String>) -> Option<Partitioner> {
+        binding::table::plan(&table.text)
+            .ok()
+            .map(|table| operators::materialize::partitioner(table, change_column))
     }
 
     fn view_fetches(&self, select: &Query, context: &Context) -> Vec<ViewFetch> {
@@ -188,6 +201,12 @@ impl Engine for Sql {
 
     fn used_features(&self, query: &Query, context: &Context) -> Result<FeatureNames, SqlError> {
         planning::used_features(query, context)
+    }
+
+    fn syntax_features(&self, text: &str) -> FeatureNames {
+        FeatureNames::from_iter(
+            syntax::public_schema::is_named_in(text).then(|| feature::PUBLIC_SCHEMA.0.to_owned()),
+        )
     }
 
     fn words(&self, text: &str) -> Words {
@@ -221,7 +240,11 @@ impl Engine for Sql {
         syntax::take_dialect(text)
     }
 
-    fn take_hold_records(&self, text: &str) -> Result<Option<(bool, String)>, SqlError> {
-        syntax::take_hold_records(text)
+    fn add_options(&self, text: &str, defaults: RequestDefaults) -> Option<String> {
+        syntax::add_options(text, defaults)
+    }
+
+    fn take_options(&self, text: &str) -> Result<Option<(ServerOptions, String)>, SqlError> {
+        syntax::take_options(text)
     }
 }

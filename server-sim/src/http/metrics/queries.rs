@@ -30,6 +30,10 @@ fn name(query: &QueryDetails) -> [(&str, &str); 1] {
     [("query", &query.definition.id)]
 }
 
+fn table_name(table: &QueryDetails) -> [(&str, &str); 1] {
+    [("table", &table.definition.result.name)]
+}
+
 /// The report of a stopped query keeps the last size of its state, which is no longer in memory.
 fn held_bytes(query: &QueryDetails) -> u64 {
     match query.report.state(query.definition.intent, query.definition.terminated) {
@@ -77,6 +81,30 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         "hstream_query_held_bytes",
         "Memory used by the state of a query.",
         local_queries(snapshot).map(|one| (name(one), held_bytes(one))),
+    )?;
+    page.gauges(
+        "hstream_query_needed_memory_bytes",
+        "Free memory with which a query that has stopped for lack of it resumes; 0 for any other query.",
+        local_queries(snapshot).map(|one| {
+            let shortage = one.report.current_shortage(one.definition.intent);
+            (name(one), shortage.map_or(0, |shortage| shortage.needed_bytes))
+        }),
+    )?;
+    page.gauges(
+        "hstream_query_journal_bytes",
+        "Size of a query's journal in the store, in one replica.",
+        local_queries(snapshot).map(|one| (name(one), one.journal_bytes)),
+    )?;
+    let tables = || local_queries(snapshot).filter(|one| one.definition.is_table());
+    page.gauges(
+        "hstream_table_change_log_bytes",
+        "Size of a table's change log in the store, in one replica.",
+        tables().map(|one| (table_name(one), one.change_log_bytes)),
+    )?;
+    page.gauges(
+        "hstream_table_full",
+        "1 while a table has no memory to grow, and accepts only deletions.",
+        tables().map(|one| (table_name(one), i64::from(one.report.full.is_some()))),
     )?;
     page.counters(
         "hstream_query_read_records_total",

@@ -43,6 +43,9 @@ pub(crate) struct SqlCapability {
     /// The planner features that the node has, of those that queries store by name.
     #[serde(default, skip_serializing_if = "FeatureNames::is_empty")]
     pub features: FeatureNames,
+    /// The memory that the node has left for queries. Release 0.7 publishes none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub free_bytes: Option<u64>,
 }
 
 fn first_version() -> u32 {
@@ -63,6 +66,7 @@ impl SqlCapability {
             holds: true,
             annotations: true,
             features: engine.map_or_else(feature::supported, Engine::features),
+            free_bytes: None,
         }
     }
 

@@ -13,11 +13,12 @@ use crate::task::{DesiredState, TaskCatalog, TaskEntries};
 use async_trait::async_trait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
+use std::time::Duration;
 use std::sync::{Arc, OnceLock};
 
 /// Key prefix of the status reports that query owners write.
 const REPORTS: &str = "query/status/";
-/// Key prefix of the last-use times of temporary and push queries, in milliseconds since 1970.
+/// Key prefix of the last-use times of temporary and push queries and of the change logs of tables, in milliseconds since 1970.
 const USES: &str = "query/used/";
 /// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the query.
 const CLOSED: &str = "query/closed/";
@@ -50,6 +51,8 @@ pub struct Catalog {
     pending_holds: BTreeMap<String, PendingHold>,
     /// The shards that tables read. It is computed at the first use after a definition has changed.
     table_shards: OnceLock<BTreeSet<ShardId>>,
+    /// The queries whose report says that their table is full.
+    full_tables: BTreeSet<String>,
 }
 
 impl Deref for Catalog {
@@ -67,6 +70,10 @@ impl Mirror for Catalog {
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), StoreError> {
         if let Some(id) = key.strip_prefix(REPORTS) {
             self.entries.set_status(id, value.map(|found| Report::decode(&found.value)));
+            match self.report(id).is_some_and(|report| report.full.is_some()) {
+                true => self.full_tables.insert(id.to_owned()),
+                false => self.full_tables.remove(id),
+            };
         } else if let Some(id) = key.strip_prefix(USES) {
             match value.and_then(|found| std::str::from_utf8(&found.value).ok()?.parse().ok()) {
                 Some(time_ms) => self.uses.insert(id.to_owned(), time_ms),
@@ -116,6 +123,12 @@ impl Catalog {
             .contains(&shard)
     }
 
+    /// Returns the full table whose own stream has this shard.
+    pub fn full_table_of(&self, shard: ShardId) -> Option<&Arc<Definition>> {
+        let mut tables = self.full_tables.iter().filter_map(|id| self.definition(id));
+        tables.find(|table| table.own_stream().is_some_and(|own| own.shards().any(|one| one == shard)))
+    }
+
     /// Returns the query that maintains this view.
     pub fn view(&self, name: &str) -> Option<&Arc<Definition>> {
         self.views(name).next()
@@ -137,6 +150,11 @@ impl Catalog {
     fn unused_ms(&self, definition: &Definition) -> u64 {
         now_ms()
             .saturating_sub(self.uses.get(&definition.id).copied().unwrap_or(0).max(definition.created_ms))
+    }
+
+    /// Whether a node has recently asked for the change log of a table.
+    pub(in crate::query) fn is_used_within(&self, id: &str, time: Duration) -> bool {
+        self.uses.get(id).is_some_and(|used_ms| Duration::from_millis(now_ms().saturating_sub(*used_ms)) < time)
     }
 
     /// Whether the use of a temporary or push query has to be recorded again.

@@ -2,12 +2,16 @@
 
 pub(super) mod capability;
 pub(super) mod catalog;
+pub(super) mod change_log;
 pub(super) mod definition;
+pub(super) mod followed;
 pub(super) mod inputs;
 pub(super) mod pending_holds;
 pub(super) mod release;
 pub(super) mod report;
 pub(super) mod rights;
+pub(super) mod shortage;
 pub(super) mod statement;
+mod strict;
 pub(super) mod table_statement;
 pub(super) mod versions;

@@ -1,5 +1,6 @@
 //! The status report of a query, which its owner stores for other nodes to read.
 
+use super::shortage::{Full, SPARE_BYTES, Shortage};
 use crate::store::{Lsn, ShardId, StoreError, now_ms};
 use crate::stream::holds::RemovedUnread;
 use crate::task::{Activity, DesiredState, Intent, Status};
@@ -37,6 +38,15 @@ pub struct Report {
     /// Results written when the query first had no work left, which include those for the rows of the views that it reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initial_results: Option<u64>,
+    /// What the query does while it lacks the first rows of a table, as a predicate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<String>,
+    /// Set while a table cannot grow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full: Option<Full>,
+    /// Set if the last run has ended for lack of memory. See [`Report::current_shortage`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<Shortage>,
     /// The records that were removed before the query read them, after [`Report::count_removed`].
     #[serde(skip)]
     pub removed_unread: RemovedUnread,
@@ -117,6 +127,9 @@ impl Report {
             warnings: warnings(stats),
             holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
             initial_results: stats.initial_results(),
+            build: stats.build(),
+            full: stats.fullness().map(Full::of),
+            shortage: None,
             removed_unread: RemovedUnread::default(),
         }
     }
@@ -140,7 +153,11 @@ impl Report {
     /// Whether two reports differ in more than their numbers: in the status, the warnings, or the reasons for dropped rows.
     pub fn differs_in_state(&self, other: &Report) -> bool {
         self.task != other.task
+            || self.full != other.full
+            // Placement needs the approximate size.
+            || self.held_bytes.abs_diff(other.held_bytes) > (self.held_bytes / 8).max(SPARE_BYTES)
             || self.warnings != other.warnings
+            || self.build != other.build
             || !self.dropped.keys().eq(other.dropped.keys())
     }
 
@@ -173,7 +190,13 @@ impl Report {
     /// Like [`Report::trouble`], and also explains why a healthy query emits no results yet.
     pub fn trouble_or_wait(&self, intent: Intent) -> Option<String> {
         let is_running = self.state(intent, false) == TaskStatusPb::TaskRunning;
-        self.trouble().or_else(|| self.holdup.as_ref().filter(|_| is_running)?.describe(now_ms()))
+        let wait = || self.build.clone().or_else(|| self.holdup.as_ref()?.describe(now_ms()));
+        self.trouble().or_else(|| wait().filter(|_| is_running))
+    }
+
+    /// Returns the shortage of a query that waits for memory, unless the user has changed the query since.
+    pub fn current_shortage(&self, intent: Intent) -> Option<Shortage> {
+        self.shortage.filter(|_| self.state(intent, false) == TaskStatusPb::TaskAborted)
     }
 
     /// Returns the messages of the warnings.
@@ -186,6 +209,7 @@ impl Report {
         if let Some((what, _)) = &self.task.waits_for {
             return Some(format!("waits: {what}"));
         }
-        self.task.why.clone().filter(|_| matches!(self.task.activity, Activity::Failed | Activity::Stranded))
+        let has_failed = matches!(self.task.activity, Activity::Failed | Activity::Stranded);
+        self.task.why.clone().filter(|_| has_failed).or_else(|| Some(self.full.as_ref()?.describe("the table")))
     }
 }

@@ -79,6 +79,11 @@ impl Definition {
         if self.result.made.is_some() { caller.check(Right::Manage, &self.result.name) } else { Ok(()) }
     }
 
+    /// Returns the name of the token whose rights the query runs with, unless it depends on no token.
+    pub fn owner(&self) -> Option<&str> {
+        self.maker.as_deref()
+    }
+
     /// Sets the token whose rights the query runs with.
     pub fn belongs_to(&mut self, caller: &Principal) {
         // Such a table moves no rows between names, so it does not stop when its creator's token is revoked.
@@ -91,7 +96,7 @@ impl Definition {
     /// # Errors
     /// A sentence with the reason and the remedy.
     pub fn check_maker(&self, tokens: &Tokens) -> Result<(), String> {
-        let remedy = "give the right to the token, or create the query again with another one";
+        let remedy = "give the right to the token, or choose another one with ALTER … OWNER TO";
         tokens.check_maker(self.maker.as_deref(), remedy, |maker| self.check_run(maker))
     }
 }

@@ -7,7 +7,8 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::versions::fields::{JOURNAL_PREFIXES, PUSH_RESULT_PREFIXES};
 use crate::query::running::context::QueryContext;
 use crate::query::running::manager::Queries;
-use crate::query::running::quiesce;
+use crate::query::running::{quiesce, table_upkeep};
+use crate::query::definitions::change_log::CHANGE_LOGS;
 use crate::store::{Expect, background, now_ms};
 use crate::task::{DesiredState, TaskHandle as _, Tasks};
 use async_trait::async_trait;
@@ -17,8 +18,8 @@ use std::time::Duration;
 
 /// A journal of this age without a query is the remains of an interrupted creation.
 const ORPHAN_AGE: Duration = Duration::from_secs(600);
-/// Interval at which a node republishes its capabilities.
-const PUBLISH_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval at which a node republishes its capabilities and its free memory, if they have changed.
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Queries {
     /// Starts running the queries that this node owns, until the manager is closed.
@@ -26,6 +27,7 @@ impl Queries {
         let closed = self.manager.closed();
         background::spawn(self.manager.supervise(Arc::downgrade(self)));
         background::spawn(temporary::sweep(Arc::downgrade(self), closed.clone()));
+        background::spawn(table_upkeep::keep_up(Arc::downgrade(self), closed.clone()));
         let QueryContext { meta, quiesce, .. } = &*self.context;
         background::spawn(quiesce::follow(meta.watch(quiesce::REQUEST), quiesce.clone(), closed.clone()));
         let queries = Arc::downgrade(self);
@@ -60,7 +62,7 @@ impl Queries {
         let old = now_ms().saturating_sub(u64::try_from(ORPHAN_AGE.as_millis()).unwrap_or(u64::MAX));
         let hidden = JOURNAL_PREFIXES
             .into_iter()
-            .chain(PUSH_RESULT_PREFIXES)
+            .chain(PUSH_RESULT_PREFIXES).chain([CHANGE_LOGS])
             .flat_map(|prefix| streams.with_prefix(prefix));
         let hidden: Vec<String> =
             hidden.filter(|one| one.created_ms < old).map(|one| one.name.clone()).collect();
@@ -86,6 +88,7 @@ impl Queries {
         let is_active = self.manager.known(&definition.id).is_some_and(|query| query.is_active());
         self.is_finished_push(definition)
             || (!is_active && self.report_of(&definition.id).task.leaves_to_do(definition.intent))
+            || (!is_active && self.shortage_of(definition).is_some())
     }
 }
 
@@ -101,8 +104,7 @@ impl Tasks for Queries {
         if self.context.engine.is_none() {
             return Vec::new();
         }
-        let definitions = self.manager.definitions();
-        definitions.iter().filter(|one| self.is_to_do(one)).map(|one| one.id.clone()).collect()
+        self.admit(self.manager.definitions().into_iter().filter(|one| self.is_to_do(one)).collect())
     }
 
     async fn take(&self, id: &str) -> Result<()> {
@@ -138,7 +140,14 @@ impl Tasks for Queries {
             tracing::warn!(query = id, "--pause-queries has paused a query; RESUME QUERY continues it");
             return Ok(());
         }
-        self.manager.start_when_due(&query, claim, self.report_of(id).task, definition.intent.revision);
+        let (earlier, revision) = (self.report_of(id).task, definition.intent.revision);
+        if self.shortage_of(&definition).is_none() {
+            self.manager.start_when_due(&query, claim, earlier, revision);
+        } else {
+            tracing::info!(query = id, "a query that lacked memory resumes");
+            self.stopped_views.evict(id);
+            self.manager.start(&query, claim, earlier, revision);
+        }
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! The services that all queries of a node share.
 
+use super::table_owners::TableOwners;
 use crate::auth::Tokens;
 use crate::cluster::ownership::{Claim, Ownership};
 use crate::error::{Code, Result, ServerError};
@@ -14,9 +15,9 @@ use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use crate::task::CheckpointStore;
 use hstream_query::engine::{Operator, SqlError};
-use hstream_query::internal::Cause;
+use hstream_query::internal::{Cause, Classifier};
 use hstream_query::{Engine, Failure, QueryStats, QuiesceGate, RunStart};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The dependencies of queries.
 #[derive(Debug)]
@@ -43,6 +44,8 @@ pub struct QueryContext {
     pub tokens: Tokens,
     /// Quiesces queries for a backup.
     pub quiesce: QuiesceGate,
+    /// Set before the first query runs.
+    pub table_owners: OnceLock<Box<dyn TableOwners>>,
 }
 
 impl QueryContext {
@@ -63,6 +66,12 @@ impl QueryContext {
         let no_engine = |error: ServerError| Cause::Internal.error(error.to_string());
         let engine = self.engine().map_err(no_engine)?;
         engine.plan(&definition.parse(&**engine)?.0, &definition.plan_context(&**engine)?)
+    }
+
+    /// Returns the classifier for the change records of a table.
+    pub fn classifier(&self, table: &Definition) -> Option<Classifier> {
+        let engine = self.engine.as_deref()?;
+        engine.classifier(&table.parse(engine).ok()?.0)
     }
 
     /// Returns the table whose own stream receives the results of a query.
@@ -89,7 +98,7 @@ impl QueryContext {
             query: definition.producer(),
             journal: self.journal_of(definition)?,
             number: self.saved(claim, definition).next_run().await?,
-            sources: start_positions(&definition.sources),
+            sources: start_positions(&definition.read_sources()),
             results: Vec::new(),
             dead_letters: None,
             max_batch_bytes: self.max_record_size,

@@ -8,10 +8,12 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
 use crate::store::ShardId;
 use crate::task::{Progress, Runner, Status, TaskHandle};
-use hstream_query::internal::InputHold;
+use hstream_query::internal::{Fullness, InputHold, TableLink};
 use hstream_query::{Positions, QueryStats, SnapshotRead};
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use tokio::time::Instant;
+use crate::query::definitions::shortage::Shortage;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -24,6 +26,8 @@ pub(crate) struct QueryHandle {
     pub turn: tokio::sync::Mutex<()>,
     /// Applies to all its runs.
     pub hold: InputHold,
+    /// The statements and snapshots of a table.
+    pub table: TableLink,
     runs: Mutex<Option<Running>>,
 }
 
@@ -32,6 +36,8 @@ pub(crate) struct QueryHandle {
 struct Running {
     runner: Arc<Runner>,
     stats: QueryStats,
+    shortage: Arc<OnceLock<Shortage>>,
+    started: Instant,
     view_reads: mpsc::Sender<SnapshotRead>,
 }
 
@@ -63,6 +69,7 @@ impl QueryHandle {
             context,
             turn: tokio::sync::Mutex::default(),
             hold: InputHold::default(),
+            table: TableLink::default(),
             runs: Mutex::default(),
         }
     }
@@ -73,13 +80,23 @@ impl QueryHandle {
 
     /// Returns the live report, if this node's run is the current one.
     pub fn report(&self) -> Option<Report> {
-        let Running { runner, stats, .. } = self.runs()?;
-        runner.is_current().then(|| Report::now(runner.progress().status(), &stats))
+        let Running { runner, stats, shortage, .. } = self.runs()?;
+        runner.is_current().then(|| Report { shortage: shortage.get().copied(), ..Report::now(runner.progress().status(), &stats) })
+    }
+
+    /// Returns for how long the query has been running on this node.
+    pub fn running_time(&self) -> Option<Duration> {
+        Some(self.active_runs()?.started.elapsed())
     }
 
     /// Returns the positions in a journal, while the query runs with it on this node.
     pub fn journalled(&self, journal: ShardId) -> Option<Positions> {
         self.active_runs()?.stats.journalled(journal)
+    }
+
+    /// Returns why a table cannot grow, without building its report.
+    pub fn fullness(&self) -> Option<Fullness> {
+        self.runs.lock().as_ref()?.stats.fullness()
     }
 
     fn active_runs(&self) -> Option<Running> {
@@ -89,6 +106,9 @@ impl QueryHandle {
     /// Starts the run loop after the delay `pause`. No run may be active, and the caller must hold `turn`.
     pub fn start(&self, claim: Claim, earlier: Status, pause: Duration) {
         let (progress, stats) = (Arc::new(Progress::after(earlier)), QueryStats::default());
+        let stored = self.context.catalog.read().report(&self.id).cloned().unwrap_or_default();
+        stats.inherit(stored.held_bytes as usize, stored.full.as_ref().map(|full| full.limit()));
+        let shortage = Arc::new(OnceLock::new());
         let (view_reads, asked) = mpsc::channel(MAX_QUEUED_VIEW_READS);
         let runs = |stop_signal| {
             let (id, context) = (self.id.clone(), self.context.clone());
@@ -101,12 +121,14 @@ impl QueryHandle {
                 stats,
                 stop_signal,
                 view_reads: asked,
+                shortage: shortage.clone(),
                 hold: self.hold.clone(),
+                table: self.table.clone(),
             }
-            .run_all(pause)
+            .run_all(pause, stored.shortage)
         };
         let runner = Runner::start(claim.clone(), progress.clone(), runs);
-        let running = Running { runner: Arc::new(runner), stats, view_reads };
+        let running = Running { runner: Arc::new(runner), stats, shortage, started: Instant::now(), view_reads };
         *self.runs.lock() = Some(running);
     }
 

@@ -9,6 +9,7 @@ use super::stopped_views::StoppedViews;
 use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
+use crate::disk_space::DiskSpace;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::capability::SqlCapability;
 use crate::query::definitions::catalog::{Catalog, PREFIXES, closed_key, report_key, use_key};
@@ -72,7 +73,7 @@ impl ManagedTask for QueryHandle {
 
 /// Returns the last LSN that a query has read in each shard.
 fn read_up_to(definition: &Definition, report: &Report) -> impl Iterator<Item = (ShardId, Lsn)> + use<> {
-    let starts = definition.sources.iter().flat_map(|source| source.start.iter().copied());
+    let starts = definition.read_sources().into_iter().flat_map(|source| source.start);
     let mut positions: HashMap<ShardId, Lsn> = starts.collect();
     for (shard, next) in &report.positions {
         positions.entry(*shard).and_modify(|known| *known = (*known).max(*next));
@@ -99,6 +100,10 @@ pub struct QueryDetails {
     pub behind: Lag,
     /// Whether their number and their age are estimates.
     pub is_estimate: bool,
+    /// The size of its journal in the store, in one replica.
+    pub journal_bytes: u64,
+    /// The same for the change log of a table.
+    pub change_log_bytes: u64,
 }
 
 impl QueryDetails {
@@ -106,6 +111,7 @@ impl QueryDetails {
     pub fn for_caller(mut self, caller: &Principal) -> QueryDetails {
         if self.definition.check_read(caller).is_err() {
             self.report.dropped.values_mut().for_each(|dropped| dropped.why = HIDDEN_REASON.to_owned());
+            self.report.task.why.iter_mut().for_each(|why| self.definition.hide_cause(why, HIDDEN_REASON));
             self.report.warnings.clear();
         }
         self
@@ -133,7 +139,8 @@ impl Queries {
                 let inputs = definition.inputs();
                 let streams = flatten(&inputs).into_iter().filter_map(Input::as_stream);
                 let starts = streams.flat_map(|stream| &stream.start).map(|(shard, next, _)| (*shard, *next));
-                positions.into_iter().flatten().chain(starts).collect::<Vec<_>>()
+                let logs = definition.followed().map(|(_, log)| (log.shard, log.start.0));
+                positions.into_iter().flatten().chain(starts).chain(logs).collect::<Vec<_>>()
             });
             places.map(|(shard, next)| (shard, next.saturating_sub(1))).collect()
         };
@@ -172,8 +179,9 @@ impl Queries {
         if session.is_exclusive() || !term.is_valid() {
             return Ok(());
         }
-        let capability = SqlCapability::of(engine.as_deref(), term.generation());
+        let mut capability = SqlCapability::of(engine.as_deref(), term.generation());
         let me_now = Candidate { node: me, session: Some(term.generation()) };
+        capability.free_bytes = Some(self.free_bytes_to_publish(self.published_free_bytes(me_now)));
         let is_published = catalog.read().capability(me_now) == Some(&capability);
         if !is_published {
             catalog.put(&SqlCapability::key(me), capability.encode()?, Expect::Any).await?;
@@ -216,18 +224,54 @@ impl Queries {
         if definition.is_view {
             report.warnings.extend(self.context.about_copies(&definition));
         }
+        report
+            .warnings
+            .extend(self.stopped_tables(&definition).into_iter().chain(self.copied_tables(&definition)));
         let journals = &self.context.journals;
-        let measures = read_up_to(&definition, &report).map(|(shard, after)| journals.measure(shard, after));
-        let measured = total_lag(join_all(measures).await);
+        let measures = self
+            .processed(&definition, &report)
+            .into_iter()
+            .map(|(shard, after)| journals.measure(shard, after));
+        let (lags, journal_bytes, change_log_bytes) = tokio::join!(
+            join_all(measures),
+            self.stored_bytes(self.context.journal_of(&definition).ok()),
+            self.stored_bytes(definition.change_log.as_ref().map(|log| log.shard)),
+        );
+        let mut measured = total_lag(lags);
+        // A build has an unknown number of rows left.
+        if report.build.is_some() {
+            (measured.lag.records, measured.is_estimate) = (measured.lag.records.max(1), true);
+        }
         // A standalone node owns everything and stores no owners.
         let node = self.context.ownership.owner_of(Kind::Query, &definition.id).await.ok();
-        QueryDetails { report, node, behind: measured.lag, is_estimate: measured.is_estimate, definition }
+        QueryDetails {
+            report,
+            node,
+            behind: measured.lag,
+            is_estimate: measured.is_estimate,
+            journal_bytes,
+            change_log_bytes,
+            definition,
+        }
+    }
+
+    /// Returns the size of a hidden shard, or 0 if it cannot be measured.
+    async fn stored_bytes(&self, shard: Option<ShardId>) -> u64 {
+        let Some(shard) = shard else { return 0 };
+        self.context.journals.measure(shard, 0).await.map_or(0, |measured| measured.bytes)
     }
 
     /// Estimates the rows that follow the positions in a report, without waiting for the store.
     pub(in crate::query) fn lag(&self, definition: &Definition, report: &Report) -> Lag {
         let behind = |(shard, after)| self.context.journals.lag(shard, after).ok();
-        read_up_to(definition, report).filter_map(behind).sum()
+        self.processed(definition, report).into_iter().filter_map(behind).sum()
+    }
+
+    /// Like [`read_up_to`], and includes the followed tables, whose lag adds to that of the query.
+    fn processed(&self, definition: &Definition, report: &Report) -> Vec<(ShardId, Lsn)> {
+        let tables = self.context.tables_of(definition).into_values();
+        let of_tables = tables.flat_map(|table| read_up_to(&table, &self.report_of(&table.id)));
+        read_up_to(definition, report).chain(of_tables).collect()
     }
 
     /// Returns the live report of a query if this node runs it, otherwise the stored one.
@@ -241,6 +285,12 @@ impl Queries {
         let mut report = self.report_of(&query.id);
         report.count_removed(self.context.streams.known_removed_unread(&query.reader_id()));
         report
+    }
+
+    /// Whether the query cannot continue until there is space for its journal. It answers no reads meanwhile.
+    pub(in crate::query) fn waits_for_disk_space(&self, definition: &Definition) -> bool {
+        Report { full: None, ..self.report_of(&definition.id) }.trouble().is_some()
+            && DiskSpace::of(&self.context.journals.figures()) != DiskSpace::Enough
     }
 
     /// Returns whether the query has failed and will not restart without user action.
@@ -281,6 +331,9 @@ impl Queries {
         self.drop_stream(&definition.journal_name()).await?;
         if definition.is_push() {
             self.drop_stream(&definition.result.name).await?;
+        }
+        if definition.is_table {
+            self.drop_stream(&definition.change_log_name()).await?;
         }
         self.drop_own_stream(definition).await?;
         checkpoint::forget(&**meta, &definition.saved()).await?;
@@ -345,6 +398,18 @@ impl Queries {
 impl Keeper for Queries {
     fn fitness(&self, id: &str, node: Candidate) -> Fitness {
         self.context.catalog.read().fitness(id, node)
+    }
+
+    fn free_bytes(&self, node: Candidate) -> Option<u64> {
+        self.published_free_bytes(node)
+    }
+
+    fn needed_bytes(&self, id: &str) -> u64 {
+        self.bytes_to_receive(id)
+    }
+
+    fn lacks_memory(&self, id: &str) -> bool {
+        self.is_starved(id)
     }
 
     /// Always true: the next owner continues where this one stopped.

@@ -1,6 +1,8 @@
 //! The query manager, and the runs of the queries that this node owns.
 
 pub(super) mod context;
+mod table_columns;
+pub(super) mod followed_tables;
 pub(super) mod handle;
 pub(super) mod held_streams;
 pub(super) mod manager;
@@ -9,6 +11,12 @@ pub(super) mod paused_start;
 pub(super) mod positions;
 pub(super) mod quiesce;
 pub(super) mod readers;
+mod room;
 pub(super) mod run_loop;
 pub(super) mod sources;
+mod starvation;
 pub(super) mod stopped_views;
+mod table_logs;
+mod table_statements;
+pub(super) mod table_upkeep;
+pub(super) mod table_owners;

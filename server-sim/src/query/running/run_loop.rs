@@ -1,18 +1,23 @@
 //! Runs a query while this node owns it, and restarts it from its last position after a failure.
 
 use super::context::QueryContext;
+use super::starvation;
 use crate::auth::Tokens;
 use crate::cluster::ownership::Claim;
 use crate::query::definitions::definition::{Definition, Source, Target};
+use crate::query::definitions::followed::with_logs_of_tables;
 use crate::query::definitions::report::Report;
+use crate::query::definitions::shortage::Shortage;
 use crate::store::{StoreError, now_ms};
+use crate::stream::StreamId;
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::{
-    Cause, InputHold, Partitioner, RunHooks, SourceLog, flush_journal, serve_with_hold,
+    Cause, InputHold, Partitioner, RunHooks, SourceLog, TableHooks, TableLink, feature, flush_journal,
+    serve_with_hold,
 };
 use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
@@ -34,10 +39,13 @@ pub(crate) struct RunLoop {
     pub claim: Claim,
     pub progress: Arc<Progress>,
     pub stats: QueryStats,
+    /// Set when the runs end for lack of memory.
+    pub shortage: Arc<OnceLock<Shortage>>,
     pub stop_signal: StopSignal,
     /// Queued reads of the query's view.
     pub view_reads: mpsc::Receiver<SnapshotRead>,
     pub hold: InputHold,
+    pub table: TableLink,
 }
 
 /// The reason why a run ended without being stopped.
@@ -46,7 +54,7 @@ struct RunError {
     why: String,
     /// Retries allowed before the user must intervene; `None` for unlimited.
     tries: Option<u32>,
-    /// Whether the node had too little memory.
+    /// Whether the node had too little memory. The supervisor then resumes the query.
     is_shortage: bool,
 }
 
@@ -87,20 +95,17 @@ impl From<SqlError> for RunError {
 }
 
 impl RunLoop {
-    pub async fn run_all(mut self, mut pause: Duration) {
+    /// `earlier` is the lack of memory for which the query had stopped.
+    pub async fn run_all(mut self, mut pause: Duration, earlier: Option<Shortage>) {
         let mut failures = self.progress.status().failures;
-        // Set if the query's token lacked a right after the last run.
-        let mut denied: Option<Arc<Definition>> = None;
-        // Set if the last run had too little memory.
-        let mut shortage: Option<String> = None;
+        // Whether the query's token lacked a right after the last run.
+        let mut is_denied = false;
         loop {
-            let is_allowed =
-                |tokens: &Tokens| denied.as_ref().map_or(Ok(()), |query| query.check_maker(tokens));
             tokio::select! {
                 biased;
                 () = self.stop_signal.stop.cancelled() => break,
                 () = sleep(pause) => {}
-                () = self.context.tokens.until_allowed(is_allowed), if denied.is_some() => {}
+                () = self.context.tokens.until_allowed(|tokens| self.check_owner(tokens)), if is_denied => {}
             }
             let definition = self.context.catalog.read().definition(&self.id).cloned();
             let Some(definition) = definition else { break };
@@ -110,8 +115,11 @@ impl RunLoop {
             let ended = tokio::select! {
                 biased;
                 // The journal makes it safe to drop a run at any point.
-                why = self.context.tokens.until_refused(|tokens| definition.check_maker(tokens)) => {
+                why = self.context.tokens.until_refused(|tokens| self.check_owner(tokens)) => {
                     Err(RunError::transient(why))
+                }
+                failure = starvation::eviction(&definition, &self.stats) => {
+                    Err(self.describe_failure(&definition, failure))
                 }
                 ended = self.run_once(&definition, &mut view_reads) => ended,
                 never = self.keep_writing(health.clone()) => match never {},
@@ -128,10 +136,11 @@ impl RunLoop {
                 break;
             }
             failures = if health.has_changed().unwrap_or(false) { 1 } else { failures.saturating_add(1) };
-            // A retry can fail earlier, while it restores the state. The first message tells how large the state was.
-            let why = shortage.take().filter(|_| is_shortage && failures > 1).unwrap_or(why);
-            shortage = is_shortage.then(|| why.clone());
             let is_final = tries.is_some_and(|tries| failures > tries);
+            if is_shortage && is_final {
+                let shortage = starvation::shortage(&definition, &self.stats, earlier).await;
+                self.shortage.get_or_init(|| shortage);
+            }
             pause = backoff_delay(failures, MAX_RETRY_DELAY, rand::random());
             tracing::warn!(query = self.id, failures, is_final, "a query has failed: {why}");
             self.progress.begin(Activity::Failed, |status| {
@@ -142,7 +151,7 @@ impl RunLoop {
             if is_final {
                 return self.stop_signal.retry_write(|| self.write()).await;
             }
-            denied = definition.check_maker(&self.context.tokens).is_err().then_some(definition);
+            is_denied = self.check_owner(&self.context.tokens).is_err();
             // The next run may not last long enough to write the status.
             self.write().await;
         }
@@ -161,23 +170,52 @@ impl RunLoop {
         let start = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
         let (streams, log) = (self.context.streams.clone(), start.log.clone());
         let reader = self.context.reader(definition, &self.context.holding_views());
+        let inputs = definition.inputs();
         let source_log: SourceLog =
             Box::new(move |from| Box::pin(async move { streams.count_reads(&reader, &from, log).await }));
         let partitioner = match start.results.len() {
-            ..=1 => None,
+            ..=1 if !definition.features.contains(feature::TABLE_DELETIONS.0) => None,
             _ => partitioner(&self.context, definition).await?,
         };
-        let hooks = RunHooks { source_log: Some(source_log), partitioner };
+        let hooks = RunHooks {
+            source_log: Some(source_log),
+            classifier: definition.is_table.then(|| self.context.classifier(definition)).flatten(),
+            table: definition.is_table.then(|| self.table_hooks(definition)),
+            followed: self.context.followed_tables(&inputs),
+            partitioner,
+        };
         // After a failure, the query shows that failure until the new run is healthy.
         if self.progress.status().activity != Activity::Failed {
             self.set_running();
         }
         let stop = Box::pin(self.stop_signal.stop.cancelled());
-        let deleted_source = Box::pin(self.context.clone().source_deletion(definition.sources.clone()));
+        let deleted_source = Box::pin(
+            self.context.clone().source_deletion(with_logs_of_tables(definition.sources.clone(), &inputs)),
+        );
         let served =
             serve_with_hold(start, operator, view_reads, stop, deleted_source, self.hold.clone(), hooks)
                 .await;
         served.map_err(|failure| self.describe_failure(definition, failure))
+    }
+
+    /// Checks the rights of the query's current token, which can change during a run.
+    fn check_owner(&self, tokens: &Tokens) -> Result<(), String> {
+        let definition = self.context.catalog.read().definition(&self.id).cloned();
+        definition.map_or(Ok(()), |query| query.check_maker(tokens))
+    }
+
+    /// The stream catalog must be up to date.
+    fn table_hooks(&self, table: &Definition) -> TableHooks {
+        self.context.connect_log(&self.id, &self.table);
+        TableHooks {
+            link: self.table.clone(),
+            definition: table.sql.clone(),
+            own_stream: table
+                .own_stream()
+                .and_then(|own| shards_of(&self.context, own.stream))
+                .unwrap_or_default(),
+            hidden: self.context.journals.clone(),
+        }
     }
 
     fn set_running(&self) {
@@ -188,6 +226,8 @@ impl RunLoop {
 
     fn describe_failure(&self, definition: &Definition, failure: Failure) -> RunError {
         match &failure {
+            // Its change log has ended. The next run would report a missing dead-letter stream.
+            Failure::NoResultStream(_) if definition.is_table => RunError::transient(failure),
             Failure::NoResultStream(_) => {
                 match definition.is_view || target(&self.context, &definition.result).is_some() {
                     true => no_dead_letters(definition),
@@ -195,16 +235,31 @@ impl RunLoop {
                 }
             }
             Failure::NoSource(shard) => {
+                if let Some(why) = self.context.dropped_table(definition) {
+                    return RunError::permanent(why);
+                }
+                let sources = with_logs_of_tables(definition.sources.clone(), &definition.inputs());
                 let of = |source: &&Source| source.shards().any(|one| one == *shard);
-                let name = definition.sources.iter().find(of).map_or("", |source| &source.name);
+                let name = sources.iter().find(of).map_or("", |source| &source.name);
                 RunError::permanent(format!(
                     "its source stream {name} was deleted, and no records are left to read; CREATE OR REPLACE continues \
                      with a new source"
                 ))
             }
             Failure::Engine(error) if Cause::of(error) == Some(Cause::Memory) => {
-                let retry = if definition.is_push() { "run the query again" } else { "resume the query" };
-                RunError { why: format!("{failure}, and {retry}"), is_shortage: true, ..failure.into() }
+                // The client of a push query gets the error, and cannot continue later.
+                if definition.is_push() {
+                    return RunError { why: format!("{failure}, and run the query again"), ..failure.into() };
+                }
+                let why = format!("{failure}; the query resumes when a node has room");
+                // One step of a table was too large. Its next run begins with small steps, and then counts as full.
+                let retries = definition.is_table && !self.stats.now().positions.is_empty();
+                RunError { why, tries: Some(retries.into()), is_shortage: true }
+            }
+            Failure::Engine(error)
+                if definition.is_strict() && Cause::of(error) == Some(Cause::Evaluation) =>
+            {
+                RunError::permanent(definition.stopped_at(&error.text))
             }
             _ => failure.into(),
         }
@@ -213,9 +268,12 @@ impl RunLoop {
     /// Writes the status report when it changes, until it is dropped. `health` belongs to the current run.
     async fn keep_writing(&self, mut health: watch::Receiver<()>) -> std::convert::Infallible {
         let mut written: Option<(Report, Instant)> = None;
+        let mut fullness = self.stats.watch_fullness();
         loop {
             tokio::select! {
                 Ok(()) = health.changed() => self.set_running(),
+                // The other nodes admit appends by the stored report.
+                Ok(()) = fullness.changed() => {}
                 () = sleep(STATE_INTERVAL) => {}
             }
             let report = self.report();
@@ -229,7 +287,7 @@ impl RunLoop {
     }
 
     fn report(&self) -> Report {
-        Report::now(self.progress.status(), &self.stats)
+        Report { shortage: self.shortage.get().copied(), ..Report::now(self.progress.status(), &self.stats) }
     }
 
     async fn write(&self) -> bool {
@@ -257,7 +315,11 @@ fn no_dead_letters(definition: &Definition) -> RunError {
 
 /// Returns the shards of an output stream, if it exists.
 fn target(context: &QueryContext, target: &Target) -> Option<Shards> {
-    let stream = context.streams.by_id(target.stream).filter(|stream| !stream.archived)?;
+    shards_of(context, target.stream)
+}
+
+fn shards_of(context: &QueryContext, stream: StreamId) -> Option<Shards> {
+    let stream = context.streams.by_id(stream).filter(|stream| !stream.archived)?;
     Some(stream.shards.iter().map(|shard| (shard.end, shard.id)).collect())
 }
 
@@ -266,7 +328,7 @@ async fn partitioner(context: &QueryContext, query: &Definition) -> Result<Optio
     context.catalog.catch_up().await?;
     let Some(table) = context.filled_table(query) else { return Ok(None) };
     let engine = &**context.engine().map_err(RunError::transient)?;
-    Ok(engine.partitioner(&table.parse(engine)?.0))
+    Ok(engine.partitioner(&table.parse(engine)?.0, context.unknown_change_column(query, &table)))
 }
 
 /// Builds the inputs of a new run.
@@ -290,7 +352,12 @@ async fn prepare(
     };
     let mut start = context.journal_access(claim, definition, stats).await?;
     let hidden_results = results.iter().map(|(_, shard)| *shard).filter(|_| definition.is_push());
-    start.log = context.log(hidden_results.chain([start.journal]).collect());
+    start.log = context.log(
+        hidden_results
+            .chain(definition.followed().map(|(_, log)| log.shard))
+            .chain([start.journal])
+            .collect(),
+    );
     Ok(RunStart { results, dead_letters, ..start })
 }
 

@@ -3,6 +3,7 @@
 use super::context::QueryContext;
 use crate::query::definitions::definition::Definition;
 use crate::store::memory::scaled;
+use hstream_query::internal::{Cause, Evictable, MemoryUsage};
 use hstream_query::{Failure, StoppedView};
 use hstream_store::{StoreError, background};
 use parking_lot::Mutex;
@@ -29,6 +30,23 @@ struct CachedView {
     definition: Arc<Definition>,
     view: Arc<StoppedView>,
     last_read: Instant,
+    _offer: Evictable,
+}
+
+/// Refuses a replay that would fail as the view's last run did, but only after taking all free memory.
+fn check_room(context: &QueryContext, view: &Definition) -> Result<(), Failure> {
+    let report = context.catalog.read().report(&view.id).cloned().unwrap_or_default();
+    let bytes = report.held_bytes as usize;
+    if report.current_shortage(view.intent).is_none() || MemoryUsage::now().can_restore(view.is_table, bytes) {
+        return Ok(());
+    }
+    let text = format!(
+        "its state of {} MiB needs more memory than the node has left, and the node's memory limit is {}. Raise the \
+         limit or free memory; it resumes when a node has room",
+        bytes.div_ceil(1 << 20),
+        hstream_store::memory::limit(),
+    );
+    Err(Cause::Memory.error(text).into())
 }
 
 impl StoppedViews {
@@ -62,13 +80,17 @@ impl StoppedViews {
         }
         self.evict(&definition.id);
         self.make_room();
+        check_room(context, definition)?;
         let load = StoppedView::load(context.journals.clone(), journal, context.plan(definition)?);
         let (views, definition) = (self.views.clone(), definition.clone());
         let replay = background::spawn(async move {
             let _loading = loading;
             let view = Arc::new(load.await?);
             let id = definition.id.clone();
-            views.lock().insert(id, CachedView { definition, view: view.clone(), last_read: Instant::now() });
+            let (bytes, cache, key) = (view.status().held_bytes, Arc::downgrade(&views), id.clone());
+            let evict = move || drop(cache.upgrade().and_then(|views| views.lock().remove(&key)));
+            let _offer = Evictable::new(move || bytes, evict);
+            views.lock().insert(id, CachedView { definition, view: view.clone(), last_read: Instant::now(), _offer });
             Ok(view)
         });
         let ended =

@@ -1,5 +1,6 @@
 //! Tests of server processes with little memory.
 
+mod full_tables;
 mod many_readers;
 
 use futures::future::join_all;

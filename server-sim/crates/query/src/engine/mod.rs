@@ -1,6 +1,7 @@
 //! The interface of a query engine, which parses statements and turns rows into results.
 
 pub(crate) mod cause;
+pub(crate) mod change_class;
 pub(crate) mod conformer;
 mod context;
 mod error;
@@ -12,10 +13,14 @@ mod operator;
 pub(crate) mod release;
 pub(crate) mod replacement;
 mod row_set;
+pub(crate) mod row_snapshot;
 pub(crate) mod rules;
+pub(crate) mod server_options;
 pub(crate) mod statement;
 mod step;
 pub(crate) mod table;
+pub(crate) mod table_operator;
+pub(crate) mod table_statement;
 pub(crate) mod watcher;
 pub(crate) mod words;
 
@@ -33,6 +38,7 @@ use feature::FeatureNames;
 use hstream_records::internal::Schema;
 use release::Release;
 use replacement::Replacement;
+use server_options::{RequestDefaults, ServerOptions};
 use std::fmt;
 use table::{Partitioner, TableInfo, ViewFetch};
 use words::Words;
@@ -206,6 +212,12 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         Ok(FeatureNames::new())
     }
 
+    /// Internal. Returns the features that a node needs in order to parse a statement, also outside of its query.
+    #[doc(hidden)]
+    fn syntax_features(&self, _text: &str) -> FeatureNames {
+        FeatureNames::new()
+    }
+
     /// Internal. Lists the words of a statement, so that the caller can fill [`Context::schemas`]. An invalid text may have none.
     #[doc(hidden)]
     fn words(&self, _text: &str) -> Words {
@@ -251,9 +263,16 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         None
     }
 
-    /// Internal. Returns the partitioner for the changes of the table that a query maintains, if it maintains one.
+    /// Internal. Returns the classifier for the changes of the table that a query maintains, if it maintains one.
     #[doc(hidden)]
-    fn partitioner(&self, _table: &Query) -> Option<Partitioner> {
+    fn classifier(&self, _table: &Query) -> Option<change_class::Classifier> {
+        None
+    }
+
+    /// Internal. Returns the partitioner for the changes of the table that a query maintains, if it maintains one.
+    /// It also turns each result that has `delete` in `change_column` into a deletion.
+    #[doc(hidden)]
+    fn partitioner(&self, _table: &Query, _change_column: Option<String>) -> Option<Partitioner> {
         None
     }
 
@@ -291,12 +310,18 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         Ok(None)
     }
 
-    /// Internal. If a statement that stores a query has the option `HOLD_RECORDS`, returns its value and the text without it.
+    /// Internal. Returns the statement with the defaults written as options, or `None` if that adds none.
+    #[doc(hidden)]
+    fn add_options(&self, _text: &str, _defaults: RequestDefaults) -> Option<String> {
+        None
+    }
+
+    /// Internal. If a statement has options for the server, returns them and the text without them.
     ///
     /// # Errors
-    /// The value is invalid.
+    /// A value is invalid, or the statement does not accept the option.
     #[doc(hidden)]
-    fn take_hold_records(&self, _text: &str) -> Result<Option<(bool, String)>, SqlError> {
+    fn take_options(&self, _text: &str) -> Result<Option<(ServerOptions, String)>, SqlError> {
         Ok(None)
     }
 }

@@ -51,8 +51,16 @@ impl Cursor<'_> {
         if self.take_words(&["ALTER", "STREAM"]) {
             return self.alter_stream();
         }
+        if self.is_set_owner() {
+            return self.set_owner();
+        }
         if self.is_set_hold() {
             return self.set_hold();
+        }
+        if self.take_words(&["REFRESH"]) {
+            let kinds = [("VIEW", Kind::View), ("QUERY", Kind::Query)];
+            let kind = if self.take_view_synonym() { Kind::View } else { self.one_of(&kinds)? };
+            return Ok(Statement::Plain(Command::Refresh(kind, self.resource("a name")?)));
         }
         self.refuse(&STATEMENTS)?;
         if self.is_query() {
@@ -105,6 +113,25 @@ impl Cursor<'_> {
         let holds_records = self.one_of(&BOOLEANS)?;
         self.expect(")")?;
         Ok(Statement::Plain(Command::SetHold { kind, name, holds_records }))
+    }
+
+    /// Whether the statement is `ALTER kind name OWNER TO …`.
+    pub(super) fn is_set_owner(&self) -> bool {
+        // The kind can have two words, and the name a schema.
+        let has_clause = |at| is_word(self.peek(at), "OWNER") && is_word(self.peek(at + 1), "TO");
+        let name = 2 + usize::from(is_word(self.peek(1), "MATERIALIZED"));
+        is_word(self.peek(0), "ALTER")
+            && self.has_standard_syntax()
+            && has_clause(name + if *self.peek(name + 1) == Token::Period { 3 } else { 1 })
+    }
+
+    fn set_owner(&mut self) -> Result<Statement, SqlError> {
+        self.expect("ALTER")?;
+        let (kind, name) = (self.kind()?, self.resource("a name")?);
+        ["OWNER", "TO"].into_iter().try_for_each(|token| self.expect(token))?;
+        let owner =
+            if self.take("CURRENT_USER") { None } else { Some(self.resource("the name of a token")?) };
+        catalog(CatalogCommand::SetOwner { kind, name, owner })
     }
 
     /// Consumes another name for a view. A table of ksqlDB is the state of a query, too.

@@ -1,22 +1,26 @@
 //! Keeps the current rows of an updating flow, or of a table.
 
 mod changelog;
+mod classifying;
 mod clauses;
-mod current_rows;
 mod incomplete;
-mod key_index;
+mod kept_rows;
+mod keyed_changelog;
 mod narrowing;
 mod partitioning;
 mod row_table;
 mod rows;
 mod table;
+mod table_rows;
 mod truncation;
 mod view;
 
+pub(crate) use classifying::classifier;
 pub(crate) use clauses::check_change;
 pub(crate) use narrowing::narrowed;
 pub(crate) use partitioning::partitioner;
 pub(crate) use row_table::RowTable;
+pub(crate) use table::{MAX_ROW_BYTES, Table};
 
 use crate::expressions::sort_key::SortKey;
 use crate::logical::operator_plans::Role;
@@ -44,7 +48,7 @@ pub(crate) fn ordered_view(
 
 /// Creates the operator of a table, whose input are change records.
 pub(crate) fn table(plan: TablePlan, role: Role) -> Box<dyn Node> {
-    Box::new(table::Table::new(plan, role == Role::ViewCopy))
+    Box::new(Table::new(plan, role == Role::ViewCopy))
 }
 
 /// Like [`view()`], but evicts each row of an append-only input after the view's `KEEP`, or its default.
@@ -61,6 +65,16 @@ pub(crate) fn expiring_view(
 /// that column. A deletion has the last values and the key of the row.
 pub(crate) fn changelog(column: String, has_updating_input: bool) -> Box<dyn Node> {
     Box::new(changelog::Changelog::new(column, has_updating_input))
+}
+
+/// Like [`changelog()`], for an input that has old rows.
+pub(crate) fn stateless_changelog(column: String) -> Box<dyn Node> {
+    Box::new(changelog::StatelessChangelog { column })
+}
+
+/// Like [`changelog()`], for an updating input and the columns of `CHANGE_KEY`.
+pub(crate) fn keyed_changelog(column: String, key: Vec<String>) -> Box<dyn Node> {
+    Box::new(keyed_changelog::KeyedChangelog::new(column, key))
 }
 
 #[cfg(test)]

@@ -1,0 +1,102 @@
+//! Finds the stopped queries, full tables and failed connectors that `hstream doctor` names.
+
+use hstreamdb::{Client, Result};
+use serde_json::Value as Json;
+
+/// A query, a view, a table or a connector that does not do its work.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct StoppedWork {
+    /// `query`, `view`, `table` or `connector`.
+    pub(crate) kind: &'static str,
+    pub(crate) notice: String,
+    pub(crate) advice: String,
+    pub(crate) refuses_writes: bool,
+}
+
+/// Returns the stopped work that the token may see.
+pub(crate) async fn find(client: &Client) -> Result<Vec<StoppedWork>> {
+    let (queries, connectors) = tokio::try_join!(list(client, "queries"), list(client, "connectors"))?;
+    Ok(queries.iter().filter_map(of_query).chain(connectors.iter().filter_map(of_connector)).collect())
+}
+
+async fn list(client: &Client, kind: &str) -> Result<Vec<Json>> {
+    let mut rows = client.execute_query(&format!("SHOW {};", kind.to_uppercase())).await?;
+    Ok(match rows.pop().and_then(|mut row| row.remove(kind)) {
+        Some(Json::Array(all)) => all,
+        _ => Vec::new(),
+    })
+}
+
+/// A query that a user has terminated counts only if it is a table, which still accepts writes.
+fn of_query(query: &Json) -> Option<StoppedWork> {
+    let text = |field| query.get(field).and_then(Json::as_str);
+    let is_set =
+        |field| query.get(field).is_some_and(|value| !matches!(value, Json::Null | Json::Bool(false)));
+    let (id, trouble) = (text("id")?, text("trouble"));
+    let (kind, name) = match text("type")? {
+        _ if is_set("isTable") => ("table", text("resultName")?),
+        "CreateViewAs" => ("view", text("resultName")?),
+        _ => ("query", id),
+    };
+    let resume = format!("RESUME QUERY {id} continues it");
+    let (state, advice) = match text("status")? {
+        "TASK_ABORTED" if is_set("neededMemoryBytes") => (
+            "waits for memory",
+            "free memory, raise the limit or add a node; it then resumes by itself".to_owned(),
+        ),
+        "TASK_ABORTED" => ("is aborted", format!("correct the cause; {resume}")),
+        "TASK_RESUMING" if trouble.is_some() => {
+            ("has failed", "correct the cause; the node keeps retrying".to_owned())
+        }
+        "TASK_PAUSED" => ("is paused", resume),
+        "TASK_TERMINATED" if kind == "table" => ("is terminated", resume),
+        _ if is_set("isFull") => {
+            ("accepts only deletions", "make room; it then continues by itself".to_owned())
+        }
+        _ => return None,
+    };
+    let cause = trouble.map_or_else(String::new, |trouble| format!(": {trouble}"));
+    Some(StoppedWork {
+        kind,
+        notice: format!("{name} {state}{cause}"),
+        advice,
+        refuses_writes: is_set("isFull"),
+    })
+}
+
+fn of_connector(connector: &Json) -> Option<StoppedWork> {
+    let text = |field| connector.get(field).and_then(Json::as_str);
+    let name = text("name").filter(|_| text("status") == Some("FAILED"))?;
+    Some(StoppedWork {
+        kind: "connector",
+        notice: format!("{name}: {}", text("dockerStatus").unwrap_or("failed")),
+        advice: format!("`hstream connector logs {name}` has the details"),
+        refuses_writes: false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn stopped_and_full_work_is_named_and_healthy_work_is_not() {
+        let notice = |status: &str, more: Json| {
+            let mut query = json!({"id": "q", "resultName": "r", "type": "CreateViewAs", "status": status});
+            query.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            of_query(&query).map_or_else(String::new, |found| format!("{} {}", found.kind, found.notice))
+        };
+        assert_eq!(notice("TASK_RUNNING", json!({"trouble": "waits for a shard", "isFull": false})), "");
+        assert_eq!(notice("TASK_TERMINATED", json!({})), "");
+        assert_eq!(notice("TASK_ABORTED", json!({"trouble": "why"})), "view r is aborted: why");
+        assert_eq!(notice("TASK_ABORTED", json!({"neededMemoryBytes": 5})), "view r waits for memory");
+        assert_eq!(
+            notice("TASK_RUNNING", json!({"isTable": true, "isFull": true})),
+            "table r accepts only deletions"
+        );
+        let connector =
+            |status| of_connector(&json!({"name": "c", "status": status, "dockerStatus": "failed: 503"}));
+        assert_eq!((connector("RUNNING"), &*connector("FAILED").unwrap().notice), (None, "c: failed: 503"));
+    }
+}

@@ -1,0 +1,26 @@
+//! Restricts `ALTER TABLE` while a table is full.
+
+use crate::error::{Code, Result, ServerError};
+use crate::query::definitions::definition::Definition;
+use crate::query::running::manager::Queries;
+use hstream_query::internal::ColumnSet;
+
+impl Queries {
+    /// Lets a full table only drop columns that no waiting change needs. It could not restore larger rows, and it would drop
+    /// such a change. The table must have read all earlier changes.
+    pub(super) fn check_alter_fits(&self, before: &Definition, after: &Definition) -> Result<()> {
+        let Some(full) = self.report_of(&before.id).full else { return Ok(()) };
+        let Some((old, new)) = self.schema_of(before)?.zip(self.schema_of(after)?) else { return Ok(()) };
+        let mut dropped = old.columns.iter().enumerate().filter(|(_, column)| !new.columns.contains(column));
+        let why = if new.columns.iter().any(|column| !old.columns.contains(column)) {
+            "it can only drop columns".to_owned()
+        } else if let Some((_, column)) = dropped.find(|(index, _)| ColumnSet(full.named_columns).has(*index))
+        {
+            format!("a stored change that waits for room may need column {}", column.name)
+        } else {
+            return Ok(());
+        };
+        let text = format!("table {} is full, and {why}; delete rows first", before.result.name);
+        Err(ServerError::plain(Code::FailedPrecondition, text))
+    }
+}

@@ -1,0 +1,144 @@
+//! Relates a query to the tables whose logs it follows: their rows, their progress and their state.
+
+use super::context::QueryContext;
+use super::manager::Queries;
+use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::definition::{Definition, Source};
+use crate::query::definitions::followed::{initial_source, uses};
+use crate::query::definitions::inputs::{Input, ViewCopy};
+use crate::query::definitions::report::Warning;
+use crate::store::{Lsn, ShardId};
+use hstream_query::internal::{Commit, FollowedTable, OpenSnapshot};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Interval at which a wait for a table checks whether the table has stopped.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The batches that a view must process to reflect all earlier writes.
+#[derive(Debug, Default)]
+pub(crate) struct Awaited {
+    pub batches: BTreeMap<ShardId, Lsn>,
+    /// Whether a stopped table has writes left, which these batches lack.
+    pub is_stale: bool,
+}
+
+impl QueryContext {
+    /// Describes the followed tables behind some inputs to the runtime.
+    pub(in crate::query) fn followed_tables(self: &Arc<Self>, inputs: &[Input]) -> Vec<FollowedTable> {
+        let described = uses(inputs).enumerate().map(|(number, (table, log))| {
+            let (context, name, shard) = (self.clone(), table.name.clone(), log.shard);
+            let open: OpenSnapshot = Arc::new(move |after| {
+                let (context, name) = (context.clone(), name.clone());
+                Box::pin(async move { context.table_snapshot(&name, shard, after).await.map_err(|error| error.detail().to_owned()) })
+            });
+            FollowedTable { name: table.name.clone(), shard, start: log.start.0, initial: initial_source(number), open }
+        });
+        described.collect()
+    }
+
+    /// Returns the current definition of a table, unless it was dropped.
+    pub(in crate::query) fn original_of(&self, table: &ViewCopy) -> Option<Arc<Definition>> {
+        self.catalog.read().view(&table.name).filter(|current| current.task == table.task).cloned()
+    }
+
+    /// Returns the message for a query that follows a table that no longer exists.
+    pub(super) fn dropped_table(&self, query: &Definition) -> Option<String> {
+        let (table, _) = query.followed().find(|(table, _)| self.original_of(table).is_none())?;
+        Some(format!("table {}, a source of {}, was dropped; CREATE OR REPLACE continues with a new source", table.name, query.reader_id()))
+    }
+
+    /// Returns the distinct tables that a query follows, by the shard of their log.
+    pub(in crate::query) fn tables_of(&self, query: &Definition) -> BTreeMap<ShardId, Arc<Definition>> {
+        query.followed().filter_map(|(table, log)| Some((log.shard, self.original_of(table)?))).collect()
+    }
+}
+
+impl Queries {
+    /// Says why a table applies no changes, as a predicate. Returns `None` if it runs or is about to.
+    fn stop_of(&self, id: &str) -> Option<String> {
+        let Some(table) = self.manager.definition(id) else { return Some("was dropped".to_owned()) };
+        let is_full = || self.report_of(id).full.filter(|full| full.has_backlog).map(|_| "is full; SHOW QUERIES has the details".to_owned());
+        let lacks_space = || self.waits_for_disk_space(&table).then(|| "needs disk space".to_owned());
+        self.stop_reason(&table).or_else(is_full).or_else(lacks_space)
+    }
+
+    /// Waits until a table's log has its input up to these tails, and returns the last commit. Also returns the reason if the table
+    /// stops before that.
+    pub(super) async fn await_commit(&self, table: &Definition, log: ShardId, inputs: &BTreeMap<ShardId, Lsn>) -> Result<(Option<Commit>, Option<String>)> {
+        let is_current = |last: &Commit| inputs.iter().all(|(shard, tail)| last.header.has_applied(*shard, *tail));
+        let mut tail = self.context.journals.watch_tail(log)?;
+        loop {
+            tail.latest();
+            let last = self.context.last_commit(log).await?;
+            if last.as_ref().is_some_and(is_current) {
+                return Ok((last, None));
+            } else if let Some(stop) = self.stop_of(&table.id) {
+                return Ok((last, Some(stop)));
+            }
+            let _ = timeout(STOP_POLL_INTERVAL, tail.moved()).await;
+        }
+    }
+
+    /// Refuses a query whose table was dropped while the query was terminated.
+    ///
+    /// # Errors
+    /// [`Class::ViewNotFound`].
+    pub(in crate::query) fn check_tables_exist(&self, query: &Definition) -> Result<()> {
+        self.context.dropped_table(query).map_or(Ok(()), |text| Err(ServerError::new(Class::ViewNotFound, text)))
+    }
+
+    /// Returns a warning for each followed table that applies no changes.
+    pub(in crate::query) fn stopped_tables(&self, query: &Definition) -> Vec<Warning> {
+        let subject = if query.is_push() { "the query".to_owned() } else { query.reader_id().to_string() };
+        let waits = self.context.tables_of(query).into_values().filter_map(|table| {
+            let message = format!("{subject} waits for {}, which {}", table.reader_id(), self.stop_of(&table.id)?);
+            Some(Warning { reason: "waiting".to_owned(), message })
+        });
+        waits.collect()
+    }
+
+    /// Waits until the logs of a view's tables have all earlier writes, and returns what the view must then process.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub(in crate::query) async fn awaited_by(&self, view: &Definition) -> Result<Awaited> {
+        let (log, tables) = (&self.context.journals, self.context.tables_of(view));
+        let sources = view.sources.iter().chain(tables.values().flat_map(|table| &table.sources));
+        let shards = Vec::from_iter(sources.flat_map(Source::shards).chain(tables.keys().copied()));
+        log.catch_up(&shards).await?;
+        let tails = shards.into_iter().filter_map(|shard| Some((shard, log.tail(shard).ok()?))).collect();
+        self.awaited_at(view, &tails).await
+    }
+
+    /// Like [`Queries::awaited_by`], for the writes up to these tails of the streams behind the view.
+    pub(in crate::query) async fn awaited_at(&self, view: &Definition, tails: &BTreeMap<ShardId, Lsn>) -> Result<Awaited> {
+        let tails_of = |query: &Definition| -> BTreeMap<ShardId, Lsn> {
+            query.sources.iter().flat_map(Source::shards).filter_map(|shard| Some((shard, *tails.get(&shard)?))).collect()
+        };
+        let mut awaited = Awaited { batches: tails_of(view), is_stale: false };
+        let has_streams = !awaited.batches.is_empty();
+        for (shard, table) in self.context.tables_of(view) {
+            let (commit, stop) = self.await_commit(&table, shard, &tails_of(&table)).await?;
+            awaited.is_stale |= stop.is_some();
+            awaited.batches.insert(shard, commit.map_or(0, |commit| commit.next.saturating_sub(1)));
+        }
+        // A record waits for the stopped table, and later changes of other tables wait for that record.
+        if awaited.is_stale && has_streams {
+            awaited.batches.clear();
+        }
+        Ok(awaited)
+    }
+
+    /// Says which table a view lacks rows or changes of, as a clause.
+    pub(in crate::query) fn wait_for_tables(&self, view: &Definition) -> Option<String> {
+        let build = self.report_of(&view.id).build.map(|activity| format!("it {activity}"));
+        build.or_else(|| {
+            let mut tables = self.context.tables_of(view).into_values();
+            let behind = tables.find(|table| self.lag(table, &self.report_of(&table.id)).records > 0)?;
+            Some(format!("it waits for {} to apply earlier changes", behind.reader_id()))
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! A table that reaches the memory limit.
+
+use super::{Cap, SHORTAGE, Server, TIMEOUT};
+use hstream_testkit::eventually;
+use hstreamdb::{ErrorKind, TaskState};
+use serde_json::json;
+use tempfile::TempDir;
+
+const CAP: Cap = Cap::Flag(128);
+/// With a default of 100 kB in each, they need more than the limit.
+const ROWS: u64 = 1500;
+
+impl Server {
+    /// Creates the table `big`, and stores more rows than it can apply. Returns the number that it has applied.
+    async fn overfill(&self) -> u64 {
+        self.run("CREATE TABLE big (u BIGINT PRIMARY KEY, w TEXT DEFAULT REPEAT('x', 100000))").await;
+        self.run("INSERT INTO big (u) VALUES (0) WITH (WAIT = TRUE)").await;
+        self.run("PAUSE QUERY big").await;
+        for first in (0..ROWS).step_by(30) {
+            self.append(first..first + 30, 0).await;
+        }
+        self.run("RESUME QUERY big").await;
+        let applied = self.count("big").await;
+        assert!((100..ROWS).contains(&applied), "{applied} rows");
+        applied
+    }
+
+    async fn count(&self, rows: &str) -> u64 {
+        let count = async || self.select(&format!("SELECT COUNT(*) AS n FROM {rows}")).await.ok();
+        eventually("the rows can be read", TIMEOUT, count).await[0]["n"].as_u64().unwrap()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_table_refuses_growth_takes_deletions_and_loses_no_stored_row() {
+    let folder = TempDir::new().unwrap();
+    let server = Server::start(&folder, CAP, &[]).await;
+    let applied = server.overfill().await;
+    let refusal = async || server.client.execute_query("INSERT INTO big (u) VALUES (9)").await.err();
+    let error = eventually("growth is refused", TIMEOUT, refusal).await;
+    assert!(error.kind() == ErrorKind::Overloaded && !error.may_have_been_applied(), "{error}");
+    let error =
+        server.client.execute_query("INSERT INTO big (u) VALUES (-1) WITH (WAIT = TRUE)").await.unwrap_err();
+    assert_eq!(error.code(), Some(450), "{error}");
+    server.run("DELETE FROM big WHERE u = 1").await;
+    server.run("DELETE FROM big WHERE u = 2 AND w <> ''").await;
+    server.run("DELETE FROM big WHERE u BETWEEN 3 AND 4").await;
+    server.run(&format!("DELETE FROM big WHERE u = {}", ROWS - 1)).await;
+    assert_eq!(server.count(&format!("big WHERE u < {applied}")).await, applied - 4);
+    server.process.kill().unwrap();
+
+    let server = Server::start(&folder, CAP, &[]).await;
+    assert_eq!(server.count(&format!("big WHERE u < {applied}")).await, applied - 4);
+    server.run("ALTER TABLE big DROP COLUMN w").await;
+    let is_whole = async || (server.count("big").await == ROWS - 5).then_some(());
+    eventually("the waiting rows are applied", TIMEOUT, is_whole).await;
+}
+
+mod extended {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "waits for an eviction and for the delay before a view resumes"]
+    async fn a_view_gives_way_to_a_table_and_resumes_after_a_truncation() {
+        for is_record in [false, true] {
+            let folder = TempDir::new().unwrap();
+            let server = Server::start(&folder, CAP, &[]).await;
+            server.run("CREATE STREAM s").await;
+            server
+                .run("CREATE VIEW v AS SELECT k, MAX(REPEAT('x', 100000 + k)) AS w FROM s GROUP BY k")
+                .await;
+            for k in 0..150 {
+                server.run(&format!("INSERT INTO s (k) VALUES ({k})")).await;
+            }
+            server.wait_for_groups(150).await;
+            server.overfill().await;
+            server.wait_for_state("v", TaskState::Aborted).await;
+            let error = server.select("SELECT k FROM v").await.unwrap_err().to_string();
+            assert!(error.contains(SHORTAGE), "{error}");
+            match is_record {
+                true => drop(server.post("application/x-ndjson", r#"{"_hstream_change":"truncate"}"#).await),
+                false => server.run("TRUNCATE big").await,
+            }
+            server.wait_for_state("v", TaskState::Running).await;
+            server.wait_for_groups(150).await;
+            server.run("INSERT INTO big (u) VALUES (7)").await;
+            assert_eq!(server.select("SELECT u FROM big").await.unwrap(), json!([{"u": 7}]));
+        }
+    }
+}
