@@ -28,6 +28,8 @@ mod release;
 mod retention;
 #[path = "upgrade/stored_state.rs"]
 mod stored_state;
+#[path = "upgrade/table_logs.rs"]
+mod table_logs;
 #[path = "upgrade/tables.rs"]
 mod tables;
 #[path = "upgrade/views.rs"]

@@ -26,7 +26,7 @@ async fn trim_when_released(client: &Client, stream: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_table_and_its_copies_hold_their_changes_across_a_kill() {
+async fn a_stopped_table_and_its_followers_hold_their_changes_across_a_kill() {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();
@@ -43,14 +43,14 @@ async fn a_stopped_table_and_its_copies_hold_their_changes_across_a_kill() {
         ],
     )
     .await;
-    assert_warns(&warnings(&client, "TERMINATE QUERY q").await, "query q holds its unread records");
+    assert_warns(&warnings(&client, "TERMINATE QUERY q").await, "query q holds its unread changes");
     expect_refusal(&client, "ALTER TABLE t SET (HOLD_RECORDS = FALSE)", "always holds").await;
     run(&client, &["INSERT INTO t (id) VALUES (1), (2), (3)", "ALTER STREAM t SET (RETENTION_BYTES = 1)"])
         .await;
     server.kill().unwrap();
     let server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();
-    assert_held(&client, "t", &["table t", "view v", "query q"]).await;
+    assert_held(&client, "t", &["table t"]).await;
     // The last change has no effect, so only the positions move.
     run(&client, &["RESUME QUERY t", "RESUME QUERY v", "DROP QUERY q", "DELETE FROM t WHERE id = 9"]).await;
     trim_when_released(&client, "t").await;
@@ -85,7 +85,7 @@ async fn a_view_misses_no_change_that_is_trimmed_while_it_is_created() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_option_changes_in_place_and_copies_follow_it() {
+async fn the_option_changes_in_place_and_a_table_holds_for_its_followers() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     run(
@@ -116,8 +116,11 @@ async fn the_option_changes_in_place_and_copies_follow_it() {
         ],
     )
     .await;
-    assert_held(&client, "s", &["table f", "view v", "query q"]).await;
-    run(&client, &["ALTER TABLE f SET (HOLD_RECORDS = FALSE)", "ALTER QUERY q SET (HOLD_RECORDS = FALSE)"])
+    assert_held(&client, "s", &["table f", "query q"]).await;
+    run(&client, &["ALTER TABLE f SET (HOLD_RECORDS = FALSE)", "ALTER QUERY v SET (HOLD_RECORDS = TRUE)"])
+        .await;
+    assert_warns(&warnings(&client, "PAUSE QUERY f").await, "table f holds its unread records");
+    run(&client, &["ALTER QUERY v SET (HOLD_RECORDS = FALSE)", "ALTER QUERY q SET (HOLD_RECORDS = FALSE)"])
         .await;
     client.trim_stream("s", Offset::Latest).await.unwrap();
     assert_eq!(read(&client, "v").await.unwrap(), json!([{"n": 1}]));

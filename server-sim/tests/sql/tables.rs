@@ -271,7 +271,7 @@ async fn views_warn_about_outdated_copies_until_they_are_replaced_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_select_rebuilds_a_view_only_if_it_has_lost_changes() {
+async fn a_paused_view_loses_no_change_that_its_table_has_applied() {
     let folder = TempDir::new().unwrap();
     let server = start(folder.path(), 0);
     let client = Client::connect(&server.url()).await.unwrap();
@@ -286,7 +286,7 @@ async fn the_same_select_rebuilds_a_view_only_if_it_has_lost_changes() {
         run(&client, &["RESUME QUERY t"]).await;
         if is_resumed {
             run(&client, &["RESUME QUERY v"]).await;
-            assert_warns(&read_warnings(&client, "v").await, "the same SELECT rebuilds it");
+            assert_eq!(read(&client, "v").await.unwrap(), json!([{"n": n}]));
         }
         run(&client, &[SUMMED[2]]).await;
         assert_eq!(read(&client, "v").await.unwrap(), json!([{"n": n}]));

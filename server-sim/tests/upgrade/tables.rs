@@ -3,6 +3,7 @@
 use crate::queries::until_all_run;
 use crate::release::{Feature, old_server_with, preceding_server};
 use crate::stored_state::{client_of, start, view};
+use crate::table_logs::advice;
 use crate::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Postgres, Store, eventually, server_binary};
@@ -86,6 +87,17 @@ impl Shop {
         .await;
     }
 
+    /// Takes the advice in the status, with which the view and its sink give up their copies of the tables.
+    async fn follow_logs(&mut self, port: u16) {
+        let client = client_of(port).await;
+        let advised = advice(&client, "report_changes").await.unwrap();
+        assert!(advised.starts_with("upgrade view revenue, then reset its sink"), "{advised}");
+        client.execute_query("REFRESH QUERY revenue WITH (STATE = REBUILD);").await.unwrap();
+        client.reset_connector_stream("report", "").await.unwrap();
+        self.round(port).await;
+        assert_eq!(advice(&client, "report_changes").await, None);
+    }
+
     /// Checks that a table of the earlier release holds the changes that it has not applied.
     async fn check_hold(&self, port: u16) {
         let client = client_of(port).await;
@@ -111,6 +123,7 @@ async fn tables_and_connectors_survive_upgrade_and_rollback_of_a_data_directory(
         shop.round(server.port()).await;
     }
     shop.check_hold(server.port()).await;
+    shop.follow_logs(server.port()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

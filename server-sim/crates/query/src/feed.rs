@@ -60,6 +60,17 @@ impl Feed {
         *self.deferred() = Deferred::new(hold);
     }
 
+    pub fn hold(&mut self) -> &InputHold {
+        &self.deferred().hold
+    }
+
+    /// Ends a hold that keeps back a batch from before this time.
+    pub fn end_hold_before(&mut self, time_ms: u64) {
+        if self.deferred().has_batch_before(time_ms) {
+            self.hold().end();
+        }
+    }
+
     fn deferred(&mut self) -> &mut Deferred {
         match self {
             Feed::RoundRobin(Held { deferred, .. }) | Feed::TimeOrder(Held { deferred, .. }) => deferred,

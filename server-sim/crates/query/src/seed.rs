@@ -2,6 +2,7 @@
 
 use crate::engine::SqlError;
 use crate::failure::Failure;
+use crate::follow::Progress;
 use crate::journal::{Change, Entry, Journal};
 use crate::positions::Positions;
 use crate::recovery::Restorer;
@@ -23,6 +24,9 @@ pub struct Seed {
     pub positions: Positions,
     /// The positions of the statement that this one replaces. Errors in earlier records have been reported already.
     pub reported: Positions,
+    /// Internal. For each source, the number of uses of followed tables in the sources before it.
+    #[doc(hidden)]
+    pub earlier_uses: Vec<u8>,
 }
 
 impl Seed {
@@ -38,6 +42,7 @@ impl Seed {
             let _permit = standstill.step().await;
             journal.append(&Entry { changes, ..Entry::default() }).await
         };
+        let progress = self.progress().changes_since(&Progress::default());
         for (slot, view) in self.views {
             let prefix = KeyKind::State.key(&state_prefix(self.generation, slot));
             for page in view.pages {
@@ -48,7 +53,7 @@ impl Seed {
                 append(entries(&page).map(change).collect()).await?;
             }
         }
-        let mut changes = Vec::new();
+        let mut changes = Vec::from_iter(progress.into_iter().map(|(key, value)| Change { key, value }));
         let mut set = |key, value| changes.push(Change { key, value: Some(value) });
         for (shard, position @ (batch, offset)) in self.positions {
             set(KeyKind::Position.shard(shard), stored_number(batch));
@@ -60,6 +65,15 @@ impl Seed {
             }
         }
         append(changes).await.map(drop)
+    }
+
+    /// A copy continues the builds and the commits that its view has begun.
+    pub(crate) fn progress(&self) -> Progress {
+        let mut progress = Progress::default();
+        for (slot, view) in &self.views {
+            progress.include(&view.progress, self.earlier_uses.get(usize::from(*slot)).copied().unwrap_or(0));
+        }
+        progress
     }
 
     /// Restores the state entries into an operator.

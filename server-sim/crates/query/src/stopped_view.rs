@@ -95,7 +95,7 @@ impl StoppedView {
     /// The store failed.
     #[doc(hidden)]
     pub async fn log_position(&self, log: &dyn LogStore, shard: ShardId) -> Result<Option<Lsn>, Failure> {
-        if self.operator.lock().await.is_busy() {
+        if self.operator.lock().await.table().is_none_or(|table| table.has_unfinished_change()) {
             return Ok(None);
         } else if let Some(sent) = self.table.get(&KeyKind::Results.shard(shard)) {
             return Ok(last_stored(sent.clone()).map(|last| last + 1));

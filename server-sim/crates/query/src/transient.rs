@@ -5,6 +5,7 @@ use crate::counters;
 use crate::engine::{Operator, Output};
 use crate::failure::Failure;
 use crate::feed::Feed;
+use crate::follow::FollowedTable;
 use crate::input::Input;
 use crate::memory::{Holder, StateMemory, TRANSIENT_POOL};
 use crate::recovery::Restorer;
@@ -50,7 +51,12 @@ impl TransientQuery {
         sources: BTreeMap<ShardId, (Lsn, usize)>,
         operator: Box<dyn Operator>,
     ) -> Result<TransientQuery, Failure> {
-        TransientQuery::start(Input::new(log, sources, 0), operator, StateMemory::new(Holder::Query))
+        TransientQuery::start(
+            Input::new(log, sources, 0),
+            operator,
+            StateMemory::new(Holder::Query),
+            QueryStats::default(),
+        )
     }
 
     /// Like [`TransientQuery::open`], for a query that begins with the state and the positions of `seed`.
@@ -63,19 +69,36 @@ impl TransientQuery {
         operator: Box<dyn Operator>,
         seed: Seed,
     ) -> Result<TransientQuery, Failure> {
-        let mut input = Input::new(log, sources, 0);
+        TransientQuery::open_following(log, sources, operator, seed, Vec::new()).await
+    }
+
+    /// Internal. Like [`TransientQuery::open_seeded`], if the sources include the logs of tables.
+    ///
+    /// # Errors
+    /// As [`TransientQuery::open_seeded`].
+    #[doc(hidden)]
+    pub async fn open_following(
+        log: Arc<dyn LogStore>,
+        sources: BTreeMap<ShardId, (Lsn, usize)>,
+        operator: Box<dyn Operator>,
+        seed: Seed,
+        tables: Vec<FollowedTable>,
+    ) -> Result<TransientQuery, Failure> {
+        let (mut input, stats) = (Input::new(log, sources, 0), QueryStats::default());
         input.seek(&seed.positions);
+        input.follow(tables, seed.progress(), &stats).await?;
         let mut restorer = Restorer::new(operator, StateMemory::new(Holder::Query));
         if !seed.views.is_empty() {
             restorer = run_blocking(move || seed.restore(&mut restorer).map(|()| restorer)).await?;
         }
-        TransientQuery::start(input, restorer.operator, restorer.memory)
+        TransientQuery::start(input, restorer.operator, restorer.memory, stats)
     }
 
     fn start(
         mut input: Input,
         operator: Box<dyn Operator>,
         memory: StateMemory,
+        stats: QueryStats,
     ) -> Result<TransientQuery, Failure> {
         input.charge_to(&TRANSIENT_POOL);
         Ok(TransientQuery {
@@ -83,7 +106,7 @@ impl TransientQuery {
             input,
             operator: Some(operator),
             memory,
-            stats: QueryStats::default(),
+            stats,
             next_step: Instant::now(),
             deleted_source: Box::pin(pending()),
             deleted: None,
@@ -162,8 +185,9 @@ impl TransientQuery {
         if !self.is_busy() {
             return Ok(Vec::new());
         }
-        let operator = self.operator.take().ok_or_else(step_cancelled)?;
+        let mut operator = self.operator.take().ok_or_else(step_cancelled)?;
         let input = self.input.take(&*operator);
+        operator.observe_commit(self.input.is_open());
         let Computed { mut operator, read, mut step, .. } = compute(operator, input, Arc::default()).await?;
         self.input.adapt(read, &step);
         self.memory.resize(operator.held_bytes()).await?;
@@ -176,6 +200,7 @@ impl TransientQuery {
             step.dropped.extend(self.input.skip(shard, gap.from, gap.to));
         }
         counters::add(&mut self.stats.status(), read, step.results.len() as u64, step.dropped);
+        self.stats.status().positions.extend(self.input.next_batches());
         // During a backlog, a delay would not make the next step larger.
         self.next_step = if has_more || self.is_busy() { Instant::now() } else { Instant::now() + pace };
         self.input.release(

@@ -108,7 +108,7 @@ impl<'a, R: Read> ViewReads<'a, R> {
         }
         let is_ready = |read: &mut R| {
             let has_read = |(shard, lsn): &(ShardId, Lsn)| run.has_read(*shard, *lsn);
-            read.is_abandoned() || (!run.is_busy() && read.waits_for().iter().all(has_read))
+            read.is_abandoned() || (run.is_settled() && read.waits_for().iter().all(has_read))
         };
         let ready: Vec<R> = self.waiting.extract_if(.., is_ready).collect();
         for read in ready {

@@ -1,9 +1,9 @@
 //! Reads the state of a view from its journal, for a query that copies the view.
 
-use crate::lanes::Lane;
 use crate::failure::Failure;
 use crate::follow::Progress;
 use crate::journal::{Journal, Replay};
+use crate::lanes::Lane;
 use crate::memory::StateMemory;
 use crate::positions::Positions;
 use crate::recovery::JournalState;
@@ -49,7 +49,10 @@ impl ViewState {
             state => state?,
         };
         let JournalState { table, entries, memory, .. } = state;
-        let pages = Lane::Restore.unless_small(entries.bytes()).run(move || Ok(entries.into_pages(scaled(MAX_PAGE_BYTES)))).await?;
+        let pages = Lane::Restore
+            .unless_small(entries.bytes())
+            .run(move || Ok(entries.into_pages(scaled(MAX_PAGE_BYTES))))
+            .await?;
         Ok(ViewState { pages, positions: table.positions(), progress: Progress::of(&table), _memory: memory })
     }
 

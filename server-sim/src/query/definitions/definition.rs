@@ -1,5 +1,7 @@
 //! The stored definition of a query: its statement, sources, outputs and desired state.
 
+use super::change_log::ChangeLog;
+use super::followed::LogInput;
 use super::inputs::{Input, StreamInput, ViewCopy, context_sources, flatten, parse_stored, protected_names};
 use super::release::StoredRelease;
 use super::versions::fields::{SecondPlan, earliest_format};
@@ -52,6 +54,9 @@ pub struct Definition {
     /// Only in the stored form: the features of each of [`Definition::all_copies`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) view_features: Vec<FeatureNames>,
+    /// Only in the stored form: the log of each of them that is a followed table.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) view_logs: Vec<Option<LogInput>>,
     /// An effect of the last `CREATE` that its user may not expect, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
@@ -71,9 +76,21 @@ pub struct Definition {
     /// Whether that view is a table. Its statement is then a `CREATE TABLE`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::query) is_table: bool,
+    /// The change log of a table, while queries follow it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) change_log: Option<ChangeLog>,
+    /// Whether the stream of a table may have echoes of statements that the table has not read yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::query) has_echoes: bool,
     /// The option `HOLD_RECORDS`. The statement is stored without it, so that earlier releases can run the query.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holds_records: bool,
+    /// The numbers of dropped changes by reason, at the last `ALTER TABLE … CLEAR WARNINGS`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(in crate::query) cleared_rows: BTreeMap<String, u64>,
+    /// The time of the last `RESUME QUERY` with `SKIP_ERRORS`, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) errors_skipped_ms: Option<u64>,
     /// The dead-letter stream for records that fail, if configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<Target>,
@@ -125,7 +142,7 @@ pub struct Source {
     pub name: String,
     /// The stream id.
     pub stream: StreamId,
-    /// The first batch to read in each shard, unless the journal has a later position.
+    /// The first batch to read in each shard, unless the journal has a later position. Empty if only a followed table reads it.
     pub start: Vec<(ShardId, Lsn)>,
 }
 
@@ -173,6 +190,7 @@ impl Definition {
             second_plan: None,
             features: FeatureNames::new(),
             view_features: Vec::new(),
+            view_logs: Vec::new(),
             notice: None,
             sources: Vec::new(),
             inputs: Vec::new(),
@@ -180,7 +198,11 @@ impl Definition {
             result: Target { name: String::new(), stream: StreamId(0), made: None },
             is_view: false,
             is_table: false,
+            change_log: None,
+            has_echoes: false,
             holds_records: false,
+            cleared_rows: BTreeMap::new(),
+            errors_skipped_ms: None,
             dead_letters: None,
             journal: StreamId(0),
             protected_journal: None,
@@ -214,7 +236,9 @@ impl Definition {
     /// Returns the settings with which the statement must be planned.
     pub(in crate::query) fn plan_context(&self, engine: &dyn Engine) -> Result<Context, SqlError> {
         let mut context = self.context();
-        (context.generation, context.sources) = (self.generation, context_sources(engine, &self.inputs)?);
+        (context.generation, context.sources) =
+            (self.generation, context_sources(engine, &self.inputs, &self.features)?);
+        context.skips_errors_before_ms = self.skips_errors_before_ms();
         Ok(context)
     }
 
@@ -231,6 +255,16 @@ impl Definition {
             Input::Stream(StreamInput { name: source.name.clone(), start })
         };
         if self.inputs.is_empty() { self.sources.iter().map(stream).collect() } else { self.inputs.clone() }
+    }
+
+    /// Lists the names in the statement, and whether each is a view or a table rather than a stream.
+    pub(crate) fn named_sources(&self) -> Vec<(&str, bool)> {
+        if self.inputs.is_empty() {
+            return self.sources.iter().map(|source| (source.name.as_str(), false)).collect();
+        }
+        let streams =
+            self.inputs.iter().filter_map(Input::as_stream).map(|stream| (stream.name.as_str(), false));
+        streams.chain(self.copies().map(|view| (view.name.as_str(), true))).collect()
     }
 
     /// Lists the streams and tables whose rights give access to the rows of this query.
@@ -285,7 +319,9 @@ impl Definition {
 
     /// Whether a hidden stream belongs to this query.
     pub fn owns(&self, stream: &str) -> bool {
-        self.journal_name() == stream || (self.is_push() && self.result.name == stream)
+        self.journal_name() == stream
+            || self.change_log_name() == stream
+            || (self.is_push() && self.result.name == stream)
     }
 
     /// Returns the streams that the query writes to.

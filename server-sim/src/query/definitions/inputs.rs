@@ -1,5 +1,6 @@
-//! The stored meaning of the names after `FROM` and `JOIN`: streams, and views of which the query keeps its own copy.
+//! The stored meaning of the names after `FROM` and `JOIN`: streams, tables, and views of which the query keeps its own copy.
 
+use super::followed::{LogInput, follows_tables, initial_source, logs};
 use super::versions::fields::{SecondPlan, check_engine};
 use crate::store::{Lsn, ShardId};
 use hstream_query::engine::{Command, Context, Options, Query, Source, SqlError, Statement};
@@ -47,6 +48,9 @@ pub(crate) struct ViewCopy {
     pub(super) features: FeatureNames,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_table: bool,
+    /// Set if this is a table whose log the query follows. The definition stores it, like the features.
+    #[serde(skip)]
+    pub log: Option<LogInput>,
     pub generation: u16,
     /// The streams start at the positions that belong to the copied state.
     pub inputs: Vec<Input>,
@@ -85,6 +89,9 @@ impl Input {
     pub fn advance(&mut self, positions: &Positions) {
         match self {
             Input::Stream(stream) => stream.advance(positions),
+            Input::View(ViewCopy { log: Some(log), .. }) => {
+                log.start = positions.get(&log.shard).copied().unwrap_or_default().max(log.start);
+            }
             Input::View(view) => view.inputs.iter_mut().for_each(|input| input.advance(positions)),
         }
     }
@@ -118,11 +125,9 @@ impl ViewCopy {
             && self.inputs.iter().zip(&other.inputs).all(|(one, other)| one.is_same(other, engine))
     }
 
-    fn to_source(&self, engine: &dyn Engine, streams: &[&str]) -> Result<Source, SqlError> {
-        let mut context = self.context();
-        let (query, _) = parse_stored(engine, &self.sql, &context)?;
-        (context.generation, context.sources) = (self.generation, to_sources(engine, &self.inputs, streams)?);
-        Ok(Source::View { query, context })
+    /// Lists the streams that its statement names.
+    pub fn streams(&self) -> impl Iterator<Item = &StreamInput> {
+        self.inputs.iter().filter_map(Input::as_stream)
     }
 }
 
@@ -160,10 +165,16 @@ pub(crate) fn protected_names(inputs: &[Input]) -> Vec<&str> {
 /// Returns the earliest record that any use needs from each shard.
 pub(crate) fn earliest_starts(inputs: &[Input]) -> Positions {
     let mut earliest = Positions::new();
-    for stream in flatten(inputs).into_iter().filter_map(Input::as_stream) {
-        for &(shard, batch, offset) in &stream.start {
-            let start = earliest.entry(shard).or_insert((batch, offset));
-            *start = (*start).min((batch, offset));
+    for input in inputs {
+        let starts = match input {
+            Input::Stream(stream) => {
+                stream.start.iter().map(|(shard, batch, offset)| (*shard, (*batch, *offset))).collect()
+            }
+            Input::View(ViewCopy { log: Some(log), .. }) => Positions::from([(log.shard, log.start)]),
+            Input::View(view) => earliest_starts(&view.inputs),
+        };
+        for (shard, start) in starts {
+            earliest.entry(shard).and_modify(|known| *known = start.min(*known)).or_insert(start);
         }
     }
     earliest
@@ -173,22 +184,57 @@ pub(crate) fn earliest_starts(inputs: &[Input]) -> Positions {
 ///
 /// # Errors
 /// The statement of a view cannot be parsed.
-pub(crate) fn context_sources(engine: &dyn Engine, inputs: &[Input]) -> Result<Vec<Source>, SqlError> {
-    match inputs.iter().any(|input| input.as_view().is_some()) {
-        true => to_sources(engine, inputs, &stream_names(inputs)),
-        false => Ok(Vec::new()),
+pub(crate) fn context_sources(
+    engine: &dyn Engine,
+    inputs: &[Input],
+    features: &FeatureNames,
+) -> Result<Vec<Source>, SqlError> {
+    if inputs.iter().all(|input| input.as_view().is_none()) {
+        return Ok(Vec::new());
     }
+    let logs = logs(inputs);
+    let names = stream_names(inputs).into_iter().chain(logs.iter().map(|log| log.name.as_str())).collect();
+    SourceBuilder { engine, names, uses: 0 }.sources(inputs, features)
 }
 
-fn to_sources(engine: &dyn Engine, inputs: &[Input], streams: &[&str]) -> Result<Vec<Source>, SqlError> {
-    let source = |input: &Input| match input {
-        Input::Stream(StreamInput { name, start }) => {
-            let index = streams.iter().position(|stream| stream == name).unwrap_or_default();
-            Ok(Source::Stream { index, start: start.clone() })
+struct SourceBuilder<'a> {
+    engine: &'a dyn Engine,
+    /// The streams and the logs, by their index.
+    names: Vec<&'a str>,
+    /// The uses of followed tables so far.
+    uses: usize,
+}
+
+impl SourceBuilder<'_> {
+    /// A statement is checked before its tables have logs. These then share an index that no stream has.
+    fn index(&self, name: Option<&str>) -> usize {
+        self.names.iter().position(|known| Some(*known) == name).unwrap_or(self.names.len())
+    }
+
+    fn sources(&mut self, inputs: &[Input], features: &FeatureNames) -> Result<Vec<Source>, SqlError> {
+        let source = |input: &Input| match input {
+            Input::Stream(StreamInput { name, start }) => {
+                Ok(Source::Stream { index: self.index(Some(name)), start: start.clone() })
+            }
+            Input::View(view) => self.view(view, view.is_table && follows_tables(features)),
+        };
+        inputs.iter().map(source).collect()
+    }
+
+    fn view(&mut self, view: &ViewCopy, is_followed: bool) -> Result<Source, SqlError> {
+        let mut context = view.context();
+        let (query, _) = parse_stored(self.engine, &view.sql, &context)?;
+        (context.generation, context.sources) =
+            (view.generation, self.sources(&view.inputs, &view.features)?);
+        if !is_followed {
+            return Ok(Source::View { query, context });
         }
-        Input::View(view) => view.to_source(engine, streams),
-    };
-    inputs.iter().map(source).collect()
+        let (index, initial) =
+            (self.index(view.log.as_ref().map(|log| log.name.as_str())), initial_source(self.uses));
+        self.uses += 1;
+        let start = view.log.iter().map(|log| (log.shard, log.start.0, log.start.1)).collect();
+        Ok(Source::TableLog { index, start, initial, query, context })
+    }
 }
 
 /// Parses the stored statement of a query, and returns its `SELECT` and options. Names lack the query's namespace.

@@ -1,8 +1,8 @@
-//! The hold of a query whose definition is not stored yet.
+//! The hold of a query whose definition is not stored yet, or is never stored.
 //!
-//! A new view starts at the position of its table. Copying the table can take minutes, in which the table's own hold moves on.
+//! A new query starts at the positions of its views. Copying them can take minutes, in which their own holds move on.
 
-use crate::store::{StoreError, now_ms};
+use crate::store::{Lsn, ShardId, StoreError, now_ms};
 use crate::stream::StreamId;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,16 +12,23 @@ pub(crate) const PENDING_HOLDS: &str = "query/hold/";
 /// The hold of a node that has crashed ends after this time, which exceeds the timeouts for filling a journal.
 const EXPIRES_AFTER_MS: u64 = 900_000;
 
-/// Holds all records of some streams, while a query is created or replaced.
+/// Holds records of some streams while a query is created or replaced, or while a transient query runs.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PendingHold {
     pub streams: Vec<StreamId>,
     /// The node that runs the statement.
     pub node: u32,
     pub created_ms: u64,
+    /// The first held batch of each shard. A shard without an entry is held whole.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub positions: Vec<(ShardId, Lsn)>,
 }
 
 impl PendingHold {
+    pub fn new(streams: Vec<StreamId>, node: u32) -> PendingHold {
+        PendingHold { streams, node, created_ms: now_ms(), positions: Vec::new() }
+    }
+
     pub fn key(query: &str) -> String {
         format!("{PENDING_HOLDS}{query}")
     }

@@ -210,6 +210,10 @@ impl Report {
             return Some(format!("waits: {what}"));
         }
         let has_failed = matches!(self.task.activity, Activity::Failed | Activity::Stranded);
-        self.task.why.clone().filter(|_| has_failed).or_else(|| Some(self.full.as_ref()?.describe("the table")))
+        self.task
+            .why
+            .clone()
+            .filter(|_| has_failed)
+            .or_else(|| Some(self.full.as_ref()?.describe("the table")))
     }
 }

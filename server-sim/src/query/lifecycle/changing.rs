@@ -56,6 +56,14 @@ impl Queries {
     /// [`Class::QueryNotFound`]; [`Class::StreamNotFound`] if the records of a source are gone, or if the result
     /// stream is missing and cannot be created; store errors.
     pub async fn resume(&self, id: &str) -> Result<()> {
+        self.resume_skipping(id, 0).await
+    }
+
+    /// Like [`Queries::resume`]. A strict query does not stop again for rows that were appended before this time.
+    ///
+    /// # Errors
+    /// As [`Queries::resume`].
+    pub async fn resume_skipping(&self, id: &str, before_ms: u64) -> Result<()> {
         self.context.engine()?;
         self.manager.find(id).await?;
         let query = self.manager.entry(id);
@@ -74,6 +82,7 @@ impl Queries {
             (stored.result, stored.dead_letters) = (definition.result, definition.dead_letters);
             stored.intent.want(DesiredState::Running);
             stored.terminated = false;
+            stored.skip_errors_before(before_ms);
             Ok(())
         });
         let changed = change.await?;
@@ -88,7 +97,7 @@ impl Queries {
         streams.catch_up().await?;
         let Some(source) = definition.sources.iter().find(|source| streams.by_id(source.stream).is_none())
         else {
-            return Ok(());
+            return self.check_tables_exist(definition);
         };
         let text = format!(
             "stream {}, the source of query {}, was deleted; give the query a new source with CREATE OR REPLACE, or drop it",

@@ -7,7 +7,7 @@ use crate::query::definitions::report::GONE;
 use crate::query::definitions::statement::{NewStatement, refused};
 use crate::query::running::manager::Queries;
 use hstream_query::Engine;
-use hstream_query::internal::Replacement;
+use hstream_query::internal::{Replacement, StatePolicy};
 
 const GROUPS_DISCARDED: &str = "the new statement groups rows differently, so the query has discarded its groups and counts only new records";
 const GROUPS_KEPT: &str = "the source no longer has all records that the view has counted, so the view keeps its groups \
@@ -16,10 +16,12 @@ const RECORDS_MISSING: &str = "the view was rebuilt, but its source no longer ha
                                counts only the remaining ones";
 const STATE_DISCARDED: &str = "the statement or one of its views has changed, so the query has discarded its state; it starts \
                                from the current rows of its views and from the unread records of its streams";
+const DISCARDED_ON_REQUEST: &str = "the query has discarded its state; it starts from the current rows of its tables and views, and \
+                                    from the unread records of its streams";
 const TYPES_CHANGED: &str = "the declared columns of a source have changed, so the query has discarded its state and counts only \
                              new records";
-const PLAN_KEPT: &str = "the query keeps its state, and with it the plan of an earlier release; to get the current plan, \
-                               drop the query and create it again";
+pub(super) const PLAN_KEPT: &str = "the query keeps its state, and with it the plan of an earlier release; to get the current plan, \
+                               drop the query and create it again, or add WITH (STATE = DISCARD)";
 
 /// The effect of a replacement on the state of its query.
 #[derive(Debug, Clone)]
@@ -41,18 +43,31 @@ impl Queries {
         after: &mut Definition,
         new: &NewStatement,
     ) -> Result<Continuation> {
+        let policy = new.server_options.state;
+        if policy == Some(StatePolicy::Discard) {
+            return Ok(Continuation::Reset { notice: Some(DISCARDED_ON_REQUEST.to_owned()) });
+        }
         let chosen = self.continuation_as(before, after, new).await;
         if !matches!(chosen, Ok(Continuation::Resume { .. }))
             && let Some(kept) = self.with_plan_of(before, after)
             && let Ok(Continuation::Resume { notice: None }) = self.continuation_as(before, &kept, new).await
         {
-            if self.can_rebuild(before, after).await? {
+            let is_harmless = policy == Some(StatePolicy::Rebuild) || !self.has_stateful_readers(before);
+            if (after.is_function_of_tables() && is_harmless) || self.can_rebuild(before, after).await? {
                 return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
             }
             *after = kept;
             return Ok(Continuation::Resume { notice: Some(PLAN_KEPT.to_owned()) });
         }
         chosen
+    }
+
+    /// Whether a query that reads a view would lose state or repeat results, if its own statement were repeated after a rebuild.
+    fn has_stateful_readers(&self, view: &Definition) -> bool {
+        let catalog = self.context.catalog.read();
+        let mut readers =
+            catalog.definitions().filter(|one| one.all_copies().any(|copy| copy.task == view.task));
+        readers.any(|reader| !reader.is_function_of_tables())
     }
 
     async fn continuation_as(
@@ -146,7 +161,7 @@ impl Queries {
     }
 
     /// Whether a view can count the same records again, without another effect. A join with a view would find other rows now.
-    async fn can_rebuild(&self, before: &Definition, after: &Definition) -> Result<bool> {
+    pub(super) async fn can_rebuild(&self, before: &Definition, after: &Definition) -> Result<bool> {
         let (old_inputs, new_inputs) = (before.inputs(), after.inputs());
         let known = known_streams(&old_inputs, &new_inputs);
         let has_same_streams = known.len() == old_inputs.len() && known.len() == new_inputs.len();
@@ -161,7 +176,7 @@ impl Queries {
         // The live report is empty while the query restores its state.
         let stored = self.context.catalog.read().report(&query.id).map(|report| (**report).clone());
         let reports = [self.report_of(&query.id), stored.unwrap_or_default()];
-        let (log, starts) = (&self.context.records, start_positions(&query.sources));
+        let (log, starts) = (&self.context.journals, start_positions(&query.read_sources()));
         log.catch_up(&Vec::from_iter(starts.keys().copied())).await?;
         let is_behind = starts.iter().any(|(shard, (start, _))| {
             let positions = reports.iter().flat_map(|report| &report.positions);

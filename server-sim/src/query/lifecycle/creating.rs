@@ -5,7 +5,7 @@
 //! of its views is in its journal before the definition is written. The module of [`Streams`]
 //! explains the race with deleting a source on another node.
 
-use super::seeding::{seed_of, write_seed};
+use super::seeding::write_seed;
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
@@ -68,6 +68,7 @@ impl Queries {
             self.manager.forget(&query);
             return Err(error);
         }
+        self.await_short_build(&new.id).await;
         self.get(&new.id).await
     }
 
@@ -108,7 +109,7 @@ impl Queries {
         definition.result.made = (read.into == QueryTarget::NewStream).then(|| made_as(&read.options));
         definition.is_view = read.into == QueryTarget::View;
         definition.check_create(caller)?;
-        definition.set_hold(caller, read.holds_records, None)?;
+        definition.set_hold(caller, read.server_options.holds_records, None)?;
         definition.belongs_to(caller);
         match read.into {
             // One shard keeps the rows in order.
@@ -132,9 +133,12 @@ impl Queries {
                     return Err(ServerError::new(Class::StreamNotFound, read.result));
                 };
                 definition.result.stream = stream.id;
+                self.require_deletions(&mut definition)?;
             }
         }
         self.check_cycle(&definition)?;
+        self.open_logs(&mut resolved, &definition.features).await?;
+        resolved.store_in(&mut definition);
         self.begin_pending_hold(&definition).await?;
         let views = self.load_views(&mut resolved).await?;
         self.start_streams(&mut resolved, read.options.from_earliest, &[]).await?;
@@ -149,7 +153,7 @@ impl Queries {
         let written = async {
             self.create_journal(&mut definition).await?;
             if !views.is_empty() {
-                write_seed(&self.context, &claim, &definition, seed_of(&resolved, views)).await?;
+                write_seed(&self.context, &claim, &definition, resolved.seed(views)).await?;
             }
             self.context.write(&claim, &definition).await?;
             self.confirm(&definition).await
@@ -266,6 +270,14 @@ impl Queries {
         }
         self.context.catalog.catch_up().await?;
         self.context.confirm_copies(&Vec::from_iter(definition.copies().cloned())).await?;
+        for log in definition.followed_logs() {
+            if !self.context.streams.confirm(&log.name, log.stream).await? {
+                return Err(ServerError::new(
+                    Class::ServerNotAvailable,
+                    "a table has just closed its change log; try again",
+                ));
+            }
+        }
         if definition.is_view {
             self.check_view(definition)?;
         }

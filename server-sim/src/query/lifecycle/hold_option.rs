@@ -6,7 +6,7 @@ use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::pending_holds::PendingHold;
 use crate::query::definitions::statement::refused;
 use crate::query::running::manager::Queries;
-use crate::store::{Expect, now_ms};
+use crate::store::Expect;
 
 impl Definition {
     /// Sets the option, or keeps it for `None`. `before` is the definition that this one replaces.
@@ -81,7 +81,7 @@ impl Queries {
         self.prepare_holds(query).await?;
         let streams = self.context.held_streams(query);
         if !streams.is_empty() && query.own_stream().is_none() {
-            let hold = PendingHold { streams, node: self.context.ownership.me().0, created_ms: now_ms() };
+            let hold = PendingHold::new(streams, self.context.ownership.me().0);
             self.context.catalog.put(&PendingHold::key(&query.id), hold.encode()?, Expect::Any).await?;
         }
         Ok(())

@@ -190,7 +190,9 @@ impl PushResults {
 
     /// Returns the warnings about dropped rows and missing fields.
     pub fn warnings(&self) -> Vec<QueryWarning> {
-        about_query(&self.queries.report_with_losses(&self.definition))
+        let mut warnings = about_query(&self.queries.report_with_losses(&self.definition));
+        warnings.extend(self.queries.table_warnings(&self.definition));
+        warnings
     }
 
     /// Waits until the warnings differ from `known`, and returns them.

@@ -4,7 +4,7 @@
 //! state when a pipeline changes, and an empty journal when a view is rebuilt.
 
 use super::continuation::Continuation;
-use super::seeding::{copy_journal, copy_journal_without_state, seed_of, write_seed};
+use super::seeding::{copy_journal, copy_journal_without_state, write_seed};
 use crate::auth::Principal;
 use crate::cluster::ownership::Claim;
 use crate::error::Result;
@@ -38,14 +38,21 @@ impl Queries {
         let mut resolved = self.resolve(caller, &statement.query, statement.context.rules()).await?;
         resolved.store_in(&mut after);
         let plan_notice = self.choose_plan(&mut after, resolved.schemas(&statement.namespace))?;
+        self.require_deletions(&mut after)?;
         after.dead_letters = self.dead_letters(caller, &statement).await?;
         after.check_create(caller)?;
-        after.set_hold(caller, statement.holds_records, Some(&before))?;
-        after.belongs_to(caller);
+        after.set_hold(caller, statement.server_options.holds_records, Some(&before))?;
+        if !statement.is_refresh {
+            after.belongs_to(caller);
+        }
         after.terminated = false;
         let continuation = self.continuation(&before, &mut after, &statement).await?;
+        let continuation =
+            self.with_policy(continuation, statement.server_options.state, &before, &after).await?;
         self.renew_targets(&mut after).await?;
         self.check_cycle(&after)?;
+        self.open_logs(&mut resolved, &after.features).await?;
+        resolved.store_in(&mut after);
         self.begin_pending_hold(&after).await?;
         let (mut kept, mut views) = (before.inputs(), BTreeMap::new());
         let notice = match continuation {
@@ -115,7 +122,7 @@ impl Queries {
             }
             self.create_journal(after).await?;
             if !views.is_empty() {
-                write_seed(context, claim, after, seed_of(&resolved, views)).await?;
+                write_seed(context, claim, after, resolved.seed(views)).await?;
             }
         } else if after.generation != before.generation {
             self.create_journal(after).await?;
@@ -133,7 +140,7 @@ impl Queries {
                 }
             }
             resolved.store_in(after);
-            let mut seed = seed_of(&resolved, views);
+            let mut seed = resolved.seed(views);
             seed.reported = positions;
             write_seed(context, claim, after, seed).await?;
         } else if after.needs_protected_journal() {

@@ -5,23 +5,13 @@
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
-use crate::query::definitions::inputs::earliest_starts;
-use crate::query::planning::resolving::Resolved;
 use crate::query::running::context::QueryContext;
-use hstream_query::{Failure, Positions, QueryStats, Seed, ViewState};
-use std::collections::BTreeMap;
+use hstream_query::{Failure, Positions, QueryStats, Seed};
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// Maximum time for one copy. Two of them take less than the age at which a journal without a query is removed.
 const COPY_TIMEOUT: Duration = Duration::from_secs(280);
-
-/// Returns the initial state of a query whose start positions are chosen.
-pub(crate) fn seed_of(resolved: &Resolved, views: BTreeMap<u8, ViewState>) -> Seed {
-    let mut seed = Seed::default();
-    (seed.views, seed.positions) = (views, earliest_starts(&resolved.inputs));
-    seed
-}
 
 /// Appends the initial state to the new journal of a query.
 pub(crate) async fn write_seed(

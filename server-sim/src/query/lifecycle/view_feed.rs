@@ -8,15 +8,15 @@ use crate::query::definitions::statement::{NewQuery, refused};
 use crate::query::running::manager::Queries;
 use crate::task::{Activity, DesiredState};
 use hstream_connectors::view_feed::CHANGE_COLUMN;
+use hstream_query::internal::feature;
 
 /// The constant key of a view that has only one row.
 const SINGLE_ROW_KEY: &str = "_hstream_row";
 
 impl Definition {
     /// Returns the query's copy of a view, if the query is a feed of that view.
-    fn fed_view(&self, view: &str) -> Option<&ViewCopy> {
-        let is_feed = !self.is_view && self.result.name == self.id && self.sql.contains(CHANGE_COLUMN);
-        self.copies().find(|copy| is_feed && copy.name == view)
+    pub(super) fn fed_view(&self, view: &str) -> Option<&ViewCopy> {
+        self.copies().find(|copy| self.is_feed() && copy.name == view)
     }
 }
 
@@ -48,10 +48,39 @@ impl Queries {
     /// # Errors
     /// As [`Queries::feed_key`].
     pub async fn new_feed(&self, caller: &Principal, feed: &str, view: &str) -> Result<NewQuery> {
+        self.new_keyed_feed(caller, feed, view, &[]).await
+    }
+
+    /// Returns the option for a sink with this key, with a leading comma. It is empty while a node lacks the option.
+    fn change_key_option(&self, key: &[String]) -> String {
+        let is_supported = !self.common_features(&[feature::CHANGE_KEY.0.to_owned()].into()).is_empty();
+        if key.is_empty() || key == [SINGLE_ROW_KEY] || !is_supported {
+            return String::new();
+        }
+        let mut columns: Vec<String> =
+            key.iter().map(|name| format!("'{}'", name.replace('\'', "''"))).collect();
+        columns.sort();
+        format!(", CHANGE_KEY = [{}]", columns.join(", "))
+    }
+
+    /// Whether a feed lacks the option that a new one would get for this key.
+    pub(crate) async fn feed_has_other_key(&self, feed: &str, key: &[String]) -> bool {
+        self.manager.find(feed).await.is_ok_and(|query| !query.sql.contains(&self.change_key_option(key)))
+    }
+
+    /// Like [`Queries::new_feed`], for a sink that keeps one row for each value of `key`.
+    pub(crate) async fn new_keyed_feed(
+        &self,
+        caller: &Principal,
+        feed: &str,
+        view: &str,
+        key: &[String],
+    ) -> Result<NewQuery> {
+        let change_key = self.change_key_option(key);
         let is_single = self.feed_key(caller, view).await?.is_some_and(|key| key == [SINGLE_ROW_KEY]);
         let constant = if is_single { format!(", 1 AS {SINGLE_ROW_KEY}") } else { String::new() };
         let sql = format!(
-            "CREATE STREAM `{feed}` AS SELECT *{constant} FROM `{view}` WITH (CHANGE_COLUMN = {CHANGE_COLUMN});"
+            "CREATE STREAM `{feed}` AS SELECT *{constant} FROM `{view}` WITH (CHANGE_COLUMN = {CHANGE_COLUMN}{change_key});"
         );
         // The statement needs the latest dialect, whatever the node's default is.
         let (namespace, parameters, default_dialect) = (String::new(), String::new(), None);
@@ -75,6 +104,9 @@ impl Queries {
             return Some(format!(
                 "view {view} was {change}, and the sink has its previous definition; reset the sink"
             ));
+        }
+        if let Some(waiting) = self.stopped_tables(query).into_iter().next() {
+            return Some(waiting.message);
         }
         if query.intent.wanted != DesiredState::Running {
             return Some(format!("query {feed} is stopped, so no changes arrive; run RESUME QUERY {feed}"));

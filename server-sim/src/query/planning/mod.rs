@@ -1,6 +1,7 @@
 //! Turns the text of a statement into a checked plan: its versions, its names and their columns.
 
 pub(super) mod dialects;
+pub(super) mod following;
 pub(super) mod nodes;
 pub(super) mod plans;
 pub(super) mod resolving;

@@ -6,6 +6,7 @@
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, Source};
+use crate::query::definitions::followed::uses;
 use crate::query::definitions::inputs::{
     Input, Schemas, StreamInput, context_sources, earliest_starts, flatten, stream_names,
 };
@@ -14,7 +15,8 @@ use crate::query::running::manager::Queries;
 use crate::store::FIRST_LSN;
 use crate::stream::{Stream, StreamId};
 use hstream_query::engine::{Context, Query, SqlError};
-use hstream_query::internal::Rules;
+use hstream_query::internal::{FeatureNames, Rules};
+use hstream_query::{Seed, ViewState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -66,6 +68,15 @@ impl Resolved {
     /// Enters the streams and views in a definition, with their current start positions.
     pub fn store_in(&self, definition: &mut Definition) {
         definition.set_inputs(self.sources(), &self.inputs);
+    }
+
+    /// Returns the initial state of the query, once its start positions are chosen.
+    pub fn seed(&self, views: BTreeMap<u8, ViewState>) -> Seed {
+        let mut seed = Seed::default();
+        (seed.views, seed.positions) = (views, earliest_starts(&self.inputs));
+        let earlier = (0..self.inputs.len()).filter_map(|slot| self.inputs.get(..slot));
+        seed.earlier_uses = earlier.map(|inputs| uses(inputs).count() as u8).collect();
+        seed
     }
 
     fn check_limits(&self) -> Result<()> {
@@ -132,6 +143,7 @@ impl Queries {
                 format!("{name} is a {kind}, and a continuous query of SQL dialect 1 reads only streams");
             return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
         }
+        self.check_tables_exist(view)?;
         let Some(source) = self.context.deleted_source(&view.sources) else { return Ok(()) };
         let text = format!(
             "stream {}, a source of view {name}, was deleted; give the view a new source with CREATE OR REPLACE VIEW",
@@ -198,15 +210,16 @@ impl Queries {
         if is_continuous {
             context.features = self.common_features(&context.features);
         }
+        let followed = if is_continuous { context.features.clone() } else { FeatureNames::new() };
         context.sources =
-            context_sources(engine, &resolved.inputs).map_err(|error| self.sql_error(&error))?;
+            context_sources(engine, &resolved.inputs, &followed).map_err(|error| self.sql_error(&error))?;
         let mut plan = engine.describe_plan(query, &context).map_err(|error| self.sql_error(&error))?;
         if is_continuous {
             plan.extend(
                 engine
                     .copied_columns(query, &context)
                     .into_iter()
-                    .map(|(view, columns)| self.describe_copy(&view, columns)),
+                    .map(|(view, columns)| self.describe_copy(&view, columns, &followed)),
             );
         }
         let mut warnings = if is_continuous { engine.warnings(query, &context) } else { Vec::new() };
@@ -225,6 +238,17 @@ impl Queries {
 
     /// Returns the warning for a view that starts after stored records of the streams that it names.
     pub(in crate::query) fn skipped_records(&self, inputs: &[Input]) -> Option<String> {
+        let names = self.skipping_streams(inputs);
+        (!names.is_empty()).then(|| {
+            format!(
+                "the view ignores the records that were already in {}; to include them, drop the view and create it WITH (START = EARLIEST)",
+                names.join(" and ")
+            )
+        })
+    }
+
+    /// Lists the streams that have records before the start of a query.
+    pub(in crate::query) fn skipping_streams<'i>(&self, inputs: &'i [Input]) -> Vec<&'i str> {
         let log = &self.context.records;
         let skipping = inputs.iter().filter_map(Input::as_stream).filter(|stream| {
             stream
@@ -232,12 +256,6 @@ impl Queries {
                 .iter()
                 .any(|(shard, start, _)| log.trim_point(*shard).is_ok_and(|first| first < *start))
         });
-        let names: Vec<&str> = skipping.map(|stream| stream.name.as_str()).collect();
-        (!names.is_empty()).then(|| {
-            format!(
-                "the view ignores the records that were already in {}; to include them, drop the view and create it WITH (START = EARLIEST)",
-                names.join(" and ")
-            )
-        })
+        skipping.map(|stream| stream.name.as_str()).collect()
     }
 }

@@ -1,13 +1,14 @@
 //! Copies views into the queries that read them, and relates those queries to later changes of the views.
 //!
-//! A query maintains its copy from the streams behind the view, so it does not depend on the view's own query. The copy keeps
+//! A query maintains its copy from the streams and tables behind the view, so it does not depend on the view's own query. The copy keeps
 //! its definition when the view is replaced. Users learn of that: a stored query causes a warning and prevents `DROP VIEW`, and a
 //! push query ends with an error.
 
 use super::resolving::Resolved;
 use crate::auth::Principal;
 use crate::error::{Class, Code, Result, ServerError};
-use crate::query::definitions::definition::Definition;
+use crate::query::definitions::definition::{Definition, start_positions};
+use crate::query::definitions::followed::follows_tables;
 use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
 use crate::query::definitions::statement::{invalid_sql, refused};
 use crate::query::running::context::QueryContext;
@@ -15,11 +16,12 @@ use crate::query::running::manager::Queries;
 use crate::store::{Lsn, ShardId};
 use crate::task::DesiredState;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::FeatureNames;
 use hstream_query::{Failure, ViewState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 /// Maximum wait for running views to process earlier appends. After that, the new query processes the rest itself.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,9 +29,11 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_LOAD_ATTEMPTS: u32 = 5;
 /// Maximum queries that a message names.
 const MAX_LISTED_QUERIES: usize = 5;
+/// The start of the last part of a warning, which `CASCADE` makes obsolete.
+pub(crate) const OUTDATED_READERS: &str = "the previous definition of";
 
 impl Queries {
-    /// Reads the state of each view, and moves the starts of its streams to the matching positions.
+    /// Reads the state of each view, and moves its starts to the matching positions. A followed table starts at its last commit.
     ///
     /// The caller must then use [`QueryContext::confirm_copies`], because a view may be replaced meanwhile.
     pub(in crate::query) async fn load_views(
@@ -38,10 +42,13 @@ impl Queries {
     ) -> Result<BTreeMap<u8, ViewState>> {
         let (mut states, deadline) = (BTreeMap::new(), Instant::now() + CATCH_UP_TIMEOUT);
         for (slot, view) in &resolved.views {
-            let state = self.load_view(view, deadline).await.map_err(|failure| not_copied(view, failure))?;
-            if let Some(input) = resolved.inputs.get_mut(usize::from(*slot)) {
-                input.advance(state.positions());
+            let Some(input) = resolved.inputs.get_mut(usize::from(*slot)) else { continue };
+            if let Input::View(ViewCopy { log: Some(log), .. }) = input {
+                self.start_after_last_commit(log).await?;
+                continue;
             }
+            let state = self.load_view(view, deadline).await.map_err(|failure| not_copied(view, failure))?;
+            input.advance(state.positions());
             states.insert(*slot, state);
         }
         Ok(states)
@@ -50,14 +57,15 @@ impl Queries {
     async fn load_view(&self, view: &Definition, deadline: Instant) -> Result<ViewState, Failure> {
         let (log, journal) = (&self.context.journals, self.context.journal_of(view)?);
         let mut awaited: Vec<(ShardId, Lsn)> = Vec::new();
-        if view.intent.wanted == DesiredState::Running && !self.has_failed(view) {
-            let starts: BTreeMap<ShardId, Lsn> =
-                view.sources.iter().flat_map(|one| one.start.clone()).collect();
-            log.catch_up(&Vec::from_iter(starts.keys().copied())).await?;
-            for (shard, start) in starts {
-                let tail = log.tail(shard)?;
-                awaited.extend((tail >= start).then_some((shard, tail)));
-            }
+        if view.intent.wanted == DesiredState::Running
+            && !self.has_failed(view)
+            && self.report_of(&view.id).build.is_none()
+            && let Ok(Ok(current)) = timeout_at(deadline, self.awaited_by(view)).await
+        {
+            let starts = start_positions(&view.read_sources());
+            let is_new =
+                |(shard, last): &(ShardId, Lsn)| starts.get(shard).is_some_and(|start| *last >= start.0);
+            awaited.extend(current.batches.into_iter().filter(is_new));
         }
         let mut attempts = 1;
         loop {
@@ -69,7 +77,12 @@ impl Queries {
     }
 
     /// Returns the line of `EXPLAIN` for the copy of a view with these columns, or with all.
-    pub(super) fn describe_copy(&self, name: &str, columns: Option<Vec<String>>) -> String {
+    pub(super) fn describe_copy(
+        &self,
+        name: &str,
+        columns: Option<Vec<String>>,
+        features: &FeatureNames,
+    ) -> String {
         let view = self.context.catalog.read().view(name).cloned();
         let kind = if view.as_ref().is_some_and(|view| view.is_table) { "table" } else { "view" };
         let columns = match columns {
@@ -77,6 +90,9 @@ impl Queries {
             Some(columns) if columns.is_empty() => "only its key".to_owned(),
             Some(columns) => format!("the columns {}", columns.join(", ")),
         };
+        if kind == "table" && follows_tables(features) {
+            return format!("\nFollows the table {name} with {columns}, without a copy.");
+        }
         let size = view.map(|view| self.report_of(&view.id).held_bytes.div_ceil(1 << 10));
         let size = size.map(|size| format!(" The {kind} holds {size} KiB now.")).unwrap_or_default();
         format!("\nCopies the {kind} {name} with {columns}.{size}")
@@ -96,13 +112,21 @@ impl Queries {
     }
 
     /// Returns the warning for a replaced view whose readers keep an earlier definition.
-    pub(in crate::query) fn outdated_readers(&self, caller: &Principal, view: &Definition) -> Option<String> {
+    pub(crate) fn outdated_readers(&self, caller: &Principal, view: &Definition) -> Option<String> {
         let (name, current) = (&view.result.name, view.is_view.then(|| view.to_copy())?);
         let engine = self.context.engine.as_deref()?;
-        let readers = query_list(caller, &self.readers_of(name, |_, copy| !copy.is_same(&current, engine)))?;
+        let readers = query_list(
+            caller,
+            &self.readers_of(name, |reader, copy| {
+                !copy.is_same(&current, engine) && !self.context.is_unaffected(reader, copy, view)
+            }),
+        )?;
         let noun = if view.is_table { "table" } else { "view" };
         Some(format!(
-            "the previous definition of {noun} {name} is still used by {readers}; replace each reader, or create it again"
+            "{OUTDATED_READERS} {noun} {name} is still used by {readers}; replace each reader, or create it again, or run \
+             REFRESH {} {} WITH (CASCADE = TRUE)",
+            noun.to_uppercase(),
+            hstream_query::internal::quoted_name(name)
         ))
     }
 

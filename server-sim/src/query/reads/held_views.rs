@@ -2,6 +2,7 @@
 
 use crate::error::Result;
 use crate::query::definitions::definition::{Definition, Source};
+use crate::query::running::followed_tables::Awaited;
 use crate::query::running::manager::Queries;
 use crate::store::{LogStore, Lsn, ShardId};
 use hstream_query::internal::HoldGuard;
@@ -50,10 +51,15 @@ impl Queries {
     /// # Errors
     /// Store errors.
     pub async fn hold_views(&self, views: &[Arc<Definition>]) -> Result<HeldViews> {
-        let log = self.context.records.clone();
-        let shards: Vec<ShardId> =
-            views.iter().flat_map(|view| &view.sources).flat_map(Source::shards).collect();
-        log.catch_up(&shards).await?;
+        let log = self.context.journals.clone();
+        let tables = BTreeMap::from_iter(views.iter().flat_map(|view| self.context.tables_of(view)));
+        let shards: Vec<ShardId> = views
+            .iter()
+            .chain(tables.values())
+            .flat_map(|view| &view.sources)
+            .flat_map(Source::shards)
+            .collect();
+        log.catch_up(&Vec::from_iter(shards.iter().chain(tables.keys()).copied())).await?;
         // The order of names prevents a deadlock between two statements.
         let queries: BTreeMap<_, _> =
             views.iter().filter_map(|view| Some((view.id.clone(), self.manager.known(&view.id)?))).collect();
@@ -62,8 +68,18 @@ impl Queries {
             guards.push(query.hold.begin().await);
         }
         // All views have stopped taking batches, so none has passed these tails.
-        let tails: Tails =
+        let mut tails: Tails =
             shards.into_iter().filter_map(|shard| Some((shard, log.tail(shard).ok()?))).collect();
+        guards.iter().for_each(|guard| guard.allow(&tails));
+        // A log has its limit once its table has reached those tails. A held table adds no later commit.
+        for view in views {
+            let Awaited { batches, is_stale } = self.awaited_at(view, &tails).await?;
+            // Records must keep waiting for a stopped table.
+            if is_stale && batches.is_empty() {
+                guards.clear();
+            }
+            tails.extend(batches);
+        }
         guards.iter().for_each(|guard| guard.allow(&tails));
         Ok(HeldViews { tails, guards, log })
     }

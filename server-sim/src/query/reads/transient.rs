@@ -1,14 +1,16 @@
 //! Starts queries that serve one HTTP request and store nothing.
 
+use super::transient_hold::TransientHold;
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
-use crate::query::definitions::definition::start_positions;
-use crate::query::definitions::inputs::{Input, ViewCopy, context_sources, earliest_starts, protected_names};
+use crate::query::definitions::definition::{Source, start_positions};
+use crate::query::definitions::followed::{logs, with_logs_of_tables};
+use crate::query::definitions::inputs::{Input, ViewCopy, context_sources, protected_names};
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Context, Options, Query};
-use hstream_query::{Failure, Seed, TransientQuery};
+use hstream_query::{Failure, TransientQuery};
 use std::future::pending;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -45,24 +47,34 @@ impl Queries {
             let mut context = context.clone();
             context.schemas.clone_from(&schemas);
             context.features.clone_from(&features);
-            context.sources = context_sources(engine, inputs)?;
+            context.sources = context_sources(engine, inputs, &features)?;
             engine.plan(query, &context)
         };
         // An invalid statement fails before its views are copied.
         plan(&resolved.inputs).map_err(|error| self.sql_error(&error))?;
-        let mut seed = Seed::default();
-        seed.views = self.load_views(&mut resolved).await?;
+        self.open_logs(&mut resolved, &features).await?;
+        let hold = TransientHold::begin(self.context.clone(), &logs(&resolved.inputs)).await?;
+        let views = self.load_views(&mut resolved).await?;
         self.start_streams(&mut resolved, options.from_earliest, &[]).await?;
-        seed.positions = earliest_starts(&resolved.inputs);
         let operator = plan(&resolved.inputs).map_err(|error| self.sql_error(&error))?;
         let copies: Vec<ViewCopy> = resolved.inputs.iter().filter_map(Input::as_view).cloned().collect();
         self.context.confirm_copies(&copies).await?;
-        let (sources, log) = (resolved.sources(), self.context.records.clone());
-        let opened = TransientQuery::open_seeded(log, start_positions(&sources), operator, seed).await;
+        let (logs, tables) = (logs(&resolved.inputs), self.context.followed_tables(&resolved.inputs));
+        let log = self.context.log(logs.iter().flat_map(Source::shards).collect());
+        let starts = start_positions(&[resolved.sources(), logs].concat());
+        let opened =
+            TransientQuery::open_following(log, starts, operator, resolved.seed(views), tables).await;
         let opened = opened.map_err(|failure| match failure {
             Failure::Engine(error) => invalid_sql(&error),
             failure => ServerError::new(Class::ServerNotAvailable, failure.to_string()),
         })?;
+        hold.follow(opened.stats());
+        let deletion =
+            self.context.clone().source_deletion(with_logs_of_tables(resolved.sources(), &resolved.inputs));
+        let deletion = async move {
+            let _hold = hold;
+            deletion.await
+        };
         let services = self.context.clone();
         let view_change = async move {
             while !copies.is_empty() {
@@ -75,7 +87,7 @@ impl Queries {
         };
         Ok(Transient {
             streams: protected_names(&resolved.inputs).into_iter().map(str::to_owned).collect(),
-            query: opened.until(Box::pin(self.context.clone().source_deletion(sources))),
+            query: opened.until(Box::pin(deletion)),
             view_change: Box::pin(view_change),
         })
     }

@@ -1,15 +1,16 @@
-//! Reads of views. A view is the current state of a grouping query.
+//! Reads of the views and tables that this node serves.
 
 use super::held_views::Tails;
 use crate::cluster::ownership::Kind;
-use crate::disk_space::DiskSpace;
 use crate::error::{Class, Code, Result, ServerError};
-use crate::query::definitions::definition::{Definition, Source};
-use crate::query::definitions::report::{Dropped, dropped_rows};
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::report::{Dropped, GONE, dropped_rows};
+use crate::query::running::followed_tables::Awaited;
 use crate::query::running::manager::Queries;
-use crate::store::{Lsn, ShardId, background};
+use crate::store::background;
 use crate::task::DesiredState;
 use hstream_query::engine::{Context, Query, RowSet};
+use hstream_query::internal::{Published, snapshot_limit};
 use hstream_query::{Failure, SnapshotRead};
 use hstreamdb_proto::api::TaskStatusPb;
 use std::collections::BTreeMap;
@@ -27,15 +28,29 @@ const STALL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The result of a `SELECT` from a view, with the facts that qualify it.
 #[derive(Debug)]
-pub struct ViewRows {
+pub struct ViewRows<R = Box<dyn RowSet>> {
     /// The rows. They are a snapshot, so a slow reader does not delay the view.
-    pub rows: Box<dyn RowSet>,
+    pub rows: R,
     /// The source rows that the view's query has dropped, by reason.
     pub dropped: BTreeMap<String, Dropped>,
     /// The state of the view's query, if it is stopped or waits for disk space.
     pub state: Option<TaskStatusPb>,
-    /// The reason why the query was aborted, or waits.
+    /// The reason why the query was aborted, or waits. Without a `state`, a table is full.
     pub trouble: Option<String>,
+}
+
+impl ViewRows {
+    /// Replaces the counters of the view's operators with the failures that still affect its rows, if the view tracks those.
+    fn with_current_failures(mut self) -> ViewRows {
+        if let Some(failures) = self.rows.view_failures() {
+            // These records have never reached an operator.
+            self.dropped.retain(|reason, _| [GONE, "unreadable"].contains(&reason.as_str()));
+            let current = failures.iter().cloned();
+            self.dropped
+                .extend(current.map(|(reason, rows, why)| (reason, Dropped { rows, last: None, why })));
+        }
+        self
+    }
 }
 
 /// The arguments of one read.
@@ -45,6 +60,13 @@ struct Read<'a> {
     context: &'a Context,
     max_bytes: usize,
     held_at: Option<&'a Tails>,
+}
+
+impl Read<'_> {
+    /// The memory limit of the result. A read can copy or sort a whole view, if the node has the memory.
+    fn limit_for(self, view_bytes: usize) -> usize {
+        self.max_bytes.max(view_bytes.saturating_mul(2))
+    }
 }
 
 impl Queries {
@@ -62,7 +84,8 @@ impl Queries {
     }
 
     /// Reads a view that this node serves. The rows of a running view reflect all earlier appends. A stopped view returns its
-    /// last rows. The snapshot takes at most `max_bytes`. `held_at` has the batches at which the caller holds the view.
+    /// last rows. The caller must [advance](RowSet::advance) the result, which can hold `max_bytes`, or more for a large view.
+    /// `held_at` has the batches at which the caller holds the view.
     ///
     /// # Errors
     /// [`Class::ViewNotFound`], [`Class::InvalidQuerySql`]; [`Class::StreamNotFound`] if the source was deleted;
@@ -75,7 +98,10 @@ impl Queries {
         max_bytes: usize,
         held_at: Option<&Tails>,
     ) -> Result<ViewRows> {
-        let (first, read) = (self.view(view).await?, Read { select, context, max_bytes, held_at });
+        let mut streaming = context.clone();
+        streaming.streams_rows = true;
+        let (first, read) =
+            (self.view(view).await?, Read { select, context: &streaming, max_bytes, held_at });
         let mut definition = first.clone();
         let attempts = async {
             loop {
@@ -108,12 +134,17 @@ impl Queries {
         };
         let rows =
             timeout(VIEW_READ_TIMEOUT, attempts).await.map_err(|_| self.not_ready(view, &definition))??;
-        *self.view_reads.lock().entry(definition.id.clone()).or_default() += 1;
-        Ok(rows)
+        self.count_read(&definition);
+        definition.check_failures(rows.rows.view_failures().unwrap_or_default())?;
+        Ok(rows.with_current_failures())
+    }
+
+    pub(super) fn count_read(&self, view: &Definition) {
+        *self.view_reads.lock().entry(view.id.clone()).or_default() += 1;
     }
 
     /// Refuses a table whose token has lost a right. Its readers need other rights, so they would wait for it in vain.
-    fn check_table_may_run(&self, view: &Definition) -> Result<()> {
+    pub(super) fn check_table_may_run(&self, view: &Definition) -> Result<()> {
         if !view.is_table {
             return Ok(());
         }
@@ -126,7 +157,7 @@ impl Queries {
     }
 
     /// Returns the state of a view whose query does not run, or `None` if it runs or is about to.
-    async fn stopped_state(&self, definition: &Definition) -> Result<Option<TaskStatusPb>> {
+    pub(super) async fn stopped_state(&self, definition: &Definition) -> Result<Option<TaskStatusPb>> {
         if definition.intent.wanted == DesiredState::Running && self.deleted_source(definition).is_some() {
             // This node may not know a new stream yet.
             self.context.streams.catch_up().await?;
@@ -135,12 +166,6 @@ impl Queries {
         let state = self.report_of(&definition.id).state(definition.intent, definition.terminated);
         let stopped = [TaskStatusPb::TaskPaused, TaskStatusPb::TaskTerminated, TaskStatusPb::TaskAborted];
         Ok((stopped.contains(&state) || self.waits_for_disk_space(definition)).then_some(state))
-    }
-
-    /// Whether the query cannot continue until there is space for its journal. It answers no reads meanwhile.
-    fn waits_for_disk_space(&self, definition: &Definition) -> bool {
-        self.report_of(&definition.id).trouble().is_some()
-            && DiskSpace::of(&self.context.journals.figures()) != DiskSpace::Enough
     }
 
     /// Resolves once the query waits for disk space.
@@ -155,26 +180,53 @@ impl Queries {
 
     /// Returns `None` if no run is active, or if the runs end before they answer.
     async fn read_running(&self, definition: &Definition, read: Read<'_>) -> Result<Option<ViewRows>> {
+        if definition.is_table {
+            return self.read_table(definition, read).await;
+        }
         let Some(queue) = self.manager.known(&definition.id).and_then(|query| query.view_reads()) else {
             return Ok(None);
         };
         let (answer, answered) = oneshot::channel();
-        let (select, context, max_bytes) = (read.select.clone(), read.context.clone(), read.max_bytes);
-        let awaited = match read.held_at {
-            Some(tails) => tails.iter().map(|(shard, tail)| (*shard, *tail)).collect(),
-            None => self.appended(definition).await?,
+        let (select, context) = (read.select.clone(), read.context.clone());
+        let max_bytes = read.limit_for(self.report_of(&definition.id).held_bytes as usize);
+        let Awaited { batches, is_stale } = match read.held_at {
+            Some(tails) => Awaited { batches: tails.clone(), is_stale: false },
+            None => self.awaited_by(definition).await?,
         };
-        let request = SnapshotRead { select, context, max_bytes, read: awaited, answer };
+        let request =
+            SnapshotRead { select, context, max_bytes, read: batches.into_iter().collect(), answer };
         // A request that cannot be sent is dropped, which closes `answered`.
         let _ = queue.send(request).await;
         let Ok(rows) = answered.await else { return Ok(None) };
+        // The table has resumed, so no warning would say that the rows are out of date.
+        if is_stale && self.stopped_tables(definition).is_empty() {
+            return Ok(None);
+        }
         let rows = rows.map_err(|error| self.sql_error(&error))?;
-        Ok(Some(ViewRows {
-            rows,
-            dropped: self.report_of(&definition.id).dropped,
-            state: None,
-            trouble: None,
-        }))
+        Ok(Some(self.running_rows(definition, rows)))
+    }
+
+    /// Reads the published rows of a table, without its run. Returns `None` if no run is active.
+    async fn read_table(&self, table: &Definition, read: Read<'_>) -> Result<Option<ViewRows>> {
+        let Some(published) = self.published(table, read.held_at).await? else { return Ok(None) };
+        let max_bytes = snapshot_limit(read.limit_for(published.rows.held_bytes()));
+        let rows = published.rows.select(read.select, read.context, max_bytes);
+        Ok(Some(self.table_rows(table, &published, rows.map_err(|error| self.sql_error(&error))?)))
+    }
+
+    fn running_rows<R>(&self, view: &Definition, rows: R) -> ViewRows<R> {
+        ViewRows { rows, dropped: self.report_of(&view.id).dropped, state: None, trouble: None }
+    }
+
+    pub(super) fn table_rows<R>(&self, table: &Definition, published: &Published, rows: R) -> ViewRows<R> {
+        let trouble = published.passed.is_some().then(|| {
+            let subject = table.reader_id().to_string();
+            match self.report_of(&table.id).full {
+                Some(full) => full.describe(&subject),
+                None => format!("{subject} was full, and has yet to apply the changes that waited"),
+            }
+        });
+        ViewRows { trouble, ..self.running_rows(table, rows) }
     }
 
     /// Returns `None` if a run changes the journal during the read.
@@ -195,7 +247,16 @@ impl Queries {
             Ok(Err(Failure::Lost)) | Err(_) => return Ok(None),
             Ok(Err(failure)) => return Err(unreadable(definition, state, failure)),
         };
-        let rows = match view.snapshot(read.select.clone(), read.context.clone(), read.max_bytes).await {
+        if !view.is_complete(definition.followed().count()) {
+            let (subject, id, state) = (definition.reader_id(), &definition.id, state_name(state));
+            let cause = self.trouble_of(id).map(|cause| format!(" ({cause})")).unwrap_or_default();
+            let text = format!(
+                "{subject} is {state}{cause}, and has only a part of a table's rows or of a statement's changes; RESUME QUERY {id} continues it"
+            );
+            return Err(ServerError::plain(Code::FailedPrecondition, text));
+        }
+        let max_bytes = read.limit_for(view.status().held_bytes);
+        let rows = match view.snapshot(read.select.clone(), read.context.clone(), max_bytes).await {
             Err(Failure::Engine(error)) => return Err(self.sql_error(&error)),
             rows => rows.map_err(|failure| unreadable(definition, state, failure))?,
         };
@@ -206,7 +267,7 @@ impl Queries {
 
     fn not_ready(&self, view: &str, definition: &Definition) -> ServerError {
         let report = self.report_of(&definition.id);
-        let why = report.trouble().unwrap_or_else(|| {
+        let why = report.trouble().or_else(|| self.wait_for_tables(definition)).unwrap_or_else(|| {
             let is_running =
                 report.state(definition.intent, definition.terminated) == TaskStatusPb::TaskRunning;
             match (is_running && !report.positions.is_empty()).then(|| self.lag(definition, &report).records)
@@ -227,14 +288,6 @@ impl Queries {
     /// Sets the numbers of [`Queries::view_reads`] to 0.
     pub fn reset_view_reads(&self) {
         self.view_reads.lock().clear();
-    }
-
-    /// Returns the last batch of each source shard.
-    async fn appended(&self, definition: &Definition) -> Result<Vec<(ShardId, Lsn)>> {
-        let log = &self.context.records;
-        let shards: Vec<ShardId> = definition.sources.iter().flat_map(Source::shards).collect();
-        log.catch_up(&shards).await?;
-        Ok(shards.into_iter().filter_map(|shard| Some((shard, log.tail(shard).ok()?))).collect())
     }
 }
 

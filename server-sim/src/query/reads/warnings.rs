@@ -9,6 +9,7 @@ use crate::query::running::manager::Queries;
 use crate::stream::holds::RemovedUnread;
 use hstream_query::QueryStats;
 use hstream_query::engine::RowSet;
+use hstream_query::internal::quoted_name;
 use hstreamdb_proto::api::TaskStatusPb;
 use hstreamdb_proto::extension::QueryWarning;
 
@@ -35,6 +36,27 @@ pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = Qu
         _ => about_rows("an expression of this SELECT failed for", reason, rows, &why),
     });
     failures.chain(result.warnings().into_iter().map(|one| about_statement(one.reason, one.message)))
+}
+
+/// Whether a warning says that a finite `SELECT` itself has failed for rows, or has skipped records.
+pub(crate) fn is_own_failure(warning: &QueryWarning) -> bool {
+    ["an expression of this SELECT failed", "this SELECT skipped", "this SELECT dropped"]
+        .iter()
+        .any(|start| warning.message.starts_with(start))
+}
+
+/// Like [`dropped_rows`] for a view or a table, without the rows whose warning was cleared.
+fn uncleared_rows(view: &Definition, reason: &str, rows: u64, last_error: &str) -> Option<QueryWarning> {
+    let rows = match view.cleared_rows.get(reason) {
+        Some(cleared) => rows.checked_sub(*cleared).filter(|rows| *rows > 0)?,
+        None => rows,
+    };
+    let mut warning = dropped_rows(&view.reader_id().to_string(), reason, rows, last_error);
+    if view.is_table {
+        warning.message +=
+            &format!("; ALTER TABLE {} CLEAR WARNINGS ends this warning", quoted_name(&view.result.name));
+    }
+    Some(warning)
 }
 
 /// Builds a warning that is not about particular rows.
@@ -82,7 +104,7 @@ fn quoted(error: &str) -> String {
 }
 
 /// Builds the warnings about the state of a view and the rows that it has dropped.
-fn about_view(view: &Definition, read: &ViewRows, removed: RemovedUnread) -> Vec<QueryWarning> {
+fn about_view<R>(view: &Definition, read: &ViewRows<R>, removed: RemovedUnread) -> Vec<QueryWarning> {
     let subject = view.reader_id().to_string();
     let stopped = read.state.map(|state| {
         let reason = match state {
@@ -101,26 +123,53 @@ fn about_view(view: &Definition, read: &ViewRows, removed: RemovedUnread) -> Vec
     });
     let mut report = Report { dropped: read.dropped.clone(), ..Report::default() };
     report.count_removed(removed);
-    let dropped = report.dropped.iter().map(|(reason, lost)| {
-        let mut warning = dropped_rows(&subject, reason, lost.rows, &lost.why);
+    let dropped = report.dropped.iter().filter_map(|(reason, lost)| {
+        let mut warning = uncleared_rows(view, reason, lost.rows, &lost.why)?;
         if reason == GONE && view.inputs().iter().all(Input::is_of_tables) {
             warning.message.push_str("; CREATE OR REPLACE with the same SELECT rebuilds it from its tables");
         }
-        warning
+        Some(warning)
     });
-    stopped.into_iter().chain(dropped).collect()
+    let full = || Some(about_statement("full", read.trouble.clone()?));
+    stopped.or_else(full).into_iter().chain(dropped).collect()
 }
 
 impl Queries {
     /// Builds the warnings for a read of a view that this node serves.
-    pub(crate) fn view_warnings(&self, view: &Definition, read: &ViewRows) -> Vec<QueryWarning> {
+    pub(crate) fn view_warnings<R>(&self, view: &Definition, read: &ViewRows<R>) -> Vec<QueryWarning> {
         let own = self.report_of(&view.id).warnings.into_iter();
         let own =
             own.map(|one| about_statement(&one.reason, format!("{}: {}", view.reader_id(), one.message)));
         let copies =
             self.context.about_copies(view).into_iter().map(|one| about_statement(&one.reason, one.message));
         let removed = self.context.streams.known_removed_unread(&view.reader_id());
-        about_view(view, read, removed).into_iter().chain(copies).chain(own).collect()
+        about_view(view, read, removed)
+            .into_iter()
+            .chain(self.table_warnings(view))
+            .chain(copies)
+            .chain(own)
+            .collect()
+    }
+
+    /// Builds the warnings about the tables that a query follows. The right to its rows includes the right to theirs.
+    pub(in crate::query) fn table_warnings(&self, query: &Definition) -> Vec<QueryWarning> {
+        let stopped = self.stopped_tables(query).into_iter();
+        let mut warnings = Vec::from_iter(stopped.map(|one| about_statement(&one.reason, one.message)));
+        for table in self.context.tables_of(query).into_values() {
+            let (subject, report) = (table.reader_id().to_string(), self.report_of(&table.id));
+            // Removed records have a warning of their own.
+            let dropped = report.dropped.iter().filter(|(reason, _)| *reason != GONE);
+            warnings.extend(
+                dropped.filter_map(|(reason, lost)| uncleared_rows(&table, reason, lost.rows, &lost.why)),
+            );
+            warnings.extend(
+                report
+                    .warnings
+                    .iter()
+                    .map(|one| about_statement(&one.reason, format!("{subject}: {}", one.message))),
+            );
+        }
+        warnings
     }
 
     /// Returns the reason why a query is stalled or has failed, without a call to the store.

@@ -32,9 +32,20 @@ impl QueryContext {
             let (context, name, shard) = (self.clone(), table.name.clone(), log.shard);
             let open: OpenSnapshot = Arc::new(move |after| {
                 let (context, name) = (context.clone(), name.clone());
-                Box::pin(async move { context.table_snapshot(&name, shard, after).await.map_err(|error| error.detail().to_owned()) })
+                Box::pin(async move {
+                    context
+                        .table_snapshot(&name, shard, after)
+                        .await
+                        .map_err(|error| error.detail().to_owned())
+                })
             });
-            FollowedTable { name: table.name.clone(), shard, start: log.start.0, initial: initial_source(number), open }
+            FollowedTable {
+                name: table.name.clone(),
+                shard,
+                start: log.start.0,
+                initial: initial_source(number),
+                open,
+            }
         });
         described.collect()
     }
@@ -47,7 +58,11 @@ impl QueryContext {
     /// Returns the message for a query that follows a table that no longer exists.
     pub(super) fn dropped_table(&self, query: &Definition) -> Option<String> {
         let (table, _) = query.followed().find(|(table, _)| self.original_of(table).is_none())?;
-        Some(format!("table {}, a source of {}, was dropped; CREATE OR REPLACE continues with a new source", table.name, query.reader_id()))
+        Some(format!(
+            "table {}, a source of {}, was dropped; CREATE OR REPLACE continues with a new source",
+            table.name,
+            query.reader_id()
+        ))
     }
 
     /// Returns the distinct tables that a query follows, by the shard of their log.
@@ -60,15 +75,26 @@ impl Queries {
     /// Says why a table applies no changes, as a predicate. Returns `None` if it runs or is about to.
     fn stop_of(&self, id: &str) -> Option<String> {
         let Some(table) = self.manager.definition(id) else { return Some("was dropped".to_owned()) };
-        let is_full = || self.report_of(id).full.filter(|full| full.has_backlog).map(|_| "is full; SHOW QUERIES has the details".to_owned());
+        let is_full = || {
+            self.report_of(id)
+                .full
+                .filter(|full| full.has_backlog)
+                .map(|_| "is full; SHOW QUERIES has the details".to_owned())
+        };
         let lacks_space = || self.waits_for_disk_space(&table).then(|| "needs disk space".to_owned());
         self.stop_reason(&table).or_else(is_full).or_else(lacks_space)
     }
 
     /// Waits until a table's log has its input up to these tails, and returns the last commit. Also returns the reason if the table
     /// stops before that.
-    pub(super) async fn await_commit(&self, table: &Definition, log: ShardId, inputs: &BTreeMap<ShardId, Lsn>) -> Result<(Option<Commit>, Option<String>)> {
-        let is_current = |last: &Commit| inputs.iter().all(|(shard, tail)| last.header.has_applied(*shard, *tail));
+    pub(super) async fn await_commit(
+        &self,
+        table: &Definition,
+        log: ShardId,
+        inputs: &BTreeMap<ShardId, Lsn>,
+    ) -> Result<(Option<Commit>, Option<String>)> {
+        let is_current =
+            |last: &Commit| inputs.iter().all(|(shard, tail)| last.header.has_applied(*shard, *tail));
         let mut tail = self.context.journals.watch_tail(log)?;
         loop {
             tail.latest();
@@ -87,14 +113,17 @@ impl Queries {
     /// # Errors
     /// [`Class::ViewNotFound`].
     pub(in crate::query) fn check_tables_exist(&self, query: &Definition) -> Result<()> {
-        self.context.dropped_table(query).map_or(Ok(()), |text| Err(ServerError::new(Class::ViewNotFound, text)))
+        self.context
+            .dropped_table(query)
+            .map_or(Ok(()), |text| Err(ServerError::new(Class::ViewNotFound, text)))
     }
 
     /// Returns a warning for each followed table that applies no changes.
     pub(in crate::query) fn stopped_tables(&self, query: &Definition) -> Vec<Warning> {
         let subject = if query.is_push() { "the query".to_owned() } else { query.reader_id().to_string() };
         let waits = self.context.tables_of(query).into_values().filter_map(|table| {
-            let message = format!("{subject} waits for {}, which {}", table.reader_id(), self.stop_of(&table.id)?);
+            let message =
+                format!("{subject} waits for {}, which {}", table.reader_id(), self.stop_of(&table.id)?);
             Some(Warning { reason: "waiting".to_owned(), message })
         });
         waits.collect()
@@ -114,9 +143,18 @@ impl Queries {
     }
 
     /// Like [`Queries::awaited_by`], for the writes up to these tails of the streams behind the view.
-    pub(in crate::query) async fn awaited_at(&self, view: &Definition, tails: &BTreeMap<ShardId, Lsn>) -> Result<Awaited> {
+    pub(in crate::query) async fn awaited_at(
+        &self,
+        view: &Definition,
+        tails: &BTreeMap<ShardId, Lsn>,
+    ) -> Result<Awaited> {
         let tails_of = |query: &Definition| -> BTreeMap<ShardId, Lsn> {
-            query.sources.iter().flat_map(Source::shards).filter_map(|shard| Some((shard, *tails.get(&shard)?))).collect()
+            query
+                .sources
+                .iter()
+                .flat_map(Source::shards)
+                .filter_map(|shard| Some((shard, *tails.get(&shard)?)))
+                .collect()
         };
         let mut awaited = Awaited { batches: tails_of(view), is_stale: false };
         let has_streams = !awaited.batches.is_empty();

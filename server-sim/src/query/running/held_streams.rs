@@ -3,7 +3,8 @@
 //! | The stream | Is held by |
 //! | --- | --- |
 //! | belongs to a table | the table, and every query with a copy of it |
-//! | is a source of a query with `HOLD_RECORDS` | that query, and every query with a copy of its view |
+//! | is the change log of a table | every query that follows it |
+//! | is a source of a query with `HOLD_RECORDS` | that query, every query with a copy of its view, and the tables that it follows |
 
 use super::context::QueryContext;
 use crate::cluster::ownership::Kind;
@@ -11,28 +12,40 @@ use crate::query::definitions::catalog::Catalog;
 use crate::query::definitions::definition::{Definition, Source};
 use crate::stream::StreamId;
 use crate::stream::holds::{Reader, ReaderId, ReaderKind};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 /// The views and tables with `HOLD_RECORDS`, by name. Copies have no option of their own, so they follow an `ALTER` at once.
-pub(crate) struct HoldingViews(BTreeMap<String, Arc<Definition>>);
+pub(crate) struct HoldingViews {
+    views: BTreeMap<String, Arc<Definition>>,
+    /// The tasks of the tables that read their stream on behalf of a query with the option.
+    tables: BTreeSet<String>,
+}
 
 impl HoldingViews {
     pub fn of(catalog: &Catalog) -> HoldingViews {
-        let views = catalog.definitions().filter(|one| one.is_view && one.holds_records && !one.is_deleted());
-        HoldingViews(views.map(|view| (view.result.name.clone(), view.clone())).collect())
+        let holders = || catalog.definitions().filter(|one| one.holds_records && !one.is_deleted());
+        HoldingViews {
+            views: holders()
+                .filter(|one| one.is_view)
+                .map(|view| (view.result.name.clone(), view.clone()))
+                .collect(),
+            tables: holders().flat_map(|one| one.followed()).map(|(table, _)| table.task.clone()).collect(),
+        }
     }
 
     fn held_by(&self, query: &Definition) -> Vec<StreamId> {
         let is_inherited = |source: &Source| {
-            query.all_copies().filter_map(|copy| self.0.get(&copy.name)).any(|view| view.reads(source.stream))
+            query
+                .all_copies()
+                .filter_map(|copy| self.views.get(&copy.name))
+                .any(|view| view.reads(source.stream))
         };
-        let held = query
-            .sources
-            .iter()
-            .filter(|source| query.holds_records || query.is_table_stream(source) || is_inherited(source));
-        held.map(|source| source.stream).collect()
+        let holds_all = query.holds_records || self.tables.contains(&query.task);
+        let read = query.sources.iter().filter(|source| !source.start.is_empty());
+        let held = read.filter(|source| holds_all || query.is_table_stream(source) || is_inherited(source));
+        held.chain(&query.followed_logs()).map(|source| source.stream).collect()
     }
 }
 
@@ -51,7 +64,7 @@ impl Definition {
     pub(super) fn reader_generation(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.journal.0.hash(&mut hasher);
-        self.sources.iter().for_each(|source| source.start.hash(&mut hasher));
+        self.read_sources().iter().for_each(|source| source.start.hash(&mut hasher));
         hasher.finish()
     }
 
@@ -82,7 +95,13 @@ impl QueryContext {
         let counts_losses = !query.terminated || !held.is_empty();
         Reader {
             id: query.reader_id(),
-            streams: query.sources.iter().map(|source| source.stream).collect(),
+            // A log loses no records, so its reads are not counted.
+            streams: query
+                .sources
+                .iter()
+                .filter(|source| !source.start.is_empty())
+                .map(|source| source.stream)
+                .collect(),
             held,
             generation: query.reader_generation(),
             is_here: counts_losses && self.ownership.is_here(Kind::Query, &query.id),

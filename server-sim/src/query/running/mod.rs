@@ -1,7 +1,6 @@
 //! The query manager, and the runs of the queries that this node owns.
 
 pub(super) mod context;
-mod table_columns;
 pub(super) mod followed_tables;
 pub(super) mod handle;
 pub(super) mod held_streams;
@@ -16,7 +15,8 @@ pub(super) mod run_loop;
 pub(super) mod sources;
 mod starvation;
 pub(super) mod stopped_views;
+mod table_columns;
 mod table_logs;
+pub(super) mod table_owners;
 mod table_statements;
 pub(super) mod table_upkeep;
-pub(super) mod table_owners;

@@ -54,7 +54,7 @@ impl StoredPositions {
             return known.clone();
         }
         let starts =
-            start_positions(&query.sources).into_iter().map(|(shard, (batch, _))| (shard, (batch, 0)));
+            start_positions(&query.read_sources()).into_iter().map(|(shard, (batch, _))| (shard, (batch, 0)));
         let new = Arc::new(Mutex::new(JournalPositions::new(journal, starts.collect())));
         cache.insert(query.id.clone(), (generation, new.clone()));
         new

@@ -47,7 +47,12 @@ impl ReaderCatalog for Queries {
     }
 
     async fn positions(&self, reader: &ReaderId) -> Result<Positions> {
-        let Some(query) = self.of_reader(reader) else { return Ok(Positions::new()) };
+        let Some(query) = self.of_reader(reader) else {
+            let catalog = self.context.catalog.read();
+            let pending =
+                catalog.pending_holds().get(&reader.name).into_iter().flat_map(|hold| &hold.positions);
+            return Ok(pending.map(|(shard, next)| (*shard, (*next, 0))).collect());
+        };
         let Ok(journal) = self.context.journal_of(&query) else { return Ok(Positions::new()) };
         match self.manager.known(&query.id).and_then(|handle| handle.journalled(journal)) {
             Some(positions) => Ok(positions),

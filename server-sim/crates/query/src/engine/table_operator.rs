@@ -26,6 +26,11 @@ pub trait TableOperator {
     fn execute(&mut self, statement: &TableStatement, execution: &Execution<'_>)
     -> Result<Applied, SqlError>;
 
+    /// Returns whether further steps must complete a truncation or a change of the columns.
+    fn has_unfinished_change(&self) -> bool {
+        false
+    }
+
     /// Returns the size of the old and new rows that statements have changed since the last step.
     fn uncommitted_bytes(&self) -> usize;
 

@@ -1,10 +1,13 @@
 //! Tests that a query writes each result exactly once under crashes, fencing and store faults.
 
+mod counter_table;
 mod engine_methods;
+mod followers;
 mod journalled;
 mod large_parts;
 mod sources;
 mod steps;
+mod tables;
 
 use super::*;
 use crate::engine::{Operator, Output, Rows, SqlError, Step};

@@ -1,16 +1,79 @@
-//! Finds and removes the options that the server stores beside a statement: `DIALECT` and `HOLD_RECORDS`.
+//! Finds and removes the options that the server applies: `DIALECT`, and those of [`ServerOptions`].
 //!
 //! The rest of the statement is valid in every release that has its dialect, so any node can take over a query that stores it.
 
 use super::lexer;
 use super::source::{Source, error_at};
 use hstream_query::engine::{Dialect, SqlError};
+use hstream_query::internal::{RequestDefaults, ServerOptions, StatePolicy};
+use hstreamdb_proto::parse::sql::with_option;
+use std::borrow::Cow;
 use std::ops::Range;
 
 const DIALECT: &str = "DIALECT";
 const DIALECTS: [(&str, Dialect); 2] = [("1", Dialect::FIRST), ("2", Dialect::STANDARD)];
 pub(crate) const HOLD_RECORDS: &str = "HOLD_RECORDS";
 pub(super) const BOOLEANS: [(&str, bool); 2] = [("TRUE", true), ("FALSE", false)];
+const POLICIES: [(&str, StatePolicy); 3] =
+    [("KEEP", StatePolicy::Keep), ("REBUILD", StatePolicy::Rebuild), ("DISCARD", StatePolicy::Discard)];
+
+/// An option, and the statements that accept it.
+pub(crate) struct ServerOption {
+    pub(crate) name: &'static str,
+    accepts: fn(&Source<'_>) -> bool,
+    statements: &'static str,
+}
+
+const HOLD: ServerOption = ServerOption {
+    name: HOLD_RECORDS,
+    accepts: stores_query,
+    statements: "a table, or for the whole of a query that fills a stream or a view",
+};
+const STRICT: ServerOption = ServerOption {
+    name: "STRICT",
+    accepts: |source| stores_query(source) || changes_rows(source) || selects(source),
+    statements: "the whole of a SELECT, an INSERT, an UPDATE, a DELETE, a view, a query or a table",
+};
+const WAIT: ServerOption =
+    ServerOption { name: "WAIT", accepts: changes_rows, statements: "INSERT, UPDATE, DELETE and TRUNCATE" };
+const STATE: ServerOption = ServerOption {
+    name: "STATE",
+    accepts: |source| {
+        [&["CREATE", "OR"][..], &["ALTER", "TABLE"], &["REFRESH"]].iter().any(|words| begins(source, words))
+    },
+    statements: "CREATE OR REPLACE, ALTER TABLE and REFRESH",
+};
+const CASCADE: ServerOption = ServerOption { name: "CASCADE", ..STATE };
+const SKIP_ERRORS: ServerOption = ServerOption {
+    name: "SKIP_ERRORS",
+    accepts: |source| begins(source, &["RESUME", "QUERY"]),
+    statements: "RESUME QUERY",
+};
+pub(crate) const SERVER_OPTIONS: [ServerOption; 6] = [HOLD, STRICT, WAIT, STATE, CASCADE, SKIP_ERRORS];
+
+impl ServerOption {
+    /// The message for the option in a place that does not accept it.
+    pub(crate) fn misplaced(&self) -> String {
+        format!("{} is for {}", self.name, self.statements)
+    }
+
+    /// Removes the option from a text, and returns its value.
+    fn take<T: Copy, const N: usize>(
+        &self,
+        text: &mut Cow<'_, str>,
+        values: [(&str, T); N],
+    ) -> Result<Option<T>, SqlError> {
+        let Some(source) = mentions(text, self.name).then(|| tokenised(text)).flatten() else {
+            return Ok(None);
+        };
+        if let Some(at) = occurrences(&source, self.name).first().filter(|_| !(self.accepts)(&source)) {
+            return Err(source.error(*at, &self.misplaced()));
+        }
+        let Some((value, rest)) = take_from(&source, self.name, values)? else { return Ok(None) };
+        *text = rest.into();
+        Ok(Some(value))
+    }
+}
 
 /// Returns the dialect that a statement chooses, and the statement without the option. Later tokens keep their line and column,
 /// unless they only end the statement.
@@ -31,13 +94,35 @@ pub(crate) fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlE
     tokenised(text).map_or(Ok(None), |source| take_from(&source, DIALECT, DIALECTS))
 }
 
-/// Like [`take_dialect`], for `HOLD_RECORDS`. A statement that stores no query keeps the option, and the binder refuses it.
+/// Like [`take_dialect`], for the other options.
 ///
 /// # Errors
-/// The option is neither true nor false, or occurs twice.
-pub(crate) fn take_hold_records(text: &str) -> Result<Option<(bool, String)>, SqlError> {
-    let source = mentions(text, HOLD_RECORDS).then(|| tokenised(text)).flatten();
-    source.filter(stores_query).map_or(Ok(None), |source| take_from(&source, HOLD_RECORDS, BOOLEANS))
+/// An option has an unknown value, occurs twice, or is not for this kind of statement.
+pub(crate) fn take_options(text: &str) -> Result<Option<(ServerOptions, String)>, SqlError> {
+    if !mentions(text, "WITH") {
+        return Ok(None);
+    }
+    let mut rest = Cow::Borrowed(text);
+    let options = ServerOptions {
+        holds_records: HOLD.take(&mut rest, BOOLEANS)?,
+        strict: STRICT.take(&mut rest, BOOLEANS)?,
+        wait: WAIT.take(&mut rest, BOOLEANS)?,
+        state: STATE.take(&mut rest, POLICIES)?,
+        cascade: CASCADE.take(&mut rest, BOOLEANS)?,
+        skip_errors: SKIP_ERRORS.take(&mut rest, BOOLEANS)?,
+    };
+    Ok((options != ServerOptions::default()).then(|| (options, rest.into_owned())))
+}
+
+/// Ends a statement with the defaults that it accepts and does not set itself. All its tokens keep their line and column.
+pub(crate) fn add_options(text: &str, defaults: RequestDefaults) -> Option<String> {
+    let source = (defaults != RequestDefaults::default()).then(|| tokenised(text))??;
+    // `WAIT` would turn a continuous `INSERT … SELECT` into a single copy.
+    let wanted = [(STRICT, defaults.strict), (WAIT, defaults.wait && !stores_query(&source))];
+    let accepted = wanted.iter().filter(|(option, is_set)| *is_set && (option.accepts)(&source));
+    let added = accepted.fold(text.to_owned(), |text, (option, _)| with_option(&text, option.name, "TRUE"));
+    // The error for an invalid statement must not quote an option that the user never wrote.
+    (added != text && take_options(&added).is_ok_and(|taken| taken.is_some())).then_some(added)
 }
 
 fn mentions(text: &str, option: &str) -> bool {
@@ -49,17 +134,38 @@ fn tokenised(text: &str) -> Option<Source<'_>> {
     lexer::tokens(text, true).or_else(|_| lexer::tokens(text, false)).ok().map(|(_, source)| source)
 }
 
-fn stores_query(source: &Source<'_>) -> bool {
-    let is = |token: usize, word: &str| source.token(token).eq_ignore_ascii_case(word);
-    let first = usize::from(is(0, "EXPLAIN"));
-    (is(first, "CREATE") || is(first, "INSERT"))
-        && (is(first + 1, "TABLE") || (0..source.ranges.len()).any(|token| is(token, "SELECT")))
+/// Whether a statement, or the subject of an `EXPLAIN`, begins with these words.
+fn begins(source: &Source<'_>, words: &[&str]) -> bool {
+    let first = usize::from(source.token(0).eq_ignore_ascii_case("EXPLAIN"));
+    (first..).zip(words).all(|(token, word)| source.token(token).eq_ignore_ascii_case(word))
 }
 
-fn take_from<T: Copy>(
+fn has_select(source: &Source<'_>) -> bool {
+    (0..source.ranges.len()).any(|token| source.token(token).eq_ignore_ascii_case("SELECT"))
+}
+
+fn selects(source: &Source<'_>) -> bool {
+    ["SELECT", "WITH", "(", "DESCRIBE", "DESC"].iter().any(|word| begins(source, &[word]))
+        && has_select(source)
+}
+
+fn stores_query(source: &Source<'_>) -> bool {
+    let may_store = begins(source, &["CREATE"]) || begins(source, &["INSERT"]);
+    begins(source, &["CREATE", "TABLE"]) || (may_store && !is_connector(source) && has_select(source))
+}
+
+fn changes_rows(source: &Source<'_>) -> bool {
+    ["INSERT", "UPDATE", "DELETE", "TRUNCATE"].iter().any(|word| begins(source, &[word]))
+}
+
+fn is_connector(source: &Source<'_>) -> bool {
+    ["SOURCE", "SINK"].iter().any(|kind| begins(source, &["CREATE", kind, "CONNECTOR"]))
+}
+
+fn take_from<T: Copy, const N: usize>(
     source: &Source<'_>,
     option: &str,
-    values: [(&str, T); 2],
+    values: [(&str, T); N],
 ) -> Result<Option<(T, String)>, SqlError> {
     let refused = |token: usize, message: &str| error_at(source.text, source.range(token).start, message);
     let at = match occurrences(source, option)[..] {
@@ -69,7 +175,10 @@ fn take_from<T: Copy>(
     };
     let value = values.into_iter().find(|(word, _)| source.token(at + 2).eq_ignore_ascii_case(word));
     let (Some((_, value)), "," | ")") = (value, source.token(at + 3)) else {
-        return Err(refused(at + 2, &format!("{option} must be {} or {}", values[0].0, values[1].0)));
+        return Err(refused(
+            at + 2,
+            &format!("{option} must be {}", values.map(|(word, _)| word).join(" or ")),
+        ));
     };
     let removed = match (source.token(at - 1), source.token(at + 3)) {
         ("(", ")") => at - 2..at + 4,
@@ -83,7 +192,7 @@ fn take_from<T: Copy>(
 fn occurrences(source: &Source<'_>, option: &str) -> Vec<usize> {
     let is = |token: usize, word: &str| source.token(token).eq_ignore_ascii_case(word);
     // The options of a connector are its own configuration.
-    if is(0, "CREATE") && is(2, "CONNECTOR") && (is(1, "SOURCE") || is(1, "SINK")) {
+    if is_connector(source) {
         return Vec::new();
     }
     let (mut found, mut depth, mut is_in_options) = (Vec::new(), 0_usize, false);
@@ -144,12 +253,31 @@ mod tests {
 
     #[test]
     fn only_a_statement_that_stores_a_query_takes_a_hold() {
-        let taken = |text: &str| take_hold_records(&format!("{text} WITH (hold_records = true)")).unwrap();
+        let taken = |text: &str| take_options(&format!("{text} WITH (hold_records = true)"));
+        let hold = ServerOptions { holds_records: Some(true), ..ServerOptions::default() };
         for text in ["INSERT INTO o SELECT a FROM s", "EXPLAIN CREATE TABLE t (a INT PRIMARY KEY) FROM s"] {
-            assert_eq!(taken(text), Some((true, text.to_owned())));
+            assert_eq!(taken(text), Ok(Some((hold, text.to_owned()))));
         }
-        for text in ["SELECT a FROM s EMIT CHANGES", "CREATE STREAM s", "CREATE SINK CONNECTOR c TO db"] {
-            assert_eq!(taken(text), None, "{text}");
+        for text in ["SELECT a FROM s EMIT CHANGES", "CREATE STREAM s"] {
+            assert_eq!(taken(text).unwrap_err().text, HOLD.misplaced());
+        }
+        assert_eq!(taken("CREATE SINK CONNECTOR c TO db"), Ok(None));
+    }
+
+    #[test]
+    fn a_default_is_added_where_it_is_accepted_and_not_set() {
+        for (text, wanted) in [
+            ("SELECT 1; -- a", Some("SELECT 1 WITH (STRICT = TRUE); -- a")),
+            ("DELETE FROM t -- a", Some("DELETE FROM t WITH (STRICT = TRUE, WAIT = TRUE) -- a")),
+            ("DELETE FROM t WITH (strict = false)", Some("DELETE FROM t WITH (strict = false, WAIT = TRUE)")),
+            ("INSERT INTO o SELECT a FROM s", Some("INSERT INTO o SELECT a FROM s WITH (STRICT = TRUE)")),
+            ("CREATE STREAM s", None),
+            ("DESCRIBE s", None),
+            ("SELECT (1", None),
+        ] {
+            let added = add_options(text, RequestDefaults { strict: true, wait: true });
+            assert_eq!(added.as_deref(), wanted);
+            assert!(added.is_none_or(|added| !take_options(&added).unwrap().unwrap().1.contains("WITH")));
         }
     }
 

@@ -16,7 +16,7 @@ use fields::{
 };
 use hstream_query::Engine;
 use hstream_query::engine::{Context, Dialect, SqlError};
-use hstream_query::internal::{FeatureNames, Rules};
+use hstream_query::internal::{FeatureNames, Rules, feature};
 
 impl ViewCopy {
     /// Returns the settings with which the statement must be parsed.
@@ -53,6 +53,8 @@ impl Definition {
     /// Sets the statement. Its dialect must not be earlier than the current one.
     pub(in crate::query) fn set_statement(&mut self, sql: String, context: &Context) {
         (self.sql, self.parameters) = (sql, context.parameters.clone());
+        self.features.remove(feature::STRICT.0);
+        self.features.extend(context.is_strict.then(|| feature::STRICT.0.to_owned()));
         self.chose_first_dialect |= context.chose_first_dialect;
         if context.dialect > Dialect::FIRST {
             self.chose_first_dialect = false;
@@ -93,6 +95,7 @@ impl Definition {
             second_plan: self.second_plan.clone(),
             features: self.features.clone(),
             is_table: self.is_table,
+            log: None,
             generation: self.generation,
             inputs: self.inputs(),
         }
@@ -103,7 +106,12 @@ impl Definition {
 impl Definition {
     /// Returns the features that the query and its copies of views store by name.
     pub(in crate::query) fn needed_features(&self) -> FeatureNames {
-        self.all_copies().flat_map(|copy| &copy.features).chain(&self.features).cloned().collect()
+        self.all_copies()
+            .flat_map(|copy| &copy.features)
+            .chain(&self.features)
+            .cloned()
+            .chain(self.table_features())
+            .collect()
     }
 
     /// Whether a node has the dialect, the functions and the features of the query.
@@ -167,13 +175,20 @@ impl Definition {
         if self.all_copies().any(|copy| !copy.features.is_empty()) {
             stored.view_features = self.all_copies().map(|copy| copy.features.clone()).collect();
         }
+        if self.followed().next().is_some() {
+            stored.view_logs = self.all_copies().map(|copy| copy.log.clone()).collect();
+        }
         let text = serde_json::to_vec(&stored);
         text.map(Bytes::from).map_err(|error| StoreError::Io(format!("query {}: {error}", self.id)))
     }
 
     pub fn decode(key: &str, value: &[u8]) -> Result<Definition, StoreError> {
         let mut query: Definition = decode_definition(key, value, NEWEST_FORMAT, "query")?;
-        restore_features(&mut query.inputs, &mut query.view_features.drain(..));
+        let mut features = std::mem::take(&mut query.view_features).into_iter();
+        let mut logs = std::mem::take(&mut query.view_logs).into_iter();
+        visit_copies(&mut query.inputs, &mut |copy| {
+            (copy.features, copy.log) = (features.next().unwrap_or_default(), logs.next().flatten());
+        });
         if query.dialect == Some(NEEDS_FEATURES) && !query.needed_features().is_empty() {
             query.dialect = Some(Dialect::STANDARD.0);
         }
@@ -181,12 +196,12 @@ impl Definition {
     }
 }
 
-/// Gives each copy of a view its features, in the order of [`Definition::all_copies`].
-fn restore_features(inputs: &mut [Input], stored: &mut impl Iterator<Item = FeatureNames>) {
+/// Visits each copy of a view, in the order of [`Definition::all_copies`].
+fn visit_copies(inputs: &mut [Input], visit: &mut impl FnMut(&mut ViewCopy)) {
     for input in inputs {
         if let Input::View(view) = input {
-            view.features = stored.next().unwrap_or_default();
-            restore_features(&mut view.inputs, stored);
+            visit(view);
+            visit_copies(&mut view.inputs, visit);
         }
     }
 }

@@ -90,6 +90,10 @@ impl TableOperator for OwnedTable {
         Ok(applied)
     }
 
+    fn has_unfinished_change(&self) -> bool {
+        self.table.is_busy()
+    }
+
     fn uncommitted_bytes(&self) -> usize {
         self.uncommitted_bytes
     }

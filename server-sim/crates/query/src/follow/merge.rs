@@ -1,0 +1,204 @@
+//! Merges the changes of tables with each other, and with the records of streams, by time.
+//!
+//! A change reaches a log later than its time says. The merge therefore works in rounds. A round takes the batches that are stored,
+//! and then notes the tails of each table's input. A batch waits until every other table has either published a later change, or
+//! applied its input up to those tails. Within one millisecond, changes precede records.
+
+use super::log_reader::LogReader;
+use crate::failure::Failure;
+use crate::hold::{Allowance, InputHold};
+use crate::input::{Content, Fetched};
+use futures::future::select_all;
+use hstream_store::{LogStore, Retry, ShardId, StoreError};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+/// The longest time for which the changes of one table wait for another table. The records of streams wait without a limit.
+const MAX_TABLE_WAIT: Duration = Duration::from_secs(1);
+
+/// The inputs of a follower that wait for their turn.
+#[derive(Debug)]
+pub(crate) struct Merge {
+    log: Arc<dyn LogStore>,
+    pub(super) tables: Vec<LogReader>,
+    /// The shards of the streams.
+    streams: Vec<ShardId>,
+    /// The batches of the streams in this round.
+    pub records: VecDeque<Arc<Fetched>>,
+    /// The time of the last change that belongs to this round.
+    round_ms: Option<u64>,
+    /// When the tables that have not caught up count as late.
+    deadline: Option<Instant>,
+    pub hold: InputHold,
+}
+
+impl Merge {
+    pub(super) fn new(log: Arc<dyn LogStore>, tables: Vec<LogReader>, streams: Vec<ShardId>) -> Merge {
+        let (records, hold) = Default::default();
+        Merge { log, tables, streams, records, round_ms: None, deadline: None, hold }
+    }
+
+    pub fn has_streams(&self) -> bool {
+        !self.streams.is_empty()
+    }
+
+    /// Whether a log had more than one read could take, and can be read now.
+    pub fn has_backlog(&mut self) -> bool {
+        self.tables.iter_mut().any(|table| table.was_full && table.can_read())
+    }
+
+    pub fn buffered_bytes(&self) -> usize {
+        let records = self.records.iter().map(|fetched| fetched.batch.bytes.len());
+        self.tables.iter().map(|table| table.bytes).chain(records).sum()
+    }
+
+    /// Returns the time and the table of the earliest change that a hold allows.
+    fn first_change(&self) -> Option<(u64, usize)> {
+        let first = |(index, table): (usize, &LogReader)| {
+            let batch =
+                table.offered().filter(|batch| batch.lsn <= self.hold.allowance(table.shard).last())?;
+            Some((batch.time_ms, index))
+        };
+        self.tables.iter().enumerate().filter_map(first).min()
+    }
+
+    pub fn is_in_round(&self) -> bool {
+        !self.records.is_empty()
+            || self.first_change().is_some_and(|(time_ms, _)| Some(time_ms) <= self.round_ms)
+    }
+
+    /// Whether a fetch would make progress without new records of the streams.
+    pub fn has_work(&mut self) -> bool {
+        if self.deadline.take_if(|deadline| *deadline <= Instant::now()).is_some() {
+            for table in &mut self.tables {
+                table.is_late = table.offered().is_none() && table.next_ms().is_some();
+            }
+        }
+        // A view cannot answer within a commit.
+        let has_passed_hold = |table: &LogReader| table.has_begun && self.is_at_limit(table);
+        if self.tables.iter().any(has_passed_hold) {
+            self.hold.end();
+        }
+        self.tables.iter_mut().any(LogReader::can_read)
+            || self.next_input().is_some()
+            || (!self.is_in_round() && self.first_change().is_some())
+    }
+
+    /// Waits until that may be so. Cancel-safe.
+    pub async fn work(&mut self) -> Result<(), Failure> {
+        let mut limits = self.hold.changes();
+        if !self.has_work() {
+            let logs = select_all(self.tables.iter_mut().map(|table| Box::pin(table.readable())));
+            tokio::select! {
+                (readable, ..) = logs => readable?,
+                _ = limits.changed() => {}
+                () = sleep_until(self.deadline.unwrap_or_else(Instant::now)), if self.deadline.is_some() => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn fill(&mut self) -> Result<(), Failure> {
+        for table in &mut self.tables {
+            table.fill(&*self.log).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the logs for a new round, and returns the time of their last change. The streams then have all earlier records.
+    pub async fn read_changes(&mut self) -> Result<Option<u64>, Failure> {
+        self.fill().await?;
+        let newest = |table: &LogReader| table.newest_ms(self.hold.allowance(table.shard).last());
+        let newest_ms = self.tables.iter().filter_map(newest).max();
+        if newest_ms.is_some() {
+            catch_up(&*self.log, &self.streams).await?;
+        }
+        Ok(newest_ms)
+    }
+
+    /// Begins a round with batches of the streams, which have no other records before `drained_ms`.
+    pub fn begin_round(&mut self, records: VecDeque<Arc<Fetched>>, drained_ms: Option<u64>) {
+        self.round_ms = records.iter().map(|fetched| fetched.batch.time_ms).chain(drained_ms).max();
+        (self.records, self.deadline) = (records, None);
+        self.tables.iter_mut().for_each(LogReader::forget_tails);
+    }
+
+    /// Returns the batches whose turn has come, in order.
+    pub async fn release(&mut self) -> Result<VecDeque<Arc<Fetched>>, Failure> {
+        self.fill().await?;
+        if self.tables.len() > 1 || !self.records.is_empty() {
+            let shards = Vec::from_iter(self.tables.iter().flat_map(LogReader::unawaited));
+            catch_up(&*self.log, &shards).await?;
+            self.tables.iter_mut().try_for_each(|table| table.await_tails(&*self.log))?;
+            self.fill().await?;
+        }
+        let mut released = VecDeque::new();
+        while let Some(input) = self.next_input() {
+            let Some(table) = self.tables.get_mut(input) else {
+                released.extend(self.records.pop_front());
+                continue;
+            };
+            let Some((batch, is_whole)) = table.pop() else { break };
+            released.push_back(Arc::new(Fetched::new(table.shard, batch, Content::Changes { is_whole })));
+        }
+        self.mark_cuts(&mut released);
+        if self.is_in_round() {
+            self.deadline.get_or_insert(Instant::now() + MAX_TABLE_WAIT);
+        } else {
+            // A later batch of the same millisecond needs new tails.
+            (self.round_ms, self.deadline) = (None, None);
+        }
+        Ok(released)
+    }
+
+    /// Another input can stop a commit between two milliseconds. The table has had that state, and no statement spans it.
+    fn mark_cuts(&self, released: &mut VecDeque<Arc<Fetched>>) {
+        for table in &self.tables {
+            let last =
+                released.iter_mut().rfind(|fetched| fetched.shard == table.shard).and_then(Arc::get_mut);
+            if let Some(last) = last
+                && table.first().is_some_and(|next| next.time_ms > last.batch.time_ms)
+            {
+                last.content = Content::Changes { is_whole: true };
+            }
+        }
+    }
+
+    /// Returns the index of the table whose turn it is. The streams have the index after the last table.
+    fn next_input(&self) -> Option<usize> {
+        let record_ms = self.records.front().map(|fetched| fetched.batch.time_ms);
+        let is_alone = self.tables.len() == 1 && self.streams.is_empty();
+        if let Some((time_ms, index)) = self.first_change()
+            && (is_alone || Some(time_ms) <= record_ms.or(self.round_ms))
+        {
+            let has_passed =
+                |table: &LogReader| table.is_late || self.next_ms(table).is_none_or(|next| next >= time_ms);
+            return self.tables.iter().all(has_passed).then_some(index);
+        }
+        let record_ms = record_ms?;
+        let has_passed = |table: &LogReader| self.next_ms(table).is_none_or(|next| next > record_ms);
+        self.tables.iter().all(has_passed).then_some(self.tables.len())
+    }
+
+    /// Like [`LogReader::next_ms`]. The limit of a hold includes all changes that the held records must see.
+    fn next_ms(&self, table: &LogReader) -> Option<u64> {
+        table.next_ms().filter(|_| !self.is_at_limit(table))
+    }
+
+    fn is_at_limit(&self, table: &LogReader) -> bool {
+        matches!(self.hold.allowance(table.shard), Allowance::UpTo(last) if table.next_lsn() > last)
+    }
+}
+
+async fn catch_up(log: &dyn LogStore, shards: &[ShardId]) -> Result<(), StoreError> {
+    let mut tries = Retry::default();
+    while !shards.is_empty() {
+        match log.catch_up(shards).await {
+            Err(StoreError::Unreachable(_)) if tries.again().await => {}
+            caught_up => return caught_up,
+        }
+    }
+    Ok(())
+}

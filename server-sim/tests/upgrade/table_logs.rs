@@ -1,0 +1,109 @@
+//! Tests that queries keep their copies of tables across an upgrade, and how they come to follow the change log.
+
+use crate::queries::{execute_at, until_all_run};
+use crate::release::{Feature, old_server_with, preceding_server};
+use crate::stored_state::{client_of, start, view};
+use crate::{DEADLINE, seats};
+use hstream_testkit::nats::{Nats, NatsOptions};
+use hstream_testkit::{Store, eventually, server_binary};
+use hstreamdb::Client;
+use serde_json::json;
+
+const TABLE: [&str; 2] =
+    ["CREATE TABLE t (id BIGINT PRIMARY KEY, n INT);", "INSERT INTO t VALUES (1, 100), (2, 105);"];
+const TOTAL: &str = "CREATE OR REPLACE VIEW total AS SELECT SUM(n) AS n FROM t;";
+
+async fn run(client: &Client, statements: &[&str]) {
+    for sql in statements {
+        client.execute_query(sql).await.expect(sql);
+    }
+}
+
+/// Returns the advice in the status of a query that has a copy of a table.
+pub(crate) async fn advice(client: &Client, id: &str) -> Option<String> {
+    let shown = client.execute_query("SHOW QUERIES;").await.unwrap().remove(0);
+    let query =
+        shown["queries"].as_array().unwrap().iter().find(|query| query["id"] == id).unwrap().to_string();
+    query.split_once("to follow the table instead, ").map(|(_, advice)| advice.to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
+async fn stored_queries_keep_their_copies_and_their_state_until_the_user_upgrades_them() {
+    let (old, folder) = (old_server_with(&[Feature::Tables]).await, tempfile::tempdir().unwrap());
+    let views = [
+        TOTAL,
+        "CREATE OR REPLACE VIEW seen AS SELECT SUM(total.n) AS n FROM s CROSS JOIN total;",
+        "CREATE OR REPLACE VIEW top AS SELECT MAX(n) AS n FROM t;",
+    ];
+    let server = start(&old, folder.path(), Store::Embedded);
+    let client = client_of(server.port()).await;
+    run(
+        &client,
+        &[&TABLE[..], &["CREATE STREAM s (id BIGINT);"], &views, &["INSERT INTO s VALUES (1);"]].concat(),
+    )
+    .await;
+    assert_eq!(view(&client, "seen").await, [json!({"n": 205})]);
+    // That release drops the change to 115.5. Its copies have done so already, and the table must do the same.
+    run(&client, &["PAUSE QUERY t;", "PAUSE QUERY top;", "UPDATE t SET n = n * 1.1 WHERE id IN (1, 2);"])
+        .await;
+    assert_eq!(view(&client, "total").await, [json!({"n": 215})]);
+    server.kill().unwrap();
+
+    let server = start(&server_binary(), folder.path(), Store::Embedded);
+    let client = client_of(server.port()).await;
+    let expect = async |expected: &[(&str, u64)]| {
+        for (name, n) in expected {
+            assert_eq!(view(&client, name).await, [json!({"n": n})], "{name}");
+        }
+    };
+    let both = "CREATE VIEW mixed AS SELECT SUM(t.n) + MAX(total.n) AS n FROM t, total;";
+    run(&client, &["RESUME QUERY t;", "RESUME QUERY top;", both]).await;
+    expect(&[("top", 110), ("mixed", 430)]).await;
+    run(&client, &["UPDATE t SET n = n + 1 WHERE n > 0;"]).await;
+    run(&client, &views).await;
+    expect(&[("top", 111), ("total", 217), ("mixed", 434), ("seen", 205)]).await;
+    assert_eq!(advice(&client, "top").await, None);
+    assert!(advice(&client, "seen").await.unwrap().starts_with("upgrade view total, then run"));
+    for (id, state) in [("total", "REBUILD"), ("mixed", "REBUILD"), ("seen", "DISCARD")] {
+        let (sql, advised) =
+            (format!("REFRESH QUERY {id} WITH (STATE = {state})"), advice(&client, id).await.unwrap());
+        assert!(advised.starts_with(&format!("run {sql}")), "{advised}");
+        run(&client, &[&format!("{sql};")]).await;
+        assert_eq!(advice(&client, id).await, None);
+    }
+    run(&client, &["DELETE FROM t WHERE id = 2;", "INSERT INTO s VALUES (2);"]).await;
+    expect(&[("total", 111), ("mixed", 222), ("seen", 111)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
+async fn a_view_follows_the_log_once_all_nodes_can_and_stays_exact_if_an_earlier_node_returns() {
+    let (old, new) = (preceding_server(), server_binary());
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let mut seats = seats(&nats, logs.path());
+    std::thread::scope(|scope| {
+        seats
+            .iter_mut()
+            .zip([&new, &new, &old])
+            .for_each(|(seat, release)| drop(scope.spawn(|| seat.start(release))));
+    });
+    until_all_run(&seats).await;
+    let client = client_of(seats[0].options.port).await;
+    run(&client, &[TABLE[0], TABLE[1], TOTAL]).await;
+    assert_eq!(execute_at(&seats[2], "SELECT * FROM total;").await, Ok(205));
+
+    tokio::task::block_in_place(|| seats[2].replace(&new));
+    until_all_run(&seats).await;
+    eventually("the status has the advice", DEADLINE, async || advice(&client, "total").await).await;
+    run(&client, &[TOTAL]).await;
+    eventually("the copy is gone", DEADLINE, async || advice(&client, "total").await.is_none().then_some(()))
+        .await;
+    for (returned, total) in [(1, 206), (2, 207)] {
+        tokio::task::block_in_place(|| seats[returned].replace(&old));
+        until_all_run(&seats).await;
+        execute_at(&seats[0], "UPDATE t SET n = n + 1 WHERE id = 1;").await.unwrap();
+        let read = async || execute_at(&seats[0], "SELECT * FROM total;").await;
+        assert_eq!(eventually("the view is served", DEADLINE, read).await, total);
+    }
+}
