@@ -127,8 +127,9 @@ async fn main_loop<R: Read>(
         }
         // An operator may close only some windows in one step, and is then due again immediately.
         let is_busy = has_more || !run.input().is_empty() || run.is_due();
-        // During a backlog, a delay would not make the next step larger.
-        let pause = if has_rows && !is_busy { run.pace() } else { Duration::ZERO };
+        // During a backlog, a delay would not make the next step larger. The statements of a table would wait for it.
+        let pause =
+            if has_rows && !is_busy && !link.allows_statements() { run.pace() } else { Duration::ZERO };
         if !pause.is_zero() {
             run.send().await?;
             run.input().release(&feed, 0);

@@ -137,7 +137,7 @@ async fn play(seed: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outcomes_the_change_log_and_a_replay_of_the_stream_agree_with_the_rows() {
     for round in 0..sample::some_or_all(1, 100) {
-        join_all((0..8).map(|index| play(8 * round as u64 + index))).await;
+        join_all((0..8).map(|index| play(sample::seed().wrapping_add(8 * round + index)))).await;
     }
 }
 
