@@ -17,7 +17,10 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     written().compile_fds(published)?;
     // Compile our extensions separately, to keep them out of the upstream descriptors.
     let ours = || written().extern_path(".hstream.server", "crate::api");
-    ours().compile_fds(protox::compile(["hstream/internal/statistics.proto"], ["."])?)?;
+    ours().compile_fds(protox::compile(
+        ["hstream/internal/statistics.proto", "hstream/internal/table_rows.proto"],
+        ["."],
+    )?)?;
     let management = [
         "hstream/management/stream.proto",
         "hstream/management/subscription.proto",

@@ -1,4 +1,4 @@
-//! Serves the calls that only other nodes make: forwarded client calls, and requests for statistics.
+//! Serves the calls that only other nodes make: forwarded client calls, and requests for statistics and for the rows of tables.
 
 use super::audit;
 use super::connector_logs::charged;
@@ -6,13 +6,17 @@ use super::fetch::fetch_forwarded;
 use crate::cluster::gossip::{CallsForOthers, FetchStream};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
-use crate::operations::{connector, node_stats, query_progress};
+use crate::operations::{connector, node_stats, query, query_progress};
 use crate::routing::forwarded_identity::verify_identity;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use hstream_query::internal::SnapshotPages;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::internal::statistics_server::Statistics;
+use hstreamdb_proto::internal::table_rows_server::TableRows;
 use hstreamdb_proto::internal::{
-    Figures, FiguresRequest, NodeStatistics, QueryProgressRequest, QueryProgressResponse,
+    Figures, FiguresRequest, NodeStatistics, QueryProgressRequest, QueryProgressResponse, TableRowsPage,
+    TableRowsRequest,
 };
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
@@ -96,5 +100,29 @@ impl Statistics for ForwardedCalls {
             .await
             .map(Response::new)
             .map_err(status)
+    }
+}
+
+#[tonic::async_trait]
+impl TableRows for ForwardedCalls {
+    type ReadTableRowsStream = BoxStream<'static, Result<TableRowsPage, Status>>;
+
+    async fn read_table_rows(
+        &self,
+        request: Request<TableRowsRequest>,
+    ) -> Result<Response<Self::ReadTableRowsStream>, Status> {
+        let (node, request) = (self.check(&request)?, request.into_inner());
+        let opened = async {
+            let table = query::queries(&node)?.view(&request.table).await?;
+            node.view_rows(&table.id).await?.table_pages(request).await
+        };
+        let SnapshotPages { next: next_lsn, pages } = opened.await.map_err(status)?;
+        let mark = |end| stream::iter([Ok(TableRowsPage { next_lsn, end, ..TableRowsPage::default() })]);
+        let pages = pages.map(move |page| {
+            let (keys, rows) =
+                page.map_err(Status::unavailable)?.into_iter().map(|row| (row.key, row.fields)).unzip();
+            Ok(TableRowsPage { next_lsn, keys, rows, end: false })
+        });
+        Ok(Response::new(mark(false).chain(pages).chain(mark(true)).boxed()))
     }
 }

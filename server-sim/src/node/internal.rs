@@ -14,6 +14,7 @@ use crate::routing::forwarded_identity::VerifyForwarded;
 use crate::store::background;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::internal::statistics_server::StatisticsServer;
+use hstreamdb_proto::internal::table_rows_server::TableRowsServer;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -53,8 +54,13 @@ impl InternalServer {
         let stop = CancellationToken::new();
         let statistics =
             StatisticsServer::new(ForwardedCalls::new(node.clone())).max_encoding_message_size(usize::MAX);
-        let routes =
-            route(Routes::new(service.into_server()).add_service(statistics), &SERVICES, clients).prepare();
+        let tables = TableRowsServer::new(ForwardedCalls::new(node.clone()));
+        let routes = route(
+            Routes::new(service.into_server()).add_service(statistics).add_service(tables),
+            &SERVICES,
+            clients,
+        )
+        .prepare();
         // Relayed consumers are charged like direct ones.
         let limited =
             CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(MapResponse::new(routes, with_encoded_body));

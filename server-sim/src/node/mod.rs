@@ -38,6 +38,7 @@ use crate::node_state::context::{GuardedResources, NodeContext};
 use crate::node_state::resources::Resources;
 use crate::query::{Queries, QueryContext, QueryReaders, Scans};
 use crate::reader::PolledReaders;
+use crate::routing::table_rows::ClusterTables;
 use crate::statement::ClusterFeeds;
 use crate::stats::{CountedLog, Stats};
 use crate::store::disk::Disk;
@@ -270,6 +271,7 @@ impl Node {
             max_record_size: usize::try_from(config.max_record_size).unwrap_or(usize::MAX),
             tokens: config.tokens.clone(),
             quiesce: QuiesceGate::default(),
+            table_owners: Default::default(),
         });
         let queries =
             progress.work("reading the positions of its queries", queries).await.map_err(unusable)?;
@@ -320,6 +322,8 @@ impl Node {
             config,
         });
         context.as_server().connectors.enable_views(ClusterFeeds(Arc::downgrade(&context)));
+        let tables = ClusterTables(Arc::downgrade(&context));
+        context.as_server().queries.context().table_owners.get_or_init(|| Box::new(tables));
         let forwarded_calls = Arc::new(ForwardedCalls::new(context.clone()));
         let internal = membership.listen(&context, forwarded_calls);
         let joined = membership.join(

@@ -6,6 +6,7 @@
 //! | `forwarding` | the forwarder of all unary calls |
 //! | `call`, `paths` | its interface for code that knows no gRPC |
 //! | `remote_result` | the pages of a view read on another node |
+//! | `table_rows` | a table's snapshot for a query that begins to follow it |
 //! | `peer` | another node: its connection, its liveness probe and its loss |
 //! | `origin`, `forwarded_identity` | the metadata and the signed caller of a forwarded call |
 
@@ -17,3 +18,4 @@ pub(crate) mod paths;
 pub(crate) mod peer;
 pub(crate) mod placement;
 pub(crate) mod remote_result;
+pub(crate) mod table_rows;

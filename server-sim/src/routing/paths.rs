@@ -12,3 +12,4 @@ pub(crate) const CREATE_CONNECTOR: &str = "/hstream.internal.Node/CreateConnecto
 pub(crate) const GET_CONNECTOR_SPEC: &str = "/hstream.internal.Node/GetConnectorSpec";
 pub(crate) const GET_CONNECTOR_LOGS: &str = "/hstream.internal.Node/GetConnectorLogs";
 pub(crate) const GET_QUERY_PROGRESS: &str = "/hstream.internal.Statistics/GetQueryProgress";
+pub(crate) const READ_TABLE_ROWS: &str = "/hstream.internal.TableRows/ReadTableRows";

@@ -2,7 +2,9 @@
 //!
 //! A scan runs on the node that received the call, and stores nothing.
 
+use super::pins::Pins;
 use super::scan_memory::{Reservation, ScanBudget};
+use super::scan_views::{ScanView, ScanViews};
 use super::warnings;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::limits::Limits;
@@ -10,13 +12,12 @@ use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
 use crate::store::{LogStore, ShardId, StoreError, background};
 use crate::stream::Stream;
-use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::Failure;
 use hstream_query::engine::{Context, FiniteQuery, Query, ScanRange, Source, SqlError};
 use hstream_query::scan::{KeyPlacement, ReadAhead, Scan, ScanInput, ShardSpan, StreamShard};
 use hstreamdb_proto::extension::{QueryWarning, ScanProgress, SelectResponse};
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -42,9 +43,6 @@ impl Scans {
         Scans { memory: ScanBudget::new(limits), placement: Arc::default() }
     }
 }
-
-/// The pages of all rows of a view. The read begins when the first page is polled.
-pub type ViewPages = BoxStream<'static, Result<SelectResponse>>;
 
 /// A source that the caller may read.
 pub enum ScanSource {
@@ -73,6 +71,7 @@ impl Queries {
             }));
         }
         let mut context = context.clone();
+        context.streams_rows = true;
         for (index, source) in sources.iter().enumerate() {
             context.sources.push(match source {
                 ScanSource::Stream(_) => Source::Stream { index, start: Vec::new() },
@@ -89,31 +88,29 @@ impl Queries {
         Ok((query.map_err(|error| self.sql_error(&error))?, context))
     }
 
-    /// Starts a scan of the records that are stored now. `pages` has one entry for each view, with its size if known.
+    /// Starts a scan of the records that are stored now. `views` has the tables and views by source.
     ///
     /// # Errors
     /// [`Class::StreamNotFound`]; store errors.
     pub async fn scan(
         self: &Arc<Self>,
         scans: &Scans,
-        query: Box<dyn FiniteQuery>,
+        mut query: Box<dyn FiniteQuery>,
         sources: &[ScanSource],
-        pages: Vec<(Option<usize>, ViewPages)>,
+        views: BTreeMap<usize, ScanView>,
     ) -> Result<RunningScan> {
-        let (mut streams, mut views, mut pages) = (Vec::new(), Vec::new(), pages.into_iter());
-        for (index, source) in sources.iter().enumerate() {
-            match source {
-                ScanSource::Stream(stream) => streams.push((index, stream.clone())),
-                ScanSource::View(_) => views.extend(pages.next().map(|pages| (index, pages))),
-            }
-        }
-        // A join keeps the input that ends first in memory. Views of unknown size come last, and keep their order.
-        views.sort_by_key(|(_, (bytes, _))| bytes.unwrap_or(usize::MAX));
-        let views = views.into_iter().map(|(index, (_, pages))| (index, pages)).collect();
+        let streams = sources.iter().enumerate().filter_map(|(index, source)| match source {
+            ScanSource::Stream(stream) => Some((index, stream.clone())),
+            ScanSource::View(_) => None,
+        });
+        let streams: Vec<(usize, Arc<Stream>)> = streams.collect();
+        let (views, pins) = ScanViews::new(views, &mut *query);
         let (log, max_bytes) = (&self.context.records, scans.memory.max_query_bytes());
         let shards: Vec<ShardId> =
             streams.iter().flat_map(|(_, one)| &one.shards).map(|shard| shard.id).collect();
-        log.catch_up(&shards).await?;
+        if !shards.is_empty() {
+            log.catch_up(&shards).await?;
+        }
         // All tails are fixed before the first search.
         let mut needed = Vec::with_capacity(streams.len());
         for (index, stream) in &streams {
@@ -137,7 +134,6 @@ impl Queries {
             scan: Scan::new(query),
             streams,
             views,
-            view_warnings: Vec::new(),
             memory: scans.memory.reservation(),
             columns: columns.len(),
             progress,
@@ -152,6 +148,7 @@ impl Queries {
             columns,
             progress,
             warnings: Vec::new(),
+            pins,
             kept: scans.memory.reservation(),
         })
     }
@@ -208,10 +205,7 @@ struct ScanTask {
     queries: Arc<Queries>,
     scan: Scan,
     streams: Vec<(usize, Arc<Stream>)>,
-    /// The views that have rows left. The first one is being read.
-    views: VecDeque<(usize, ViewPages)>,
-    /// The warnings of each view, by source.
-    view_warnings: Vec<Vec<QueryWarning>>,
+    views: ScanViews,
     memory: Reservation,
     /// The number of columns that the client knows.
     columns: usize,
@@ -230,17 +224,25 @@ impl ScanTask {
 
     /// Returns the last update.
     async fn steps(&mut self, read: impl FnOnce() -> ReadAhead, updates: &Updates) -> Result<SelectResponse> {
-        self.memory.resize(ReadAhead::MIN_BYTES).await?;
-        let mut stored = read();
+        let mut stored = None;
+        if !self.streams.is_empty() {
+            self.memory.resize(ReadAhead::MIN_BYTES).await?;
+            stored = Some(read());
+        }
         loop {
-            let input =
-                if self.scan.needs_input() { self.input(&mut stored).await? } else { ScanInput::default() };
+            let input = if self.scan.needs_input() {
+                self.input(stored.as_mut()).await?
+            } else {
+                ScanInput::default()
+            };
             let update = self.step(input).await.map_err(|failure| self.failed(failure))?;
             if update.end {
                 return Ok(update);
             }
             let held = self.scan.query().map_or(0, |query| query.held_bytes());
-            self.memory.resize_with_state(stored.held_bytes(), held).await?;
+            self.memory
+                .resize_with_state(stored.as_ref().map_or(ReadAhead::MIN_BYTES, ReadAhead::held_bytes), held)
+                .await?;
             updates
                 .send(Ok(update))
                 .await
@@ -248,22 +250,20 @@ impl ScanTask {
         }
     }
 
-    async fn input(&mut self, stored: &mut ReadAhead) -> Result<ScanInput> {
+    async fn input(&mut self, stored: Option<&mut ReadAhead>) -> Result<ScanInput> {
+        let wanted = self
+            .scan
+            .query()
+            .ok()
+            .and_then(|query| query.wanted_view())
+            .map(|(source, fetch)| (source, fetch.clone()));
         let unfinished =
             || ServerError::plain(Code::Internal, "the SELECT has not ended after its last record");
-        let Some((source, pages)) = self.views.front_mut() else {
-            return stored.next().await.map_err(|failure| self.failed(failure))?.ok_or_else(unfinished);
+        let input = match (self.views.next(wanted).await?, stored) {
+            (None, Some(stored)) => stored.next().await.map_err(|failure| self.failed(failure))?,
+            (input, _) => input,
         };
-        let (source, page) = (*source, pages.next().await.ok_or_else(unfinished)??);
-        self.view_warnings.resize_with(self.view_warnings.len().max(source + 1), Vec::new);
-        self.view_warnings
-            .get_mut(source)
-            .into_iter()
-            .for_each(|warnings| warnings.clone_from(&page.warnings));
-        if page.end {
-            self.views.pop_front();
-        }
-        Ok(ScanInput::of_view(source, page.rows, page.end))
+        input.ok_or_else(unfinished)
     }
 
     async fn step(&mut self, input: ScanInput) -> Result<SelectResponse, Failure> {
@@ -284,15 +284,7 @@ impl ScanTask {
         Ok(SelectResponse {
             rows,
             columns: if has_grown { query.columns().to_vec() } else { Vec::new() },
-            warnings: self
-                .view_warnings
-                .iter()
-                .flatten()
-                .cloned()
-                .chain(skipped)
-                .chain(failed)
-                .chain(advice)
-                .collect(),
+            warnings: self.views.warnings().chain(skipped).chain(failed).chain(advice).collect(),
             end: query.is_finished(),
             progress: Some(self.progress),
             is_push_query: false,
@@ -320,6 +312,7 @@ pub struct RunningScan {
     warnings: Vec<QueryWarning>,
     /// Covers the rows that the caller collects.
     pub kept: Reservation,
+    pub pins: Pins,
 }
 
 impl RunningScan {

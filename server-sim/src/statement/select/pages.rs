@@ -3,7 +3,7 @@
 use super::snapshot::Snapshot;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
-use crate::query::RunningScan;
+use crate::query::{Pins, RunningScan};
 use crate::routing::remote_result::RemoteResult;
 use futures::future::BoxFuture;
 use hstreamdb_proto::extension::SelectResponse;
@@ -25,7 +25,7 @@ pub(super) enum Source {
 pub(crate) struct Pages {
     node: Access,
     source: Source,
-    /// Resolves when the caller loses its right to a source, or this node stops.
+    /// Resolves when the caller loses its right to a source, its snapshots keep too much memory, or this node stops.
     ended: BoxFuture<'static, ServerError>,
 }
 
@@ -36,7 +36,19 @@ impl Pages {
         check: impl Fn(&Access) -> Result<()> + Send + Sync + 'static,
         source: Source,
     ) -> Result<(SelectResponse, Option<Pages>)> {
-        let mut pages = Pages { node: node.clone(), source, ended: Box::pin(node.ends_read(check)) };
+        let pins = match &source {
+            Source::Local(snapshot) => snapshot.pins(),
+            Source::Remote(_) => Pins::default(),
+            Source::Scan(scan) => scan.pins.clone(),
+        };
+        let revoked = node.ends_read(check);
+        let ended = Box::pin(async {
+            tokio::select! {
+                error = revoked => error,
+                error = pins.exceeded() => error,
+            }
+        });
+        let mut pages = Pages { node: node.clone(), source, ended };
         let first = pages.next().await?;
         let rest = (!first.end).then_some(pages);
         Ok((first, rest))
@@ -49,11 +61,7 @@ impl Pages {
     pub(crate) async fn next(&mut self) -> Result<SelectResponse> {
         let page = async {
             match &mut self.source {
-                Source::Local(snapshot) => {
-                    // Encoding a page does not yield by itself.
-                    tokio::task::yield_now().await;
-                    Ok(snapshot.page())
-                }
+                Source::Local(snapshot) => snapshot.page(&self.node).await,
                 Source::Remote(remote) => remote.page().await,
                 Source::Scan(scan) => scan.page().await,
             }

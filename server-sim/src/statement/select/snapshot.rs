@@ -1,33 +1,39 @@
-//! A result on this node, charged to the memory budget for snapshots.
+//! A result on this node. The rows and groups that it holds are charged to the memory budget for snapshots.
 
-use crate::error::Result;
+use crate::error::{Code, Result, ServerError};
 use crate::limits::Charge;
 use crate::node_state::access::Access;
-use crate::query::{Definition, Tails, warnings};
+use crate::operations::query::queries;
+use crate::query::{Definition, PinnedRows, Pins, Tails, warnings};
 use bytes::Bytes;
+use hstream_query::Failure;
 use hstream_query::engine::{Context, Query, RowSet};
+use hstream_query::internal::advance_read;
 use hstreamdb_proto::extension::{QueryWarning, SelectResponse};
 
 /// Target size of a page.
 const PAGE_BYTES: usize = 256 * 1024;
+/// A result that holds no more does not queue behind large ones. Its pages are charged when they are sent.
+const UNCHARGED_BYTES: usize = 2 * PAGE_BYTES;
 /// A snapshot may have this size even if the budget is smaller. It is then served alone.
 const MIN_SNAPSHOT_LIMIT: usize = 64 << 20;
 
 /// The rows of a result that have not been sent yet.
 #[derive(Debug)]
 pub(super) struct Snapshot {
-    rows: Box<dyn RowSet>,
+    /// `None` during a step, and after a failure.
+    rows: Option<Box<dyn RowSet>>,
     /// Encoded ahead, so that the last page can be marked.
-    next: Vec<Bytes>,
+    next: Option<Vec<Bytes>>,
     columns: Vec<String>,
     view_warnings: Vec<QueryWarning>,
-    _charge: Option<Charge>,
+    charges: Vec<Charge>,
 }
 
 impl Snapshot {
     /// Evaluates a `SELECT` without `FROM`.
     pub(super) fn evaluate(node: &Access, select: &Query, context: &Context) -> Result<Snapshot> {
-        let queries = &node.cluster()?.as_server().queries;
+        let queries = queries(node)?;
         let rows = queries
             .context()
             .engine()?
@@ -36,7 +42,7 @@ impl Snapshot {
         Ok(Snapshot::new(rows, Vec::new(), None))
     }
 
-    /// Reads a view that this node serves. Calls `on_wait` before it waits for memory.
+    /// Reads a view that this node serves, up to its first page unless it is held. Calls `on_wait` before it waits for memory.
     pub(super) async fn of_view(
         node: &Access,
         view: &Definition,
@@ -52,49 +58,95 @@ impl Snapshot {
             let read = queries
                 .read_view(&view.result.name, select, context, budget.max(MIN_SNAPSHOT_LIMIT), held_at)
                 .await?;
-            let bytes = read.rows.held_bytes().min(budget);
-            let mut charge = reserved.take().filter(|charge| charge.bytes() >= bytes);
-            // A small result does not queue behind large ones. Its page is charged when it is sent.
-            let is_small = read.rows.held_bytes() <= PAGE_BYTES;
-            if !is_small {
-                charge = charge.or_else(|| node.snapshots.try_reserve(bytes));
-            }
-            if is_small || charge.is_some() {
-                charge.iter_mut().for_each(|charge| charge.shrink(bytes));
-                let warnings = queries.view_warnings(view, &read);
-                return Ok(Snapshot::new(read.rows, warnings, charge));
-            }
-            // The size is known only now. Do not hold the rows while waiting; allow for growth and read again.
-            drop(read);
+            let warnings = queries.view_warnings(view, &read);
+            let mut snapshot = Snapshot::new(read.rows, warnings, reserved.take());
+            let needed = loop {
+                let is_ready = held_at.is_some() || snapshot.advance(node).await?;
+                let bytes = snapshot.held_bytes();
+                let bytes = if bytes <= UNCHARGED_BYTES { 0 } else { bytes.min(budget) };
+                match (snapshot.try_charge(node, bytes), is_ready) {
+                    (true, true) => {
+                        snapshot
+                            .charges
+                            .iter_mut()
+                            .for_each(|charge| charge.shrink(bytes.min(charge.bytes())));
+                        return Ok(snapshot);
+                    }
+                    (true, false) => {}
+                    (false, true) => break bytes + bytes / 4,
+                    (false, false) => break 4 * bytes,
+                }
+            };
+            // Do not hold the rows while waiting; allow for growth and read again.
+            drop(snapshot);
             on_wait();
-            reserved = Some(node.snapshots.reserve(bytes + bytes / 4).await);
+            reserved = Some(node.snapshots.reserve(needed).await);
         }
     }
 
-    fn new(mut rows: Box<dyn RowSet>, view_warnings: Vec<QueryWarning>, charge: Option<Charge>) -> Snapshot {
-        let (columns, next) = (rows.columns().to_vec(), rows.next_page(PAGE_BYTES));
-        Snapshot { rows, next, columns, view_warnings, _charge: charge }
+    fn new(rows: Box<dyn RowSet>, view_warnings: Vec<QueryWarning>, charge: Option<Charge>) -> Snapshot {
+        let (columns, charges) = (rows.columns().to_vec(), Vec::from_iter(charge));
+        Snapshot { rows: Some(rows), next: None, columns, view_warnings, charges }
     }
 
-    /// The size of the rows that have not been sent yet.
+    /// Raises the charges to `bytes`, if the budget has room.
+    fn try_charge(&mut self, node: &Access, bytes: usize) -> bool {
+        let missing = bytes.saturating_sub(self.charges.iter().map(Charge::bytes).sum());
+        missing == 0 || node.snapshots.try_reserve(missing).map(|charge| self.charges.push(charge)).is_some()
+    }
+
+    /// Runs a step, and returns whether a page is ready.
+    async fn advance(&mut self, node: &Access) -> Result<bool> {
+        let rows =
+            self.rows.take().ok_or_else(|| ServerError::plain(Code::Internal, "the SELECT was cancelled"))?;
+        let (rows, is_ready) = match advance_read(rows, PAGE_BYTES).await {
+            Err(Failure::Engine(error)) => return Err(queries(node)?.sql_error(&error)),
+            step => step.map_err(|failure| ServerError::plain(Code::Internal, failure.to_string()))?,
+        };
+        self.rows = Some(rows);
+        Ok(is_ready)
+    }
+
+    async fn take_rows(&mut self, node: &Access) -> Result<Vec<Bytes>> {
+        while !self.advance(node).await? {}
+        Ok(self.rows.as_mut().map(|rows| rows.next_page(PAGE_BYTES)).unwrap_or_default())
+    }
+
+    /// The memory of the result, without that of the view.
     pub(super) fn held_bytes(&self) -> usize {
-        self.rows.held_bytes() + self.next.iter().map(Bytes::len).sum::<usize>()
+        self.rows.as_ref().map_or(0, |rows| rows.held_bytes())
+    }
+
+    /// All rows of the view, while the result is computed from them.
+    pub(super) fn unread_rows(&self) -> Option<PinnedRows> {
+        Some((self.rows.as_ref()?.unread_rows()?, self.view_warnings.clone()))
+    }
+
+    pub(super) fn pins(&self) -> Pins {
+        Pins::of(&self.unread_rows().map(|(rows, _)| rows))
     }
 
     /// Takes the next page. The first one has the column names.
-    pub(super) fn page(&mut self) -> SelectResponse {
-        let following = if self.next.is_empty() { Vec::new() } else { self.rows.next_page(PAGE_BYTES) };
-        SelectResponse {
-            end: following.is_empty(),
-            rows: std::mem::replace(&mut self.next, following),
+    ///
+    /// # Errors
+    /// The statement has failed.
+    pub(super) async fn page(&mut self, node: &Access) -> Result<SelectResponse> {
+        let rows = match self.next.take() {
+            Some(rows) => {
+                // Encoding a page does not yield by itself.
+                tokio::task::yield_now().await;
+                rows
+            }
+            None => self.take_rows(node).await?,
+        };
+        let following = if rows.is_empty() { Vec::new() } else { self.take_rows(node).await? };
+        let failed = self.rows.iter().flat_map(|rows| warnings::failed_expressions(&**rows));
+        Ok(SelectResponse {
+            warnings: self.view_warnings.iter().cloned().chain(failed).collect(),
+            end: self.next.insert(following).is_empty(),
+            rows,
             columns: std::mem::take(&mut self.columns),
-            warnings: self
-                .view_warnings
-                .iter()
-                .cloned()
-                .chain(warnings::failed_expressions(&*self.rows))
-                .collect(),
             ..SelectResponse::default()
-        }
+        })
     }
 }

@@ -2,7 +2,7 @@
 
 use super::pages::{Pages, Source};
 use super::selection::{Opened, ReadOrigin, Selection};
-use super::views::{ViewRead, open_all};
+use super::views::open_all;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
@@ -52,15 +52,13 @@ impl Selection {
     async fn scan(&self, node: &Access, call: &ReadOrigin, sources: &[ScanSource]) -> Result<RunningScan> {
         let queries = queries(node)?;
         let (query, context) = queries.plan_scan(&node.scans, &self.query, &self.context, sources)?;
-        let mut fetches = queries.context().engine()?.view_fetches(&self.query, &context).into_iter();
-        let mut reads = Vec::new();
-        for source in sources {
-            let fetch = fetches.next().unwrap_or_default();
-            if let ScanSource::View(view) = source {
-                reads.push(ViewRead::new(node, view.clone(), fetch)?);
-            }
-        }
-        queries.scan(&node.scans, query, sources, open_all(node, call, reads).await?).await
+        let views = sources.iter().enumerate().filter_map(|(index, source)| match source {
+            ScanSource::View(view) => Some((index, view.clone())),
+            ScanSource::Stream(_) => None,
+        });
+        let (views, engine) = (views.collect(), queries.context().engine()?);
+        let views = open_all(node, call, views, || engine.view_fetches(&self.query, &context)).await?;
+        queries.scan(&node.scans, query, sources, views).await
     }
 
     /// Looks up the sources and checks the caller's rights. A view hides a stream of the same name.

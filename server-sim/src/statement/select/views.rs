@@ -1,6 +1,6 @@
-//! Reads the rows of views for a scan.
+//! Provides the rows of tables and views to a scan.
 //!
-//! The views that run on this node are read at the same batches of their streams. Any other view is read when the scan gets to it.
+//! Those that run on this node are taken at one instant. Any other is read when the scan gets to it, by the keys found until then.
 
 use super::pages::{Pages, Source};
 use super::selection::{Opened, ReadOrigin, Selection};
@@ -8,7 +8,7 @@ use super::snapshot::Snapshot;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Definition, HeldViews, SqlText, Tails, ViewPages};
+use crate::query::{Definition, HeldViews, ScanView, SqlText, Tails, ViewPages};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::engine::{Command, Context, Statement};
@@ -22,93 +22,110 @@ use tokio::time::{Instant, timeout_at};
 
 /// Maximum time for which a statement holds views, including its wait for other statements.
 const MAX_HOLD: Duration = Duration::from_secs(2);
+/// The report of another node can be outdated, so its view counts as at least this large.
+const MIN_REPORTED_BYTES: usize = 1 << 20;
 const NO_COMMON_SNAPSHOT: &str = "the views of this SELECT were read at different moments, because they were too busy or too large \
                                   to be held together; try again";
 
-/// The read of one view.
-pub(super) struct ViewRead {
-    view: Arc<Definition>,
-    selection: Selection,
+/// Prepares the read of a part of a view, with a statement that a client could send.
+fn selection(node: &Access, view: &Definition, fetch: ViewFetch) -> Result<Selection> {
+    let (queries, name) = (queries(node)?, &view.result.name);
+    let ViewFetch { items, filter, parameters } = fetch;
+    let option = queries.dialect_option(&Context::latest());
+    let sql = format!("SELECT {items} FROM \"{}\"{filter}{option};", name.replace('"', "\"\""));
+    let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, queries.default_dialect()) };
+    let (Command::Statement(Statement::Select { query, .. }), context) =
+        queries.parse_cached(node.caller(), text)?
+    else {
+        return Err(ServerError::new(Class::ViewNotFound, name.as_str()));
+    };
+    Ok(Selection { sql, query, context, namespace: String::new() })
 }
 
-impl ViewRead {
-    /// Prepares the read of a part of a view, with a statement that a client could send.
-    pub(super) fn new(node: &Access, view: Arc<Definition>, fetch: ViewFetch) -> Result<ViewRead> {
-        let (queries, name) = (queries(node)?, &view.result.name);
-        let ViewFetch { items, filter, parameters } = fetch;
-        let option = queries.dialect_option(&Context::latest());
-        let sql = format!("SELECT {items} FROM \"{}\"{filter}{option};", name.replace('"', "\"\""));
-        let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, queries.default_dialect()) };
-        let (Command::Statement(Statement::Select { query, .. }), context) =
-            queries.parse_cached(node.caller(), text)?
-        else {
-            return Err(ServerError::new(Class::ViewNotFound, name.as_str()));
-        };
-        Ok(ViewRead { selection: Selection { sql, query, context, namespace: String::new() }, view })
-    }
-
-    /// Returns the pages. Without a snapshot, the read begins when the first one is polled.
-    fn into_pages(self, node: &Access, call: &ReadOrigin, snapshot: Option<Snapshot>) -> ViewPages {
-        let (ViewRead { view, selection }, node, call) = (self, node.clone(), call.clone());
-        let opened = stream::once(async move {
-            match snapshot {
-                Some(rows) => {
-                    Pages::open(&node, move |node| view.check_read(node.caller()), Source::Local(rows)).await
-                }
-                None => selection.read_view(&node, &call.renewed()).await,
-            }
-        });
-        let pages = opened.flat_map(|opened| match opened {
-            Ok((first, rest)) => stream::iter([Ok(first)]).chain(stream::try_unfold(rest, next_page)).boxed(),
-            Err(error) => stream::iter([Err(error)]).boxed(),
-        });
-        pages.boxed()
-    }
-}
-
-/// Returns the pages of each view, and their size if it is known. If several run on this node, it takes their snapshots now.
+/// Opens views by the indexes of their sources. `fetches` describes the parts that the scan can need of all sources.
 pub(super) async fn open_all(
     node: &Access,
     call: &ReadOrigin,
-    reads: Vec<ViewRead>,
-) -> Result<Vec<(Option<usize>, ViewPages)>> {
-    let queries = queries(node)?;
-    let local: BTreeMap<usize, &ViewRead> =
-        reads.iter().enumerate().filter(|(_, read)| queries.runs_here(&read.view)).collect();
-    let last = local.keys().last().copied().filter(|_| local.len() > 1);
-    let (mut snapshots, mut held) = (BTreeMap::new(), None);
-    if last.is_some() {
-        let (views, deadline) =
-            (Vec::from_iter(local.values().map(|read| read.view.clone())), Instant::now() + MAX_HOLD);
-        held = timeout_at(deadline, queries.hold_views(&views)).await.ok().transpose()?;
+    views: BTreeMap<usize, Arc<Definition>>,
+    fetches: impl FnOnce() -> Vec<ViewFetch>,
+) -> Result<BTreeMap<usize, ScanView>> {
+    let (queries, deadline) = (queries(node)?, Instant::now() + MAX_HOLD);
+    let (sources, local): (Vec<usize>, Vec<Arc<Definition>>) =
+        views.clone().into_iter().filter(|(_, view)| queries.runs_here(view)).unzip();
+    let (mut opened, mut held) = (BTreeMap::new(), None);
+    if local.iter().all(|view| view.is_table())
+        && let Ok(Some(pinned)) = timeout_at(deadline, queries.pin_tables(&local)).await
+    {
+        opened.extend(sources.iter().copied().zip(pinned.into_iter().map(ScanView::Pinned)));
+    } else if local.len() > 1 {
+        let (fetches, mut reads) = (fetches(), Vec::new());
+        for (source, view) in sources.iter().zip(&local) {
+            reads.push((view, selection(node, view, fetches.get(*source).cloned().unwrap_or_default())?));
+        }
+        let deadline = Instant::now() + MAX_HOLD;
+        held = timeout_at(deadline, queries.hold_views(&local)).await.ok().transpose()?;
         if let Some(held) = &mut held {
-            let taken =
-                timeout_at(deadline, read_held(node, local.values().copied().collect(), held.tails())).await;
+            let taken = timeout_at(deadline, read_held(node, &reads, held.tails())).await;
             let taken = taken.ok().flatten().filter(|_| held.is_intact());
-            snapshots.extend(local.keys().copied().zip(taken.into_iter().flatten()));
+            opened.extend(sources.iter().copied().zip(taken.into_iter().flatten()));
             held.release();
         }
     }
-    let last_separate = last.filter(|_| snapshots.is_empty());
-    let pages = reads.into_iter().enumerate().map(|(index, read)| {
-        let bytes = snapshots.get(&index).map(Snapshot::held_bytes);
-        let pages = read.into_pages(node, call, snapshots.remove(&index));
-        (bytes, if last_separate == Some(index) { with_warning(pages, held.take()) } else { pages })
-    });
-    Ok(pages.collect())
+    let held = Arc::new(held);
+    for (source, view) in views {
+        opened.entry(source).or_insert_with(|| {
+            let held = (sources.len() > 1 && sources.contains(&source)).then(|| held.clone());
+            let bytes = (queries.report_of(&view.id).held_bytes as usize).max(MIN_REPORTED_BYTES);
+            let (node, call) = (node.clone(), call.clone());
+            let read = move |fetch| {
+                let pages = pages(async move {
+                    selection(&node, &view, fetch)?.read_view(&node, &call.renewed()).await
+                });
+                // Only the read that begins last gets the hold.
+                match held.and_then(Arc::into_inner) {
+                    Some(held) => with_warning(pages, held),
+                    None => pages,
+                }
+            };
+            ScanView::Fetched { bytes, read: Box::new(read) }
+        });
+    }
+    Ok(opened)
 }
 
 /// Takes the snapshots of held views. Returns `None` if a view fails: its own read then waits for it, or reports the reason.
-async fn read_held(node: &Access, reads: Vec<&ViewRead>, tails: &Tails) -> Option<Vec<Snapshot>> {
+async fn read_held(
+    node: &Access,
+    reads: &[(&Arc<Definition>, Selection)],
+    tails: &Tails,
+) -> Option<Vec<ScanView>> {
     let (lacks_memory, mut all) = (Notify::new(), Vec::new());
-    for ViewRead { view, selection: Selection { query, context, .. } } in reads {
+    for (view, Selection { query, context, .. }) in reads {
         all.push(Snapshot::of_view(node, view, query, context, Some(tails), || lacks_memory.notify_one()));
     }
-    tokio::select! {
+    let snapshots = tokio::select! {
         // The statement could wait for the memory of its own snapshots.
-        () = lacks_memory.notified() => None,
-        snapshots = try_join_all(all) => snapshots.ok(),
-    }
+        () = lacks_memory.notified() => return None,
+        snapshots = try_join_all(all) => snapshots.ok()?,
+    };
+    let opened = snapshots.into_iter().zip(reads).map(|(rows, (view, _))| {
+        if let Some(pinned) = rows.unread_rows() {
+            return ScanView::Pinned(pinned);
+        }
+        let (node, view, bytes) = (node.clone(), Arc::clone(view), rows.held_bytes());
+        let check = move |node: &Access| view.check_read(node.caller());
+        let pages = pages(async move { Pages::open(&node, check, Source::Local(rows)).await });
+        ScanView::Fetched { bytes, read: Box::new(|_| pages) }
+    });
+    Some(opened.collect())
+}
+
+fn pages(open: impl Future<Output = Result<Opened>> + Send + 'static) -> ViewPages {
+    let pages = stream::once(open).flat_map(|opened| match opened {
+        Ok((first, rest)) => stream::iter([Ok(first)]).chain(stream::try_unfold(rest, next_page)).boxed(),
+        Err(error) => stream::iter([Err(error)]).boxed(),
+    });
+    pages.boxed()
 }
 
 /// Adds a warning to the last of several views that are read one by one, unless their streams have got no record meanwhile.

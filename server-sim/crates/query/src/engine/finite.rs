@@ -1,7 +1,9 @@
 //! The interface of a query over stored records.
 
 use super::error::SqlError;
+use super::row_snapshot::ViewInput;
 use super::step::Rows;
+use super::table::ViewFetch;
 use super::watcher::Warning;
 use bytes::Bytes;
 
@@ -16,6 +18,17 @@ pub trait FiniteQuery: Send {
     /// Returns the sources that the caller should read together, in order of append time, if the query needs that to bound its
     /// memory. The caller first reads all other sources, one after the other: views, then streams in ascending order of size.
     fn ordered_sources(&self) -> Vec<usize>;
+
+    /// Internal. With [`Context::streams_rows`](super::Context::streams_rows), describes each view before the first page.
+    /// The query then reads the views in its own order: itself, or through [`FiniteQuery::wanted_view`].
+    #[doc(hidden)]
+    fn add_view(&mut self, _view: ViewInput) {}
+
+    /// Internal. While the query needs input, returns the view whose rows the caller must push, and the part that it needs.
+    #[doc(hidden)]
+    fn wanted_view(&self) -> Option<(usize, &ViewFetch)> {
+        None
+    }
 
     /// Processes records. Call it only after [`FiniteQuery::next_page`] has returned no rows.
     ///

@@ -2,16 +2,34 @@
 
 use super::cause::Cause;
 use super::error::SqlError;
+use super::row_snapshot::RowSnapshot;
 use super::watcher::Warning;
 use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 /// The finite result of a `SELECT`. It is a compact snapshot, and encodes rows only when they are taken.
 pub trait RowSet: Send + fmt::Debug {
     /// Returns the column names in order.
     fn columns(&self) -> &[String];
+
+    /// Internal. Evaluates about `work_bytes` of the source. Returns whether the result is complete, or has `page_bytes` of rows.
+    /// With [`Context::streams_rows`](super::Context::streams_rows), that must hold before each page is taken.
+    ///
+    /// # Errors
+    /// The statement cannot continue, for example at its memory limit.
+    #[doc(hidden)]
+    fn advance(&mut self, _work_bytes: usize, _page_bytes: usize) -> Result<bool, SqlError> {
+        Ok(true)
+    }
+
+    /// Internal. Returns the source, until the result is complete.
+    #[doc(hidden)]
+    fn unread_rows(&self) -> Option<Arc<dyn RowSnapshot>> {
+        None
+    }
 
     /// Takes the next rows, up to about `max_bytes` and at least one. Each is an encoded `google.protobuf.Struct`. The vector is
     /// empty at the end.
@@ -19,6 +37,12 @@ pub trait RowSet: Send + fmt::Debug {
 
     /// Returns the rows for which an expression of this `SELECT` failed, as the reason, their number and the last message.
     fn failures(&self) -> Vec<(&'static str, u64, String)>;
+
+    /// Internal. Returns the [current failures](super::Operator::current_failures) of the view at the time of the read.
+    #[doc(hidden)]
+    fn view_failures(&self) -> Option<&[(String, u64, String)]> {
+        None
+    }
 
     /// Internal. Returns the warnings about the statement.
     #[doc(hidden)]

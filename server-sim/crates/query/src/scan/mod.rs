@@ -9,10 +9,12 @@
 //! | `key_placement` | Remembers which batches hold only keys of their own shard |
 //! | `merge` | Reads shards in order of append time |
 //! | `read_ahead` | Runs the first two stages |
+//! | `paging` | Runs the steps of a view read |
 //! | `threads` | Limits the CPUs of all scans |
 
 mod key_placement;
 mod merge;
+pub(crate) mod paging;
 mod read_ahead;
 mod span;
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Reports the expressions of a finite `SELECT` whose result differs from PostgreSQL's.
 
 use bytes::Bytes;
-use hstream_query::engine::RowSet;
-use hstream_query::internal::Warning;
+use hstream_query::engine::{RowSet, SqlError};
+use hstream_query::internal::{RowSnapshot, Warning};
+use std::sync::Arc;
 
 /// Combines [`Blocks::surprises`](crate::logical::query::Blocks::surprises), because clients show each reason once.
 pub(crate) fn warning(surprises: &[String]) -> Option<Warning> {
@@ -24,9 +25,18 @@ struct WarnedRows {
     warning: Warning,
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl RowSet for WarnedRows {
     fn columns(&self) -> &[String] {
         self.rows.columns()
+    }
+
+    fn advance(&mut self, work_bytes: usize, page_bytes: usize) -> Result<bool, SqlError> {
+        self.rows.advance(work_bytes, page_bytes)
+    }
+
+    fn unread_rows(&self) -> Option<Arc<dyn RowSnapshot>> {
+        self.rows.unread_rows()
     }
 
     fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes> {
@@ -35,6 +45,10 @@ impl RowSet for WarnedRows {
 
     fn failures(&self) -> Vec<(&'static str, u64, String)> {
         self.rows.failures()
+    }
+
+    fn view_failures(&self) -> Option<&[(String, u64, String)]> {
+        self.rows.view_failures()
     }
 
     fn warnings(&self) -> Vec<Warning> {

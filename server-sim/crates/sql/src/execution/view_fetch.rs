@@ -3,9 +3,10 @@
 use super::view_read::column_types;
 use crate::binding::{self, Purpose};
 use crate::logical::equalities::{candidates, stored_form};
+use crate::logical::key_ranges::bounds;
 use crate::planning::{self, ReadColumns, SourceFilter};
-use crate::values::Value;
 use crate::values::record::HIDDEN;
+use crate::values::{Type, Types, Value};
 use hstream_query::engine::{Context, Query, Source, SqlError};
 use hstream_query::internal::{Schema, ViewFetch};
 use std::collections::BTreeSet;
@@ -19,44 +20,60 @@ pub(crate) fn fetches(select: &Query, context: &Context) -> Result<Vec<ViewFetch
         return Ok(vec![ViewFetch::default(); context.sources.len()]);
     }
     let read = planning::read_columns(&mut binding::blocks(select, context, Purpose::Read)?);
-    let filters = planning::finite(select, context)?.filters;
-    let fetch = |((source, name), read): ((&Source, &String), ReadColumns)| {
+    // One fetch serves all uses of a view.
+    let mut shared = context.clone();
+    shared.streams_rows = false;
+    let filters = planning::finite(select, &shared)?.filters;
+    let of_source = |((source, name), read): ((&Source, &String), ReadColumns)| {
         let Source::ViewRows { index, columns } = source else { return ViewFetch::default() };
         let uses: Vec<&SourceFilter> = filters.iter().filter(|filter| filter.source == *index).collect();
-        let is_column = |name: &&String| {
-            !name.starts_with(HIDDEN) && columns.iter().any(|column| column == *name || column == "*")
-        };
-        let (filter, parameters) =
-            condition(&uses, context.schemas.get(name).map(|schema| &**schema), is_column);
-        let items = match read
-            .map(|read| read.iter().filter(is_column).map(|name| selected(name)).collect::<Vec<_>>())
-        {
-            None => "*".to_owned(),
-            Some(items) if items.is_empty() => "TRUE AS \"row\"".to_owned(),
-            Some(items) => items.join(", "),
-        };
-        ViewFetch { items, filter, parameters }
+        fetch(columns, &read, &uses, context.schemas.get(name).map(|schema| &**schema))
     };
-    Ok(context.sources.iter().zip(&select.sources).zip(read).map(fetch).collect())
+    Ok(context.sources.iter().zip(&select.sources).zip(read).map(of_source).collect())
+}
+
+/// Describes the read of a view with these columns.
+pub(super) fn fetch(
+    columns: &[String],
+    read: &ReadColumns,
+    uses: &[&SourceFilter],
+    schema: Option<&Schema>,
+) -> ViewFetch {
+    let (filter, parameters) = condition(uses, schema, columns);
+    let items = match selected_columns(columns, read) {
+        None => "*".to_owned(),
+        Some(names) if names.is_empty() => "TRUE AS \"row\"".to_owned(),
+        Some(names) => Vec::from_iter(names.iter().map(|name| selected(name))).join(", "),
+    };
+    ViewFetch { items, filter, parameters }
+}
+
+/// Those of a view's columns that a query reads. `None` stands for all.
+pub(super) fn selected_columns(columns: &[String], read: &ReadColumns) -> Option<Vec<String>> {
+    Some(read.as_ref()?.iter().filter(|name| is_column(columns, name)).cloned().collect())
+}
+
+fn is_column(columns: &[String], name: &str) -> bool {
+    !name.starts_with(HIDDEN) && columns.iter().any(|column| column == name || column == "*")
 }
 
 /// The `WHERE` clause for the columns that every use of a view compares with constants, and its parameters.
-fn condition(
-    uses: &[&SourceFilter],
-    schema: Option<&Schema>,
-    is_column: impl Fn(&&String) -> bool,
-) -> (String, String) {
+fn condition(uses: &[&SourceFilter], schema: Option<&Schema>, columns: &[String]) -> (String, String) {
     let tested = |filter: &SourceFilter| {
         let columns = filter.condition.iter().flat_map(|condition| condition.columns());
         columns.filter_map(|column| filter.columns.get(column)?.field()).collect::<BTreeSet<String>>()
     };
     let (mut tests, mut lists, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for name in uses.first().map(|filter| tested(filter)).iter().flatten().filter(is_column) {
-        let Some(list) = constants(uses, name, schema) else { continue };
-        bytes += list.len();
-        if bytes <= MAX_PARAMETER_BYTES {
-            lists.push(list);
-            tests.push(format!("{} = ANY(${})", quoted(name), lists.len()));
+    for name in
+        uses.first().map(|filter| tested(filter)).iter().flatten().filter(|name| is_column(columns, name))
+    {
+        let [low, high] = range(uses, name, schema).unwrap_or_default();
+        for (operator, parameter) in [("= ANY", constants(uses, name, schema)), (">= ", low), ("<= ", high)] {
+            bytes += parameter.as_ref().map_or(0, String::len);
+            if let Some(parameter) = parameter.filter(|_| bytes <= MAX_PARAMETER_BYTES) {
+                lists.push(parameter);
+                tests.push(format!("{} {operator}(${})", quoted(name), lists.len()));
+            }
         }
     }
     match tests.is_empty() {
@@ -71,10 +88,26 @@ fn constants(uses: &[&SourceFilter], name: &str, schema: Option<&Schema>) -> Opt
     for SourceFilter { columns, condition, .. } in uses {
         let column = columns.iter().position(|column| column.field().as_deref() == Some(name))?;
         for constant in candidates(&condition.clone()?.folded(), &[column])?.iter().flatten() {
-            values.insert(stored_form(constant, types)?.to_json());
+            values.extend(parameter(&stored_form(constant, types)?, types));
         }
     }
     Some(Value::array(values).to_json())
+}
+
+/// The bounds of a declared key column as JSON, if the view has one use.
+fn range(uses: &[&SourceFilter], name: &String, schema: Option<&Schema>) -> Option<[Option<String>; 2]> {
+    let [SourceFilter { columns, condition: Some(condition), .. }] = uses else { return None };
+    schema.filter(|schema| schema.is_declared() && schema.primary_key.contains(name))?;
+    let column = columns.iter().position(|column| column.field().as_ref() == Some(name))?;
+    let types = column_types(schema, name);
+    Some(bounds(&condition.clone().folded(), column, types).map(|bound| parameter(&bound?, types)))
+}
+
+/// A constant as JSON. `None` for a string that the column cannot have, and that the fetch would therefore refuse or change.
+fn parameter(constant: &Value<'static>, types: Types) -> Option<String> {
+    let declared = types.declared().filter(|_| types.only() == Some(Type::Text));
+    let fits = declared.is_none_or(|declared| declared.convert(constant.clone()).as_ref() == Ok(constant));
+    fits.then(|| constant.to_json())
 }
 
 fn selected(name: &str) -> String {

@@ -1,5 +1,6 @@
 //! The interface through which a `SELECT` reads the rows of a view.
 
+use super::current_rows::CurrentRows;
 use crate::values::{Types, Value};
 use hstream_query::engine::{Context, Query, RowSet, SqlError};
 use std::ops::ControlFlow;
@@ -29,6 +30,11 @@ pub(crate) trait Source {
     }
 
     fn key(&self) -> Option<Key> {
+        None
+    }
+
+    /// The same rows, if a read can keep them while the view changes.
+    fn current_rows(&self) -> Option<&CurrentRows> {
         None
     }
 

@@ -1,5 +1,6 @@
 //! Derives the columns that identify a row of a view.
 
+use super::implied::equated;
 use super::top::{ColumnLimit, limit};
 use super::windowing::find_top;
 use crate::binding::{self, Purpose};
@@ -30,7 +31,8 @@ fn of_groups(block: &Block) -> Option<Vec<String>> {
     let grouping = block.select.grouping.as_ref()?;
     let name = |column| name_of(block, &Expression::Column(column));
     let values = grouping.by.len();
-    let mut key: Vec<String> = (0..values).map(name).collect::<Option<_>>()?;
+    let mut key: Vec<String> =
+        (0..values).map(|key| name(grouping.column_of_key(key))).collect::<Option<_>>()?;
     if let Some(window) = &grouping.window {
         // The end of a session moves with each update.
         let has_fixed_end = !matches!(window.shape, Shape::Session { .. });
@@ -62,22 +64,64 @@ fn of_table((blocks, context): (&Blocks, &Context), block: &Block) -> Option<Vec
         let (column, max, _) = limit(&condition)?;
         Some(ColumnLimit { name: columns.get(column)?.name().to_owned(), max, is_used: false })
     });
-    let inner = match rows {
-        Rows::Blocks(members) if members.len() == 1 => {
-            of_block((blocks, context), blocks.subqueries.get(members[0])?, &limits.collect::<Vec<_>>())?
-        }
-        Rows::Source(source) => {
-            let Source::View { query, context } = context.sources.get(*source)? else { return None };
-            key_columns(&binding::blocks(query, context, Purpose::View).ok()?, context)?
-        }
-        _ => return None,
-    };
+    let inner = of_rows((blocks, context), rows, &limits.collect::<Vec<_>>())?;
     let renamed =
         |name: String| match columns.iter().position(|column| *column == Column::Field(name.clone())) {
             Some(column) => name_of(block, &Expression::Column(column)),
             None => is_starred(block, &name).then_some(name),
         };
     inner.into_iter().map(renamed).collect()
+}
+
+fn of_rows(
+    (blocks, context): (&Blocks, &Context),
+    rows: &Rows,
+    limits: &[ColumnLimit],
+) -> Option<Vec<String>> {
+    match rows {
+        Rows::Blocks(members) if members.len() == 1 => {
+            of_block((blocks, context), blocks.subqueries.get(members[0])?, limits)
+        }
+        Rows::Source(source) => match context.sources.get(*source)? {
+            Source::View { query, context } | Source::TableLog { query, context, .. } => {
+                key_columns(&binding::blocks(query, context, Purpose::View).ok()?, context)
+            }
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Returns the columns by which reads find the rows of a view. Those of a join need not be unique.
+pub(super) fn index_columns(blocks: &Blocks, context: &Context) -> Option<Vec<String>> {
+    key_columns(blocks, context).or_else(|| of_join((blocks, context), &blocks.root))
+}
+
+/// The selected key of one table of a join. It prefers a table whose rows the join does not find by their key, because the rows
+/// of such a table repeat least.
+fn of_join(query: (&Blocks, &Context), block: &Block) -> Option<Vec<String>> {
+    if !block.is_joined() || block.select.grouping.is_some() {
+        return None;
+    }
+    let joins = block.tables.iter().flat_map(|table| &table.join).flat_map(|join| join.conditions.clone());
+    let filter = block.select.filter.iter().flat_map(|(condition, _)| condition.clone().conjuncts());
+    let conditions: Vec<Expression> = joins.chain(filter).collect();
+    let pairs =
+        || conditions.iter().filter_map(equated).flat_map(|[one, other]| [(one, other), (other, one)]);
+    let keys = block.tables.iter().enumerate().filter_map(|(index, table)| {
+        let (mut key, mut is_joined_by_key) = (Vec::new(), true);
+        for name in of_rows(query, &table.rows, &[]).filter(|key| !key.is_empty())? {
+            let is_own =
+                |(table, column): &(usize, Column)| *table == index && column.field().as_ref() == Some(&name);
+            let column =
+                Expression::Column(block.owners.iter().position(|owner| owner.as_ref().is_some_and(is_own))?);
+            let equals = || pairs().filter(|(one, _)| **one == column).map(|(_, other)| other);
+            is_joined_by_key &= equals().next().is_some();
+            key.push([&column].into_iter().chain(equals()).find_map(|value| name_of(block, value))?);
+        }
+        Some((is_joined_by_key, key))
+    });
+    keys.min_by_key(|(is_joined_by_key, _)| *is_joined_by_key).map(|(_, key)| key)
 }
 
 /// Returns the result column that has the value of an expression.

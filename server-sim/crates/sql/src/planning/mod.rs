@@ -4,6 +4,7 @@ mod builder;
 mod clock;
 mod copied_columns;
 mod edge;
+mod following;
 mod implied;
 mod join_condition;
 mod join_order;
@@ -17,13 +18,18 @@ mod stored_table;
 mod tables;
 mod top;
 mod upkeep;
+mod view_uses;
 mod warnings;
+mod whole_records;
 mod windowing;
 
 pub(crate) use builder::{ReadColumns, SourceFilter};
 pub(crate) use copied_columns::{copied_columns, read_columns};
+pub(crate) use following::follows_with_ttl;
 pub(crate) use key::key_columns;
 pub(crate) use tables::is_pipeline;
+pub(crate) use view_uses::ViewUse;
+pub(crate) use whole_records::check_whole_records;
 
 use crate::binding::{self, Purpose};
 use crate::logical::operator_plans::Role;
@@ -33,6 +39,7 @@ use crate::operators::pipeline::{Pipeline, Schedule};
 use builder::Graph;
 use hstream_query::engine::{Context, Query, SqlError};
 use hstream_query::internal::FeatureNames;
+use view_uses::ViewUses;
 
 /// The plan of a `SELECT` that runs once.
 pub(crate) struct Finite {
@@ -44,9 +51,15 @@ pub(crate) struct Finite {
     pub(crate) filters: Vec<SourceFilter>,
     /// The sources that should be read together, in order of append time.
     pub(crate) ordered: Vec<usize>,
+    /// Empty without [`Context::streams_rows`].
+    pub(crate) views: Vec<ViewUse>,
 }
 
-fn build(blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlError> {
+fn build(mut blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlError> {
+    let mut separated = (mode == Mode::Finite && context.streams_rows).then(|| context.clone());
+    let views =
+        separated.as_mut().map(|context| ViewUses::separate(&mut blocks, context)).unwrap_or_default();
+    let context = separated.as_ref().unwrap_or(context);
     let role = if blocks.root.select.query.is_view { Role::View } else { Role::Results };
     let (stages, filters, ordered) = (Vec::new(), Vec::new(), Vec::new());
     let mut graph = Graph {
@@ -55,10 +68,12 @@ fn build(blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlErro
         stages,
         schedule: Schedule::default(),
         filters,
+        views,
         ordered,
         second_plan_feature: None,
         own_features: FeatureNames::new(),
         warnings: Vec::new(),
+        failed_prefix: None,
     };
     tables::plan(&mut graph, blocks, context, role, Vec::new())?;
     for sources in [&mut graph.ordered, &mut graph.schedule.leading, &mut graph.schedule.probing] {
@@ -70,10 +85,10 @@ fn build(blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlErro
 
 /// Plans a continuous query, apart from its `LIMIT`.
 pub(crate) fn continuous(blocks: Blocks, context: &Context) -> Result<(Pipeline, Schedule), SqlError> {
-    let key = key_columns(&blocks, context).unwrap_or_default();
+    let key = key::index_columns(&blocks, context).unwrap_or_default();
     let mut graph = build(blocks, context, Mode::Continuous)?;
     graph.index_view(&key);
-    Ok((Pipeline::new(graph.stages), graph.schedule))
+    Ok((Pipeline::new(graph.stages).tracking_failures(graph.failed_prefix), graph.schedule))
 }
 
 /// Names the first [feature](crate::logical::feature_use) that a continuous query or one of its views uses.
@@ -106,10 +121,12 @@ pub(crate) fn warnings(query: &Query, context: &Context) -> Vec<String> {
 pub(crate) fn finite(query: &Query, context: &Context) -> Result<Finite, SqlError> {
     let blocks = binding::blocks(query, context, Purpose::Read)?;
     let (columns, has_all) = (names(&blocks.root.select.items), blocks.root.columns().is_none());
-    let Graph { stages, filters, ordered, .. } = build(blocks, context, Mode::Finite)?;
-    Ok(Finite { pipeline: Pipeline::new(stages), columns, has_all, filters, ordered })
+    let Graph { stages, filters, ordered, views, .. } = build(blocks, context, Mode::Finite)?;
+    Ok(Finite { pipeline: Pipeline::new(stages), columns, has_all, filters, ordered, views: views.uses })
 }
 
+#[cfg(test)]
+mod following_tests;
 #[cfg(test)]
 mod join_tests;
 #[cfg(test)]

@@ -5,13 +5,16 @@ mod constant;
 mod header;
 mod queue;
 mod range;
+mod snapshot_records;
 #[cfg(test)]
 mod tests;
+mod views;
 
 pub(crate) use constant::evaluate;
 
 use crate::binding;
 use crate::execution::field_watch::FieldWatch;
+use crate::execution::strict;
 use crate::execution::view_read::memory_error;
 use crate::operators::batches::take_front;
 use crate::operators::failures::Failures;
@@ -23,10 +26,11 @@ use backlog::Backlog;
 use bytes::{Buf as _, Bytes};
 use header::Header;
 use hstream_query::engine::{Context, FiniteQuery, Query, Rows, ScanRange, SqlError};
-use hstream_query::internal::{Holder, StateMemory, Warning, Watcher as _};
+use hstream_query::internal::{Holder, StateMemory, ViewFetch, ViewInput, Warning, Watcher as _};
 use queue::RowQueue;
 use range::Candidates;
 use std::collections::{HashSet, VecDeque};
+use views::{ViewRead, Views};
 
 /// Maximum records of a step. The operators make several passes over them, so they should fit into the CPU's cache.
 const MAX_STEP_ROWS: usize = if cfg!(test) { 64 } else { 2048 };
@@ -45,12 +49,13 @@ pub(crate) fn query(
     context: &Context,
     max_bytes: usize,
 ) -> Result<Box<dyn FiniteQuery>, SqlError> {
-    let Finite { pipeline, columns, has_all, filters, ordered } = planning::finite(select, context)?;
+    let Finite { pipeline, columns, has_all, filters, ordered, views } = planning::finite(select, context)?;
     let items = if has_all && !columns.is_empty() { binding::columns(select, context)? } else { Vec::new() };
     let before_star = items.iter().zip(&columns).take_while(|((item, _), column)| item == *column).count();
     Ok(Box::new(StoredQuery {
         pipeline,
         filters,
+        views: Views::new(views, select, context),
         max_bytes,
         memory: StateMemory::new(Holder::Statement),
         progress: Progress { ordered, watermark: 0, ended: Vec::new() },
@@ -60,6 +65,7 @@ pub(crate) fn query(
         header: Header::new(columns, has_all.then_some(before_star)),
         results: RowQueue::default(),
         failures: Failures::default(),
+        is_strict: context.rules().strict,
         watch: FieldWatch::new(select, context, binding::Purpose::Read),
     }))
 }
@@ -87,6 +93,7 @@ impl Progress {
 struct StoredQuery {
     pipeline: Pipeline,
     filters: Vec<SourceFilter>,
+    views: Views,
     max_bytes: usize,
     memory: StateMemory,
     progress: Progress,
@@ -97,6 +104,7 @@ struct StoredQuery {
     header: Header,
     results: RowQueue,
     failures: Failures,
+    is_strict: bool,
     watch: FieldWatch,
 }
 
@@ -112,6 +120,11 @@ impl StoredQuery {
             self.progress.ended.append(&mut self.pushed_ends);
         }
         let pass = self.pipeline.run(batches, |source| self.progress.watermark_of(source))?;
+        if self.is_strict
+            && let Some(error) = pass.errors.iter().find_map(strict::error_for)
+        {
+            return Err(error);
+        }
         // A record counts once for each reason, also if its errors are not adjacent, as those of two aggregates.
         let mut counted = HashSet::new();
         for error in pass.errors {
@@ -128,7 +141,7 @@ impl StoredQuery {
         }
         self.results.extend(rows);
         if self.has_ended() {
-            self.backlog = Backlog::default();
+            (self.backlog, self.views) = Default::default();
             return Ok(());
         }
         self.check_memory()
@@ -157,12 +170,31 @@ impl StoredQuery {
     /// Runs a step that needs no further input. Returns `false` if there is none.
     fn resume(&mut self) -> Result<bool, SqlError> {
         let is_busy = self.pipeline.is_busy();
-        if self.has_ended() || (!is_busy && self.backlog.is_empty() && self.pushed_ends.is_empty()) {
+        if self.has_ended() {
             return Ok(false);
+        } else if !is_busy && self.backlog.is_empty() && self.pushed_ends.is_empty() {
+            return self.read_snapshot();
         }
         let (max_rows, mut records) = (if is_busy { 0 } else { self.max_step_rows() }, Vec::new());
         let batches = self.backlog.take(max_rows, &mut records);
         self.step(&batches, self.backlog.is_empty()).map(|()| true)
+    }
+
+    /// Runs a step with the next rows of a view, unless the caller must push them.
+    fn read_snapshot(&mut self) -> Result<bool, SqlError> {
+        let max_rows = self.max_step_rows();
+        self.views.choose(&self.filters)?;
+        let Some(ViewRead::Snapshot { source, input, records }) = &mut self.views.current else {
+            return Ok(false);
+        };
+        let (input, (records, is_last)) = (*input, records.take(max_rows)?);
+        let batch = Rows { source: *source, shard: 0, lsn: 0, time_ms: 0, first: 0, records: &records };
+        self.watch.observe(&[batch]);
+        if is_last {
+            self.views.current = None;
+            self.end_source(input);
+        }
+        self.step(&[Rows { source: input, ..batch }], true).map(|()| true)
     }
 
     fn max_step_rows(&self) -> usize {
@@ -194,6 +226,15 @@ impl FiniteQuery for StoredQuery {
         self.progress.ordered.clone()
     }
 
+    fn add_view(&mut self, view: ViewInput) {
+        self.views.add(view);
+    }
+
+    fn wanted_view(&self) -> Option<(usize, &ViewFetch)> {
+        let Some(ViewRead::Fetch { source, fetch, .. }) = &self.views.current else { return None };
+        Some((*source, fetch))
+    }
+
     fn push(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<(), SqlError> {
         self.watch.observe(batches);
         if self.has_ended() {
@@ -202,9 +243,15 @@ impl FiniteQuery for StoredQuery {
         // Only `end_source` may end an input.
         let watermark = i64::try_from(watermark_ms).unwrap_or(END).min(END - 1);
         self.pushed_watermark = self.pushed_watermark.max(watermark);
-        let mut rest: VecDeque<Rows<'_>> = batches.iter().copied().collect();
+        let mut rest: VecDeque<Rows<'_>> = match self.views.fetching() {
+            Some(inputs) => inputs
+                .iter()
+                .flat_map(|&source| batches.iter().map(move |batch| Rows { source, ..*batch }))
+                .collect(),
+            None => batches.iter().copied().collect(),
+        };
         // If one record causes much work, each page runs one step, so that the caller can cancel in between.
-        let rows: usize = batches.iter().map(|batch| batch.records.len()).sum();
+        let rows: usize = rest.iter().map(|batch| batch.records.len()).sum();
         let is_light = rows <= self.pipeline.max_step_rows().max(1);
         while is_light && self.can_step_now() {
             let front = take_front(&mut rest, self.max_step_rows());
@@ -221,7 +268,8 @@ impl FiniteQuery for StoredQuery {
         if self.range(source) == ScanRange::default() {
             self.watch.end_source(source);
         }
-        self.pushed_ends.push(source);
+        self.pushed_ends.extend(self.views.fetching().unwrap_or(&[source]));
+        self.views.current = None;
     }
 
     fn next_page(&mut self, max_bytes: usize) -> Result<Option<Vec<Bytes>>, SqlError> {

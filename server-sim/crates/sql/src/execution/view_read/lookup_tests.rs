@@ -1,16 +1,10 @@
 //! Tests of reads by key, which count the rows that a read visits.
 
 use crate::Sql;
-use crate::binding::{self, Purpose};
-use crate::operators::pipeline::Continuous;
-use crate::operators::view_rows::{Key, RowVisitor, Source};
-use crate::planning;
 use crate::testing::{batch, field_values, object};
-use crate::values::Value;
 use hstream_query::Engine as _;
-use hstream_query::engine::{
-    self, Command, Context, Dialect, Operator as _, Query, RowSet, SqlError, Statement,
-};
+use hstream_query::engine::{self, Command, Context, Dialect, Operator, Query, Statement};
+use hstream_query::internal::ViewInput;
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -20,37 +14,8 @@ const LATEST: &str = "CREATE VIEW v AS SELECT id, n FROM s QUALIFY ROW_NUMBER() 
 
 thread_local!(static VISITED: Cell<usize> = const { Cell::new(0) });
 
-struct Counting<'a>(&'a dyn Source);
-
-impl Source for Counting<'_> {
-    fn columns(&self) -> Vec<&str> {
-        self.0.columns()
-    }
-
-    fn key(&self) -> Option<Key> {
-        self.0.key()
-    }
-
-    fn scan(
-        &self,
-        needed: &[bool],
-        equal: &[Option<&Value<'static>>],
-        each: &mut RowVisitor<'_>,
-    ) -> Result<(), SqlError> {
-        self.0.scan(needed, equal, &mut |row| {
-            VISITED.set(VISITED.get() + 1);
-            each(row)
-        })
-    }
-}
-
-fn counted(
-    query: &Query,
-    context: &Context,
-    rows: &dyn Source,
-    max_bytes: usize,
-) -> Result<Box<dyn RowSet>, SqlError> {
-    super::read(query, context, &Counting(rows), max_bytes)
+pub(crate) fn count_visit() {
+    VISITED.set(VISITED.get() + 1);
 }
 
 fn query(text: &str, context: &Context) -> Query {
@@ -63,7 +28,7 @@ fn query(text: &str, context: &Context) -> Query {
 }
 
 struct View {
-    operator: Continuous,
+    operator: Box<dyn Operator>,
     context: Context,
 }
 
@@ -71,12 +36,11 @@ impl View {
     fn new(statement: &str) -> View {
         let mut context = Context::new(Dialect::STANDARD);
         let view = query(statement, &context);
-        let blocks = binding::blocks(&view, &context, Purpose::View).unwrap();
-        let (pipeline, schedule) = planning::continuous(blocks, &context).unwrap();
+        let operator = Sql.plan(&view, &context).unwrap();
         context.schemas.extend(
             Sql.result_schema(&view, &context).unwrap().map(|schema| ("v".to_owned(), Arc::new(schema))),
         );
-        let mut view = View { operator: Continuous::new(pipeline, schedule, counted), context };
+        let mut view = View { operator, context };
         let row = |id| format!(r#"{{"id": {id}, "n": {}, "day": "2024-01-{:02}"}}"#, id * 2, 1 + id % 28);
         view.append(&(0..ROWS).map(row).collect::<Vec<_>>());
         view
@@ -92,11 +56,168 @@ impl View {
 
     /// Returns the values of `n`, and the number of visited rows.
     fn read(&self, condition: &str, parameters: &str) -> (String, usize) {
-        let context = self.context.clone().with_parameters(parameters);
-        let select = query(&format!("SELECT n FROM v WHERE {condition} ORDER BY n"), &context);
+        self.select(&format!("WHERE {condition} ORDER BY n"), parameters)
+    }
+
+    /// It pauses the read after every row.
+    fn select(&self, clauses: &str, parameters: &str) -> (String, usize) {
+        let mut context = self.context.clone().with_parameters(parameters);
+        context.streams_rows = true;
+        let select = query(&format!("SELECT n FROM v {clauses}"), &context);
         VISITED.set(0);
-        let rows = self.operator.snapshot(&select, &context, usize::MAX).unwrap().next_page(usize::MAX);
-        (rows.iter().map(|row| field_values(row)).collect::<String>().trim().to_owned(), VISITED.get())
+        let mut rows = self.operator.snapshot(&select, &context, usize::MAX).unwrap();
+        while !rows.advance(1, usize::MAX).unwrap() {}
+        shown(&rows.next_page(usize::MAX))
+    }
+
+    /// Runs a statement in which `v` is a snapshot of this table, and `w` is the same table on another node.
+    fn scan(&self, text: &str) -> (String, usize) {
+        let mut context = self.context.clone();
+        context.schemas.insert("w".to_owned(), context.schemas["v"].clone());
+        let select = query(text, &context);
+        let source =
+            |index| engine::Source::ViewRows { index, columns: vec!["id".to_owned(), "n".to_owned()] };
+        (context.sources, context.streams_rows) = ((0..select.sources.len()).map(source).collect(), true);
+        let (mut scan, mut rows) = (Sql.plan_finite(&select, &context, usize::MAX).unwrap(), Vec::new());
+        for (source, name) in select.sources.iter().enumerate() {
+            scan.add_view(ViewInput {
+                source,
+                bytes: 100 * ROWS,
+                rows: self.operator.rows().filter(|_| name == "v"),
+            });
+        }
+        VISITED.set(0);
+        while !scan.is_finished() {
+            if let Some(page) = scan.next_page(usize::MAX).unwrap() {
+                rows.extend(page);
+                continue;
+            }
+            let (source, fetch) = scan.wanted_view().unwrap();
+            let context = self.context.clone().with_parameters(&fetch.parameters);
+            let select = query(&format!("SELECT {} FROM v{}", fetch.items, fetch.filter), &context);
+            let fetched =
+                self.operator.snapshot(&select, &context, usize::MAX).unwrap().next_page(usize::MAX);
+            let records = Vec::from_iter(fetched.iter().map(|fields| {
+                let mut record = Vec::new();
+                crate::values::record::write(&mut record, "", |out| out.extend_from_slice(fields));
+                record.into()
+            }));
+            scan.push(&[engine::Rows { source, ..batch(&records) }], 0).unwrap();
+            scan.end_source(source);
+        }
+        shown(&rows)
+    }
+}
+
+fn shown(rows: &[bytes::Bytes]) -> (String, usize) {
+    (rows.iter().map(|row| field_values(row)).collect::<String>().trim().to_owned(), VISITED.get())
+}
+
+#[track_caller]
+fn assert_read(what: &str, (rows, visited): (String, usize), expected: &str, most: usize) {
+    assert!(rows == expected && visited <= most, "{what} gives {rows} after {visited} rows");
+}
+
+#[test]
+fn ranges_and_orders_of_the_key_visit_only_their_rows() {
+    let joined = "CREATE VIEW v AS SELECT a.id AS id, a.n AS n, b.day AS day FROM (SELECT day FROM s GROUP BY day) b \
+                  JOIN (SELECT id, MAX(n) AS n, MAX(day) AS day FROM s GROUP BY id) a ON a.day = b.day";
+    for view in [TABLE, LATEST, joined].map(View::new) {
+        for (clauses, parameters, expected, most) in [
+            ("WHERE id = 7", "", "14", 1),
+            ("WHERE id > $1 ORDER BY id LIMIT 2", "[100]", "202 204", 3),
+            ("ORDER BY id DESC LIMIT 2 OFFSET 1", "", "396 394", 3),
+            ("WHERE id BETWEEN 2.5 AND 4 OR 198 < id ORDER BY id DESC", "", "398 8 6", 4),
+            ("WHERE id > 0 AND (id < 2 OR id = 9 OR id <= 1)", "", "2 18", 4),
+            ("WHERE id > 9 AND id < 3", "", "", 0),
+            ("ORDER BY -id LIMIT 1", "", "398", ROWS),
+        ] {
+            assert_read(clauses, view.select(clauses, parameters), expected, most);
+        }
+    }
+    let table = View::new("CREATE TABLE v (day DATE, id INT, n INT, PRIMARY KEY (day, id))");
+    for (clauses, expected, most) in [
+        ("WHERE day = '2024-01-02' AND n < 60", "2 58", 8),
+        ("WHERE day = '2024-01-02' AND id < 100 ORDER BY id DESC LIMIT 1", "170", 1),
+        ("WHERE day IN ('2024-01-02', '2024-01-03') ORDER BY id LIMIT 2", "2 4", 16),
+        ("WHERE (day, id) > ('2024-01-27', 190) ORDER BY day, id LIMIT 2", "388 54", 8),
+        ("WHERE day < TIMESTAMP '2024-01-01 10:00' ORDER BY day, id DESC LIMIT 1", "392", 8),
+    ] {
+        assert_read(clauses, table.select(clauses, ""), expected, most);
+    }
+}
+
+#[test]
+fn joins_look_up_the_rows_that_can_affect_their_result() {
+    let table = View::new(TABLE);
+    for (text, expected, most) in [
+        ("SELECT b.n FROM B b JOIN A a ON a.n = b.id WHERE a.id = 7", "28", 2),
+        (
+            "SELECT b.n FROM A a LEFT JOIN B b ON a.n + 1 = b.id WHERE a.id BETWEEN 99 AND 100 ORDER BY a.id",
+            "398 NULL",
+            3,
+        ),
+        ("SELECT c.n FROM v c, B b, A a WHERE a.n = b.id AND b.n = c.id AND a.id = 7", "56", 3),
+        ("SELECT n FROM B WHERE id IN (SELECT n FROM A WHERE id = 7)", "28", 2),
+        (
+            "SELECT n FROM A a WHERE id IN (7, 150) AND NOT EXISTS (SELECT 1 FROM B b WHERE b.id = a.n)",
+            "300",
+            3,
+        ),
+        ("SELECT (SELECT SUM(n) FROM B b WHERE b.id = a.n) FROM A a WHERE id = 7", "28", 2),
+        ("SELECT b.n FROM A a JOIN B b ON a.n = b.id WHERE a.id = -1", "", 0),
+        ("SELECT COUNT(*) FROM B b LEFT JOIN A a ON a.n = b.id AND a.id = 7", "200", ROWS + 1),
+        (
+            "SELECT COUNT(*) FROM (SELECT n FROM A WHERE id = 7) a FULL JOIN B b ON a.n = b.id",
+            "200",
+            ROWS + 1,
+        ),
+        (
+            "SELECT b.id FROM A a JOIN (SELECT id FROM B ORDER BY id LIMIT 3) b ON a.n = b.id WHERE a.id = 7",
+            "",
+            ROWS + 1,
+        ),
+        (
+            "WITH c AS (SELECT id FROM B) SELECT COUNT(*) FROM A a JOIN c ON a.n = c.id, c d WHERE a.id = 7",
+            "200",
+            ROWS + 1,
+        ),
+    ] {
+        for (a, b) in [(" v", " v"), (" v", " w"), (" w", " v"), (" w", " w")] {
+            let text = text
+                .replace(" A ", &format!("{a} "))
+                .replace(" B ", &format!("{b} "))
+                .replace(" B)", &format!("{b})"));
+            // One fetch serves both mentions of `w`.
+            assert_read(
+                &text,
+                table.scan(&text),
+                expected,
+                if (a, b) == (" w", " w") { 2 * ROWS } else { most },
+            );
+        }
+    }
+}
+
+#[test]
+fn a_fetch_omits_the_keys_and_bounds_that_do_not_fit_the_column() {
+    let table = View::new("CREATE TABLE v (id UUID PRIMARY KEY, n INT)");
+    let text = "SELECT x FROM (VALUES ('ab')) a (x) LEFT JOIN w ON w.id = a.x WHERE x > 'a'";
+    assert_eq!(table.scan(text).0, "ab");
+}
+
+#[test]
+fn a_streamed_read_holds_one_page_and_sees_no_later_change() {
+    for mut view in [TABLE, LATEST].map(View::new) {
+        view.context.streams_rows = true;
+        let select = query("SELECT n FROM v ORDER BY id", &view.context);
+        let (mut read, mut rows) = (view.operator.snapshot(&select, &view.context, 64).unwrap(), Vec::new());
+        view.append(&[r#"{"id": 150, "n": 1}"#.to_owned(), r#"{"id": 999, "n": 1}"#.to_owned()]);
+        while read.unread_rows().is_some() {
+            assert!(read.advance(usize::MAX, 32).unwrap());
+            rows.extend(read.next_page(usize::MAX));
+        }
+        assert_eq!(shown(&rows).0, Vec::from_iter((0..ROWS).map(|id| (2 * id).to_string())).join(" "));
     }
 }
 

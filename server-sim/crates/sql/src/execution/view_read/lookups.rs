@@ -1,4 +1,4 @@
-//! Replaces the scan of a view with lookups, if `WHERE` fixes the view's key.
+//! Replaces the scan of a grouped view with lookups, if `WHERE` fixes the view's key.
 
 use super::request::Request;
 use crate::logical::equalities::{candidates, stored_form};
@@ -21,14 +21,7 @@ pub(super) struct Lookups {
 impl Lookups {
     /// Returns `None` if the read must visit all rows.
     pub(super) fn new(request: &Request, source: &dyn Source, schema: Option<&Schema>) -> Option<Lookups> {
-        let (filter, Key { mut columns, max_lookups }) = (request.filter.as_ref()?, source.key()?);
-        let names = source.columns();
-        for (column, types) in &mut columns {
-            let known = column_types(schema, names.get(*column)?);
-            if *types == Types::ANY || (*types == known && known.declared().is_some()) {
-                *types = known;
-            }
-        }
+        let (filter, Key { columns, max_lookups }) = (request.filter.as_ref()?, key_of(source, schema)?);
         let indexes: Vec<usize> = columns.iter().map(|(column, _)| *column).collect();
         let (mut keys, mut seen) = (Vec::<Vec<Value<'static>>>::new(), HashSet::new());
         for key in candidates(filter, &indexes)? {
@@ -76,6 +69,18 @@ impl Lookups {
         })?;
         Ok(differs)
     }
+}
+
+/// The key of a source, with the types that its schema adds.
+pub(crate) fn key_of(source: &dyn Source, schema: Option<&Schema>) -> Option<Key> {
+    let (mut key, names) = (source.key()?, source.columns());
+    for (column, types) in key.columns.iter_mut().filter(|(_, types)| types.declared().is_none()) {
+        let known = column_types(schema, names.get(*column)?);
+        if *types == Types::ANY || (*types == known && known.declared().is_some()) {
+            *types = known;
+        }
+    }
+    Some(key)
 }
 
 fn is_like(one: &Value<'_>, other: &Value<'_>) -> bool {

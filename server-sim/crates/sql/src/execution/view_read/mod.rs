@@ -1,28 +1,29 @@
-//! Runs a `SELECT` over a finite source, such as a view, and returns a snapshot of its result.
+//! Runs a `SELECT` over a finite source, such as a view.
 
+mod evaluation;
 mod lookups;
 mod output;
+mod reading;
 mod request;
-mod snapshot;
+mod result_rows;
+mod row_snapshot;
 
-pub(crate) use lookups::column_types;
+pub(crate) use lookups::{column_types, key_of};
 pub(crate) use output::memory_error;
 
 use super::field_watch::missing_in_view;
 use super::surprises::with_surprises;
 use crate::binding::{self, Purpose};
 use crate::logical::select::Select;
-use crate::operators::failures::Failures;
-use crate::operators::group_by::FEWER_GROUPS;
-use crate::operators::group_by::value_groups::ValueGroups;
-use crate::operators::results::{WHERE_FAILED, refused};
+use crate::operators::results::refused;
 use crate::operators::view_rows::{RowVisitor, Source};
 use crate::values::Value;
 use crate::values::record::Column;
+use evaluation::Evaluation;
 use hstream_query::engine::{Context, Query, RowSet, SqlError};
 use hstream_query::internal::{Cause, Schema};
 use lookups::Lookups;
-use output::{Output, check_memory};
+use reading::{Reading, Unread};
 use request::{Request, resolve_aliases};
 use std::ops::ControlFlow;
 
@@ -59,6 +60,7 @@ pub(crate) fn read(
         None => {
             let schema = query.sources.first().and_then(|name| context.schemas.get(name));
             let result = run_over(select, Some(rows), schema.map(|schema| &**schema), max_bytes)?;
+            let result = if context.streams_rows { result } else { completed(result)? };
             Ok(with_surprises(result, &blocks.surprises))
         }
     }
@@ -73,7 +75,7 @@ pub(crate) fn run(
     source: Option<&dyn Source>,
     max_bytes: usize,
 ) -> Result<Box<dyn RowSet>, SqlError> {
-    run_over(select, source, None, max_bytes)
+    completed(run_over(select, source, None, max_bytes)?)
 }
 
 fn run_over(
@@ -88,52 +90,45 @@ fn run_over(
     if let Some((condition, _)) = &mut select.filter {
         resolve_aliases(condition, &select.columns, &columns);
     }
-    let (query, listed) = (select.query.clone(), columns.len());
+    let (query, listed, is_strict) = (select.query.clone(), columns.len(), select.rules.strict);
     for column in &named {
         if matches!(column, Column::Field(name) if !columns.contains(&name.as_str())) {
             columns.push(column.name());
         }
     }
-    let request = Request::new(select, &columns)?;
+    let mut request = Request::new(select, &columns)?;
     let missing = missing_in_view(&query, rows, (&columns, listed), (&request.needed, &request.names));
-    let lookups = Lookups::new(&request, rows, schema);
-    let rows = (rows, lookups.as_ref());
-    let (mut output, mut failures) = (Output::new(&request, max_bytes), Failures::default());
-    failures.counts.extend(missing);
-    match &request.grouping {
-        _ if request.limit == Some(0) => {}
-        None => scan(&request, rows, &mut failures, |row, failures| output.add(row, 0, failures))?,
-        Some(grouping) => {
-            let mut groups = ValueGroups::new(grouping);
-            scan(&request, rows, &mut failures, |row, failures| {
-                groups.add(row, failures);
-                check_memory(groups.held_bytes(), max_bytes, FEWER_GROUPS).map(ControlFlow::Continue)
-            })?;
-            let held_bytes = groups.held_bytes();
-            groups.emit(&mut failures, |row, failures| output.add(row, held_bytes, failures))?;
+    let unread = rows.current_rows().map(|rows| Unread::new(&mut request, rows, schema)).transpose()?;
+    let mut evaluation = Evaluation::new(&request, max_bytes);
+    evaluation.failures.counts.extend(missing);
+    if unread.is_none() {
+        if request.limit != Some(0) {
+            scan(&request, rows, Lookups::new(&request, rows, schema), &mut evaluation)?;
         }
+        evaluation.finish(&request)?;
     }
-    match failures.first() {
+    match evaluation.failures.first() {
         Some(why) if source.is_none() => Err(Cause::Evaluation.error(why)),
-        _ => Ok(Box::new(output.finish(failures))),
+        _ => Ok(Box::new(Reading { request, evaluation, unread, is_strict })),
     }
 }
 
-/// Passes the rows that satisfy `WHERE` to `each`, until it breaks or fails.
+fn completed(mut rows: Box<dyn RowSet>) -> Result<Box<dyn RowSet>, SqlError> {
+    rows.advance(usize::MAX, usize::MAX).map(|_| rows)
+}
+
+/// Evaluates the rows of a source that changes after this call, until the result is complete.
 fn scan(
     request: &Request,
-    (source, lookups): (&dyn Source, Option<&Lookups>),
-    failures: &mut Failures,
-    mut each: impl FnMut(&[Value<'_>], &mut Failures) -> Result<ControlFlow<()>, SqlError>,
+    source: &dyn Source,
+    lookups: Option<Lookups>,
+    evaluation: &mut Evaluation,
 ) -> Result<(), SqlError> {
     // Returns `None` if there was no row.
     let mut visit = |equal: &[Option<&Value<'static>>]| {
         let mut result = Ok(None);
         source.scan(&request.needed, equal, &mut |row| {
-            result = match failures.holds(request.filter.as_ref(), row, WHERE_FAILED) {
-                true => each(row, failures).map(Some),
-                false => Ok(Some(ControlFlow::Continue(()))),
-            };
+            result = evaluation.add(request, row).map(Some);
             if let Ok(Some(flow)) = result { flow } else { ControlFlow::Break(()) }
         })?;
         result
@@ -154,6 +149,6 @@ fn scan(
 }
 
 #[cfg(test)]
-mod lookup_tests;
+pub(super) mod lookup_tests;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! The select list, `DISTINCT`, `ORDER BY`, `OFFSET` and `LIMIT` of a finite result.
 
 use super::request::Request;
-use super::snapshot::Snapshot;
+use super::result_rows::ResultRows;
 use crate::expressions::aggregates::exact_codec;
 use crate::operators::failures::Failures;
 use crate::operators::sort::Sorter;
@@ -28,17 +28,16 @@ pub(crate) fn memory_error(max_bytes: usize, advice: &str) -> SqlError {
     Cause::Limit.error(format!("this SELECT needs more than {limit} of memory: {advice}"))
 }
 
-/// Turns rows or groups into the rows of a snapshot.
+/// Turns rows or groups into the rows of a result.
 #[derive(Debug)]
-pub(super) struct Output<'r> {
-    request: &'r Request,
+pub(super) struct Output {
     max_bytes: usize,
     /// The rows that `DISTINCT` has seen.
     seen: KeySet,
     sorter: Option<Sorter>,
-    snapshot: Snapshot,
+    pub(super) rows: ResultRows,
     /// The number of unsorted rows so far, including those that `OFFSET` skips.
-    rows: u64,
+    count: u64,
     /// `OFFSET` plus `LIMIT`.
     end: u64,
     /// Buffers for the encoded row, and for its `DISTINCT` key.
@@ -46,17 +45,16 @@ pub(super) struct Output<'r> {
     key: Vec<u8>,
 }
 
-impl<'r> Output<'r> {
-    pub(super) fn new(request: &'r Request, max_bytes: usize) -> Self {
+impl Output {
+    pub(super) fn new(request: &Request, max_bytes: usize) -> Self {
         let end = request.offset.saturating_add(request.limit.unwrap_or(u64::MAX));
         Output {
-            request,
             max_bytes,
             seen: KeySet::default(),
             sorter: (!request.order.is_empty())
                 .then(|| Sorter::new(&request.order, request.distinct_keys, end)),
-            snapshot: Snapshot::new(request.names.clone()),
-            rows: 0,
+            rows: ResultRows::default(),
+            count: 0,
             end,
             row: Vec::new(),
             key: Vec::new(),
@@ -69,11 +67,11 @@ impl<'r> Output<'r> {
     /// The result and `other_bytes` together take too much memory.
     pub(super) fn add(
         &mut self,
+        request: &Request,
         row: &[Value<'_>],
         other_bytes: usize,
         failures: &mut Failures,
     ) -> Result<ControlFlow<()>, SqlError> {
-        let request = self.request;
         let keys: SmallVec<[Value<'_>; 4]> =
             request.order.iter().map(|key| failures.evaluate(&key.expression, row)).collect();
         if self.sorter.as_ref().is_some_and(|sorter| sorter.excludes(&keys)) {
@@ -85,7 +83,7 @@ impl<'r> Output<'r> {
             let value = failures.evaluate(item, row);
             exact_codec::write(&mut self.row, &value);
             if request.is_distinct {
-                state_codec::write(&mut self.key, &value);
+                state_codec::write(&mut self.key, &state_codec::equal_form(value.borrowed()));
             }
             check_memory(self.row.len(), self.max_bytes, ADVICE)?;
         }
@@ -99,25 +97,26 @@ impl<'r> Output<'r> {
                 sorter.peak_bytes()
             }
             None => {
-                self.rows += 1;
-                if self.rows > request.offset {
-                    self.snapshot.push(&self.row);
+                self.count += 1;
+                if self.count > request.offset {
+                    self.rows.push(&self.row);
                 }
-                self.snapshot.row_bytes()
+                self.rows.row_bytes()
             }
         };
         check_memory(other_bytes + bytes, self.max_bytes, ADVICE)?;
-        Ok(if self.rows < self.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        Ok(if self.count < self.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     }
 
-    pub(super) fn finish(self, failures: Failures) -> Snapshot {
-        let Output { request, seen, sorter, mut snapshot, .. } = self;
-        drop(seen);
-        if let Some(mut sorter) = sorter {
+    pub(super) fn finish(&mut self, request: &Request) {
+        self.seen = KeySet::default();
+        if let Some(mut sorter) = self.sorter.take() {
             sorter.sort();
-            sorter.rows(request.offset).for_each(|row| snapshot.push(row));
+            sorter.rows(request.offset).for_each(|row| self.rows.push(row));
         }
-        snapshot.failures = failures;
-        snapshot
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.seen.held_bytes() + self.sorter.as_ref().map_or(0, Sorter::peak_bytes) + self.rows.row_bytes()
     }
 }

@@ -102,30 +102,6 @@ impl<T> RowTable<T> {
         self.rows.iter().flatten().filter(move |row| u32::from(row.part) == part).map(Row::split)
     }
 
-    /// Returns the rows with the lowest wanted keys, up to about `bytes`, and whether there are more. The result does not
-    /// depend on the row numbers, which a restart changes.
-    pub(crate) fn lowest(&self, bytes: usize, is_wanted: impl Fn(&[u8]) -> bool) -> (Vec<u32>, bool) {
-        let rows = (0..).zip(&self.rows).filter_map(|(number, row)| Some((number, row.as_ref()?)));
-        let mut numbers: Vec<u32> =
-            rows.filter(|(_, row)| is_wanted(row.split().0)).map(|(number, _)| number).collect();
-        let (wanted, key) = (numbers.len(), |number: &u32| self.entry(*number).0);
-        let count = (bytes / (self.bytes / self.len().max(1)).max(1)).max(1);
-        if count < wanted {
-            numbers.select_nth_unstable_by_key(count, key);
-            numbers.truncate(count);
-        }
-        numbers.sort_unstable_by_key(key);
-        // These rows may be larger than the average.
-        let mut taken = 0;
-        numbers.retain(|number| {
-            let ((key, state), has_room) = (self.entry(*number), taken < bytes);
-            taken += key.len() + state.len();
-            has_room
-        });
-        let has_more = numbers.len() < wanted;
-        (numbers, has_more)
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.index.len()
     }

@@ -1,17 +1,16 @@
 //! The last operator of a view whose rows are not groups.
 
-use super::current_rows::{CurrentRows, Lookup};
-use super::key_index::KeyIndex;
+use super::kept_rows::KeptRows;
 use super::narrowing::narrowed;
-use super::rows::{Row, StoredRows, rows_of};
+use super::rows::{BY_ID, BY_NUMBER, Row, rows_of};
 use crate::expressions::sort_key::Direction;
 use crate::expressions::window::duration;
+use crate::operators::current_rows::{CurrentRows, KeyIndex};
 use crate::operators::flow::{END, Input, Origin};
 use crate::operators::group_by::wall_clock;
-use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
+use crate::operators::node::{InterimRows, MAX_OUTPUT_BYTES, Node, Outcome};
 use crate::operators::view_rows::Source;
 use crate::values::record::HIDDEN;
-use crate::values::struct_codec;
 use hashbrown::HashSet;
 use hstream_query::engine::SqlError;
 use std::sync::LazyLock;
@@ -28,7 +27,9 @@ pub(super) struct View {
     keep_ms: Option<i64>,
     /// The wall-clock time of the last step.
     now: i64,
-    rows: StoredRows,
+    rows: KeptRows,
+    /// The number of the next row without an id.
+    next_number: u64,
     /// See [`CurrentRows::order`].
     pub(super) order: Vec<Direction>,
     /// See [`Node::narrow`].
@@ -43,59 +44,98 @@ impl View {
             is_copy,
             keep_ms,
             now: 0,
-            rows: StoredRows::default(),
+            rows: KeptRows::default(),
+            next_number: 0,
             order: Vec::new(),
             kept_fields: None,
         }
     }
 
-    /// Withdraws the current row from the output of a copy.
-    fn withdraw(&self, outcome: &mut Outcome) {
+    fn set(&mut self, key: &[u8], row: Row<'_>, origin: Origin, outcome: &mut Outcome) {
+        if self.is_copy
+            && let Some(old) = self.rows.store.get(key)
+        {
+            let fields = old.fields();
+            if row == (Row { key: old.partition_key(), fields: &fields }) {
+                return;
+            }
+            outcome.rows.push_old(key, old.partition_key(), |out| out.extend_from_slice(&fields));
+        }
+        if self.rows.set(key, row) {
+            outcome.changes.set(|out| out.extend_from_slice(key), |out| row.write(out));
+        }
         if self.is_copy {
-            outcome.rows.delete(self.rows.current_key());
+            outcome.rows.push(Some(key), origin, row.key, |out| out.extend_from_slice(row.fields));
         }
     }
 
-    /// The fields that only `*` selects, in the order in which the rows have them.
-    fn other_fields(&self) -> Vec<&str> {
-        let mut known: HashSet<&str> = self.columns.iter().map(String::as_str).collect();
-        let rows = self.rows.rows().flat_map(|row| struct_codec::members(row.fields));
-        let names = rows.flatten().map(|(name, _)| name);
-        names.filter(|name| !name.starts_with(HIDDEN) && known.insert(name)).collect()
+    fn remove(&mut self, key: &[u8], outcome: &mut Outcome) {
+        if self.is_copy
+            && let Some(old) = self.rows.store.get(key)
+        {
+            outcome.rows.push_old(key, old.partition_key(), |out| old.write_fields(out));
+            outcome.rows.delete(key);
+        }
+        if self.rows.remove(key) {
+            outcome.changes.remove(|out| out.extend_from_slice(key));
+        }
     }
+
+    /// The state key of the next row to evict, and the time until then.
+    fn next_eviction(&self) -> Option<(&[u8], u64)> {
+        let (keep_ms, (row, time)) = (self.keep_ms?, self.rows.oldest()?);
+        Some((row.key, time.saturating_add(keep_ms).saturating_sub(self.now).try_into().unwrap_or(0)))
+    }
+
+    /// The fields that only `*` selects, in the order in which the rows have them.
+    fn other_fields(&self) -> Vec<String> {
+        let mut known: HashSet<&[u8]> = self.columns.iter().map(String::as_bytes).collect();
+        let names = self.rows.store.iter().flat_map(|row| row.each_field()).map(|field| field.name);
+        let names =
+            names.filter(|name| known.insert(name)).map(|name| String::from_utf8_lossy(name).into_owned());
+        names.filter(|name| !name.starts_with(HIDDEN)).collect()
+    }
+}
+
+/// Replaces `key` with a state key.
+fn state_key<'k>(key: &'k mut Vec<u8>, kind: u8, rest: &[u8]) -> &'k [u8] {
+    key.clear();
+    key.push(kind);
+    key.extend_from_slice(rest);
+    key
 }
 
 impl Node for View {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
         let Some(input) = inputs.first() else { return Ok(END) };
         self.now = self.now.max(wall_clock()).max(if input.watermark == END { 0 } else { input.watermark });
+        let mut key = Vec::new();
         for _ in 0..*MAX_EVICTED {
-            if !self.is_busy() {
-                break;
-            }
-            self.rows.remove_oldest(&mut outcome.changes);
-            self.withdraw(outcome);
+            let Some((oldest, 0)) = self.next_eviction() else { break };
+            oldest.clone_into(&mut key);
+            self.remove(&key, outcome);
         }
-        for id in input.deleted {
-            if let Some(known) = self.rows.seek(id) {
-                self.rows.remove(known, &mut outcome.changes);
-                self.withdraw(outcome);
-            }
-        }
+        input.deleted.iter().for_each(|id| self.remove(state_key(&mut key, BY_ID, id), outcome));
         for (index, (row, origin)) in rows_of(input).enumerate() {
-            match input.ids.get(index).map(|id| self.rows.seek(id)) {
-                None => self.rows.append(row, self.now, &mut outcome.changes),
-                Some(Some(known)) if self.rows.row(known) == row => continue,
-                Some(known) => {
-                    self.rows.set(known, row, &mut outcome.changes);
+            let key = match input.ids.get(index) {
+                Some(id) => state_key(&mut key, BY_ID, id),
+                None => {
+                    let number_and_time = [self.next_number.to_be_bytes(), self.now.to_be_bytes()];
+                    self.next_number += 1;
+                    state_key(&mut key, BY_NUMBER, number_and_time.as_flattened())
                 }
-            }
-            if self.is_copy {
-                let id = Some(self.rows.current_key());
-                outcome.rows.push(id, origin, row.key, |out| out.extend_from_slice(row.fields));
-            }
+            };
+            self.set(key, row, origin, outcome);
         }
         Ok(input.watermark)
+    }
+
+    fn emits_old_rows(&self) -> bool {
+        self.is_copy && self.keep_ms.is_none()
+    }
+
+    fn interim_rows(&self, of_inputs: InterimRows) -> InterimRows {
+        of_inputs
     }
 
     fn describe(&self) -> Vec<String> {
@@ -109,17 +149,14 @@ impl Node for View {
     }
 
     fn wait_ms(&self) -> Option<u64> {
-        let due = self.rows.oldest()?.saturating_add(self.keep_ms?);
-        Some(due.saturating_sub(self.now).try_into().unwrap_or(0))
+        self.next_eviction().map(|(_, wait_ms)| wait_ms)
     }
 
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        let number = self.rows.restore(key, state)?;
-        let Row { key, fields } = self.rows.row(number);
-        if let Some(fields) = self.kept_fields.as_ref().and_then(|kept| narrowed(fields, kept)) {
-            let key = key.to_owned();
-            self.rows.store(Some(number), Row { key: &key, fields: &fields });
-        }
+        let (row, next_number) = Row::restored(key, state)?;
+        self.next_number = next_number.unwrap_or(self.next_number);
+        let narrow = self.kept_fields.as_ref().and_then(|kept| narrowed(row.fields, kept));
+        self.rows.restore(key, Row { fields: narrow.as_deref().unwrap_or(row.fields), ..row });
         Ok(true)
     }
 
@@ -146,27 +183,25 @@ impl Node for View {
 
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
         let mut columns = if self.has_all { self.other_fields() } else { Vec::new() };
-        columns.extend(self.columns.iter().map(String::as_str));
-        let lookup = self.rows.index.as_ref().and_then(|index| {
-            let key = index.columns().iter();
-            let key =
-                key.map(|(name, types)| Some((columns.iter().position(|column| column == name)?, *types)));
-            Some((Lookup::ByIndex(index), key.collect::<Option<_>>()?))
-        });
+        columns.extend_from_slice(&self.columns);
+        let key = self.rows.index.iter().flat_map(KeyIndex::columns);
+        let key =
+            key.map_while(|(name, types)| Some((columns.iter().position(|column| column == name)?, *types)));
         Some(Box::new(CurrentRows {
+            key: key.collect(),
             columns,
             has_all: self.has_all,
-            rows: &self.rows,
-            lookup,
-            order: &self.order,
+            rows: self.rows.store.clone(),
+            index: self.rows.index.clone(),
+            order: self.order.clone(),
         }))
     }
 
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
-        for (id, row) in self.rows.rows_in(part) {
+        for row in self.rows.store.part(part) {
             outcome
                 .rows
-                .push(Some(id), Origin::at(time_ms), row.key, |out| out.extend_from_slice(row.fields));
+                .push(Some(row.key), Origin::at(time_ms), row.partition_key(), |out| row.write_fields(out));
         }
         Ok(())
     }

@@ -7,28 +7,21 @@ use crate::state::state_codec::{sized, write_sized};
 use crate::values::Value;
 use crate::values::struct_codec::write_field;
 use bytes::Bytes;
-use hstream_query::engine::RowSet;
 use std::collections::VecDeque;
 
-/// A block ends once it has this many bytes. The snapshot frees each block after its last row is taken.
+/// A block ends once it has this many bytes. It is freed after its last row is taken.
 const MAX_BLOCK_BYTES: usize = 64 << 10;
 
-#[derive(Debug)]
-pub(super) struct Snapshot {
-    columns: Vec<String>,
+#[derive(Debug, Default)]
+pub(super) struct ResultRows {
     /// Length-prefixed rows in `exact_codec`.
     blocks: VecDeque<Vec<u8>>,
     /// The bytes of the first block that are already taken.
     taken: usize,
     row_bytes: usize,
-    pub(super) failures: Failures,
 }
 
-impl Snapshot {
-    pub(super) fn new(columns: Vec<String>) -> Snapshot {
-        Snapshot { columns, blocks: VecDeque::new(), taken: 0, row_bytes: 0, failures: Failures::default() }
-    }
-
+impl ResultRows {
     pub(super) fn push(&mut self, row: &[u8]) {
         if self.blocks.back().is_none_or(|block| block.len() >= MAX_BLOCK_BYTES) {
             self.blocks.push_back(Vec::new());
@@ -47,15 +40,15 @@ impl Snapshot {
     }
 
     /// Encodes the next row as a Struct. Returns `None` at the end.
-    fn write_next(&mut self, out: &mut Vec<u8>) -> Option<()> {
+    fn write_next(&mut self, columns: &[String], out: &mut Vec<u8>, failures: &mut Failures) -> Option<()> {
         let block = self.blocks.front()?;
         let mut rest = block.get(self.taken..)?;
         let mut row = sized(&mut rest)?;
-        self.failures.next_row();
-        for name in &self.columns {
+        failures.next_row();
+        for name in columns {
             let start = out.len();
             if let Err(error) = write_field(out, name, &exact_codec::read(&mut row)?) {
-                self.failures.add(NO_VALUE, format!("{name}: {error}"));
+                failures.add(NO_VALUE, format!("{name}: {error}"));
                 out.truncate(start);
                 write_field(out, name, &Value::Null).ok()?;
             }
@@ -67,27 +60,21 @@ impl Snapshot {
         }
         Some(())
     }
-}
 
-impl RowSet for Snapshot {
-    fn columns(&self) -> &[String] {
-        &self.columns
-    }
-
-    fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes> {
+    /// Takes rows up to about `max_bytes`, and at least one.
+    pub(super) fn take(
+        &mut self,
+        columns: &[String],
+        max_bytes: usize,
+        failures: &mut Failures,
+    ) -> Vec<Bytes> {
         let (mut page, mut ends) = (Vec::new(), Vec::new());
-        while (ends.is_empty() || page.len() < max_bytes) && self.write_next(&mut page).is_some() {
+        while (ends.is_empty() || page.len() < max_bytes)
+            && self.write_next(columns, &mut page, failures).is_some()
+        {
             ends.push(page.len());
         }
         let (page, mut start) = (Bytes::from(page), 0);
         ends.into_iter().map(|end| page.slice(std::mem::replace(&mut start, end)..end)).collect()
-    }
-
-    fn failures(&self) -> Vec<(&'static str, u64, String)> {
-        self.failures.counts.clone()
-    }
-
-    fn held_bytes(&self) -> usize {
-        self.row_bytes
     }
 }

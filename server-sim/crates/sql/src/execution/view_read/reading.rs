@@ -1,0 +1,140 @@
+//! The result of a view read. Over [`CurrentRows`], it is computed while the caller takes it.
+
+use super::evaluation::Evaluation;
+use super::lookups::key_of;
+use super::request::Request;
+use crate::execution::strict;
+use crate::expressions::Expression;
+use crate::logical::key_ranges::{is_ordered, key_ranges, prefixes};
+use crate::operators::current_rows::{CurrentRows, Cursor, Layout};
+use crate::state::key_range::KeyRange;
+use crate::values::{Types, Value};
+use bytes::Bytes;
+use hstream_query::engine::{RowSet, SqlError};
+use hstream_query::internal::{RowSnapshot, Schema};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+/// The work for a row, in addition to its bytes.
+const ROW_WORK_BYTES: usize = 64;
+
+/// The rows that a read has yet to evaluate.
+#[derive(Debug)]
+pub(super) struct Unread {
+    rows: Arc<CurrentRows>,
+    cursor: Cursor,
+    layout: Layout,
+}
+
+impl Unread {
+    /// Chooses the ranges of the key. It removes an `ORDER BY` that the key satisfies.
+    pub(super) fn new(
+        request: &mut Request,
+        rows: &CurrentRows,
+        schema: Option<&Schema>,
+    ) -> Result<Unread, SqlError> {
+        let key = key_of(rows, schema).map(|key| key.columns).unwrap_or_default();
+        let ranges =
+            request.filter.as_ref().map_or_else(|| vec![KeyRange::ALL], |filter| key_ranges(filter, &key));
+        let cursor = match key_direction(request, rows, &key) {
+            Some(is_descending) => {
+                request.order.clear();
+                Cursor::in_key_order(ranges, is_descending)
+            }
+            None => Cursor::new(rows, ranges)?,
+        };
+        Ok(Unread { cursor, layout: Layout::of_needed(rows, &request.needed), rows: Arc::new(rows.clone()) })
+    }
+}
+
+/// If the order of the key satisfies `ORDER BY`, returns whether it is descending.
+fn key_direction(request: &Request, rows: &CurrentRows, key: &[(usize, Types)]) -> Option<bool> {
+    let is_plain = request.grouping.is_none() && request.distinct_keys == 0 && rows.order.is_empty();
+    let is_descending = request.order.first().filter(|_| is_plain)?.is_descending;
+    let follows = |key: &[(usize, Types)]| {
+        request.order.len() <= key.len()
+            && request.order.iter().zip(key).all(|(sort, (column, types))| {
+                // Only the key of a view can be NULL.
+                let places_nulls = rows.index.is_none() || sort.nulls_first == is_descending;
+                sort.expression == Expression::Column(*column)
+                    && sort.is_descending == is_descending
+                    && places_nulls
+                    && is_ordered(*types)
+            })
+    };
+    // Leading columns with a single value do not affect the order.
+    let is_constant = |leading: &[(usize, Types)]| {
+        let found = request.filter.as_ref().map(|filter| prefixes(filter, leading));
+        leading.is_empty() || found.is_some_and(|(fixed, values)| fixed == leading.len() && values.len() <= 1)
+    };
+    (0..key.len()).any(|first| follows(&key[first..]) && is_constant(&key[..first])).then_some(is_descending)
+}
+
+#[derive(Debug)]
+pub(super) struct Reading {
+    pub(super) request: Request,
+    pub(super) evaluation: Evaluation,
+    /// `None` once the evaluation is complete.
+    pub(super) unread: Option<Unread>,
+    pub(super) is_strict: bool,
+}
+
+impl Reading {
+    fn evaluate(&mut self, mut work_bytes: usize, page_bytes: usize) -> Result<bool, SqlError> {
+        let Reading { request, evaluation, unread: Some(Unread { rows, cursor, layout }), .. } = self else {
+            return Ok(true);
+        };
+        // `DISTINCT` ends before the first page, so that no state grows while a client reads.
+        let has_page = |evaluation: &Evaluation| {
+            !request.is_distinct && evaluation.output.rows.row_bytes() >= page_bytes
+        };
+        if has_page(evaluation) {
+            return Ok(true);
+        }
+        let (mut values, mut is_complete) = (vec![Value::Null; request.needed.len()], false);
+        let flow = cursor.visit(rows, &mut |row| {
+            layout.read(row, &mut values)?;
+            is_complete = evaluation.add(request, &values)?.is_break();
+            work_bytes = work_bytes.saturating_sub(row.packed_bytes() + ROW_WORK_BYTES);
+            let pauses = is_complete || work_bytes == 0 || has_page(evaluation);
+            Ok(if pauses { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        if flow.is_break() && !is_complete {
+            return Ok(has_page(evaluation));
+        }
+        drop(values);
+        self.unread = None;
+        self.evaluation.finish(&self.request).map(|()| true)
+    }
+}
+
+impl RowSet for Reading {
+    fn columns(&self) -> &[String] {
+        &self.request.names
+    }
+
+    fn advance(&mut self, work_bytes: usize, page_bytes: usize) -> Result<bool, SqlError> {
+        let is_ready = self.evaluate(work_bytes, page_bytes)?;
+        if self.is_strict {
+            strict::check(&self.evaluation.failures)?;
+        }
+        Ok(is_ready)
+    }
+
+    fn unread_rows(&self) -> Option<Arc<dyn RowSnapshot>> {
+        Some(self.unread.as_ref()?.rows.clone())
+    }
+
+    fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes> {
+        let Evaluation { output, failures, .. } = &mut self.evaluation;
+        output.rows.take(&self.request.names, max_bytes, failures)
+    }
+
+    fn failures(&self) -> Vec<(&'static str, u64, String)> {
+        self.evaluation.failures.counts.clone()
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.evaluation.held_bytes() + self.unread.as_ref().map_or(0, |unread| unread.cursor.held_bytes())
+    }
+}

@@ -1,0 +1,42 @@
+//! Presents [`CurrentRows`] to the runtime.
+
+use crate::operators::current_rows::{CurrentRows, KeyIndex};
+use crate::state::key_range::KeyRange;
+use bytes::Bytes;
+use hstream_query::engine::{Context, Query, RowSet, SqlError};
+use hstream_query::internal::{KeyedRow, RowSnapshot};
+
+impl RowSnapshot for CurrentRows {
+    fn held_bytes(&self) -> usize {
+        self.rows.held_bytes() + self.index.as_ref().map_or(0, KeyIndex::held_bytes)
+    }
+
+    fn pinned_bytes(&self) -> usize {
+        self.rows.pinned_bytes() + self.index.as_ref().map_or(0, KeyIndex::pinned_bytes)
+    }
+
+    fn page(&self, after: &[u8], max_bytes: usize) -> Vec<KeyedRow> {
+        let (mut page, mut lengths) = (Vec::new(), Vec::new());
+        for row in self.rows.range(&KeyRange::after(after)) {
+            page.extend_from_slice(row.key);
+            let start = page.len();
+            row.write_fields(&mut page);
+            lengths.push((row.key.len(), page.len() - start));
+            if page.len() >= max_bytes {
+                break;
+            }
+        }
+        let mut page = Bytes::from(page);
+        let row = |(key, fields)| KeyedRow { key: page.split_to(key), fields: page.split_to(fields) };
+        lengths.into_iter().map(row).collect()
+    }
+
+    fn select(
+        &self,
+        select: &Query,
+        context: &Context,
+        max_bytes: usize,
+    ) -> Result<Box<dyn RowSet>, SqlError> {
+        super::read(select, context, self, max_bytes)
+    }
+}

@@ -1,0 +1,83 @@
+//! The rows of a table, or of a view that is not grouped, at one instant.
+
+mod cursor;
+mod key_index;
+mod layout;
+
+pub(crate) use cursor::Cursor;
+pub(crate) use key_index::KeyIndex;
+pub(crate) use layout::Layout;
+
+use crate::expressions::sort_key::Direction;
+use crate::logical::table::TablePlan;
+use crate::operators::view_rows::{Key, RowVisitor, Source};
+use crate::state::key_range::KeyRange;
+use crate::state::row_store::RowStore;
+use crate::values::{Types, Value};
+use hstream_query::engine::SqlError;
+
+/// It shares the memory of the operator's rows, and does not see later changes.
+#[derive(Debug, Clone)]
+pub(crate) struct CurrentRows {
+    pub(crate) rows: RowStore,
+    pub(crate) columns: Vec<String>,
+    /// Whether the view selects `*` from rows without declared columns.
+    pub(crate) has_all: bool,
+    /// The index and the types of each column of the key.
+    pub(crate) key: Vec<(usize, Types)>,
+    /// The order of a view's rows by that key. The rows of a table have it themselves.
+    pub(crate) index: Option<KeyIndex>,
+    /// The order of the hidden fields `ORDER BY 1`, `ORDER BY 2` and so on.
+    pub(crate) order: Vec<Direction>,
+}
+
+impl CurrentRows {
+    /// `rows` has the [ordered form](crate::state::ordered_key) of each primary key.
+    pub(crate) fn of_table(plan: &TablePlan, rows: RowStore) -> CurrentRows {
+        CurrentRows {
+            rows,
+            columns: plan.columns.iter().map(|column| column.declared.name.clone()).collect(),
+            has_all: false,
+            key: plan.key.iter().map(|column| (*column, plan.columns[*column].declared.types())).collect(),
+            index: None,
+            order: Vec::new(),
+        }
+    }
+
+    /// Counts the rows in ranges of the key, up to `max`.
+    pub(crate) fn count(&self, ranges: &[KeyRange], max: usize) -> usize {
+        match &self.index {
+            Some(index) => ranges.iter().flat_map(|range| index.range(range)).take(max).count(),
+            None => ranges.iter().flat_map(|range| self.rows.range(range)).take(max).count(),
+        }
+    }
+}
+
+impl Source for CurrentRows {
+    fn columns(&self) -> Vec<&str> {
+        self.columns.iter().map(String::as_str).collect()
+    }
+
+    fn has_any_column(&self) -> bool {
+        self.has_all
+    }
+
+    fn key(&self) -> Option<Key> {
+        Some(Key { columns: self.key.clone(), max_lookups: 0 })
+    }
+
+    fn current_rows(&self) -> Option<&CurrentRows> {
+        Some(self)
+    }
+
+    fn scan(
+        &self,
+        needed: &[bool],
+        _: &[Option<&Value<'static>>],
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError> {
+        let (layout, mut values) = (Layout::of_needed(self, needed), vec![Value::Null; needed.len()]);
+        let mut cursor = Cursor::new(self, vec![KeyRange::ALL])?;
+        cursor.visit(self, &mut |row| layout.read(row, &mut values).map(|()| each(&values))).map(drop)
+    }
+}
