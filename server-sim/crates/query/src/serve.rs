@@ -137,6 +137,7 @@ async fn main_loop<R: Read>(
             let is_stopped = tokio::select! {
                 biased;
                 () = &mut stop => true,
+                () = link.woken() => false,
                 () = sleep(pause) => false,
             };
             permit = quiesce.step().await;
