@@ -169,6 +169,17 @@ def check_expiry_without_reads(server: Server) -> str | None:
     return None if rows == expected else f"the changes are {rows} instead of {expected}"
 
 
+def check_current_failures(server: Server) -> str | None:
+    """A read warns of a failed expression only while the row exists."""
+    server.execute("CREATE TABLE shares (id INT PRIMARY KEY, parts INT)")
+    server.execute("CREATE VIEW share_total AS SELECT SUM(60 / parts) AS total FROM shares")
+    warnings = []
+    for change in ["INSERT INTO shares VALUES (1, 0), (2, 3)", "DELETE FROM shares WHERE id = 1"]:
+        server.execute(change)
+        warnings.append(server.read("SELECT * FROM share_total").failures)
+    return None if "division by zero" in str(warnings[0]) and not warnings[1] else f"the warnings are {warnings}"
+
+
 def check(seed: int) -> str | None:
     with started() as server:
         round = Round(server, seed)

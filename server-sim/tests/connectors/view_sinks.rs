@@ -112,6 +112,29 @@ async fn a_sink_reports_keys_that_differ_only_in_type() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sink_deletes_the_row_of_a_key_that_an_update_changes() {
+    let node = IoNode::start().await;
+    for sql in [
+        "CREATE TABLE users (id INT PRIMARY KEY, email TEXT, name TEXT);",
+        "CREATE VIEW contacts AS SELECT email, name FROM users;",
+        "INSERT INTO users VALUES (1, 'a', 'Ada');",
+    ] {
+        node.sql(sql).await;
+    }
+    sink(&node, "lake", json!({"view": "contacts", "primary_key": "email"})).await.unwrap();
+    node.until_delivered("lake", 1).await;
+    node.sql("UPDATE users SET email = 'b' WHERE id = 1;").await;
+    let delivered = node.until_delivered("lake", 3).await;
+    let changes = delivered
+        .iter()
+        .map(|row| ["_hstream_change", "email"].map(|name| row.members[name].trim_matches('"')));
+    assert_eq!(changes.collect::<Vec<_>>(), [["insert", "a"], ["delete", "a"], ["insert", "b"]]);
+    assert!(!node.get("lake").await.docker_status.contains("reset the sink"));
+    node.alter("lake", &json!({"config": {}, "primary_key": "name"})).await.unwrap();
+    node.until("lake", "warned", |now| now.docker_status.contains("reset the sink")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn view_sink_needs_a_keyed_view_and_a_free_stream_name() {
     let node = IoNode::start().await;
     for sql in [

@@ -109,6 +109,8 @@ pub(crate) struct GroupSettings {
     /// In a continuous subquery, a window emits only final results. They are append-only, and their time is the window's end.
     pub(crate) role: Role,
     pub(crate) has_updating_input: bool,
+    /// Whether the input has the previous version of each changed row.
+    pub(crate) has_old_rows: bool,
     /// Whether the input is windowed results, and `GROUP BY` has their window. All rows of a group then have the same time.
     /// The group is complete once the watermark passes that time: it emits one append-only row with that time, and is removed.
     /// A view instead keeps it for `KEEP`.

@@ -2,7 +2,9 @@
 
 pub(crate) mod batches;
 pub(crate) mod clock_filter;
+pub(crate) mod current_rows;
 pub(crate) mod event_time;
+pub(crate) mod failed_rows;
 pub(crate) mod failures;
 pub(crate) mod flow;
 pub(crate) mod group_by;

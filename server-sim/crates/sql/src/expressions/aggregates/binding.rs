@@ -73,7 +73,11 @@ pub(crate) fn bind(mut call: Call) -> Result<(Function, Vec<Expression>, Types),
         inputs = guarded.collect::<Result<_, _>>()?;
         inputs.extend(layout.has_filter.then_some(filter));
     }
-    Ok((Function { kind, is_distinct, order: directions, inputs: layout }, inputs, types))
+    Ok((
+        Function { kind, is_distinct, order: directions, inputs: layout, is_determined: false },
+        inputs,
+        types,
+    ))
 }
 
 fn operation(operation: Operation, arguments: Vec<Expression>) -> Result<Expression, String> {

@@ -12,7 +12,22 @@ const MAX_LISTED: usize = if cfg!(test) { 3 } else { 32 };
 
 /// Keeps the values of a group in order. The operator stores them, so the state is never written or merged.
 #[derive(Debug)]
-pub(super) struct Extremes<const IS_MAX: bool>;
+pub(super) enum Extremes<const IS_MAX: bool> {
+    /// It takes the values that `MIN` and `MAX` take.
+    OfOrdered,
+    /// It takes every value as it is.
+    OfAny,
+}
+
+impl<const IS_MAX: bool> Extremes<IS_MAX> {
+    fn candidate(&self, row: &[Value<'_>]) -> Result<Candidate<IS_MAX>, String> {
+        let value = match self {
+            Extremes::OfOrdered => ranked(argument(row))?,
+            Extremes::OfAny => argument(row).borrowed(),
+        };
+        Ok(Candidate(value.into_owned()))
+    }
+}
 
 /// A value in the order that ends with the result.
 #[derive(Debug)]
@@ -64,7 +79,7 @@ impl<const IS_MAX: bool> Accumulator for Extremes<IS_MAX> {
     type State = Candidates<IS_MAX>;
 
     fn add(&self, state: &mut Self::State, row: &[Value<'_>]) -> Result<(), LeftOut> {
-        let value = Candidate(ranked(argument(row))?.into_owned());
+        let value = self.candidate(row)?;
         state.text_bytes += value.0.text_bytes();
         if state.tree.is_empty() && state.list.len() < MAX_LISTED {
             state.list.reserve_exact(1);
@@ -87,7 +102,7 @@ impl<const IS_MAX: bool> Accumulator for Extremes<IS_MAX> {
 
 impl<const IS_MAX: bool> Stored for Extremes<IS_MAX> {
     fn subtract(&self, state: &mut Self::State, row: &[Value<'_>]) {
-        let Ok(value) = ranked(argument(row)).map(|value| Candidate(value.into_owned())) else { return };
+        let Ok(value) = self.candidate(row) else { return };
         let listed = state.list.binary_search(&value).ok().map(|index| state.list.remove(index));
         if let Some(removed) = listed.or_else(|| state.tree.take(&value)) {
             state.text_bytes -= removed.0.text_bytes();

@@ -5,6 +5,7 @@ use super::bits::Bits;
 use super::collect::{Collect, CollectFields};
 use super::column::{Column, Inputs, States};
 use super::distinct::DistinctHashes;
+use super::exact_codec;
 use super::extremes::Extremes;
 use super::first_last::Pick;
 use super::hyperloglog::HyperLogLog;
@@ -30,6 +31,8 @@ pub(crate) struct Function {
     /// The directions of the sort keys, which follow the arguments in the inputs.
     pub(super) order: Vec<Direction>,
     pub(super) inputs: Inputs,
+    /// See [`Function::determined`].
+    pub(super) is_determined: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -129,6 +132,11 @@ impl Kind {
 }
 
 impl Function {
+    /// Notes for `FIRST` or `LAST` that all rows of a group have equal values, so that any of them is the result.
+    pub(crate) fn determined(self) -> Function {
+        Function { is_determined: true, ..self }
+    }
+
     /// Identifies the function in stored state. It is the same for all aliases, and must never change.
     pub(crate) fn identity(&self) -> String {
         let mut identity = self.kind.identity();
@@ -235,23 +243,25 @@ impl Function {
         let inputs = if self.counts_values() { Inputs::SINGLE } else { self.inputs };
         Some(match self.kind {
             _ if self.inputs.values > 1 => return None,
+            _ if self.is_determined => States::of(Extremes::<true>::OfAny, inputs),
             Kind::Count => States::of(Count, inputs),
             Kind::Sum => States::of(ReversibleSum { is_average: false }, inputs),
             Kind::Average => States::of(ReversibleSum { is_average: true }, inputs),
-            Kind::Min => States::of(Extremes::<false>, inputs),
-            Kind::Max => States::of(Extremes::<true>, inputs),
+            Kind::Min => States::of(Extremes::<false>::OfOrdered, inputs),
+            Kind::Max => States::of(Extremes::<true>::OfOrdered, inputs),
             _ => return None,
         })
     }
 
     /// Whether the reversible column must get each value of a group only once, and has no stored state of its own.
     pub(crate) fn counts_values(&self) -> bool {
-        self.is_distinct || matches!(self.kind, Kind::Min | Kind::Max)
+        self.is_distinct || self.is_determined || matches!(self.kind, Kind::Min | Kind::Max)
     }
 
     /// Writes the bytes under which a value is [counted](Function::counts_values).
     pub(crate) fn write_counted(&self, out: &mut Vec<u8>, value: &Value<'_>) {
         match self.kind {
+            _ if self.is_determined => exact_codec::write(out, value),
             // The result has the scale of a current row.
             Kind::Min | Kind::Max => state_codec::write_exact(out, value),
             _ => state_codec::write(out, value),

@@ -20,6 +20,7 @@ const SELECTS: &str = "
     SELECT g AS k, MEDIAN(6 / n) AS x, 6 / SUM(n) FROM t GROUP BY g
     SELECT t.id AS k, u.n AS x, t.s, u.d FROM t JOIN u ON u.id = t.g
     SELECT u.g AS k, SUM(t.n) AS x, MAX(t.s) FROM t LEFT JOIN u ON u.id = 5 / t.g AND t.n / u.n < 2 GROUP BY u.g
+    SELECT u.id AS k, SUM(t.n) AS x, u.s, u.f, u.d FROM t JOIN u ON u.id = t.g GROUP BY u.id
     SELECT CONCAT(t.id, '-', u.id) AS k, t.n + u.n AS x, u.s FROM t FULL JOIN u ON u.g = t.g
     SELECT a.n AS k, COUNT(*) AS x FROM t a JOIN t b ON a.g = b.id JOIN u ON u.g = b.g GROUP BY a.n
     SELECT id AS k, n AS x FROM t WHERE EXISTS (SELECT 1 FROM u WHERE u.g = t.g) AND NOT EXISTS (SELECT 1 FROM u WHERE u.n = t.n)
@@ -118,7 +119,9 @@ fn check(select: &str, seed: u64) {
 
 #[test]
 fn views_copies_and_changelogs_equal_their_select_after_each_commit() {
-    for select in SELECTS.trim().lines() {
-        sample::every(40, 0..40).for_each(|seed| check(select.trim(), seed));
+    let selects: Vec<&str> = SELECTS.trim().lines().map(str::trim).collect();
+    // The step has no common divisor with the number of statements.
+    for case in sample::every(47, 0..20 * selects.len()) {
+        check(selects[case % selects.len()], case as u64 + 1000 * sample::seed());
     }
 }

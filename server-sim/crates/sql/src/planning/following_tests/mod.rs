@@ -41,6 +41,7 @@ fn only_a_join_has_state_that_grows_with_the_table() {
         (0..1000).map(|id| changed(id, "", &format!("g={} n={id} f=0.1", id % 3))).collect();
     for (mut query, max_entries, max_bytes) in [
         (view("SELECT g, COUNT(*), SUM(n), AVG(f), MAX(f) FROM t GROUP BY g"), 6, 4000),
+        (view("SELECT DISTINCT i FROM t"), 2, 4000),
         (view("SELECT * FROM t WHERE n = 5"), 1, 20_000),
         (running("SELECT * FROM t EMIT CHANGES WITH (CHANGE_COLUMN = op)"), 0, 0),
         (view("SELECT SUM(t.n) FROM t JOIN u ON u.id = t.g"), 80, 90_000),
