@@ -22,7 +22,7 @@ from table_operations import FAILED, FAILURES, VIEWS, Append, Statement, ordered
 
 WRITERS = 3
 #: A writer stops earlier, once the fault is over and it has made the minimum.
-MIN_CALLS, MAX_CALLS = 8, 150
+MIN_CALLS, MAX_CALLS = 8, 400
 #: Each unknown outcome doubles the search.
 MAX_UNKNOWN_PER_WRITER = 2
 #: Stored changes of different shards have no order within one millisecond.
@@ -188,7 +188,9 @@ class History:
         if stored >= MAX_BALLAST_ROWS:
             raise Violation("a full table accepts more rows")
         self.execute("SELECT id FROM ballast WHERE id = 0")
-        deleted = self.execute(f"DELETE FROM ballast WHERE id < {stored // 2}")[0]["row_count"]
+        # The size of a statement's changes is limited.
+        deletions = [f"DELETE FROM ballast WHERE id < {end}" for end in range(0, stored // 2, 50)]
+        deleted = sum(self.execute(deletion)[0]["row_count"] for deletion in deletions)
         counted = self.settled(operations.read("SELECT COUNT(*) FROM ballast", lambda _: [])).result
         if counted != [(stored - deleted,)]:
             raise Violation(f"of {stored} acknowledged rows, {deleted} were deleted and {counted} remain")
