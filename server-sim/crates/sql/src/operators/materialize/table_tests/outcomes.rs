@@ -109,7 +109,7 @@ fn a_statement_that_fails_for_one_row_changes_nothing() {
         ("UPDATE t SET note = n", LIMITS, "7777"),
         ("UPDATE t SET note = n", Execution { shows_values: false, ..LIMITS }, "need the right read"),
         ("UPDATE t SET n = NULLIF(id, 2)", LIMITS, "NotNull"),
-        ("UPDATE t SET n = (SELECT id FROM t)", LIMITS, "more than one row"),
+        ("UPDATE t SET n = (SELECT id FROM t)", LIMITS, "2 rows instead of one"),
         ("DELETE FROM t RETURNING 1 / (2 - id)", LIMITS, "division by zero"),
         ("INSERT INTO t VALUES (3), (2)", LIMITS, "duplicate key"),
         ("INSERT INTO t VALUES (3), (3)", LIMITS, "duplicate key"),
