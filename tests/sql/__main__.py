@@ -19,6 +19,8 @@ import manual
 import names
 import nexmark
 import serial_order
+import strict
+import strict_queries
 import subqueries
 import table_histories
 import table_outcomes
@@ -55,12 +57,15 @@ def tests() -> Iterator[tuple[str, str, Callable[[Server, Reference], str | None
     yield "nexmark", "nexmark", lambda *_: nexmark.check()
     yield "tutorial", "the upstream tutorial", lambda server, _: tutorial.check(server)
     yield "declared", "declared columns against PostgreSQL", lambda *_: declared.check(seeds()[:200])
+    yield "strict", "strict mode and application grammar against PostgreSQL", lambda *_: strict.check()
+    yield "strict", "failures of strict queries, and replacements", lambda *_: strict_queries.check()
     yield "names", "names and subqueries without an oracle", lambda *_: names.check()
     yield (
         "views",
         "rows of a view expire without reads",
         lambda server, _: view_equality.check_expiry_without_reads(server),
     )
+    yield "views", "a warning ends with its cause", lambda server, _: view_equality.check_current_failures(server)
     for seed in seeds()[::SEEDS_PER_SUBQUERY_ROUND]:
         for kind in ("declared streams", "undeclared streams", "views"):
             name = f"subqueries over {kind} (HSTREAM_TEST_SEED={seed})"

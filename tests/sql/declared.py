@@ -121,15 +121,20 @@ class Pair:
             records = [{"data": as_stored(row, number)} for number, row in enumerate(rows)]
             server.request(f"/v1/streams/{name}/records", records)
 
-    def compare(self, select: str, as_view: bool = False) -> str | None:
-        """Returns the first difference between the results, whose order does not count."""
+    def compare(self, select: str, as_view: bool = False, ours: str | None = None) -> str | None:
+        """Returns the first difference between the results, whose order does not count.
+
+        With `ours`, the server runs that statement instead, and may warn.
+        """
         expected = self.oracle.read(select)
         try:
-            answer = self.server.through_view(select) if as_view else self.server.read(select)
+            answer = self.server.through_view(select) if as_view else self.server.read(ours or select)
         except Refused as error:
             return f"{select}\n      refused: {error}"
         where = f"{select}{' (as a view)' if as_view else ''}\n      "
-        if answer.failures:
+        if ours:
+            where += f"as {ours}\n      "
+        elif answer.failures:
             return f"{where}failed: {answer.failures}"
         rows = [list(row.values()) for row in answer.rows]
         for row in expected:

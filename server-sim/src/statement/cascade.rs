@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// Runs a statement as the caller, on the node that owns its target and with a line in the audit log.
-pub(super) type RunStep = for<'a> fn(&'a Access, String) -> BoxFuture<'a, Result<()>>;
+pub(super) type RunStep = for<'a> fn(&'a Access, String) -> BoxFuture<'a, Result<Reply>>;
 
 /// The resources that a statement drops.
 struct Cascade {
@@ -164,7 +164,7 @@ async fn terminate(node: &Access, query: &Definition, run_step: RunStep) -> Resu
     match run_step(node, format!("TERMINATE QUERY {};", quoted_name(&query.id))).await {
         // Another statement has terminated or dropped it.
         Err(error) if matches!(error.code(), Code::Aborted | Code::NotFound) => Ok(()),
-        terminated => terminated,
+        terminated => terminated.map(drop),
     }
 }
 

@@ -1,9 +1,10 @@
 //! The entry point: parses a statement, and runs it as its caller.
 
 use super::changes::Changes;
-use super::outcome::{Outcome, OutcomeKind};
+use super::outcome::{Outcome, OutcomeKind, Reply};
+use super::refresh::Readers;
 use super::select::{ReadOrigin, Selection, Streams};
-use super::{audit, cascade, owner};
+use super::{audit, cascade, owner, table_change};
 use crate::audit::Entry;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
@@ -74,8 +75,14 @@ impl Prepared {
             self.command,
             Command::Statement(Statement::Select { .. } | Statement::Insert { .. } | Statement::Explain(_))
                 | Command::InsertRows { .. }
+                | Command::ChangeTable(_)
                 | Command::Catalog(CatalogCommand::DescribeSelect(_))
         )
+    }
+
+    /// Whether the statement is a change that the owner of a table applies before it returns.
+    pub(crate) fn waits_for_outcome(&self) -> bool {
+        matches!(self.command, Command::ChangeTable(_))
     }
 
     /// Whether the statement creates a query that writes to a stream.
@@ -99,8 +106,8 @@ impl Prepared {
             ));
         }
         let Prepared { node, sql, namespace, command, context, .. } = self;
-        let change = audit::change(&command, &sql);
-        let (has_entry, entry) = (change.is_some(), Entry::begin(&node, change));
+        let change = audit::change(&node, &command, &sql);
+        let (has_entry, mut entry) = (change.is_some(), Entry::begin(&node, change));
         let read = ReadOrigin::new(call, options.read_deadline);
         let outcome = match command {
             Command::Statement(Statement::Select { query, emits: true, options }) => {
@@ -120,9 +127,15 @@ impl Prepared {
                     .inspect_err(|error| call.note_refused_step(&node, error))
                     .map(Outcome::Reply)
             }
+            Command::ChangeTable(statement) => {
+                let text = SqlText::parsed_as(&sql, &context);
+                Box::pin(table_change::run(&node, call, statement, text, &mut entry))
+                    .await
+                    .map(Outcome::Reply)
+            }
             command => {
                 let is_read = reads_catalog(&command);
-                let reply = Box::pin(owner::run(&node, call, command, &sql, &context));
+                let reply = Box::pin(run_with_readers(&node, call, command, &sql, &context));
                 // The general error for an expired deadline says that a change may have been applied.
                 let reply = if is_read { read.await_store(reply).await } else { reply.await };
                 if let (Err(error), false) = (&reply, has_entry) {
@@ -136,6 +149,22 @@ impl Prepared {
     }
 }
 
+/// Runs a statement on its owner. The node that the client has called then applies the option `CASCADE`.
+async fn run_with_readers(
+    node: &Access,
+    call: &Call,
+    command: Command,
+    sql: &str,
+    context: &Context,
+) -> Result<Reply> {
+    let readers = if call.is_forwarded { None } else { Readers::of(node, &command, sql).await? };
+    let reply = owner::run(node, call, command, sql, context).await?;
+    match readers {
+        Some(readers) => readers.refresh(node, reply, run_step).await,
+        None => Ok(reply),
+    }
+}
+
 fn reads_catalog(command: &Command) -> bool {
     matches!(
         command,
@@ -146,9 +175,9 @@ fn reads_catalog(command: &Command) -> bool {
 }
 
 /// Runs one step of a larger change like a statement of the caller. The future is boxed, because statements call this.
-pub(super) fn run_step(node: &Access, sql: String) -> BoxFuture<'_, Result<()>> {
+pub(super) fn run_step(node: &Access, sql: String) -> BoxFuture<'_, Result<Reply>> {
     Box::pin(async move {
         let statement = Prepared::with_defaults(node, &sql, "").await?;
-        statement.run(&Call::default(), Options::default()).await.map(drop)
+        statement.run(&Call::default(), Options::default()).await?.into_reply()
     })
 }

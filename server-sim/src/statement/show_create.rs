@@ -101,7 +101,8 @@ fn of_query(node: &Access, query: &Definition) -> Result<Reply> {
         .trim_start();
     let option = queries.dialect_option(&context);
     let hold = if query.holds_records { " WITH (HOLD_RECORDS = TRUE)" } else { "" };
-    let mut reply = statement(format!("{sql}{hold}{option};"));
+    let strict = if query.is_strict() { " WITH (STRICT = TRUE)" } else { "" };
+    let mut reply = statement(format!("{sql}{hold}{strict}{option};"));
     reply.values.extend(changed_settings(node, query).map(Value::from));
     if !context.parameters.is_empty() {
         reply.warnings.push(format!("the statement ran with the parameters {}", context.parameters));

@@ -1,8 +1,11 @@
 //! Tests of the warnings of `CREATE`, and of replacements that would mix counts of different records.
 
+use crate::TIMEOUT;
+use crate::declarations::assert_refused;
 use crate::lifecycle::{read, run, trim};
 use crate::schemas::{select, warnings};
 use crate::with_tokens::{ADMIN, Server};
+use hstream_testkit::eventually;
 use serde_json::json;
 
 const SUMS: [&str; 3] = [
@@ -84,4 +87,25 @@ async fn a_replacement_takes_new_declarations_and_keeps_the_state_that_they_do_n
     let warned = warnings(&client, create).await.concat();
     assert!(warned.contains("declared columns of a source have changed"), "{warned}");
     assert_eq!(read(&client, "halves").await.unwrap(), json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cascade_and_the_cause_of_a_strict_stop_need_their_rights() {
+    let server = Server::start("partial read manage:sums\nblind manage\n");
+    let admin = server.client(ADMIN).await;
+    run(&admin, &[SUMS[0], SUMS[1], "CREATE VIEW best AS SELECT MAX(s) AS s FROM sums;"]).await;
+    let cascade = WITH_MEAN.replace(';', " WITH (CASCADE = TRUE);");
+    assert_refused(&server.client("partial").await, &cascade, "may not manage best").await;
+    assert_refused(&admin, "SELECT mean FROM sums;", "no column mean").await;
+
+    let strict = "CREATE VIEW total AS SELECT SUM(card::INT) AS s FROM t WITH (STRICT = TRUE);";
+    run(&admin, &[strict, "INSERT INTO t (card) VALUES ('private');"]).await;
+    for (token, shows_value) in [(ADMIN, true), ("blind", false)] {
+        let client = server.client(token).await;
+        let status = eventually("the view has stopped", TIMEOUT, async || {
+            let status = format!("{:?}", client.execute_query("SHOW QUERIES;").await.unwrap());
+            status.contains("SKIP_ERRORS").then_some(status)
+        });
+        assert_eq!(status.await.contains("private"), shows_value);
+    }
 }

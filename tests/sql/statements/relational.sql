@@ -142,11 +142,9 @@ SELECT status, 100.0 * count(*) / sum(count(*)) OVER () AS percent FROM orders G
 SELECT id, country FROM (SELECT *, row_number() OVER (PARTITION BY country ORDER BY amount DESC NULLS LAST) AS n FROM orders) t WHERE n <= 2;
 SELECT id FROM (SELECT id, row_number() OVER (ORDER BY id DESC) AS n FROM orders) t WHERE n BETWEEN 3 AND 5;
 SELECT id, row_number() OVER (ORDER BY id DESC) AS a, row_number() OVER (PARTITION BY status ORDER BY id) AS b FROM orders ORDER BY a LIMIT 5;
--- refused: NTILE is not supported
--- listed: `NTILE`, `PERCENT_RANK`, `NTH_VALUE`
 SELECT id, ntile(4) OVER (ORDER BY id) AS quartile FROM orders;
 -- refused: PERCENT_RANK is not supported
--- listed: `NTILE`, `PERCENT_RANK`, `NTH_VALUE`
+-- listed: `PERCENT_RANK`, `NTH_VALUE`
 SELECT id, percent_rank() OVER (ORDER BY quantity) AS p FROM orders;
 -- refused: expected a constant interval
 -- listed: `RANGE` with a number

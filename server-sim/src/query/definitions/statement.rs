@@ -7,7 +7,7 @@ use crate::error::{Class, ServerError};
 use crate::stream::StreamId;
 use hstream_query::Engine;
 use hstream_query::engine::{Command, Context, Options, Query, SqlError, Statement};
-use hstream_query::internal::Cause;
+use hstream_query::internal::{Cause, ServerOptions};
 use std::time::Duration;
 
 /// Default retention of a stream that is created for a query.
@@ -38,8 +38,10 @@ pub(crate) struct NewStatement {
     pub result: String,
     pub into: QueryTarget,
     pub options: Options,
-    /// The option `HOLD_RECORDS`, which the text lacks.
-    pub holds_records: Option<bool>,
+    /// The options that the text lacks.
+    pub server_options: ServerOptions,
+    /// Whether `REFRESH` repeats a stored statement. The query then keeps the token that it runs with.
+    pub is_refresh: bool,
     /// The prefix that the names have here, and lack in the text.
     pub namespace: String,
     or_replace: bool,
@@ -62,6 +64,10 @@ pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
         None | Some(Cause::Plan | Cause::Evaluation) => {
             return ServerError::new(Class::InvalidQuerySql, error.to_string());
         }
+        Some(Cause::NoTable) => Class::TableNotFound,
+        Some(Cause::DuplicateKey) => Class::DuplicateKey,
+        Some(Cause::NotNull) => Class::NullViolation,
+        Some(Cause::Cardinality) => Class::CardinalityViolation,
         Some(Cause::Memory) => Class::QueryOutOfMemory,
         Some(Cause::Limit) => Class::QueryLimitExceeded,
         Some(Cause::State) => Class::QueryStateUnreadable,
@@ -133,7 +139,8 @@ impl NewStatement {
             result,
             into,
             options,
-            holds_records: None,
+            server_options: ServerOptions::default(),
+            is_refresh: false,
             namespace,
             or_replace,
         })
@@ -149,15 +156,15 @@ impl NewStatement {
             result,
             into,
             options,
-            holds_records: None,
+            server_options: ServerOptions::default(),
+            is_refresh: false,
             namespace: String::new(),
             or_replace: false,
         }
     }
 
-    /// Sets the option `HOLD_RECORDS`.
-    pub fn holding(self, holds_records: Option<bool>) -> NewStatement {
-        NewStatement { holds_records, ..self }
+    pub fn with_options(self, server_options: ServerOptions) -> NewStatement {
+        NewStatement { server_options, ..self }
     }
 
     /// Returns whether this statement replaces that of `existing`.

@@ -57,7 +57,7 @@ impl Queries {
         collect(of, &all, &mut BTreeSet::new(), &mut ordered);
         for query in &ordered {
             if query.check_see(caller).is_err() {
-                let text = "a query or a view that this token cannot list depends on it; nothing was dropped";
+                let text = "a query or a view that this token cannot list depends on it; nothing was dropped or replaced";
                 return Err(ServerError::new(Class::PermissionDenied, text));
             }
             query.check_change(caller)?;

@@ -3,6 +3,7 @@
 //! | The statement | Its dialect |
 //! | --- | --- |
 //! | has the option `DIALECT` | that of the option |
+//! | is strict | the latest |
 //! | is a `CREATE OR REPLACE` that repeats a stored `SELECT` | that of the stored query |
 //! | computes no rows, and needs a later dialect than the default | the latest |
 //! | any other | the default of the node that the client called |
@@ -17,6 +18,8 @@ use crate::query::definitions::statement::{NewQuery, NewStatement, invalid_sql};
 use crate::query::definitions::versions::fields::DefaultDialect;
 use crate::query::running::manager::Queries;
 use hstream_query::engine::{Command, Context, Dialect, Engine, Query, SqlError, Statement};
+use hstream_query::internal::{Release, RequestDefaults, ServerOptions};
+use hstreamdb_proto::parse::sql::RowChange;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -53,11 +56,11 @@ impl NewQuery {
     }
 }
 
-/// A statement without its options `DIALECT` and `HOLD_RECORDS`, and the context that the former or the default gives it.
+/// A statement without the options for the server, and the context that they and the defaults give it.
 pub(crate) struct Choice<'a> {
     pub text: Cow<'a, str>,
     pub context: Context,
-    pub holds_records: Option<bool>,
+    pub options: ServerOptions,
     has_option: bool,
 }
 
@@ -77,6 +80,19 @@ impl Queries {
     pub fn dialect_option(&self, context: &Context) -> String {
         let is_default = context.dialect == self.default_dialect().unwrap_or_else(|| self.dialect());
         if is_default { String::new() } else { format!(" WITH (DIALECT = {})", context.dialect.0) }
+    }
+
+    /// Writes the defaults of a request into its statement, so that they reach whichever node runs it.
+    pub(crate) fn with_defaults<'a>(&self, sql: &'a str, mut defaults: RequestDefaults) -> Cow<'a, str> {
+        defaults.wait = defaults.wait && self.nodes_before(Release::new(0, 8)).is_empty();
+        let added = self.context.engine.as_ref().and_then(|engine| engine.add_options(sql, defaults));
+        added.map_or(sql.into(), Cow::Owned)
+    }
+
+    /// Returns the options that a statement has for the server.
+    pub(crate) fn options_of(&self, sql: &str) -> ServerOptions {
+        let taken = self.context.engine.as_ref().and_then(|engine| engine.take_options(sql).ok()?);
+        taken.map(|(options, _)| options).unwrap_or_default()
     }
 
     /// Refuses to replace a query whose state this node cannot read, or to move a query to an earlier dialect.
@@ -161,12 +177,14 @@ impl Queries {
                 }
                 _ => true,
             },
+            // The table's run refuses a statement that was bound with another definition.
+            Command::ChangeTable(statement) => !statement.reads.is_empty(),
             Command::Catalog(_) => true,
             command => computes_rows(command),
         }
     }
 
-    /// Applies the option `DIALECT` of a statement, or else its default.
+    /// Applies the options of a statement, or else their defaults.
     pub(super) fn choose<'a>(&self, sql: SqlText<'a>, known: &KnownNames) -> Result<Choice<'a>> {
         let engine = self.context.engine()?;
         let option = engine.take_dialect(sql.text).map_err(|error| invalid_sql(&error))?;
@@ -179,12 +197,23 @@ impl Queries {
             Some((dialect, text)) => (Some(dialect), text.into()),
             None => (sql.default_dialect, sql.text.into()),
         };
+        let taken = engine.take_options(&text).map_err(|error| invalid_sql(&error))?;
+        let (options, text) =
+            taken.map_or((ServerOptions::default(), text), |(all, rest)| (all, rest.into()));
+        let is_strict = options.strict.unwrap_or_else(|| {
+            !known.strict_tables.is_empty()
+                && RowChange::of(&text).is_some_and(|change| known.strict_tables.contains(&change.target))
+        });
+        let wanted = wanted.filter(|_| has_option || !is_strict);
+        if is_strict && wanted == Some(Dialect::FIRST) {
+            let text = "SQL dialect 1 has no strict mode".to_owned();
+            return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
+        }
         let mut context =
             new_context(&**engine, wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);
         context.chose_first_dialect = wanted == Some(Dialect::FIRST);
-        let hold = engine.take_hold_records(&text).map_err(|error| invalid_sql(&error))?;
-        let (holds_records, text) = hold.map_or((None, text), |(holds, rest)| (Some(holds), rest.into()));
-        Ok(Choice { text, context, holds_records, has_option })
+        (context.is_strict, context.waits) = (is_strict, is_strict || options.wait == Some(true));
+        Ok(Choice { text, context, options, has_option: has_option || is_strict })
     }
 
     pub(super) fn parse_chosen<'a>(
@@ -239,7 +268,7 @@ impl Queries {
     /// [`Class::QueryNeedsUpgrade`].
     pub fn check_forwarding(&self, caller: &Principal, to: NodeId, sql: SqlText<'_>) -> Result<()> {
         let sets_hold = |(command, choice): (Command, Choice<'_>)| {
-            choice.holds_records.is_some() || matches!(command, Command::SetHold { .. })
+            choice.options.holds_records.is_some() || matches!(command, Command::SetHold { .. })
         };
         if self.nodes_lacking(|known| known.holds).contains(&to)
             && self.parse_chosen(caller, sql).is_ok_and(sets_hold)
@@ -306,6 +335,7 @@ fn computes_rows(command: &Command) -> bool {
         | Command::ShowFunctions
         | Command::Catalog(_)
         | Command::SetHold { .. }
+        | Command::Refresh(..)
         | Command::AlterStream { .. }
         | Command::CreateLimitedStream { .. } => false,
         _ => true,

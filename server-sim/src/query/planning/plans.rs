@@ -11,7 +11,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Schemas;
 use crate::query::definitions::versions::fields::listed;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::FeatureNames;
+use hstream_query::internal::{FeatureNames, feature};
 
 impl Queries {
     /// Plans a new definition, whose sources are resolved, and enters its features. A query that has never used one gets the first
@@ -43,7 +43,9 @@ impl Queries {
     /// Enters the features that are stored by name. A replaced query may keep its own, whichever nodes are present.
     fn choose_features(&self, definition: &mut Definition) -> Result<Option<String>> {
         let supported = self.context.engine()?.features();
-        let allowed = &self.common_features(&supported) | &definition.features;
+        // The new statement has already entered strict mode.
+        let kept = definition.features.iter().filter(|name| *name != feature::STRICT.0).cloned().collect();
+        let allowed = &self.common_features(&supported) | &kept;
         self.plan_with(definition, supported)?;
         let missing = &definition.needed_features() - &allowed;
         if missing.is_empty() {
@@ -65,13 +67,17 @@ impl Queries {
     }
 
     /// Checks the plan that a definition has with these features, and enters those that it uses.
-    fn plan_with(&self, definition: &mut Definition, allowed: FeatureNames) -> Result<()> {
-        definition.features = allowed;
+    fn plan_with(&self, definition: &mut Definition, mut allowed: FeatureNames) -> Result<()> {
+        // The statement has these features whatever its plan is.
+        let mut written = self.context.engine()?.syntax_features(&definition.sql);
+        written.extend(definition.features.take(feature::STRICT.0));
+        allowed.remove(feature::STRICT.0);
+        definition.features = &allowed | &written;
         self.check_plan(definition)?;
         if !definition.features.is_empty() {
             let (query, context) = self.stored(definition)?;
             let used = self.context.engine()?.used_features(&query, &context);
-            definition.features = used.map_err(|error| self.sql_error(&error))?;
+            definition.features = &used.map_err(|error| self.sql_error(&error))? | &written;
         }
         Ok(())
     }
@@ -92,6 +98,9 @@ impl Queries {
 
     /// Returns the definition with the first plan, if the query has one.
     fn with_first_plan(&self, definition: &Definition) -> Option<Definition> {
+        if definition.is_strict() || definition.features.contains(feature::PUBLIC_SCHEMA.0) {
+            return None;
+        }
         let mut first = definition.clone();
         first.forbid_features();
         (!sources_need_features(definition) && self.context.plan(&first).is_ok()).then_some(first)

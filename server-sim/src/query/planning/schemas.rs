@@ -28,6 +28,8 @@ pub(crate) struct KnownNames {
     pub schemas: Schemas,
     /// As in [`Context::tables`](hstream_query::engine::Context::tables).
     pub tables: BTreeMap<String, String>,
+    /// The tables whose changes are strict by default.
+    pub strict_tables: Vec<String>,
 }
 
 impl Queries {
@@ -67,6 +69,11 @@ impl Queries {
         let tables = views.iter().filter(|(_, view)| view.is_table && view.check_see(caller).is_ok());
         KnownNames {
             schemas: words.names.iter().filter_map(schema).collect(),
+            strict_tables: tables
+                .clone()
+                .filter(|(_, table)| table.is_strict())
+                .map(|(word, _)| (*word).to_owned())
+                .collect(),
             tables: tables.map(|(word, table)| ((*word).to_owned(), table.sql.clone())).collect(),
         }
     }

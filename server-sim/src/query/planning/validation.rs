@@ -34,9 +34,9 @@ impl Queries {
     }
 
     fn parse_new(&self, caller: &Principal, sql: SqlText<'_>) -> Result<NewStatement> {
-        let (command, Choice { text, context, holds_records, .. }) = self.parse_chosen(caller, sql)?;
+        let (command, Choice { text, context, options, .. }) = self.parse_chosen(caller, sql)?;
         NewStatement::of(command, &text, &context, sql.namespace)
-            .map(|new| new.holding(holds_records))
+            .map(|new| new.with_options(options))
             .ok_or_else(no_query)
     }
 

@@ -300,7 +300,7 @@ fn unreadable(definition: &Definition, state: TaskStatusPb, failure: Failure) ->
     if let Failure::Store(error) = failure {
         return error.into();
     }
-    let (view, state) = (&definition.result.name, state_name(state));
-    let text = format!("view {view} is {state}, and its last rows cannot be read: {failure}");
+    let (view, state) = (definition.reader_id(), state_name(state));
+    let text = format!("{view} is {state}, and its last rows cannot be read: {failure}");
     ServerError::plain(Code::FailedPrecondition, text)
 }

@@ -46,6 +46,19 @@ pub struct Context {
     /// Internal. Of the [features](super::feature) that are stored by name, those that the planner may use.
     #[doc(hidden)]
     pub features: FeatureNames,
+    /// Internal. The option `STRICT`. Read it through [`Context::rules`].
+    #[doc(hidden)]
+    pub is_strict: bool,
+    /// Internal. Whether `WAIT` or `STRICT` asks for the outcome of a change to a table.
+    #[doc(hidden)]
+    pub waits: bool,
+    /// Internal. Whether the caller drives reads with [`RowSet::advance`](super::RowSet::advance) and
+    /// [`FiniteQuery::add_view`](super::FiniteQuery::add_view).
+    #[doc(hidden)]
+    pub streams_rows: bool,
+    /// Internal. A strict query does not stop for rows that were appended before this time, in milliseconds since the Unix epoch.
+    #[doc(hidden)]
+    pub skips_errors_before_ms: u64,
 }
 
 /// A stream or a view that a query reads.
@@ -76,6 +89,21 @@ pub enum Source {
         /// The columns of the view.
         columns: Vec<String>,
     },
+    /// Internal. A table whose change log a continuous query follows. Each record is one whole change of a row.
+    #[doc(hidden)]
+    TableLog {
+        /// The value of [`Rows::source`](super::Rows::source) for the log. A query and its views use the same value for the same log.
+        index: usize,
+        /// The first change to process, as for a stream.
+        start: Vec<(ShardId, Lsn, u32)>,
+        /// The value of [`Rows::source`](super::Rows::source) for the rows that the table had at `start`. No other source has it.
+        /// These rows arrive before any change, as insertions with shard 0 and LSN 0.
+        initial: usize,
+        /// The `CREATE TABLE` with which the query was created.
+        query: Query,
+        /// Its context.
+        context: Context,
+    },
 }
 
 impl Context {
@@ -91,6 +119,10 @@ impl Context {
             tables: BTreeMap::new(),
             needs_first_plan: false,
             features: FeatureNames::new(),
+            is_strict: false,
+            waits: false,
+            streams_rows: false,
+            skips_errors_before_ms: 0,
         }
     }
 

@@ -23,6 +23,17 @@ macro_rules! features {
 // Definitions store these names, so a released name never changes.
 features! {
     STORED_BY_NAME:
+    TABLE_DELETIONS = "CHANGE_COLUMN for a table without it",
+    TABLE_LOG = "the change log of a table",
+    CHANGE_KEY = "the option CHANGE_KEY",
+    OUTCOMES = "statements that return their outcome",
+    ARRAY_SUBQUERY = "ARRAY(SELECT)",
+    EQUAL_INTERVALS = "grouping of equal intervals",
+    KEY_GROUPING = "grouping by a primary key",
+    NTILE = "NTILE",
+    PUBLIC_SCHEMA = "the schema public",
+    SIGNED_QUANTIFIER = "a sign after ALL or DISTINCT",
+    STRICT = "strict mode",
 }
 
 // The features of release 0.7. A definition has one mark for all of them, so this list never grows.

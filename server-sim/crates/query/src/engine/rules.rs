@@ -61,6 +61,10 @@ pub struct Rules {
     pub labels_decimal_keys: bool,
     /// The planner may use [features](super::feature).
     pub plans_with_features: bool,
+    /// PostgreSQL's rules apply whatever the sources declare, and a row that fails is an error.
+    pub strict: bool,
+    /// In `ALL -x` and `DISTINCT +x`, the word is a quantifier. Otherwise it is one only if it cannot be a column.
+    pub signed_quantifiers: bool,
 }
 
 impl Rules {
@@ -98,6 +102,8 @@ impl Rules {
             any_number_is_time: is_first_by_choice,
             labels_decimal_keys: is_first_by_choice,
             plans_with_features: !needs_first_plan,
+            strict: false,
+            signed_quantifiers: false,
         }
     }
 }
@@ -133,7 +139,8 @@ impl Context {
     /// Internal. Returns the rules of the statement.
     #[doc(hidden)]
     pub fn rules(&self) -> Rules {
-        Rules::resolve(self.dialect, self.chose_first_dialect, self.needs_first_plan)
+        let rules = Rules::resolve(self.dialect, self.chose_first_dialect, self.needs_first_plan);
+        Rules { strict: self.is_strict, signed_quantifiers: self.is_strict, ..rules }
     }
 
     /// Internal. Creates a context with [`Rules::LATEST`].

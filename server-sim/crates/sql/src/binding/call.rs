@@ -38,9 +38,8 @@ const WITH_UNIT: [&str; 7] =
 /// The parameters of `MAKE_INTERVAL`.
 const INTERVAL_PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
 /// The functions that exist only with `OVER`.
-pub(super) const WINDOW_FUNCTIONS: [&str; 5] = ["ROW_NUMBER", "RANK", "DENSE_RANK", "LAG", "LEAD"];
-pub(super) const UNSUPPORTED_WINDOW_FUNCTIONS: [&str; 4] =
-    ["PERCENT_RANK", "CUME_DIST", "NTILE", "NTH_VALUE"];
+pub(super) const WINDOW_FUNCTIONS: [&str; 6] = ["ROW_NUMBER", "RANK", "DENSE_RANK", "LAG", "LEAD", "NTILE"];
+pub(super) const UNSUPPORTED_WINDOW_FUNCTIONS: [&str; 3] = ["PERCENT_RANK", "CUME_DIST", "NTH_VALUE"];
 const SET_RETURNING: [&str; 5] =
     ["UNNEST", "EXPLODE", "GENERATE_SERIES", "JSONB_ARRAY_ELEMENTS", "JSONB_EACH"];
 
@@ -80,6 +79,9 @@ impl Binder<'_> {
         self.note_call(&name);
         if name == "GROUPING" && self.rules.standard_syntax {
             return self.grouping_call(function);
+        }
+        if name == "GENERATE_SERIES" && self.rules.strict {
+            return self.selected_series(at);
         }
         if function.over.is_some()
             || WINDOW_FUNCTIONS.iter().chain(&UNSUPPORTED_WINDOW_FUNCTIONS).any(|known| *known == name)
@@ -121,8 +123,16 @@ impl Binder<'_> {
             self.read_json_literals(exprs.iter().copied().zip(&mut arguments).skip(conditions).collect());
         }
         arguments.splice(..0, bare_unit(&name, &exprs).map(Bound::text));
+        // JSONB_SET parses a string, but the string of TO_JSONB is already a JSON value.
+        if name == "JSONB_SET"
+            && let Some((Expr::Function(inner), value)) = exprs.get(2).copied().zip(arguments.get_mut(2))
+            && name_of(inner) == "TO_JSONB"
+        {
+            *value = self.default_scalar(at, "TO_JSON", vec![value.clone()])?;
+        }
         // PostgreSQL's SHA256 returns bytes, so `ENCODE(SHA256(x), 'hex')` must encode the hash, not its digits.
         if name == "ENCODE"
+            && !self.rules.strict
             && let Some((Expr::Function(inner), digits)) = exprs.first().copied().zip(arguments.first_mut())
             && matches!(name_of(inner).as_str(), "SHA256" | "SHA512")
         {
@@ -195,6 +205,20 @@ impl Binder<'_> {
 
     /// Binds the call of a scalar function by its name.
     pub(super) fn scalar(&self, at: usize, name: &str, arguments: Vec<Bound>) -> Result<Bound, SqlError> {
+        if self.rules.strict {
+            self.strict_scalar(at, name, arguments)
+        } else {
+            self.default_scalar(at, name, arguments)
+        }
+    }
+
+    /// Like [`Binder::scalar`], with the meaning that the function has outside of strict mode.
+    pub(super) fn default_scalar(
+        &self,
+        at: usize,
+        name: &str,
+        arguments: Vec<Bound>,
+    ) -> Result<Bound, SqlError> {
         self.note_call(name);
         match functions::build(name, arguments.iter().map(|argument| argument.expression.clone()).collect()) {
             Some(built) => self.checked(at, built.map_err(|why| self.error(at, &why))?, &arguments, 0),
@@ -305,7 +329,10 @@ impl Binder<'_> {
                 [Expr::Tuple(row)]
                     if name == "COUNT" && modifiers.is_distinct && self.rules.standard_syntax =>
                 {
-                    let values = self.bind_all(row)?;
+                    let values = self.bind_all(row)?.into_iter();
+                    let values = values
+                        .map(|value| Bound { types: value.types, expression: self.as_key(value) })
+                        .collect();
                     vec![self.call(self.at, Operation::Function(&functions::ARRAY), values)?]
                 }
                 _ => self.bind_all(exprs)?,
@@ -318,6 +345,9 @@ impl Binder<'_> {
             }
         };
         let arguments = match &arguments[..] {
+            [value] if name == "COUNT" && modifiers.is_distinct => {
+                vec![Bound { expression: self.as_key(value.clone()), types: value.types }]
+            }
             // The mean of declared integers is exact.
             [value]
                 if matches!(name.as_str(), "AVG" | "MEAN")

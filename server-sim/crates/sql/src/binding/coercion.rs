@@ -160,8 +160,13 @@ impl Binder<'_> {
 
     /// Converts the constants among operands of which the first is compared with the others.
     pub(super) fn comparable(&self, at: usize, operands: Vec<Bound>) -> Result<Vec<Bound>, SqlError> {
-        let to =
-            operands.iter().find(|operand| !is_untyped(operand)).map_or(Types::ANY, |operand| operand.types);
+        let subject = operands.iter().find(|operand| !is_untyped(operand));
+        let to = subject.map_or(Types::ANY, |operand| operand.types);
+        if let Some(subject) =
+            subject.filter(|subject| to.only().is_none() && self.is_undeclared(subject)).cloned()
+        {
+            return operands.into_iter().map(|operand| self.literal_for(at, &subject, operand)).collect();
+        }
         let has_float = operands.iter().any(|operand| operand.types.only() == Some(Type::Float));
         let convert = |operand: Bound| match operand.expression {
             Expression::Constant(Value::Decimal(_)) if has_float => {
@@ -175,21 +180,24 @@ impl Binder<'_> {
     /// Converts a value whose text differs from PostgreSQL's to that text.
     pub(super) fn in_postgres_text(&self, at: usize, value: Bound) -> Result<Bound, SqlError> {
         let scalar = scalar_of(value.types);
-        match scalar.map(Scalar::kind) {
-            Some(Type::Boolean | Type::Time | Type::Timestamp | Type::Interval | Type::Bytes) => {
-                let shows_zone = Bound::constant(Value::Boolean(scalar == Some(Scalar::TimestampTz)));
-                let text =
-                    self.plain_call(at, Operation::Function(&POSTGRES_TEXT), vec![value, shows_zone])?;
-                Ok(text.with_type(Scalar::Text))
-            }
-            _ => Ok(value),
+        if self.rules.strict && array_of(value.types).is_some() {
+            return self.printed(at, value);
         }
+        let kinds = [Type::Boolean, Type::Time, Type::Timestamp, Type::Interval, Type::Bytes];
+        if !scalar.is_some_and(|scalar| kinds.contains(&scalar.kind())) && !self.is_undeclared(&value) {
+            return Ok(value);
+        }
+        let shows_zone = Bound::constant(Value::Boolean(scalar == Some(Scalar::TimestampTz)));
+        Ok(self
+            .plain_call(at, Operation::Function(&POSTGRES_TEXT), vec![value, shows_zone])?
+            .with_type(Scalar::Text))
     }
 
     /// Binds a cast with PostgreSQL's meaning.
     pub(super) fn declared_cast(&self, at: usize, value: Bound, to: ColumnType) -> Result<Bound, SqlError> {
         let value = match (to.levels, to.scalar.kind()) {
             (0, Type::Text) if to.scalar != Scalar::Uuid => self.in_postgres_text(at, value)?,
+            (0, Type::Integer) => self.whole_digits(at, value)?,
             _ => value,
         };
         let modifier = match to.scalar {

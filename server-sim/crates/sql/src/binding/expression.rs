@@ -185,6 +185,9 @@ impl Binder<'_> {
                 _ => self.unsupported("names with a schema are not supported"),
             },
             Expr::CompoundFieldAccess { root, access_chain } => {
+                if let Some(column) = self.in_schema(root, access_chain)? {
+                    return Ok(column);
+                }
                 let root = self.bind(root)?;
                 access_chain.iter().try_fold(root, |value, access| self.access(value, access))
             }

@@ -87,8 +87,14 @@ impl Binder<'_> {
             lacks_from: written.is_empty(),
             written_names: written.iter().flat_map(qualifiers_of).cloned().collect(),
             merges_equated: !self.is_postgres && written.iter().all(is_plain),
-            lists_shared_first: self.is_postgres,
+            lists_shared_first: self.is_fully_declared(),
+            has_schema: written.iter().any(|table| table.has_schema),
+            series_call: written.iter().find_map(|table| {
+                matches!(table.rows, ast::Rows::Unnest { is_item: true, is_series: true, .. })
+                    .then_some(table.at)
+            }),
             aliases: aliases.collect(),
+            has_grouping_sets: !select.grouping_sets.is_empty(),
             has_group_by: !select.group_by.is_empty(),
             group_by: select.group_by.first().map(|key| key.tokens.start),
             may_have_window: !select.group_by.is_empty()

@@ -140,8 +140,10 @@ impl Binder<'_> {
     }
 
     fn key(&self, bound: Bound, tokens: Range<usize>) -> GroupKey {
-        let (number_type, expression) = (self.number_type(&bound), bound.expression);
-        let text = self.column_name(&expression).map_or_else(|| self.source.compact(tokens), str::to_owned);
+        let number_type = self.number_type(&bound);
+        let text =
+            self.column_name(&bound.expression).map_or_else(|| self.source.compact(tokens), str::to_owned);
+        let expression = if self.scope.has_grouping_sets { bound.expression } else { self.as_key(bound) };
         GroupKey { identity: identity::of(&expression, &self.columns), expression, text, number_type }
     }
 
@@ -154,7 +156,7 @@ impl Binder<'_> {
 
     /// The text of a key. For a column of a join, it is the name without the table.
     pub(super) fn plain_name<'k>(&'k self, key: &'k GroupKey) -> &'k str {
-        self.field_name(&key.expression).unwrap_or(&key.text)
+        self.field_name(key.interval().unwrap_or(&key.expression)).unwrap_or(&key.text)
     }
 
     /// The name that a column has in its table.
@@ -174,7 +176,10 @@ impl Binder<'_> {
                 && !has_aggregate(expression)
                 && !has_call(expression)
                 && self.of_groups(expression, grouping).is_err()
-                && let Some(key) = grouping.by.iter_mut().find(|key| self.plain_name(key) == name)
+                && let Some(key) = grouping
+                    .by
+                    .iter_mut()
+                    .find(|key| key.interval().is_none() && self.plain_name(key) == name)
             {
                 let identity = identity::of(expression, &self.columns);
                 *key = GroupKey {
@@ -192,9 +197,11 @@ impl Binder<'_> {
         &self,
         at: usize,
         expression: &Expression,
-        grouping: &Grouping,
+        grouping: &mut Grouping,
     ) -> Result<Expression, SqlError> {
-        self.of_groups(expression, grouping).map_err(|name| {
+        let mut expression = expression.clone();
+        self.aggregate_determined(at, &mut expression, grouping)?;
+        self.of_groups(&expression, grouping).map_err(|name| {
             let is_of = |table: &usize| {
                 let field = name.strip_prefix(&self.scope.tables[*table].table.alias);
                 field.is_some_and(|field| field.starts_with('.'))

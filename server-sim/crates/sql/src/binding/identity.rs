@@ -75,6 +75,9 @@ fn name(operation: &Operation) -> String {
         Operation::IntegerArithmetic(operator, Width::BigInt) => {
             return format!("INT8 {}", operator.symbol());
         }
+        Operation::IntegerArithmetic(operator, Width::Undeclared) => {
+            return format!("INT {}", operator.symbol());
+        }
         Operation::Function(_) | Operation::Compiled(_) => {
             operation.function().map_or("", |function| function.name)
         }

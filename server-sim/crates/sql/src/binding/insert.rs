@@ -88,7 +88,16 @@ impl Binder<'_> {
 
     /// A value of `INSERT`. A time without a zone is stored as a producer stores it.
     fn stored(&mut self, value: &Located) -> Result<Value<'static>, SqlError> {
-        let evaluated = self.evaluated(value)?;
+        let mut evaluated = self.evaluated(value)?;
+        // In strict mode `0.5` is a DECIMAL, but consumers of an undeclared stream expect a number without a label.
+        if self.rules.strict && matches!(evaluated, Value::Decimal(_) | Value::Json(_)) {
+            let outer = std::mem::replace(&mut self.is_postgres, false);
+            let plain = self.evaluated(value).ok();
+            self.is_postgres = outer;
+            let is_same =
+                |plain: &Value<'_>| matches!(plain, Value::Json(_)) || plain.is(&evaluated) == Ok(true);
+            evaluated = plain.filter(is_same).unwrap_or(evaluated);
+        }
         Ok(self.wall_clock(&value.expr).cloned().unwrap_or(evaluated))
     }
 

@@ -30,6 +30,7 @@ impl Binder<'_> {
                 }
                 ast::Item::Key(value) => self.selected(value, Item::Key)?,
                 ast::Item::Named { value, alias } => {
+                    self.note_selected(&value.expr);
                     let name = column_name(value, alias.as_deref(), self.source);
                     let mut selected = self.selected(value, |expression| Item::Field(name, expression))?;
                     if alias.is_none() {

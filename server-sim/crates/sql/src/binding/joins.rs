@@ -104,7 +104,9 @@ impl Binder<'_> {
             return Ok(());
         };
         match &arguments[..] {
-            [Expression::Column(left), Expression::Column(right)] if left == right && !self.is_postgres => {
+            [Expression::Column(left), Expression::Column(right)]
+                if left == right && !self.is_fully_declared() =>
+            {
                 let name = self.columns[*left].name();
                 Err(self.bind_error(at, &format!("ON compares {name} with itself: name both tables")))
             }

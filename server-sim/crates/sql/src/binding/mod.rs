@@ -4,10 +4,12 @@
 
 mod bound;
 mod call;
+mod change_key;
 mod coercion;
 mod corrections;
 mod declaration;
 mod derived;
+mod determined;
 mod dialect_hint;
 mod expression;
 mod from;
@@ -37,6 +39,7 @@ mod select;
 mod series;
 mod sets;
 mod statement;
+mod strict;
 mod subqueries;
 mod surprises;
 pub(crate) mod table;
@@ -46,10 +49,10 @@ mod window;
 
 use crate::logical::query::Blocks;
 use crate::logical::select::Select;
-use crate::syntax::{ast::Setting, with_cursor};
+use crate::syntax::{ast::Setting, with_cursor, with_either_quantifier};
 pub(crate) use declaration::check_record;
-use hstream_query::engine::{Command, Context, Query, Source, SqlError};
-use hstream_query::internal::{Release, Schema};
+use hstream_query::engine::{Command, Context, Query, Source, SqlError, Statement};
+use hstream_query::internal::{Release, Schema, feature};
 pub(crate) use purpose::Purpose;
 pub(crate) use query::MAX_SOURCES;
 use scope::Binder;
@@ -57,7 +60,7 @@ use scope::Binder;
 /// Parses and binds one statement.
 pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlError> {
     let bind = |text: &str, context: &Context| {
-        with_cursor(text, context.rules(), |cursor, source| {
+        with_either_quantifier(text, context.rules(), |cursor, source| {
             if let Some(statement) = cursor.table_statement(|name| context.tables.contains_key(name))?
                 && let Some(command) = table::statement(statement, source, context)?
             {
@@ -66,6 +69,15 @@ pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlErr
             let statement = cursor.statement()?;
             let mut binder = Binder::new(source, context)?;
             let command = binder.statement(statement)?;
+            if context.waits
+                && !context.is_strict
+                && matches!(command, Command::Statement(Statement::InsertSelect { .. }))
+            {
+                return Err(source.error(
+                    0,
+                    "a continuous query has no outcome: with WAIT, INSERT … SELECT needs a table and no EMIT",
+                ));
+            }
             binder.check_parameters().map(|()| command)
         })
     };
@@ -96,10 +108,10 @@ fn bind_query<T>(
     query: &Query,
     context: &Context,
     purpose: Purpose,
-    result: impl FnOnce(&Binder<'_>, Blocks) -> T,
+    result: impl Fn(&Binder<'_>, Blocks) -> T,
 ) -> Result<T, SqlError> {
     let source_columns = context.sources.iter().map(|source| match source {
-        Source::View { query, context } => {
+        Source::View { query, context } | Source::TableLog { query, context, .. } => {
             blocks(query, context, Purpose::View).map(|view| view.root.columns())
         }
         Source::ViewRows { columns, .. } => {
@@ -107,12 +119,15 @@ fn bind_query<T>(
         }
         _ => Ok(None),
     });
-    let source_columns = source_columns.collect::<Result<_, _>>()?;
-    with_cursor(&query.text, context.rules(), |cursor, source| {
+    let source_columns = source_columns.collect::<Result<Vec<_>, _>>()?;
+    with_either_quantifier(&query.text, context.rules(), |cursor, source| {
         let select = cursor.select()?;
         cursor.end()?;
         let mut binder = Binder::new(source, context)?;
-        binder.source_columns = source_columns;
+        if cursor.rules != binder.rules {
+            binder.require(0, feature::SIGNED_QUANTIFIER)?;
+        }
+        binder.source_columns.clone_from(&source_columns);
         binder.is_stream =
             Some(context.sources.iter().map(|source| matches!(source, Source::Stream { .. })).collect());
         let (mut blocks, _) = binder.query(&select, if query.is_view { Purpose::View } else { purpose })?;
@@ -139,7 +154,7 @@ pub(crate) fn columns(query: &Query, context: &Context) -> Result<Vec<(String, S
             .collect());
     }
     let Blocks { root, change_column, .. } = blocks(query, context, Purpose::Read)?;
-    let mut columns = with_cursor(&query.text, context.rules(), |cursor, source| {
+    let mut columns = with_either_quantifier(&query.text, context.rules(), |cursor, source| {
         Ok(items::described(&*cursor.select()?, source, &root.select))
     })?;
     columns.extend(change_column.map(|name| (name, "CHANGE_COLUMN".to_owned())));
@@ -158,7 +173,7 @@ pub(crate) fn newest_function(query: &Query, context: &Context) -> Option<(&'sta
 
 /// Whether a query has an `EMIT` clause.
 pub(crate) fn emits(query: &Query, context: &Context) -> bool {
-    with_cursor(&query.text, context.rules(), |cursor, _| Ok(cursor.select()?.emit.is_some()))
+    with_either_quantifier(&query.text, context.rules(), |cursor, _| Ok(cursor.select()?.emit.is_some()))
         .unwrap_or(false)
 }
 
@@ -167,7 +182,7 @@ pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String,
     if table::is_table(query) {
         return Ok(query.text.clone());
     }
-    with_cursor(&query.text, context.rules(), |cursor, source| {
+    with_either_quantifier(&query.text, context.rules(), |cursor, source| {
         let select = cursor.select()?;
         let is_trailing = |setting: &&Setting| {
             matches!(source.token(setting.at - 1), "(" | ",") && source.token(setting.at + 1) == "="
@@ -176,7 +191,7 @@ pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String,
         // The options start with `WITH (`.
         let end = options.first().map_or(select.tokens.end, |first| first.at - 2);
         let is_stored = |setting: &&&Setting| {
-            ["TIME_ZONE", "OFFSET", "CHANGE_COLUMN"]
+            ["TIME_ZONE", "OFFSET", "CHANGE_COLUMN", "CHANGE_KEY"]
                 .iter()
                 .any(|name| name.eq_ignore_ascii_case(&setting.name))
         };

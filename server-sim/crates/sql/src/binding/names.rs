@@ -6,10 +6,12 @@ use super::scope::{Aliases, Binder};
 use super::subqueries::placeholder::{OuterColumn, outer_column};
 use super::visible::{Frame, Scope, Visible, is_folded, window_bound};
 use crate::logical::query::has_call;
+use crate::syntax::public_schema::is_public;
 use crate::syntax::suggest::nearest;
 use crate::values::record::Column;
 use hstream_query::engine::SqlError;
-use sqlparser::ast::Ident;
+use hstream_query::internal::feature;
+use sqlparser::ast::{AccessExpr, Expr, Ident};
 use std::collections::HashMap;
 
 const MAX_NAME_CHARS: usize = 255;
@@ -34,7 +36,10 @@ impl Binder<'_> {
             (Some(column), false) => {
                 self.is_postgres && !(has_aggregate(&alias.expression) && column.name == spelling)
             }
-            (None, _) => self.is_postgres && is_fallback && self.level_of_column(name).is_some(),
+            (None, _) => {
+                let may_be_field = self.rules.strict && self.scope.may_have(name);
+                self.is_postgres && is_fallback && (may_be_field || self.level_of_column(name).is_some())
+            }
         };
         if is_column {
             return self.column(name);
@@ -71,7 +76,7 @@ impl Binder<'_> {
                 return self.outer_column(level, |binder| binder.unqualified(at, name, column));
             }
         }
-        match self.scope.lacks_from {
+        match self.scope.lacks_from && self.scope.preferred.is_none() {
             true => Err(self.error(at, "a column needs a FROM clause; put strings in single quotes")),
             false => self.unqualified(at, name, column),
         }
@@ -105,6 +110,7 @@ impl Binder<'_> {
     ) -> Result<Bound, SqlError> {
         self.swap_frame(level);
         let bound = bind(self).map(|Bound { expression, types }| {
+            self.note_key(types);
             let columns = &self.placeholders.outer_columns;
             let known = self
                 .scope
@@ -180,6 +186,23 @@ impl Binder<'_> {
         }
     }
 
+    /// Binds `public.table.column`. Returns `None` for any other path, and if `public` can be a table or a column.
+    pub(super) fn in_schema(&mut self, root: &Expr, path: &[AccessExpr]) -> Result<Option<Bound>, SqlError> {
+        let (Expr::CompoundIdentifier(names), [AccessExpr::Dot(Expr::Identifier(column))]) = (root, path)
+        else {
+            return Ok(None);
+        };
+        let [schema, table] = &names[..] else { return Ok(None) };
+        let scopes = || self.outer.iter().map(|frame| &frame.scope).chain([&self.scope]);
+        let is_taken = |scope: &Scope| scope.may_have(schema) || scope.table_named(&schema.value).is_some();
+        let is_schema = is_public(self.source.token(self.position_of(schema)))
+            && scopes().any(|scope| {
+                scope.table_named(&table.value).is_some() && (scope.has_schema || !scopes().any(is_taken))
+            })
+            && self.features.try_use(feature::PUBLIC_SCHEMA);
+        is_schema.then(|| self.qualified(&table.value, column)).transpose()
+    }
+
     /// Returns whether a name before a dot is a table. Otherwise it is a column that holds an object.
     pub(super) fn is_qualifier(&self, name: &str, at: usize, can_be_column: bool) -> Result<bool, SqlError> {
         let Some(known) = self.qualifiers.as_ref().filter(|_| self.scope.table_named(name).is_none()) else {
@@ -224,7 +247,8 @@ impl Binder<'_> {
                 || (name.chars().count() >= MIN_MISSPELT_CHARS
                     && strsim::damerau_levenshtein(known, name) == 1)
         };
-        let may_be_column = !self.is_postgres || self.alias_among(&self.scope.selected, &ident).is_some();
+        let may_be_column =
+            !self.is_fully_declared() || self.alias_among(&self.scope.selected, &ident).is_some();
         let advice = match known.iter().find(is_misspelt) {
             Some(known) if can_be_column && may_be_column => {
                 format!("; did you mean {known}? For a field of the column, write {known}.{name}.…")

@@ -84,6 +84,9 @@ impl Binder<'_> {
         };
         let left = self.term(at, operator, left, &right)?;
         let right = self.term(at, operator, right, &left)?;
+        if let Some(call) = self.strict_arithmetic(at, operator, [&left, &right])? {
+            return Ok(call);
+        }
         let (types, shared) =
             ([left.types, right.types], common(left.types, right.types).unwrap_or(Types::ANY));
         let (operation, result) = match (left.types.only(), right.types.only()) {

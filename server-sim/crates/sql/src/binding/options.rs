@@ -4,7 +4,7 @@ use super::scope::Binder;
 use super::window::Windowed;
 use crate::logical::operator_plans::TimeOptions;
 use crate::logical::select::Grouping;
-use crate::syntax::HOLD_RECORDS;
+use crate::syntax::SERVER_OPTIONS;
 use crate::syntax::ast::Setting;
 use crate::syntax::suggest::{listed, nearest};
 use crate::values::Value;
@@ -76,14 +76,18 @@ impl Binder<'_> {
                 );
                 return Err(self.error(setting.at, &message));
             }
-            if name == HOLD_RECORDS {
-                let message =
-                    "HOLD_RECORDS is for a table, or for the whole of a query that fills a stream or a view";
-                return Err(self.error(setting.at, message));
+            if let Some(option) = SERVER_OPTIONS.iter().find(|option| option.name == name) {
+                return Err(self.error(setting.at, &option.misplaced()));
+            }
+            if name == "CHANGE_KEY" && self.rules.standard_syntax {
+                self.bind_change_key(setting)?;
+                continue;
             }
             if !known.contains(&name.as_str()) {
-                let (expected, near) =
-                    (listed(known), nearest(&name, known.iter().copied().chain([HOLD_RECORDS])));
+                let (expected, near) = (
+                    listed(known),
+                    nearest(&name, known.iter().copied().chain(SERVER_OPTIONS.map(|option| option.name))),
+                );
                 return Err(
                     self.error(setting.at, &format!("there is no option {name}: expected {expected}{near}"))
                 );
@@ -204,7 +208,7 @@ impl Binder<'_> {
     }
 
     /// A value that is a word. The standard dialect also takes a string.
-    fn word(&mut self, setting: &Setting, what: &str) -> Result<String, SqlError> {
+    pub(super) fn word(&mut self, setting: &Setting, what: &str) -> Result<String, SqlError> {
         let at = setting.value.tokens.start;
         match &setting.value.expr {
             Expr::Identifier(word)

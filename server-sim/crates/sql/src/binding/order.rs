@@ -67,7 +67,7 @@ impl Binder<'_> {
                 (None, _) => None,
             };
             self.at = *at;
-            let Bound { expression, .. } = match item.and_then(Selected::bound) {
+            let Bound { expression, types } = match item.and_then(Selected::bound) {
                 Some(bound) => self.copy(*at, &bound)?,
                 None => self.bind(&key.expr)?,
             };
@@ -85,7 +85,7 @@ impl Binder<'_> {
                         self.error(*at, "with DISTINCT, each ORDER BY value must be in the select list")
                     );
                 }
-                expression => keys.push((*at, sort_key(key, expression))),
+                expression => keys.push((*at, sort_key(key, self.as_key(Bound { expression, types })))),
             }
         }
         Ok(keys)

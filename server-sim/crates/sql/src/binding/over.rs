@@ -3,18 +3,29 @@
 use super::bound::Bound;
 use super::call::{UNSUPPORTED_WINDOW_FUNCTIONS, WINDOW_FUNCTIONS, plain_arguments, sort_key};
 use super::scope::Binder;
-use crate::expressions::Expression;
 use crate::expressions::aggregates;
+use crate::expressions::functions::Function;
+use crate::expressions::sort_key::SortKey;
 use crate::expressions::typing::Types;
+use crate::expressions::{Expression, Operation};
 use crate::logical::operator_plans::{Frame, OverFunction};
 use crate::logical::query::{FIRST_CALL, WindowCall, has_call};
+use crate::values::declared::Scalar;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::feature;
 use sqlparser::ast::{self, Expr, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType};
 
 const MAX_CALLS: usize = 32;
 /// Maximum distance in `LAG`, `LEAD` and `ROWS`.
 const MAX_OFFSET_ROWS: i64 = 1_000_000;
+
+/// The bucket of a row, from its number, the number of rows and the number of buckets. The first buckets get the remainder.
+static BUCKET: Function = Function::new("NTILE", &[Types::ANY; 3], Types::of(Type::Integer), |of| {
+    let [number, rows, buckets] = [0, 1, 2].map(|index| of[index].as_integer().unwrap_or(1).max(1));
+    let (size, larger) = (rows / buckets, rows % buckets);
+    Ok(Value::Integer(1 + ((number - 1) / (size + 1)).max((number - 1 - larger) / size.max(1))))
+});
 
 impl Binder<'_> {
     pub(super) fn window_call(&mut self, name: &str, function: &ast::Function) -> Result<Bound, SqlError> {
@@ -30,8 +41,8 @@ impl Binder<'_> {
             return Err(self.error(at, "OVER is allowed only in the select list, QUALIFY and ORDER BY"));
         }
         let spec = self.window_spec(at, name, function.over.as_ref())?;
-        let partition =
-            self.bind_all(&spec.partition_by)?.into_iter().map(|bound| bound.expression).collect();
+        let partition: Vec<_> =
+            self.bind_all(&spec.partition_by)?.into_iter().map(|bound| self.as_key(bound)).collect();
         let order =
             spec.order_by.iter().map(|key| self.bind(&key.expr).map(|bound| sort_key(key, bound.expression)));
         let order: Vec<_> = order.collect::<Result<_, _>>()?;
@@ -52,6 +63,8 @@ impl Binder<'_> {
                 let rows = if name == "LAG" { -rows } else { rows };
                 (OverFunction::Offset { value, rows, default }, types)
             }
+            ("NTILE", Some([buckets])) => return self.ntile(at, buckets, partition, order),
+            ("NTILE", _) => return Err(self.error(at, "NTILE takes the number of buckets")),
             ("LAG" | "LEAD", _) => {
                 return Err(self.error(at, &format!("{name} takes (value [, rows [, default]])")));
             }
@@ -71,8 +84,45 @@ impl Binder<'_> {
                 ));
             }
         };
+        let expression = self.add_call(at, bound, partition, order)?;
+        self.aggregate_result(at, name, Bound { expression, types })
+    }
+
+    /// Computes `NTILE` from the number of the row and the size of its partition.
+    fn ntile(
+        &mut self,
+        at: usize,
+        buckets: &Expr,
+        partition: Vec<Expression>,
+        order: Vec<SortKey>,
+    ) -> Result<Bound, SqlError> {
+        self.require(at, feature::NTILE)?;
+        let buckets @ Expression::Constant(Value::Integer(1..) | Value::Null) =
+            self.bind(buckets)?.expression
+        else {
+            return Err(self.error(at, "the number of buckets must be a constant of 1 or more"));
+        };
+        let arguments = vec![(Expression::Constant(Value::Boolean(true)), Types::ANY)];
+        let count = aggregates::Call { name: "COUNT".to_owned(), arguments, ..aggregates::Call::default() };
+        let (function, inputs, _) = aggregates::bind(count).map_err(|why| self.error(at, &why))?;
+        let count = OverFunction::Aggregate { function, inputs, frame: Frame::Rows(None, None) };
+        let number = self.add_call(at, OverFunction::RowNumber, partition.clone(), order.clone())?;
+        let arguments = vec![number, self.add_call(at, count, partition, order)?, buckets];
+        let expression =
+            Expression::call(Operation::Function(&BUCKET), arguments).ok_or_else(|| self.too_deep(at))?;
+        Ok(Bound { expression, types: Scalar::Integer.types() })
+    }
+
+    /// Adds a call to the current `SELECT`, and returns its column.
+    fn add_call(
+        &mut self,
+        at: usize,
+        function: OverFunction,
+        partition: Vec<Expression>,
+        order: Vec<SortKey>,
+    ) -> Result<Expression, SqlError> {
         let text = self.source.compact(at..self.source.after_parentheses(at));
-        let mut call = WindowCall { function: bound, partition, order, text };
+        let mut call = WindowCall { function, partition, order, text };
         if call.expressions().any(|expression| has_call(expression)) {
             return Err(self.error(at, "calls with OVER cannot be nested: use a subquery"));
         }
@@ -80,8 +130,7 @@ impl Binder<'_> {
             return Err(self.error(at, &format!("a SELECT has at most {MAX_CALLS} calls with OVER")));
         }
         self.scope.calls.push(call);
-        let expression = Expression::Column(FIRST_CALL + self.scope.calls.len() - 1);
-        self.aggregate_result(at, name, Bound { expression, types })
+        Ok(Expression::Column(FIRST_CALL + self.scope.calls.len() - 1))
     }
 
     /// Resolves the name of a window.

@@ -33,12 +33,22 @@ impl Binder<'_> {
     ) -> Result<(Blocks, Options), SqlError> {
         self.choose_rules(select);
         let (root, options) = self.block(select, purpose, true)?;
+        let change_key = self.take_change_key(&root)?;
         let ((subqueries, root), change_column) =
             (self.without_placeholders(root, purpose)?, self.change_column.take());
         let (newest_function, features) = (self.newest_function.get(), self.features.clone());
         let surprises = self.surprises.take();
         Ok((
-            Blocks { subqueries, root, change_column, newest_function, features, surprises, table: None },
+            Blocks {
+                subqueries,
+                root,
+                change_column,
+                change_key,
+                newest_function,
+                features,
+                surprises,
+                table: None,
+            },
             options,
         ))
     }
@@ -63,6 +73,7 @@ impl Binder<'_> {
         self.named.truncate(outer);
         let (block, options) = self.select(select, purpose, is_root)?;
         self.check_aggregates(select.tokens.start, &block)?;
+        self.check_selected_series(select.tokens.start, &block)?;
         Ok((self.expand_sets(select, block, purpose)?, options))
     }
 
@@ -78,6 +89,7 @@ impl Binder<'_> {
     /// Binds what a table reads. The array of an `UNNEST` is left to the scope of its `SELECT`.
     pub(super) fn resolve(&mut self, table: &ast::Table, purpose: Purpose) -> Result<Resolved, SqlError> {
         match &table.rows {
+            ast::Rows::Named(name) if table.has_schema => self.source_table(table.at, name, purpose),
             ast::Rows::Named(name) => self.named_table(table.at, name, purpose),
             ast::Rows::Selects(selects) => self.subquery_table(selects, &table.columns, purpose),
             ast::Rows::Values(rows) => self.values(table, rows),
@@ -101,6 +113,10 @@ impl Binder<'_> {
             self.count_uses(&rows, 1);
             return Ok((rows, columns));
         }
+        self.source_table(at, name, purpose)
+    }
+
+    fn source_table(&mut self, at: usize, name: &str, purpose: Purpose) -> Result<Resolved, SqlError> {
         let index = self.sources.iter().position(|known| known == name).unwrap_or(self.sources.len());
         let max = limit_for(purpose, MAX_SOURCES);
         if index == max {

@@ -88,8 +88,7 @@ impl Binder<'_> {
                 of[0] = self.widened(at, of[0].clone(), Scalar::Numeric.types())?;
                 Ok(of)
             }
-            // An array counts from 1, and JSON from 0.
-            "[]" | "[:]" if array_of(first).is_some() => {
+            "[]" | "[:]" if self.counts_from_one(&of) => {
                 for index in of.iter_mut().skip(1) {
                     let operands = vec![
                         self.coerced(at, index.clone(), Scalar::BigInt.types())?,
@@ -175,6 +174,7 @@ fn result(function: &Function, of: &[Bound]) -> Types {
         ("CEIL" | "FLOOR" | "ROUND" | "TRUNC" | "SIGN", Some(_)) | ("POWER" | "DATE_PART" | "EPOCH", _) => {
             Scalar::Double
         }
+        ("TO_JSONB", _) => Scalar::Json,
         ("DIV", Some(_)) => Scalar::Numeric,
         ("GCD" | "WIDTH_BUCKET", _) => Scalar::BigInt,
         (

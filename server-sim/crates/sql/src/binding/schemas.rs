@@ -42,6 +42,7 @@ impl<'s> Sources<'s> {
     fn add_table(&mut self, table: &'s ast::Table) {
         self.tables += 1 + usize::from(!table.columns.is_empty());
         match &table.rows {
+            ast::Rows::Named(name) if table.has_schema => self.names.push((name, false)),
             ast::Rows::Named(name) if !self.named.contains(&name.as_str()) => {
                 self.names.push((name, self.named.iter().any(|known| known.eq_ignore_ascii_case(name))));
             }
@@ -53,9 +54,14 @@ impl<'s> Sources<'s> {
 }
 
 impl Binder<'_> {
-    /// Whether every source of the statement has declared columns.
+    /// Whether every source of the statement has declared columns, or the statement is strict.
     pub(super) fn follows_postgres(&self) -> bool {
         self.is_postgres
+    }
+
+    /// Whether the statement follows PostgreSQL, and all its names and types are known.
+    pub(super) fn is_fully_declared(&self) -> bool {
+        self.is_postgres && !self.has_undeclared_sources
     }
 
     /// Whether PostgreSQL's rules apply to an expression, because it reads a declared column.
@@ -105,12 +111,13 @@ impl Binder<'_> {
         };
         self.reads_only_tables =
             has_declarations && is_postgres && own().all(|name| kind(name) != Some(SchemaKind::Stream));
-        (self.has_declarations, self.is_postgres) = (has_declarations, is_postgres);
+        self.has_undeclared_sources = !own().all(is_declared);
+        (self.has_declarations, self.is_postgres) = (has_declarations, is_postgres || self.rules.strict);
         // A plain read of one view resolves its names itself.
         self.uses_view_names = self.rules.knows_columns && (sources.tables > 1 || sources.selects > 1);
     }
 
-    fn declaration_of(&self, source: usize) -> Option<&Schema> {
+    pub(super) fn declaration_of(&self, source: usize) -> Option<&Schema> {
         let schema = self.schemas.get(self.sources.get(source)?)?;
         (self.has_declarations && schema.is_declared()).then_some(schema)
     }
@@ -190,13 +197,14 @@ impl Binder<'_> {
     /// The schema of the query that was bound last, from the names of its columns.
     pub(super) fn result_schema(&self, names: &[String]) -> Schema {
         let column = |name: &String| {
-            let data_type = ColumnType::of_types(self.result_types(name)).filter(|_| self.is_postgres);
+            let data_type =
+                ColumnType::of_types(self.result_types(name)).filter(|_| self.is_fully_declared());
             SchemaColumn::of_field(
                 name,
                 &data_type.map(|data_type| data_type.to_string()).unwrap_or_default(),
             )
         };
-        let kind = if self.is_postgres { SchemaKind::DeclaredView } else { SchemaKind::View };
+        let kind = if self.is_fully_declared() { SchemaKind::DeclaredView } else { SchemaKind::View };
         Schema { kind, columns: names.iter().map(column).collect(), primary_key: Vec::new() }
     }
 }

@@ -71,6 +71,8 @@ pub(super) struct Binder<'a> {
     /// The visible queries of `WITH`.
     pub(super) named: Vec<Named>,
     pub(super) change_column: Option<String>,
+    /// The position and the columns of the option `CHANGE_KEY`.
+    pub(super) change_key: Option<(usize, Vec<String>)>,
     /// The error message to use if columns are not allowed here.
     pub(super) no_columns: Option<&'static str>,
     /// The error message to use if aggregates are not allowed here.
@@ -91,11 +93,13 @@ pub(super) struct Binder<'a> {
     pub(super) is_postgres: bool,
     /// Whether any source has declared columns.
     pub(super) has_declarations: bool,
+    /// Whether any source lacks declared columns.
+    pub(super) has_undeclared_sources: bool,
     /// Whether every source is a table or a view with declared columns.
     pub(super) reads_only_tables: bool,
     /// Whether the schemas of undeclared views give the names of their columns.
     pub(super) uses_view_names: bool,
-    operations: usize,
+    operations: Cell<usize>,
     computed_bytes: Cell<usize>,
     patterns: Cell<usize>,
 }
@@ -123,6 +127,7 @@ impl<'a> Binder<'a> {
             results: HashMap::new(),
             named: Vec::new(),
             change_column: None,
+            change_key: None,
             no_columns: None,
             no_aggregates: None,
             aliases: Aliases::Hidden,
@@ -134,11 +139,12 @@ impl<'a> Binder<'a> {
             features: FeatureUse::new(context),
             schemas: context.schemas.clone(),
             surprises: RefCell::default(),
-            is_postgres: false,
+            is_postgres: context.rules().strict,
+            has_undeclared_sources: false,
             has_declarations: false,
             reads_only_tables: false,
             uses_view_names: false,
-            operations: 0,
+            operations: Cell::new(0),
             computed_bytes: Cell::new(0),
             patterns: Cell::new(0),
         })
@@ -221,10 +227,10 @@ impl<'a> Binder<'a> {
     }
 
     /// Copies the expression of an alias. This is limited, since copies multiply the size of a statement.
-    pub(super) fn copy(&mut self, at: usize, bound: &Bound) -> Result<Bound, SqlError> {
+    pub(super) fn copy(&self, at: usize, bound: &Bound) -> Result<Bound, SqlError> {
         self.count_patterns(at, patterns(&bound.expression))?;
-        self.operations += size(&bound.expression);
-        match self.operations {
+        self.operations.set(self.operations.get() + size(&bound.expression));
+        match self.operations.get() {
             ..=MAX_OPERATIONS => Ok(bound.clone()),
             _ => Err(self.error(at, "the statement is too large once its aliases are replaced")),
         }

@@ -84,6 +84,7 @@ impl Binder<'_> {
             _ => {}
         }
         let is_distinct = groups_distinct.is_some();
+        selected.iter().filter(|_| select.distinct.is_some()).for_each(|item| _ = self.note_key(item.types));
         // The options of a DISTINCT query are valid before it is known whether it will run continuously.
         let mut grouping = (is_grouped || select.distinct.is_some()).then(|| Grouping {
             by,
@@ -385,6 +386,7 @@ impl Binder<'_> {
             grouping.by.retain(|key| !WINDOW.contains(&self.plain_name(key)));
         }
         self.resolve_aliases(grouping, &selected);
+        grouping.aggregates = std::mem::take(&mut self.aggregates);
         let items = selected.into_iter().map(|Selected { item, tokens, .. }| match item {
             Item::All if grouping.is_distinct => Err(self
                 .error(tokens.start, "DISTINCT * is not supported in a continuous query: list the columns")),
@@ -400,7 +402,6 @@ impl Binder<'_> {
         if grouping.window.is_some() {
             add_window_bounds(&mut items, grouping.by.len());
         }
-        grouping.aggregates = std::mem::take(&mut self.aggregates);
         Ok(items)
     }
 

@@ -1,19 +1,43 @@
-//! Binds `GENERATE_SERIES` in `FROM`.
+//! Binds `GENERATE_SERIES` where it gives rows: in `FROM`, and in the select list of a strict statement.
 
 use super::bound::Bound;
 use super::call::plain_arguments;
 use super::coercion::scalar_of;
 use super::scope::Binder;
 use crate::expressions::{Expression, Operation};
+use crate::logical::query::Block;
 use crate::logical::series::BOUNDS;
+use crate::syntax::SERIES_VALUE;
 use crate::syntax::ast::Located;
 use crate::values::declared::Scalar;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature;
-use sqlparser::ast::Expr;
+use sqlparser::ast::{Expr, Ident};
+
+const MISPLACED: &str = "GENERATE_SERIES gives rows in strict mode, so a SELECT without groups or OVER can select it once, \
+    outside of CASE and COALESCE: move it to FROM, or write ARRAY(SELECT GENERATE_SERIES(…)) for an array";
 
 impl Binder<'_> {
+    /// Binds a call in an expression as the column of the table that the parser has added for it.
+    pub(super) fn selected_series(&mut self, at: usize) -> Result<Bound, SqlError> {
+        match self.scope.series_call == Some(at) && !self.is_conditional && !self.scope.has_group_by {
+            true => self.qualified(SERIES_VALUE, &Ident::with_quote('"', SERIES_VALUE)),
+            false => Err(self.error(at, MISPLACED)),
+        }
+    }
+
+    /// Refuses a selected series beside aggregates or `OVER`, which PostgreSQL computes before it adds the rows.
+    pub(super) fn check_selected_series(&self, at: usize, block: &Block) -> Result<(), SqlError> {
+        let is_grouped = block.select.grouping.as_ref().is_some_and(|grouping| !grouping.is_distinct);
+        match (is_grouped || !block.calls.is_empty())
+            && block.tables.iter().any(|table| table.alias == SERIES_VALUE)
+        {
+            true => Err(self.error(at, MISPLACED)),
+            false => Ok(()),
+        }
+    }
+
     /// Binds the call as the array of an `UNNEST`. The types of the result are those of the elements.
     pub(super) fn series(&mut self, call: &Located) -> Result<Bound, SqlError> {
         let at = call.tokens.start;

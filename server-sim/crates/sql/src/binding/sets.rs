@@ -1,7 +1,9 @@
 //! Rewrites `INTERSECT` and `EXCEPT` as a `GROUP BY` over the union of both members, which counts the rows of each.
 
+use super::bound::Bound;
 use super::coercion::number_type;
 use super::derived;
+use super::determined::represent;
 use super::identity;
 use super::purpose::Purpose;
 use super::scope::Binder;
@@ -129,6 +131,8 @@ impl Binder<'_> {
             let (expression, text) = (Expression::Column(index), columns[index].name().to_owned());
             let known = self.result.get(index).filter(|known| known.is_declared);
             let number_type = known.and_then(|known| number_type(known.types));
+            let expression =
+                self.as_key(Bound { expression, types: known.map_or(Types::ANY, |known| known.types) });
             GroupKey { identity: identity::of(&expression, columns), expression, text, number_type }
         };
         let count = |(number, member): (i64, &str)| {
@@ -143,12 +147,19 @@ impl Binder<'_> {
         };
         let counts: Result<Vec<_>, String> = [(0, "first"), (1, "second")].into_iter().map(count).collect();
         let copies = copies(operator, [width, width + 1].map(Expression::Column));
-        let grouping = Grouping {
+        let mut grouping = Grouping {
             by: (0..width).map(key).collect(),
             aggregates: counts.map_err(|why| self.error(at, &why))?,
             having: Some((compare(Comparison::Greater, &copies, &integer(0)), name.to_owned())),
             ..Grouping::default()
         };
+        for (key, value) in items.iter_mut().filter_map(Item::expression).enumerate() {
+            if grouping.by[key].interval().is_some() {
+                let index =
+                    represent(&mut grouping, "FIRST", value, columns).map_err(|why| self.error(at, &why))?;
+                *value = Expression::Column(width + index);
+            }
+        }
         if operator.is_all {
             items.push(Item::Field(marker.clone(), copies));
             repeat(outer, marker);

@@ -3,6 +3,7 @@
 //! Only forms that are almost never meant in this server's sense get a warning, and each names a spelling that has none.
 
 use super::bound::Bound;
+use super::call::name_of;
 use super::scope::Binder;
 use crate::expressions::cast::{Modifier, Target};
 use crate::expressions::{Arithmetic, Expression, Operation};
@@ -34,6 +35,19 @@ impl Binder<'_> {
             _ => None,
         };
         warning.into_iter().for_each(|warning| self.warn(warning));
+    }
+
+    /// Examines an item of the select list.
+    pub(super) fn note_selected(&self, item: &Expr) {
+        if !self.rules.strict
+            && matches!(item, Expr::Function(function) if name_of(function) == "GENERATE_SERIES")
+        {
+            self.warn(
+                "GENERATE_SERIES in the select list gives one array: for rows, move it to FROM or add WITH (STRICT = TRUE); \
+                 for the array, cast it to BIGINT[]"
+                    .to_owned(),
+            );
+        }
     }
 
     /// Examines the time before `AT TIME ZONE`.
@@ -68,7 +82,7 @@ impl Binder<'_> {
         }
     }
 
-    fn warn(&self, warning: String) {
+    pub(super) fn warn(&self, warning: String) {
         let mut warnings = self.surprises.borrow_mut();
         if warnings.len() < MAX_SURPRISES && !warnings.contains(&warning) {
             warnings.push(warning);

@@ -59,7 +59,7 @@ impl Binder<'_> {
         let spellings = owners.iter().filter_map(|table| tables[*table].find(name)).map(|known| &known.name);
         // Each `USING` makes one column of two. Under PostgreSQL's rules a further one is ambiguous.
         let joins = shared.iter().filter(|shared| shared.eq_ignore_ascii_case(&name.value)).count();
-        let is_merged = !self.is_postgres || (2..=joins + 1).contains(&owners.len());
+        let is_merged = !self.is_postgres || !streams.is_empty() || (2..=joins + 1).contains(&owners.len());
         if let Some(bound) =
             spellings.chain([&name.value]).find_map(|name| merged.get(name)).filter(|_| is_merged)
         {

@@ -108,6 +108,10 @@ pub(super) struct Frame {
 pub(super) struct Scope {
     pub(super) tables: Vec<Visible>,
     pub(super) lacks_from: bool,
+    /// Whether the name of a table follows `public.`.
+    pub(super) has_schema: bool,
+    /// The position of the `GENERATE_SERIES` in the select list that has become a table.
+    pub(super) series_call: Option<usize>,
     /// Unqualified names cannot refer to earlier tables. It is 0 except in the condition of a join.
     pub(super) first_visible: usize,
     /// The names and aliases of the tables in `FROM`.
@@ -147,6 +151,7 @@ pub(super) struct Scope {
     /// The numbers that its columns have as outer columns of subqueries.
     pub(super) read_by_subqueries: Vec<usize>,
     pub(super) has_group_by: bool,
+    pub(super) has_grouping_sets: bool,
     /// The position of the first `GROUP BY` value.
     pub(super) group_by: Option<usize>,
     pub(super) may_have_window: bool,

@@ -28,6 +28,8 @@ pub(crate) enum Width {
     Integer,
     /// 64 bits
     BigInt,
+    /// 64 bits if both values turn out to be integers, as those of undeclared fields can.
+    Undeclared,
 }
 
 impl Arithmetic {
@@ -70,6 +72,12 @@ impl Arithmetic {
         left: &Value<'_>,
         right: &Value<'_>,
     ) -> Outcome<'a> {
+        if width == Width::Undeclared && !matches!((left, right), (Value::Integer(_), Value::Integer(_))) {
+            return match self.apply(left, right)? {
+                Value::Integer(whole) if left.is_number() => Ok(Value::Float(whole as f64)),
+                other => Ok(other),
+            };
+        }
         let integer = |value: &Value<'_>| value.as_integer().ok_or_else(|| value.type_error("a BIGINT"));
         let (left, right) = (integer(left)?, integer(right)?);
         let result = match self {
@@ -79,12 +87,12 @@ impl Arithmetic {
             _ => self.of_integers(left, right),
         };
         let (name, wider) = match (result, width) {
-            (Some(result), Width::BigInt) => return Ok(Value::Integer(result)),
+            (Some(result), Width::BigInt | Width::Undeclared) => return Ok(Value::Integer(result)),
             (Some(result), Width::Integer) if i32::try_from(result).is_ok() => {
                 return Ok(Value::Integer(result));
             }
             (_, Width::Integer) => ("INTEGER", "BIGINT"),
-            (_, Width::BigInt) => ("BIGINT", "DECIMAL"),
+            (_, Width::BigInt | Width::Undeclared) => ("BIGINT", "DECIMAL"),
         };
         Err(format!(
             "{left} {} {right} is out of range for {name}: cast an operand to {wider}",

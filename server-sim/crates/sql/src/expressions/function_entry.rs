@@ -143,7 +143,6 @@ impl Function {
     }
 
     /// Records the release that adds the function. No continuous query can call it while a node runs an earlier one.
-    #[expect(dead_code, reason = "release 0.6 has every function so far")]
     pub(crate) const fn since(self, major: u32, minor: u32) -> Function {
         Function { since: Release::new(major, minor), ..self }
     }

@@ -3,7 +3,10 @@
 //! The operators of a continuous query and their order are part of its stored state. A stored query may therefore use only the
 //! features with which it was created.
 
+use crate::expressions::functions::INTERVAL_KEY;
+use crate::expressions::{Expression, Operation};
 use hstream_query::engine::Context;
+use hstream_query::internal::feature::EQUAL_INTERVALS;
 use hstream_query::internal::{Feature, FeatureNames};
 use std::cell::RefCell;
 
@@ -35,6 +38,19 @@ impl FeatureUse {
             used.push(feature);
         }
         is_allowed
+    }
+
+    /// Returns the key for a value of unknown type. It has only the length of an interval, if the query compares intervals.
+    pub(crate) fn key_of(&self, value: Expression) -> Expression {
+        if !self.used.borrow().contains(&EQUAL_INTERVALS) {
+            return value;
+        }
+        let depth = value.depth();
+        Expression::Call {
+            operation: Operation::Function(&INTERVAL_KEY),
+            arguments: vec![value],
+            depth: depth + 1,
+        }
     }
 
     /// The name of the first feature that was used.

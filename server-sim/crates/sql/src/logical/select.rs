@@ -2,6 +2,7 @@
 
 use crate::expressions::Expression;
 use crate::expressions::aggregates::Function;
+use crate::expressions::functions::INTERVAL_KEY;
 pub(crate) use crate::expressions::sort_key::SortKey;
 use crate::expressions::window::Window;
 use crate::logical::upkeep::ViewPlan;
@@ -83,6 +84,14 @@ pub(crate) struct GroupKey {
     pub(crate) number_type: Option<ColumnType>,
 }
 
+impl GroupKey {
+    /// The interval as it is written, if the key has only its length.
+    pub(crate) fn interval(&self) -> Option<&Expression> {
+        let Expression::Call { operation, arguments, .. } = &self.expression else { return None };
+        arguments.first().filter(|_| operation.function() == Some(&INTERVAL_KEY))
+    }
+}
+
 /// The columns of a windowed group that follow the `GROUP BY` values.
 pub(crate) const WINDOW: [&str; 2] = ["window_start", "window_end"];
 
@@ -114,6 +123,17 @@ pub(crate) struct Grouping {
 }
 
 impl Grouping {
+    /// The column that a select list reads for a `GROUP BY` value. For an interval, it is the aggregate `FIRST`.
+    pub(crate) fn column_of_key(&self, key: usize) -> usize {
+        let first = self.by.get(key).and_then(GroupKey::interval).and_then(|interval| {
+            let is_first = |one: &Aggregate| {
+                one.text.starts_with("FIRST(") && one.inputs == std::slice::from_ref(interval)
+            };
+            self.aggregates.iter().position(is_first)
+        });
+        first.map_or(key, |index| self.first_aggregate() + index)
+    }
+
     /// The column of the first aggregate.
     pub(crate) fn first_aggregate(&self) -> usize {
         self.by.len() + if self.window.is_some() { WINDOW.len() } else { 0 }

@@ -94,6 +94,7 @@ impl Builder<'_> {
 
     fn slice(&mut self, edge: Edge, columns: &[Column], slice: Slice) -> Result<Edge, SqlError> {
         let Slice { partition, order, offset, end, clause } = slice;
+        let partition = partition.into_iter().map(|value| self.features.key_of(value)).collect();
         let call = WindowCall {
             function: OverFunction::RowNumber,
             partition,

@@ -1,10 +1,10 @@
 //! Binary encoding of values for group keys and stored state.
 //!
-//! Equal values have equal encodings, so group keys can be compared as bytes. The format is stored and must never change.
+//! Equal values have equal encodings, intervals only after [`equal_form`], so group keys can be compared as bytes. The format is stored and must never change.
 
 use crate::values::Value;
 use crate::values::decimal::Decimal;
-use crate::values::interval::Interval;
+use crate::values::interval::{DAY, Interval};
 use crate::values::number::{finite, to_decimal, to_float};
 use crate::values::struct_codec::{varint, write_varint};
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Timelike as _};
@@ -102,6 +102,14 @@ pub(crate) fn write(out: &mut Vec<u8>, value: &Value<'_>) {
             numbers(out, tag::INTERVAL, [(*months).into(), (*days).into(), *micros]);
         }
     }
+}
+
+/// Converts an interval to days and a shorter rest, so that `24 hours` has the encoding of `1 day`.
+pub(crate) fn equal_form(value: Value<'_>) -> Value<'_> {
+    let Value::Interval(interval) = &value else { return value };
+    let (length, day) = (interval.length_micros(), i128::from(DAY));
+    i32::try_from(length / day)
+        .map_or(value, |days| Value::Interval(Interval { months: 0, days, micros: (length % day) as i64 }))
 }
 
 /// Decodes a value from the front of `rest`. Returns `None` if it is malformed.

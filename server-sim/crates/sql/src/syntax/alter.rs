@@ -12,11 +12,12 @@ impl Cursor<'_> {
     /// Whether `ALTER … SET (` of a table, a view or a query is next.
     pub(super) fn is_set_hold(&self) -> bool {
         let kind = 1 + usize::from(is_word(self.peek(1), "MATERIALIZED"));
+        let name = kind + if *self.peek(kind + 2) == Token::Period { 3 } else { 1 };
         self.has_standard_syntax()
             && is_word(self.peek(0), "ALTER")
             && is_any_word(self.peek(kind), &["TABLE", "VIEW", "QUERY"])
-            && is_word(self.peek(kind + 2), "SET")
-            && *self.peek(kind + 3) == Token::LParen
+            && is_word(self.peek(name + 1), "SET")
+            && *self.peek(name + 2) == Token::LParen
     }
 
     /// Parses what follows `ALTER STREAM`.

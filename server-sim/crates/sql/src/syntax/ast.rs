@@ -110,6 +110,8 @@ pub(crate) struct Table {
     pub(crate) is_lateral: bool,
     /// Whether it begins a join in parentheses, or a right or full join after a comma.
     pub(crate) begins_nesting: bool,
+    /// Whether its name follows `public.`, so that it is no query of `WITH`.
+    pub(crate) has_schema: bool,
 }
 
 impl Table {
@@ -122,6 +124,7 @@ impl Table {
             join: None,
             is_lateral: false,
             begins_nesting: false,
+            has_schema: false,
         }
     }
 }
@@ -140,7 +143,7 @@ pub(crate) enum Rows {
         has_ordinal: bool,
         /// Whether it is written in the select list, so that `*` leaves it out.
         is_item: bool,
-        /// Whether `array` is a call of `GENERATE_SERIES` that stands in `FROM` by itself.
+        /// Whether `array` is a call of `GENERATE_SERIES` that gives rows.
         is_series: bool,
     },
 }

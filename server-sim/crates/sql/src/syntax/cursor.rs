@@ -8,7 +8,8 @@ use super::unsupported::{CLAUSES, reason};
 use crate::expressions::MAX_LEVELS;
 use crate::syntax::suggest::{listed, nearest};
 use hstream_query::engine::SqlError;
-use sqlparser::ast::Expr;
+use hstream_query::internal::Rules;
+use sqlparser::ast::{Expr, ObjectName};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::collections::BTreeSet;
@@ -54,13 +55,21 @@ pub(crate) struct Cursor<'a> {
     expected: Vec<&'static str>,
     /// The number of queries around the current position.
     pub(super) depth: usize,
+    pub(crate) rules: Rules,
+    /// The number of names so far that had a schema.
+    pub(super) schemas: usize,
 }
 
 impl<'a> Cursor<'a> {
-    pub(super) fn new(hooks: &'a Hooks, tokens: Vec<TokenWithSpan>, source: &'a Source<'a>) -> Cursor<'a> {
+    pub(super) fn new(
+        hooks: &'a Hooks,
+        tokens: Vec<TokenWithSpan>,
+        source: &'a Source<'a>,
+        rules: Rules,
+    ) -> Cursor<'a> {
         let parser =
             Parser::new(hooks).with_recursion_limit(MAX_LEVELS + 1).with_tokens_with_locations(tokens);
-        Cursor { parser, hooks, source, expected: Vec::new(), depth: 0 }
+        Cursor { parser, hooks, source, expected: Vec::new(), depth: 0, rules, schemas: 0 }
     }
 
     pub(super) fn has_standard_syntax(&self) -> bool {
@@ -173,12 +182,16 @@ impl<'a> Cursor<'a> {
         Ok(name)
     }
 
-    /// Like [`Cursor::name`], with advice for a name that needs quotes.
+    /// Like [`Cursor::name`], with an optional schema, and with advice for a name that needs quotes.
     pub(super) fn resource(&mut self, what: &'static str) -> Result<String, SqlError> {
+        self.take_schema();
         let (at, name) = (self.at(), self.name(what)?);
         match self.peek(0) {
-            symbol @ (Token::Minus | Token::Period) if self.source.is_attached(self.at()) => {
-                Err(self.refused_at(at, &format!("a name that contains {symbol} needs double quotes")))
+            Token::Period => {
+                Err(self.refused_at(at, "a name cannot contain a dot, and the only schema is public"))
+            }
+            Token::Minus if self.source.is_attached(self.at()) => {
+                Err(self.refused_at(at, "a name that contains - needs double quotes"))
             }
             _ => Ok(name),
         }
@@ -188,7 +201,8 @@ impl<'a> Cursor<'a> {
     pub(super) fn alias(&mut self) -> Result<Option<String>, SqlError> {
         let next = self.peek(1);
         let is_last = matches!(next, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF)
-            || starts_clause(next);
+            || starts_clause(next)
+            || is_word(next, "RETURNING");
         // Do not parse `0x1F` as `0 AS x1F`.
         let is_in_number = self.source.is_attached(self.at())
             && matches!(self.parser.get_current_token().token, Token::Number(..));
@@ -221,6 +235,14 @@ impl<'a> Cursor<'a> {
 
     pub(crate) fn expression(&mut self) -> Result<Located, SqlError> {
         self.located(Parser::parse_expr)
+    }
+
+    /// Parses the call of a function, without the operators after it.
+    pub(super) fn call(&mut self) -> Result<Located, SqlError> {
+        self.located(|parser| {
+            let name = parser.parse_identifier()?;
+            parser.parse_function(ObjectName::from(vec![name]))
+        })
     }
 
     /// Parses an interval without the word `INTERVAL`, as ksqlDB writes it.

@@ -157,7 +157,7 @@ impl Cursor<'_> {
     }
 
     fn table(&mut self) -> Result<(Table, Option<Window>), SqlError> {
-        let at = self.at();
+        let (at, schemas) = (self.at(), self.schemas);
         let is_function = is_word(self.peek(1), "UNNEST")
             || (is_word(self.peek(1), SERIES) && *self.peek(2) == Token::LParen);
         let has_lateral = (is_function || *self.peek(1) == Token::LParen) && self.take_words(&["LATERAL"]);
@@ -195,7 +195,8 @@ impl Cursor<'_> {
         if is_series && columns.is_empty() {
             columns.push(alias.get_or_insert_with(|| SERIES.to_owned()).clone());
         }
-        Ok((Table { alias, columns, is_lateral, ..Table::new(at, rows) }, window))
+        let has_schema = matches!(rows, Rows::Named(_)) && self.schemas > schemas;
+        Ok((Table { alias, columns, is_lateral, has_schema, ..Table::new(at, rows) }, window))
     }
 
     /// Whether the parenthesis after the next word starts a query. `(select, b)` is a list of columns.

@@ -224,12 +224,13 @@ impl Hooks {
             }
             token
                 if self.standard_syntax
-                    && is_word(token, "EXISTS")
+                    && is_any_word(token, &["EXISTS", "ARRAY"])
                     && *peek(parser, 1) == Token::LParen
                     && is_query(parser, 2) =>
             {
+                let kind = if is_word(token, "ARRAY") { subquery::ARRAY } else { subquery::EXISTS };
                 (0..2).for_each(|_| parser.advance_token());
-                self.skip_subquery(parser, subquery::EXISTS).inspect(|_| parser.advance_token())
+                self.skip_subquery(parser, kind).inspect(|_| parser.advance_token())
             }
             Token::LParen => {
                 parser.advance_token();

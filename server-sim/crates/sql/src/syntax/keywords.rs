@@ -1,5 +1,6 @@
 //! Decides which words are keywords. Apart from a few reserved words, a keyword is a name wherever it cannot be a keyword.
 
+use hstream_query::internal::Rules;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -72,6 +73,16 @@ pub(super) fn is_prefix(token: &Token) -> bool {
     matches!(token, Token::Minus | Token::LBracket)
 }
 
+/// Whether a token starts an operand under [`Rules::signed_quantifiers`].
+pub(super) fn is_sign(token: &Token) -> bool {
+    matches!(token, Token::Minus | Token::Plus | Token::Tilde) || is_word(token, "NOT")
+}
+
+/// Whether [`Rules::signed_quantifiers`] can change the meaning of a statement.
+pub(super) fn has_signed_quantifier(tokens: &[TokenWithSpan]) -> bool {
+    tokens.windows(2).any(|pair| is_any_word(&pair[0].token, &["ALL", "DISTINCT"]) && is_sign(&pair[1].token))
+}
+
 pub(super) fn units(standard_syntax: bool) -> &'static [&'static str] {
     if standard_syntax { &UNITS } else { &UNITS[..7] }
 }
@@ -83,7 +94,10 @@ pub(crate) fn interval_unit(word: &str) -> Option<&'static str> {
 }
 
 /// Turns keywords into names where `sqlparser` would take them as keywords before it asks the dialect for an operand.
-pub(super) fn mark_names(tokens: &mut [TokenWithSpan], standard_syntax: bool) {
+pub(super) fn mark_names(
+    tokens: &mut [TokenWithSpan],
+    Rules { standard_syntax, signed_quantifiers, .. }: Rules,
+) {
     for index in 0..tokens.len() {
         let at = |index: Option<usize>| {
             index.and_then(|index| tokens.get(index)).map_or(&Token::EOF, |at| &at.token)
@@ -94,6 +108,11 @@ pub(super) fn mark_names(tokens: &mut [TokenWithSpan], standard_syntax: bool) {
         let is_keyword = match word.keyword {
             _ if !standard_syntax && !is_any_word(token, &FIRST_KEYWORDS) => false,
             Keyword::ANY | Keyword::SOME | Keyword::UNNEST => *next == Token::LParen,
+            Keyword::ALL | Keyword::DISTINCT
+                if signed_quantifiers && *previous == Token::LParen && is_sign(next) =>
+            {
+                true
+            }
             Keyword::ALL => *next == Token::LParen || is_modifier,
             Keyword::DISTINCT => {
                 is_modifier

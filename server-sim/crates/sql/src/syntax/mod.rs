@@ -15,8 +15,10 @@ mod hooks;
 mod insert;
 mod keywords;
 mod lexer;
+pub(crate) mod public_schema;
 mod query;
 mod select;
+mod series;
 mod server_options;
 mod sets;
 mod source;
@@ -25,11 +27,13 @@ pub(crate) mod statement_ast;
 pub(crate) mod subquery;
 pub(crate) mod suggest;
 pub(crate) mod table;
+pub(crate) mod table_change;
 mod unsupported;
 mod view_columns;
 
 pub(crate) use keywords::interval_unit;
-pub(crate) use server_options::{HOLD_RECORDS, take_dialect, take_hold_records};
+pub(crate) use series::SERIES_VALUE;
+pub(crate) use server_options::{HOLD_RECORDS, SERVER_OPTIONS, add_options, take_dialect, take_options};
 pub(crate) use source::{Source, position};
 pub(crate) use unsupported::SUBQUERIES;
 
@@ -47,13 +51,31 @@ const STACK_BYTES_PER_TOKEN: usize = 1 << 10;
 /// Calls `read` with a cursor at the start of a text, on a stack that is large enough. Syntax trees must not outlive the call.
 pub(crate) fn with_cursor<T>(
     text: &str,
-    Rules { standard_syntax, .. }: Rules,
+    rules @ Rules { standard_syntax, .. }: Rules,
     read: impl FnOnce(&mut Cursor<'_>, &Source<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     let (mut tokens, source) = lexer::tokens(text, standard_syntax)?;
-    keywords::mark_names(&mut tokens, standard_syntax);
+    keywords::mark_names(&mut tokens, rules);
     let stack = tokens.len().min(MAX_LEVELS + query::MAX_DEPTH) * STACK_BYTES_PER_LEVEL
         + tokens.len() * STACK_BYTES_PER_TOKEN;
     let hooks = Hooks::new(&tokens, standard_syntax);
-    stacker::maybe_grow(stack, stack, || read(&mut Cursor::new(&hooks, tokens, &source), &source))
+    stacker::maybe_grow(stack, stack, || read(&mut Cursor::new(&hooks, tokens, &source, rules), &source))
+}
+
+/// Like [`with_cursor`]. If `read` fails with `ALL` in `ALL -x` as a column, it is called again with the word as a quantifier.
+pub(crate) fn with_either_quantifier<T>(
+    text: &str,
+    rules: Rules,
+    read: impl Fn(&mut Cursor<'_>, &Source<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let is_ambiguous = || {
+        let (tokens, _) = lexer::tokens(text, true).ok()?;
+        Some(keywords::has_signed_quantifier(&tokens))
+    };
+    match with_cursor(text, rules, &read) {
+        Err(_) if rules.standard_syntax && !rules.signed_quantifiers && is_ambiguous() == Some(true) => {
+            with_cursor(text, Rules { signed_quantifiers: true, ..rules }, read)
+        }
+        first => first,
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::ast::{Emit, Item, Join, JoinKind, Located, Rows, Select, Setting, Table};
 use super::cursor::Cursor;
-use super::keywords::{begins_operand, is_any_word, is_prefix, is_word};
+use super::keywords::{begins_operand, is_any_word, is_prefix, is_sign, is_word};
 use super::unsupported::{CLAUSES, STATEMENTS};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, OrderByExpr, WindowSpec};
@@ -66,6 +66,9 @@ impl Cursor<'_> {
         }
         if self.has_standard_syntax() {
             self.move_unnest(&mut select)?;
+        }
+        if self.rules.strict {
+            self.move_series(&mut select)?;
         }
         Ok(select)
     }
@@ -137,6 +140,8 @@ impl Cursor<'_> {
                     "UNION",
                     "INTERSECT",
                     "EXCEPT",
+                    "ON",
+                    "RETURNING",
                 ],
             )
     }
@@ -149,7 +154,8 @@ impl Cursor<'_> {
         if is_word(self.peek(0), "TOP") && matches!(self.peek(1), Token::Number(..)) {
             return Err(self.refused("TOP is not supported: end the statement with LIMIT"));
         }
-        let has_prefix = is_word(self.peek(0), "DISTINCT") && is_prefix(self.peek(1));
+        let has_prefix = (is_word(self.peek(0), "DISTINCT") && is_prefix(self.peek(1)))
+            || (self.rules.signed_quantifiers && is_sign(self.peek(1)));
         if !(is_star || has_prefix || begins_operand(self.peek(1)))
             || self.take_words(&["ALL"])
             || !self.take_words(&["DISTINCT"])
@@ -159,7 +165,7 @@ impl Cursor<'_> {
         Ok(Some(at))
     }
 
-    fn item(&mut self) -> Result<Item, SqlError> {
+    pub(super) fn item(&mut self) -> Result<Item, SqlError> {
         let at = self.at();
         if *self.peek(0) == Token::Mul {
             self.skip(1);
@@ -167,6 +173,9 @@ impl Cursor<'_> {
                 return Err(self.refused("* EXCEPT and * REPLACE are not supported: list the columns"));
             }
             return Ok(Item::All { at, qualifier: None });
+        }
+        if (self.peek(3), self.peek(4)) == (&Token::Period, &Token::Mul) {
+            self.take_schema();
         }
         if let (Token::Word(word), Token::Period, Token::Mul) = (self.peek(0), self.peek(1), self.peek(2)) {
             let qualifier = Some(word.value.clone());
@@ -226,6 +235,9 @@ impl Cursor<'_> {
             // A stream may be named like a keyword.
             let is_stream =
                 name.eq_ignore_ascii_case("DEAD_LETTER_STREAM") && matches!(cursor.peek(0), Token::Word(_));
+            if is_stream {
+                cursor.take_schema();
+            }
             Ok(Setting {
                 at,
                 name,

@@ -4,6 +4,7 @@ use super::source::position;
 use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value, ValueWithSpan};
 
 pub(super) const VALUE: &str = "(SELECT)";
+pub(super) const ARRAY: &str = "ARRAY (SELECT)";
 pub(super) const EXISTS: &str = "EXISTS (SELECT)";
 
 /// `[NOT] EXISTS (…)` or `value [NOT] IN (…)`.
@@ -28,6 +29,11 @@ fn placeholder(expr: &Expr, kind: &str) -> Option<usize> {
 /// Returns the position of the subquery if the expression is one that gives a value.
 pub(crate) fn scalar(expr: &Expr) -> Option<usize> {
     placeholder(expr, VALUE)
+}
+
+/// Returns the position of the subquery if the expression is `ARRAY(SELECT …)`.
+pub(crate) fn array(expr: &Expr) -> Option<usize> {
+    placeholder(expr, ARRAY)
 }
 
 /// Returns the test if the expression is one.

@@ -1,7 +1,7 @@
 //! The values of the version fields, and their meaning.
 
 use hstream_query::engine::{Context, Dialect, Engine, SqlError};
-use hstream_query::internal::{Cause, FeatureNames, Schema};
+use hstream_query::internal::{Cause, FeatureNames, Schema, feature};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,6 +64,7 @@ pub(super) fn context(
     context.needs_first_plan = plan.is_none();
     context.schemas = plan.map(|plan| plan.schemas.clone()).unwrap_or_default();
     context.features.clone_from(features);
+    context.is_strict = features.contains(feature::STRICT.0);
     context
 }
 

@@ -113,7 +113,7 @@ impl Rewriter<'_> {
             );
         }
         if block.select.is_distinct && block.select.grouping.is_none() && block.calls.is_empty() {
-            group_distinct(block).map_err(|why| self.error(site, &why))?;
+            group_distinct(block, self.features).map_err(|why| self.error(site, &why))?;
         }
         Ok(())
     }
@@ -121,7 +121,8 @@ impl Rewriter<'_> {
     /// Makes expressions over the rows of a block its last columns. Groups, partitions and limits then apply to each key.
     fn add_keys(&mut self, site: &Site, index: usize, keys: Vec<Expression>) -> Result<(), SqlError> {
         let block = &mut self.blocks[index];
-        let keys: Vec<Expression> = keys.into_iter().map(|key| blocks::group_by(block, key, None)).collect();
+        let keys: Vec<Expression> =
+            keys.into_iter().map(|key| blocks::group_by(block, self.features.key_of(key), None)).collect();
         block.calls.iter_mut().for_each(|call| call.partition.extend(keys.iter().cloned()));
         for (number, key) in (1..).zip(&keys) {
             blocks::add_item(block, &format!("key {number}"), key.clone());

@@ -97,8 +97,7 @@ impl Binder<'_> {
                 self.add_test(test, (inner, Some(table)), resolved)?;
                 continue;
             }
-            let resolved =
-                self.inside(|binder| binder.subquery_table(std::slice::from_ref(inner), &[], purpose))?;
+            let resolved = self.subquery_at(*at, inner, purpose)?;
             let is_correlated = !self.outer_columns_of(&resolved.0).is_empty();
             match test {
                 Some(test) if !is_correlated => self.add_test(test, (inner, None), resolved)?,
@@ -121,11 +120,24 @@ impl Binder<'_> {
         purpose: Purpose,
     ) -> Result<(), SqlError> {
         for (at, inner) in select.subqueries.iter().filter(|(at, _)| tokens.contains(at)) {
-            let resolved =
-                self.inside(|binder| binder.subquery_table(std::slice::from_ref(inner), &[], purpose))?;
+            let resolved = self.subquery_at(*at, inner, purpose)?;
             self.defer(*at, resolved)?;
         }
         Ok(())
+    }
+
+    fn subquery_at(
+        &mut self,
+        at: usize,
+        inner: &ast::Select,
+        purpose: Purpose,
+    ) -> Result<Resolved, SqlError> {
+        let rows = self.inside(|binder| binder.subquery_table(std::slice::from_ref(inner), &[], purpose))?;
+        if self.source.token(at - 1).eq_ignore_ascii_case("ARRAY") {
+            self.collected(at, &rows)
+        } else {
+            Ok(rows)
+        }
     }
 
     fn defer(&mut self, at: usize, resolved: Resolved) -> Result<(), SqlError> {
@@ -298,6 +310,10 @@ impl Binder<'_> {
         if let Some(at) = subquery::scalar(expr) {
             return self.scalar_subquery(at).map(Some);
         }
+        if let Some(at) = subquery::array(expr) {
+            let array = self.scalar_subquery(at)?;
+            return self.or_empty(at, array).map(Some);
+        }
         let (at, compared, is_negated) = match expr {
             Expr::Value(_) | Expr::In { .. } => match subquery::test(expr) {
                 Some(test) => (test.at, test.value.map(|value| (value, Comparison::Equal)), test.is_negated),
@@ -378,6 +394,7 @@ impl Binder<'_> {
                     "a call with OVER cannot be compared with a subquery: move it to a subquery in FROM",
                 ));
             }
+            self.note_key(column.types);
             // The comparison may convert either side. An outer column stands in for the subquery's meanwhile.
             let stand_in = outer_column(self.placeholders.outer_columns.len());
             let (level, expression) = (self.outer.len(), Expression::Column(index));
@@ -468,6 +485,7 @@ impl Binder<'_> {
         let rewriter = Rewriter {
             source: self.source,
             placeholders: &placeholders,
+            features: &self.features,
             is_stream: (0..self.sources.len())
                 .map(|source| purpose != Purpose::Read && self.is_known_stream(source))
                 .collect(),

@@ -3,6 +3,7 @@
 //! The simplest forms become tables of their `SELECT` at once. Every other subquery is a `placeholder` until the whole query is
 //! bound. The `rewriter` then replaces the placeholders from the outermost block inwards, so planning sees only joins and groups.
 
+mod array;
 pub(super) mod blocks;
 mod correlation;
 mod expressions;

@@ -4,6 +4,7 @@ use super::blocks;
 use super::expressions::{arguments, count, replace};
 use super::placeholder::{Placeholders, Subquery, outer_number, subquery_number};
 use crate::expressions::{Expression, MAX_LEVELS};
+use crate::logical::feature_use::FeatureUse;
 use crate::logical::query::Block;
 use crate::syntax::Source;
 use hstream_query::engine::SqlError;
@@ -15,6 +16,7 @@ const MAX_OPERATIONS: usize = 200_000;
 pub(super) struct Rewriter<'a> {
     pub(super) source: &'a Source<'a>,
     pub(super) placeholders: &'a Placeholders,
+    pub(super) features: &'a FeatureUse,
     /// For each source, whether a continuous query reads it as a stream.
     pub(super) is_stream: Vec<bool>,
     pub(super) blocks: Vec<Block>,

@@ -6,6 +6,7 @@ use super::rewriter::{Rewriter, Site};
 use crate::binding::derived::subquery_of;
 use crate::binding::identity;
 use crate::expressions::{Comparison, Expression, aggregates};
+use crate::logical::feature_use::FeatureUse;
 use crate::logical::query::{Block, Rows, Table, names};
 use crate::logical::select::{Aggregate, Grouping, Item};
 use crate::values::Types;
@@ -42,12 +43,12 @@ fn aggregate(block: &mut Block, name: &str, value: &Expression) -> Result<Expres
 }
 
 /// Turns the `DISTINCT` of a block without a grouping into `GROUP BY`.
-pub(super) fn group_distinct(block: &mut Block) -> Result<(), String> {
+pub(super) fn group_distinct(block: &mut Block, features: &FeatureUse) -> Result<(), String> {
     let (mut items, mut order) =
         (std::mem::take(&mut block.select.items), std::mem::take(&mut block.select.order));
     (block.select.is_distinct, block.select.grouping) = (false, Some(Grouping::default()));
     for value in items.iter_mut().filter_map(Item::expression) {
-        blocks::group_by(block, value.clone(), None);
+        blocks::group_by(block, features.key_of(value.clone()), None);
     }
     // Unlike a key, an aggregate keeps the type of a number.
     for value in
@@ -93,7 +94,9 @@ impl Rewriter<'_> {
             keys.map(|key| blocks::group_by(&mut block, Expression::Column(key), None)).collect();
         let (alias, columns) = ("subquery".to_owned(), self.blocks[subquery].columns());
         block.tables.push(Table { alias, rows: Rows::Blocks(vec![subquery]), columns, join: None });
+        let key = self.features.key_of(value.clone());
         for wanted in facts {
+            let value = if *wanted == Fact::EachValue { &key } else { value };
             let (name, expression) =
                 fact(&mut block, *wanted, value).map_err(|why| self.error(site, &why))?;
             blocks::add_item(&mut block, name, expression);

@@ -168,7 +168,7 @@ fn the_text_is_read_to_its_end_before_its_meaning_is_checked() {
 fn unsupported_constructs_are_refused_by_name() {
     for (text, name) in [
         ("WITH RECURSIVE t AS (SELECT 1) SELECT * FROM t", "RECURSIVE"),
-        ("SELECT NTILE(4) OVER (ORDER BY t) FROM a", "NTILE"),
+        ("SELECT CUME_DIST() OVER (ORDER BY t) FROM a", "CUME_DIST"),
         ("SELECT DISTINCT ON (k) x FROM a EMIT CHANGES", "DISTINCT ON"),
         ("SELECT x FROM a WHERE x > ANY(y)", "ANY"),
         (

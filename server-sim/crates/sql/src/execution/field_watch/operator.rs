@@ -1,27 +1,36 @@
-//! Runs a [`FieldWatch`] beside the operator of a continuous query.
+//! Runs a [`FieldWatch`], and the check of strict mode, beside the operator of a continuous query.
 
 use super::FieldWatch;
 use crate::binding::Purpose;
+use crate::execution::strict::StopAtFailure;
 use bytes::Bytes;
 use hstream_query::engine::{Context, Operator, Query, RowSet, Rows, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Holdup, Watcher};
+use hstream_query::internal::{Holdup, RowSnapshot, TableOperator, Watcher};
+use std::sync::Arc;
 use std::time::Duration;
 
 struct WatchedOperator {
     operator: Box<dyn Operator>,
     watch: FieldWatch,
+    stop: Option<StopAtFailure>,
 }
 
 /// Adds a watcher to the operator of a query.
 pub(crate) fn watched(operator: Box<dyn Operator>, query: &Query, context: &Context) -> Box<dyn Operator> {
-    Box::new(WatchedOperator { operator, watch: FieldWatch::new(query, context, Purpose::Stream) })
+    Box::new(WatchedOperator {
+        operator,
+        stop: StopAtFailure::new(context),
+        watch: FieldWatch::new(query, context, Purpose::Stream),
+    })
 }
 
 #[deny(clippy::missing_trait_methods)]
 impl Operator for WatchedOperator {
     fn step(&mut self, rows: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
         self.watch.observe(rows);
-        self.operator.step(rows, watermark_ms)
+        let step = self.operator.step(rows, watermark_ms)?;
+        self.stop.iter_mut().try_for_each(|stop| stop.check(rows, watermark_ms, &step.dropped))?;
+        Ok(step)
     }
 
     fn watcher(&mut self) -> Option<&mut dyn Watcher> {
@@ -32,12 +41,24 @@ impl Operator for WatchedOperator {
         self.operator.held_bytes() + self.watch.held_bytes()
     }
 
+    fn table(&mut self) -> Option<&mut dyn TableOperator> {
+        self.operator.table()
+    }
+
     fn holdup(&mut self) -> Option<Holdup> {
         self.operator.holdup()
     }
 
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
         self.operator.restore(key, state)
+    }
+
+    fn replayed_prefix(&self) -> Option<Vec<u8>> {
+        self.operator.replayed_prefix()
+    }
+
+    fn replay_row(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
+        self.operator.replay_row(key, state)
     }
 
     fn due_ms(&self) -> Option<u64> {
@@ -63,6 +84,18 @@ impl Operator for WatchedOperator {
         max_bytes: usize,
     ) -> Result<Box<dyn RowSet>, SqlError> {
         self.operator.snapshot(select, context, max_bytes)
+    }
+
+    fn rows(&self) -> Option<Arc<dyn RowSnapshot>> {
+        self.operator.rows()
+    }
+
+    fn observe_commit(&mut self, is_open: bool) {
+        self.operator.observe_commit(is_open);
+    }
+
+    fn current_failures(&self) -> Option<Vec<(String, u64, String)>> {
+        self.operator.current_failures()
     }
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {

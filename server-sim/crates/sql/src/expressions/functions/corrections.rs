@@ -1,7 +1,8 @@
-//! Calls that correct a wrong result of an earlier release. The binder inserts them, and stored identities leave them out.
+//! Calls that correct a wrong result of an earlier release. The binder inserts them. Stored identities have only [`INTERVAL_KEY`].
 
 use super::arguments::ANY;
 use crate::expressions::function_entry::{Function, Outcome};
+use crate::state::state_codec::equal_form;
 use crate::values::{Type, Value};
 
 /// The length of `2024-01-15`.
@@ -22,6 +23,10 @@ pub(crate) static TEXT_AS_TIME: Function =
 /// Like [`TEXT_AS_TIME`], for a comparison with dates. Two dates already compare correctly as text.
 pub(crate) static LONG_TEXT_AS_TIME: Function =
     Function::new("AS TIME WITH HOURS", &[ANY], ANY, |of| as_time(&of[0], DATE_BYTES + 1));
+
+/// Gives equal intervals one form, and leaves other values unchanged.
+pub(crate) static INTERVAL_KEY: Function =
+    Function::new("INTERVAL KEY", &[ANY], ANY, |of| Ok(equal_form(of[0].clone())));
 
 fn as_time<'a>(value: &Value<'a>, min_bytes: usize) -> Outcome<'a> {
     let time = match value {

@@ -120,6 +120,13 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .alias(&["TO_JSON_STRING", "JSON_STRING"])
         .doc("value", "The value as JSON text, without type labels.")
         .example("TO_JSON([1, DATE '2024-03-10'])", r#""[1,\"2024-03-10\"]""#),
+    Function::new("TO_JSONB", &[ANY], ANY, |of| match &of[0] {
+        value if value.is_number() => Ok(value.clone()),
+        value => Value::of_any_json(&plain(value)?).ok_or_else(|| value.type_error("JSON")),
+    })
+    .since(0, 8)
+    .doc("value", "The value as a JSON value. It does not parse strings, and times become strings.")
+    .example("TO_JSONB([1, DATE '2024-03-10'])", r#"[1,"2024-03-10"]"#),
 ];
 
 fn at_keys<'a>(of: &[Value<'a>]) -> Outcome<'a> {

@@ -16,6 +16,7 @@ mod parameters;
 mod postgres_text;
 mod printf;
 mod regexps;
+pub(crate) mod strict;
 mod strings;
 #[cfg(test)]
 mod tests;
@@ -30,7 +31,7 @@ pub(crate) use crate::expressions::cast;
 pub(crate) use crate::expressions::function_entry::{Function, MAX_BYTES};
 pub(crate) use arguments::number;
 pub(crate) use corrections::{
-    CORRECTED, DATE_BYTES, LITERAL_AS_JSON, LONG_TEXT_AS_TIME, TEXT_AS_TIME, iso_timestamp,
+    CORRECTED, DATE_BYTES, INTERVAL_KEY, LITERAL_AS_JSON, LONG_TEXT_AS_TIME, TEXT_AS_TIME, iso_timestamp,
 };
 pub(crate) use json::{FIELD_OR_PATH, FIELD_OR_PATH_TEXT};
 pub(crate) use like::{ILIKE, LIKE, SIMILAR_TO};

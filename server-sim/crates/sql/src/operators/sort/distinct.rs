@@ -32,7 +32,7 @@ impl Distinct {
             let value = read_field(name, value)?;
             if !value.is_null() {
                 write_varint(&mut self.row, *number as u64);
-                state_codec::write(&mut self.row, &value);
+                state_codec::write(&mut self.row, &state_codec::equal_form(value));
             }
         }
         Ok(self.rows.insert(&self.row).1)

@@ -1,0 +1,61 @@
+//! The effect of a failed row on a strict query. `docs/decisions/0091-strict-mode.md` gives the reasons.
+
+use super::definition::Definition;
+use super::inputs::Input;
+use super::statement::invalid_sql;
+use crate::error::Result;
+use hstream_query::internal::{Cause, feature, quoted_name};
+
+const STOPPED: &str = "a row has failed in strict mode: ";
+
+impl Definition {
+    /// Whether the statement had the option `STRICT`.
+    pub fn is_strict(&self) -> bool {
+        self.features.contains(feature::STRICT.0)
+    }
+
+    /// Whether this is a strict view that keeps running, and refuses reads while one of its current rows fails.
+    fn fails_reads(&self) -> bool {
+        self.is_strict()
+            && self.is_view
+            && self.dead_letters.is_none()
+            && self.inputs().iter().all(Input::is_of_tables)
+            && self.all_copies().all(|copy| !copy.is_table || copy.log.is_some())
+    }
+
+    /// Refuses the read of a strict view that has current failures: their reason, number and message.
+    pub(in crate::query) fn check_failures(&self, failures: &[(String, u64, String)]) -> Result<()> {
+        let Some((_, _, why)) = failures.first().filter(|_| self.fails_reads()) else { return Ok(()) };
+        let text =
+            format!("{} cannot be read, because {STOPPED}{why}; correct or delete the row", self.reader_id());
+        Err(invalid_sql(&Cause::Evaluation.error(text)))
+    }
+
+    /// See [`Context::skips_errors_before_ms`](hstream_query::engine::Context::skips_errors_before_ms).
+    pub(super) fn skips_errors_before_ms(&self) -> u64 {
+        let never_stops = self.is_table || self.dead_letters.is_some() || self.fails_reads();
+        if self.is_strict() && never_stops { u64::MAX } else { self.errors_skipped_ms.unwrap_or(0) }
+    }
+
+    pub(in crate::query) fn skip_errors_before(&mut self, time_ms: u64) {
+        self.errors_skipped_ms = self.errors_skipped_ms.max(self.is_strict().then_some(time_ms));
+    }
+
+    /// Describes the stop at a failed row.
+    pub(in crate::query) fn stopped_at(&self, cause: &str) -> String {
+        if self.is_push() {
+            return format!("{STOPPED}{cause}");
+        }
+        format!(
+            "{STOPPED}{cause}; correct the statement with CREATE OR REPLACE, or run RESUME QUERY {} WITH (SKIP_ERRORS = TRUE)",
+            quoted_name(&self.id)
+        )
+    }
+
+    /// Replaces the cause in a text of [`Definition::stopped_at`], because it can quote a row.
+    pub(in crate::query) fn hide_cause(&self, why: &mut String, replacement: &str) {
+        if why.contains(STOPPED) {
+            *why = self.stopped_at(replacement);
+        }
+    }
+}
