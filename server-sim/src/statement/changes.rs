@@ -4,6 +4,7 @@ use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
+use crate::query::warnings::LiveWarnings;
 use crate::query::{SqlText, Transient};
 use futures::future::BoxFuture;
 use hstream_query::TransientQuery;
@@ -12,6 +13,7 @@ use hstream_query::engine::{Context, Options, Query};
 /// A query that runs on this node while its results are taken, and leaves no state behind.
 pub(crate) struct Changes {
     pub query: TransientQuery,
+    pub warnings: LiveWarnings,
     /// Resolves when the results must end: the caller has lost a right, a view has changed, or this node stops.
     pub ended: BoxFuture<'static, ServerError>,
 }
@@ -23,7 +25,7 @@ impl Changes {
         context: &Context,
         options: &Options,
     ) -> Result<Changes> {
-        let Transient { query, streams, view_change } =
+        let Transient { query, warnings, streams, view_change } =
             queries(node)?.open_transient(node.caller(), query, context, options).await?;
         let denied = node.ends_read(move |node| {
             streams.iter().try_for_each(|name| node.stream(Right::Read, name).map(drop))
@@ -34,7 +36,7 @@ impl Changes {
                 error = view_change => error,
             }
         };
-        Ok(Changes { query, ended: Box::pin(ended) })
+        Ok(Changes { query, warnings, ended: Box::pin(ended) })
     }
 }
 

@@ -1,9 +1,10 @@
 //! Starts queries that serve one HTTP request and store nothing.
 
 use super::transient_hold::TransientHold;
+use super::warnings::{LiveWarnings, about_transient};
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
-use crate::query::definitions::definition::{Source, start_positions};
+use crate::query::definitions::definition::{Definition, PUSH_QUERIES, Source, start_positions};
 use crate::query::definitions::followed::{logs, with_logs_of_tables};
 use crate::query::definitions::inputs::{Input, ViewCopy, context_sources, protected_names};
 use crate::query::definitions::statement::invalid_sql;
@@ -12,6 +13,7 @@ use futures::future::BoxFuture;
 use hstream_query::engine::{Context, Options, Query};
 use hstream_query::{Failure, TransientQuery};
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -22,6 +24,8 @@ const VIEW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Transient {
     /// The query.
     pub query: TransientQuery,
+    /// Its warnings, including those about its tables.
+    pub warnings: LiveWarnings,
     /// The streams and tables that it reads, including those behind views. The caller must keep the right to read them.
     pub streams: Vec<String>,
     /// Resolves with an error once one of its views is dropped or replaced.
@@ -34,7 +38,7 @@ impl Queries {
     /// # Errors
     /// [`Class::InvalidQuerySql`], [`Class::StreamNotFound`], [`Class::PermissionDenied`]; store errors.
     pub async fn open_transient(
-        &self,
+        self: &Arc<Self>,
         caller: &Principal,
         query: &Query,
         context: &Context,
@@ -85,7 +89,11 @@ impl Queries {
             }
             pending().await
         };
+        let mut unstored = Definition::new(PUSH_QUERIES.to_owned(), String::new(), context, 0);
+        resolved.store_in(&mut unstored);
+        let (queries, stats) = (self.clone(), opened.stats());
         Ok(Transient {
+            warnings: Box::new(move || [about_transient(&stats), queries.table_warnings(&unstored)].concat()),
             streams: protected_names(&resolved.inputs).into_iter().map(str::to_owned).collect(),
             query: opened.until(Box::pin(deletion)),
             view_change: Box::pin(view_change),

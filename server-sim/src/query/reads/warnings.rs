@@ -73,8 +73,11 @@ pub(crate) fn about_query(report: &Report) -> Vec<QueryWarning> {
         .collect()
 }
 
+/// Returns the current warnings of a running query.
+pub(crate) type LiveWarnings = Box<dyn Fn() -> Vec<QueryWarning> + Send + Sync>;
+
 /// Builds the warnings of a query that serves one request.
-pub(crate) fn about_transient(stats: &QueryStats) -> Vec<QueryWarning> {
+pub(super) fn about_transient(stats: &QueryStats) -> Vec<QueryWarning> {
     let (dropped, warnings) = (report::dropped_rows(&stats.now()), report::warnings(stats));
     let mut report = Report { dropped, warnings, ..Report::default() };
     report.count_removed(RemovedUnread::default());

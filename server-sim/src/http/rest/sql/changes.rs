@@ -7,11 +7,11 @@ use crate::http::problem::Problem;
 use crate::http::rest::grpc_status::error_to_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
-use crate::query::warnings::about_transient;
+use crate::query::warnings::LiveWarnings;
 use crate::statement::Changes;
 use axum::body::Body;
 use hstream_query::engine::Output;
-use hstream_query::{Failure, QueryStats, TransientQuery};
+use hstream_query::{Failure, TransientQuery};
 use hstreamdb_proto::api::HStreamRecord;
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -29,8 +29,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 /// Streams the results until the query reaches its `LIMIT` or the client disconnects. With `with_warnings`, there are lines with
 /// warnings between the rows.
 pub(super) fn follow(changes: Changes, with_warnings: bool, memory: ResponseMemory) -> Body {
-    let Changes { query: watch, ended } = changes;
-    let warnings = with_warnings.then(|| Warnings { stats: watch.stats(), written: Vec::new() });
+    let Changes { query: watch, warnings: current, ended } = changes;
+    let warnings = with_warnings.then(|| Warnings { current, written: Vec::new() });
     streaming_body::written(|mut writer| async move {
         match write(watch, warnings, ended, &memory, &mut writer).await {
             Ok(()) => {}
@@ -43,14 +43,14 @@ pub(super) fn follow(changes: Changes, with_warnings: bool, memory: ResponseMemo
 
 /// The warnings of a query, and those that the client already has.
 struct Warnings {
-    stats: QueryStats,
+    current: LiveWarnings,
     written: Vec<Value>,
 }
 
 impl Warnings {
     /// Writes a line with all warnings, if they have changed.
     async fn write(&mut self, writer: &mut BodyWriter) -> Result<(), Disconnected> {
-        let warnings: Vec<Value> = about_transient(&self.stats).iter().map(warning_json).collect();
+        let warnings: Vec<Value> = (self.current)().iter().map(warning_json).collect();
         if warnings != self.written {
             writer.write(line(&json!({ "warnings": warnings }).to_string())).await?;
             self.written = warnings;
