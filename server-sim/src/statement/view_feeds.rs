@@ -46,7 +46,7 @@ impl ViewFeeds for ClusterFeeds {
         if queries.named(feed).await.is_ok() {
             return Err(ServerError::new(Class::QueryExists, feed));
         }
-        queries.create(caller, queries.new_keyed_feed(caller, feed, view, key).await?).await.map(drop)
+        queries.create(caller, queries.new_feed(caller, feed, view, key).await?).await.map(drop)
     }
 
     async fn set_hold(&self, caller: &Principal, feed: &str, holds_records: bool) -> Result<()> {

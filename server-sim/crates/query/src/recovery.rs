@@ -1,13 +1,13 @@
 //! Replays a journal into the state table and an operator.
 
-use crate::lanes::Lane;
-use crate::table_replay::TableReplay;
 use crate::engine::{Operator, SqlError};
 use crate::failure::Failure;
 use crate::journal::{Change, Entry, Journal};
+use crate::lanes::Lane;
 use crate::memory::{Holder, StateMemory};
 use crate::restore::RestoreBuffer;
 use crate::state_table::{KeyKind, PARTS, StateTable};
+use crate::table_replay::TableReplay;
 use bytes::Bytes;
 use hstream_store::{FIRST_LSN, Lsn};
 
@@ -50,11 +50,12 @@ impl JournalState {
         // A journal has about two versions of each entry.
         if self.entries.bytes() > self.compacted_bytes + self.compacted_bytes / 16 {
             let mut entries = std::mem::take(&mut self.entries);
-            self.entries = Lane::Restore.run(move || {
-                entries.compact();
-                Ok(entries)
-            })
-            .await?;
+            self.entries = Lane::Restore
+                .run(move || {
+                    entries.compact();
+                    Ok(entries)
+                })
+                .await?;
             self.compacted_bytes = self.entries.bytes();
             self.memory.fits(self.compacted_bytes);
         }
@@ -105,6 +106,8 @@ pub(crate) struct Recovered {
 /// Receives the operator's changes during a replay.
 enum Target {
     Table(TableReplay),
+    /// The rows of a view, and the state of its other operators.
+    View(TableReplay, JournalState),
     Buffer(JournalState, Box<dyn Operator>),
 }
 
@@ -118,9 +121,12 @@ pub(crate) async fn recover(
     mut operator: Box<dyn Operator>,
     mut each: impl FnMut(Lsn, Entry),
 ) -> Result<Recovered, Failure> {
-    let mut target = match operator.table() {
-        Some(_) => Target::Table(TableReplay::new(operator)),
-        None => Target::Buffer(JournalState::new(), operator),
+    let mut target = match (operator.table().is_some(), operator.replayed_prefix()) {
+        (true, _) => Target::Table(TableReplay::new(operator, &[], Holder::TableRecovery)),
+        (false, Some(prefix)) => {
+            Target::View(TableReplay::new(operator, &prefix, Holder::Recovery), JournalState::new())
+        }
+        (false, None) => Target::Buffer(JournalState::new(), operator),
     };
     let mut parts = vec![FIRST_LSN; PARTS as usize];
     let mut replay = journal.begin_replay(up_to)?;
@@ -129,6 +135,10 @@ pub(crate) async fn recover(
             let (lsn, mut entry) = (packed.lsn, journal.unpack(packed).await?);
             match &mut target {
                 Target::Table(rows) => rows.apply(&mut entry).await?,
+                Target::View(rows, state) => {
+                    rows.apply(&mut entry).await?;
+                    state.apply(&entry).await?;
+                }
                 Target::Buffer(state, _) => state.apply(&entry).await?,
             }
             for part in &entry.parts {
@@ -143,24 +153,38 @@ pub(crate) async fn recover(
             let TableReplay { table, memory, counts, .. } = rows;
             Ok(Recovered { table, operator, memory, obsolete: Vec::new(), parts, counts })
         }
+        Target::View(mut rows, state) => {
+            let operator = rows.flush().await?;
+            // The memory of `state` covers the whole operator from here on.
+            drop(rows.memory);
+            let mut recovered = hand_over(state, operator, parts).await?;
+            recovered.counts.iter_mut().zip(rows.counts).for_each(|(count, rows)| *count += rows);
+            Ok(recovered)
+        }
         Target::Buffer(state, operator) => hand_over(state, operator, parts).await,
     }
 }
 
 /// Passes the collected state to an operator, in key order.
-async fn hand_over(state: JournalState, operator: Box<dyn Operator>, parts: Vec<Lsn>) -> Result<Recovered, Failure> {
+async fn hand_over(
+    state: JournalState,
+    operator: Box<dyn Operator>,
+    parts: Vec<Lsn>,
+) -> Result<Recovered, Failure> {
     let JournalState { table, entries, memory, .. } = state;
-    Lane::Restore.unless_small(entries.bytes()).run(move || {
-        let (mut restorer, mut obsolete) = (Restorer::new(operator, memory), Vec::new());
-        let counts = entries.hand_over(|key, state| {
-            if !restorer.restore(key, state)? {
-                obsolete.push(KeyKind::State.key(key));
-            }
-            Ok(())
-        })?;
-        let Restorer { operator, mut memory, .. } = restorer;
-        memory.resize_blocking(operator.held_bytes())?;
-        Ok(Recovered { table, operator, memory, obsolete, parts, counts })
-    })
-    .await
+    Lane::Restore
+        .unless_small(entries.bytes())
+        .run(move || {
+            let (mut restorer, mut obsolete) = (Restorer::new(operator, memory), Vec::new());
+            let counts = entries.hand_over(|key, state| {
+                if !restorer.restore(key, state)? {
+                    obsolete.push(KeyKind::State.key(key));
+                }
+                Ok(())
+            })?;
+            let Restorer { operator, mut memory, .. } = restorer;
+            memory.resize_blocking(operator.held_bytes())?;
+            Ok(Recovered { table, operator, memory, obsolete, parts, counts })
+        })
+        .await
 }

@@ -1,5 +1,5 @@
-//! Replays a journal straight into a table. The rows are smaller than their journal entries, so a full table has no room to collect
-//! those first.
+//! Replays a journal straight into the rows of a table or a view. The rows are smaller than their journal entries, so a full table has
+//! no room to collect those first.
 //!
 //! A rewritten part need not be cleared, because the deletion of a replayed key is in the journal too.
 
@@ -10,6 +10,7 @@ use crate::journal::{Change, Entry};
 use crate::lanes::Lane;
 use crate::memory::{Holder, StateMemory};
 use crate::state_table::{KeyKind, PARTS, StateTable, part_of};
+use bytes::Bytes;
 
 /// The size of the changes that are applied between two checks of the memory.
 const CHUNK_BYTES: usize = if cfg!(test) { 256 } else { 1 << 20 };
@@ -22,15 +23,19 @@ pub(crate) struct TableReplay {
     pub counts: Vec<usize>,
     /// `None` while changes are being applied.
     operator: Option<Box<dyn Operator>>,
+    /// The start of the journal keys that the operator takes.
+    prefix: Bytes,
     chunk: Vec<Change>,
     chunk_bytes: usize,
 }
 
 impl TableReplay {
-    pub fn new(operator: Box<dyn Operator>) -> TableReplay {
+    /// Replays the state keys that start with `prefix`.
+    pub fn new(operator: Box<dyn Operator>, prefix: &[u8], holder: Holder) -> TableReplay {
         TableReplay {
             table: StateTable::default(),
-            memory: StateMemory::new(Holder::TableRecovery),
+            memory: StateMemory::new(holder),
+            prefix: KeyKind::State.key(prefix),
             counts: vec![0; PARTS as usize],
             operator: Some(operator),
             chunk: Vec::new(),
@@ -38,14 +43,14 @@ impl TableReplay {
         }
     }
 
-    /// Applies the next entry, and takes the operator's changes out of it.
+    /// Applies the next entry, and takes the replayed changes out of it.
     ///
     /// # Errors
     /// [`Failure::Engine`] if the rows do not fit in memory, or cannot be decoded.
     pub async fn apply(&mut self, entry: &mut Entry) -> Result<(), Failure> {
         self.table.apply(entry);
         for change in std::mem::take(&mut entry.changes) {
-            if KeyKind::State.of(&change.key).is_none() {
+            if !change.key.starts_with(&self.prefix) {
                 entry.changes.push(change);
                 continue;
             }
@@ -65,10 +70,12 @@ impl TableReplay {
     pub async fn flush(&mut self) -> Result<Box<dyn Operator>, Failure> {
         let mut operator = self.operator.take().ok_or_else(step_cancelled)?;
         let (chunk, mut counts) = (std::mem::take(&mut self.chunk), std::mem::take(&mut self.counts));
-        let replayed = Lane::Long.unless_small(std::mem::take(&mut self.chunk_bytes)).run(move || {
+        // Tables come first after a restart, so views do not share their lane.
+        let lane = if operator.table().is_some() { Lane::Long } else { Lane::Restore };
+        let replayed = lane.unless_small(std::mem::take(&mut self.chunk_bytes)).run(move || {
             for Change { key, value } in &chunk {
-                let Some((key, table)) = KeyKind::State.of(key).zip(operator.table()) else { continue };
-                let existed = table.replay(key, value.as_deref())?;
+                let Some(key) = KeyKind::State.of(key) else { continue };
+                let existed = operator.replay_row(key, value.as_deref())?;
                 if let Some(count) = counts.get_mut(part_of(key) as usize) {
                     *count = (*count + usize::from(value.is_some())).saturating_sub(existed.into());
                 }

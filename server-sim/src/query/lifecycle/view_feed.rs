@@ -43,14 +43,6 @@ impl Queries {
         Ok(key.map(|key| if key.is_empty() { vec![SINGLE_ROW_KEY.to_owned()] } else { key }))
     }
 
-    /// Returns the query of a new feed. Both names must be valid, so that they need no escapes.
-    ///
-    /// # Errors
-    /// As [`Queries::feed_key`].
-    pub async fn new_feed(&self, caller: &Principal, feed: &str, view: &str) -> Result<NewQuery> {
-        self.new_keyed_feed(caller, feed, view, &[]).await
-    }
-
     /// Returns the option for a sink with this key, with a leading comma. It is empty while a node lacks the option.
     fn change_key_option(&self, key: &[String]) -> String {
         let is_supported = !self.common_features(&[feature::CHANGE_KEY.0.to_owned()].into()).is_empty();
@@ -68,8 +60,12 @@ impl Queries {
         self.manager.find(feed).await.is_ok_and(|query| !query.sql.contains(&self.change_key_option(key)))
     }
 
-    /// Like [`Queries::new_feed`], for a sink that keeps one row for each value of `key`.
-    pub(crate) async fn new_keyed_feed(
+    /// Returns the query of a new feed, for a sink that keeps one row for each value of `key`. Both names must be valid, so that they
+    /// need no escapes.
+    ///
+    /// # Errors
+    /// As [`Queries::feed_key`].
+    pub(crate) async fn new_feed(
         &self,
         caller: &Principal,
         feed: &str,

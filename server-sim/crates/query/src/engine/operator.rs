@@ -25,6 +25,22 @@ pub trait Operator: Send {
     /// The entry cannot be decoded.
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError>;
 
+    /// Internal. Returns the start of the state keys of a view's rows, if [`Operator::replay_row`] can take them.
+    #[doc(hidden)]
+    fn replayed_prefix(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Internal. Like [`Operator::restore`], for changes in the order of the journal. `None` deletes the entry. Returns whether the
+    /// key existed.
+    ///
+    /// # Errors
+    /// The entry cannot be decoded.
+    #[doc(hidden)]
+    fn replay_row(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
+        self.table().map_or(Ok(false), |table| table.replay(key, state))
+    }
+
     /// Processes rows and returns the results and state changes. A failing row is reported and does not affect other rows.
     ///
     /// `watermark_ms` is in milliseconds since the Unix epoch and never decreases, even across runs. The operator has received

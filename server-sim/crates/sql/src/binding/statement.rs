@@ -133,7 +133,7 @@ impl Binder<'_> {
         let Create { kind, name, or_replace, options: settings, select, renamed_text, .. } = create;
         // The query's text starts at SELECT, so it cannot depend on anything before it.
         let is_for_query = |setting: &&Setting| {
-            ["GRACE", "KEEP", "TTL", "IDLE_TIMEOUT", "TIME_ZONE", "OFFSET", "CHANGE_COLUMN"]
+            ["GRACE", "KEEP", "TTL", "IDLE_TIMEOUT", "TIME_ZONE", "OFFSET", "CHANGE_COLUMN", "CHANGE_KEY"]
                 .iter()
                 .any(|name| name.eq_ignore_ascii_case(&setting.name))
                 || setting.value.tokens.clone().any(|token| self.source.token(token) == "?")
@@ -150,6 +150,7 @@ impl Binder<'_> {
                 ("START", before.from_earliest),
                 ("DEAD_LETTER_STREAM", before.dead_letters.is_some()),
                 ("CHANGE_COLUMN", self.change_column.is_some()),
+                ("CHANGE_KEY", self.change_key.is_some()),
             ];
             let at = settings.last().map_or(0, |last| last.value.tokens.end + 1);
             return match misplaced.iter().find(|(_, is_set)| *is_set) {

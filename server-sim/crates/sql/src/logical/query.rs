@@ -30,6 +30,8 @@ pub(crate) struct Blocks {
     pub(crate) root: Block,
     /// The option `CHANGE_COLUMN`.
     pub(crate) change_column: Option<String>,
+    /// The columns of the option `CHANGE_KEY`.
+    pub(crate) change_key: Vec<String>,
     /// Of the functions that the query calls, the one with the latest release.
     pub(crate) newest_function: Option<(&'static str, Release)>,
     pub(crate) features: FeatureUse,

@@ -76,6 +76,19 @@ pub(crate) trait Node: Send {
         Ok(false)
     }
 
+    /// See [`Operator::replayed_prefix`](hstream_query::engine::Operator::replayed_prefix). Only the last operator is asked.
+    fn replayed_prefix(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// See [`Operator::replay_row`](hstream_query::engine::Operator::replay_row).
+    ///
+    /// # Errors
+    /// The entry cannot be decoded.
+    fn replay_row(&mut self, _key: &[u8], _state: Option<&[u8]>) -> Result<bool, SqlError> {
+        Ok(false)
+    }
+
     /// See [`Operator::part`](hstream_query::engine::Operator::part).
     fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
 

@@ -160,6 +160,17 @@ impl Node for View {
         Ok(true)
     }
 
+    fn replayed_prefix(&self) -> Option<Vec<u8>> {
+        Some(vec![BY_ID])
+    }
+
+    fn replay_row(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
+        let Some(state) = state else { return Ok(self.rows.remove(key)) };
+        let before = self.rows.store.len();
+        self.rows.set(key, Row::restored(key, state)?.0);
+        Ok(self.rows.store.len() == before)
+    }
+
     fn index_rows(&mut self, key: &[String]) {
         self.rows.index = Some(KeyIndex::new(key));
     }

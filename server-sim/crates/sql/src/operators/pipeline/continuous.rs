@@ -88,6 +88,14 @@ impl Operator for Continuous {
         self.pipeline.restore(key, state)
     }
 
+    fn replayed_prefix(&self) -> Option<Vec<u8>> {
+        self.pipeline.replayed_prefix()
+    }
+
+    fn replay_row(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
+        self.pipeline.replay_row(key, state)
+    }
+
     fn step(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
         let (mut step, mut rest) = (Step::default(), batches);
         self.pipeline.begin_step();

@@ -293,6 +293,19 @@ impl Pipeline {
         Ok(false)
     }
 
+    pub(super) fn replayed_prefix(&self) -> Option<Vec<u8>> {
+        let last = self.stages.last()?.operation()?;
+        Some([last.prefix.clone()?, last.node.replayed_prefix()?].concat())
+    }
+
+    pub(super) fn replay_row(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
+        let Some(Stage::Operation(Operation { node, prefix: Some(prefix), .. })) = self.stages.last_mut()
+        else {
+            return Ok(false);
+        };
+        key.strip_prefix(&prefix[..]).map_or(Ok(false), |own| node.replay_row(own, state))
+    }
+
     pub(super) fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
         for (key, state) in self.failed.iter().flat_map(|failed| failed.part(part)) {
             each(&[&self.failed_prefix, key].concat(), state);
