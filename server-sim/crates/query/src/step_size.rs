@@ -29,9 +29,9 @@ impl StepSize {
         (target_bytes < OUTPUT_BYTES).then_some(StepSize { target_bytes, max_rows: FIRST_ROWS })
     }
 
-    /// Begins with single rows.
-    pub fn start_small(&mut self) {
-        self.max_rows = 1;
+    /// Begins with single rows, on a node of any size.
+    pub fn row_by_row() -> StepSize {
+        StepSize { target_bytes: scaled(OUTPUT_BYTES), max_rows: 1 }
     }
 
     /// Returns the size with which a batch counts towards the limit of a fetch.

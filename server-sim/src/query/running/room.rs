@@ -51,7 +51,7 @@ impl Queries {
                 && bytes > SMALL_STATE_BYTES
                 && starting.iter().any(|(is_table, bytes)| *is_table && *bytes > SMALL_STATE_BYTES);
             let has_room = self.shortage_of(query).is_none_or(|shortage| {
-                let room = usage.room_to_resume(query.is_table, bytes as usize) as u64;
+                let room = self.room_to_resume(usage, query, bytes);
                 shortage.is_due(now_ms()) && shortage.needed_bytes + cost(&usage, &starting) <= room
             });
             if has_room && self.context.ownership.is_here(Kind::Query, &query.id) {
@@ -60,6 +60,13 @@ impl Queries {
             has_room && !waits_for_table
         });
         waiting.iter().map(|query| query.id.clone()).collect()
+    }
+
+    /// Counts the copy that reads of a stopped view use as free. Otherwise regular reads would keep the view from resuming.
+    fn room_to_resume(&self, mut usage: MemoryUsage, query: &Definition, bytes: u64) -> u64 {
+        let cached = usage.cost(query.is_table, self.stopped_views.cached_bytes(&query.id));
+        usage.used_bytes = usage.used_bytes.saturating_sub(cached);
+        usage.room_to_resume(query.is_table, bytes as usize) as u64
     }
 
     /// Returns the free memory to publish. It repeats the `published` value after a small change, which saves a write.
@@ -104,8 +111,8 @@ impl Queries {
         let Some(query) = self.manager.definition(id) else { return false };
         let report = self.report_of(id);
         if let Some(shortage) = report.current_shortage(query.intent) {
-            let room = MemoryUsage::now().room_to_resume(query.is_table, report.held_bytes as usize);
-            return shortage.needed_bytes > room as u64;
+            return shortage.needed_bytes
+                > self.room_to_resume(MemoryUsage::now(), &query, report.held_bytes);
         }
         report.full.is_some_and(|full| !full.has_max_size)
             && self

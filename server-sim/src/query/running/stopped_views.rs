@@ -37,7 +37,8 @@ struct CachedView {
 fn check_room(context: &QueryContext, view: &Definition) -> Result<(), Failure> {
     let report = context.catalog.read().report(&view.id).cloned().unwrap_or_default();
     let bytes = report.held_bytes as usize;
-    if report.current_shortage(view.intent).is_none() || MemoryUsage::now().can_restore(view.is_table, bytes) {
+    if report.current_shortage(view.intent).is_none() || MemoryUsage::now().can_restore(view.is_table, bytes)
+    {
         return Ok(());
     }
     let text = format!(
@@ -90,7 +91,9 @@ impl StoppedViews {
             let (bytes, cache, key) = (view.status().held_bytes, Arc::downgrade(&views), id.clone());
             let evict = move || drop(cache.upgrade().and_then(|views| views.lock().remove(&key)));
             let _offer = Evictable::new(move || bytes, evict);
-            views.lock().insert(id, CachedView { definition, view: view.clone(), last_read: Instant::now(), _offer });
+            views
+                .lock()
+                .insert(id, CachedView { definition, view: view.clone(), last_read: Instant::now(), _offer });
             Ok(view)
         });
         let ended =
@@ -107,6 +110,11 @@ impl StoppedViews {
             let oldest = views.values().map(|cached| cached.last_read).min();
             views.retain(|_, cached| Some(cached.last_read) != oldest);
         }
+    }
+
+    /// Returns the size of a view's state if it is cached, and otherwise 0.
+    pub fn cached_bytes(&self, id: &str) -> usize {
+        self.views.lock().get(id).map_or(0, |cached| cached.view.status().held_bytes)
     }
 
     pub fn evict(&self, id: &str) {

@@ -1,6 +1,6 @@
 //! A table that reaches the memory limit.
 
-use super::{Cap, SHORTAGE, Server, TIMEOUT};
+use super::{Cap, SHORTAGE, Server, TIMEOUT, WIDE_PER_MIB, wide_view};
 use hstream_testkit::eventually;
 use hstreamdb::{ErrorKind, TaskState};
 use serde_json::json;
@@ -59,6 +59,20 @@ async fn a_full_table_refuses_growth_takes_deletions_and_loses_no_stored_row() {
 mod extended {
     use super::*;
 
+    const GROUPS: u64 = 15 * WIDE_PER_MIB;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "waits for the retry of a step"]
+    async fn one_batch_that_expands_beyond_the_limit_leaves_a_full_table() {
+        let folder = TempDir::new().unwrap();
+        let server = Server::start(&folder, Cap::Data(256), &[]).await;
+        server.run("CREATE TABLE big (u BIGINT PRIMARY KEY, w TEXT DEFAULT REPEAT('x', 100000))").await;
+        server.append(0..2 * ROWS, 0).await;
+        assert!((100..2 * ROWS).contains(&server.count("big").await));
+        server.run("TRUNCATE big").await;
+        assert_eq!(server.count("big").await, 0);
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "waits for an eviction and for the delay before a view resumes"]
     async fn a_view_gives_way_to_a_table_and_resumes_after_a_truncation() {
@@ -66,23 +80,22 @@ mod extended {
             let folder = TempDir::new().unwrap();
             let server = Server::start(&folder, CAP, &[]).await;
             server.run("CREATE STREAM s").await;
-            server
-                .run("CREATE VIEW v AS SELECT k, MAX(REPEAT('x', 100000 + k)) AS w FROM s GROUP BY k")
-                .await;
-            for k in 0..150 {
-                server.run(&format!("INSERT INTO s (k) VALUES ({k})")).await;
-            }
-            server.wait_for_groups(150).await;
+            server.run(&wide_view().replace("FROM big", "FROM s")).await;
+            let values = Vec::from_iter((0..GROUPS).map(|u| format!("({u})"))).join(", ");
+            server.run(&format!("INSERT INTO s (u) VALUES {values}")).await;
+            server.wait_for_groups(GROUPS).await;
             server.overfill().await;
             server.wait_for_state("v", TaskState::Aborted).await;
-            let error = server.select("SELECT k FROM v").await.unwrap_err().to_string();
+            let error = server.select("SELECT n FROM v").await.unwrap_err().to_string();
             assert!(error.contains(SHORTAGE), "{error}");
             match is_record {
-                true => drop(server.post("application/x-ndjson", r#"{"_hstream_change":"truncate"}"#).await),
+                true => drop(
+                    server.post("application/x-ndjson", r#"{"data":{"_hstream_change":"truncate"}}"#).await,
+                ),
                 false => server.run("TRUNCATE big").await,
             }
             server.wait_for_state("v", TaskState::Running).await;
-            server.wait_for_groups(150).await;
+            server.wait_for_groups(GROUPS).await;
             server.run("INSERT INTO big (u) VALUES (7)").await;
             assert_eq!(server.select("SELECT u FROM big").await.unwrap(), json!([{"u": 7}]));
         }

@@ -145,9 +145,9 @@ impl Input {
         }
     }
 
-    /// Makes the first steps small on a node with little memory. The previous run may have failed at rows that expand.
+    /// Takes the first batch row by row. The previous run may have failed at rows that expand.
     pub fn start_small(&mut self) {
-        self.step_size.iter_mut().for_each(StepSize::start_small);
+        self.step_size = Some(StepSize::row_by_row());
     }
 
     /// Frees the fetched batches, and returns a second input at the same positions. Each needs a new feed.
@@ -344,7 +344,11 @@ impl Input {
 
     /// Notes the outcome of a step that has read this many rows.
     pub fn adapt(&mut self, rows: u64, step: &Step) {
-        self.step_size.iter_mut().for_each(|size| size.adapt(rows, step));
+        let is_within_batch = self.follower.is_none() && self.is_within_batch();
+        // Later rows of a batch that has needed single steps may be just as large.
+        if let Some(size) = self.step_size.as_mut().filter(|size| size.max_rows() > 1 || !is_within_batch) {
+            size.adapt(rows, step);
+        }
     }
 
     /// Splits a batch only if that batch alone has more than `max_rows` records. In time order, the same holds for the batches of

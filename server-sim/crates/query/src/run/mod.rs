@@ -168,7 +168,8 @@ impl Run {
         };
         let mut input = Input::new(log, sources, table.number(&KeyKind::Clock.key(&[])).unwrap_or(0));
         input.seek(&table.positions());
-        if hooks.classifier.is_some() {
+        // The status has positions if an earlier run has failed on this node.
+        if hooks.classifier.is_some() && !stats.status().positions.is_empty() {
             input.start_small();
         }
         input.follow(hooks.followed, Progress::of(&table), &stats).await?;

@@ -18,7 +18,7 @@ use crate::values::change::{Action, Change, Fields, is_truncation};
 use crate::values::record::{Records, WRONG_TYPE};
 use chrono::DateTime;
 use hstream_query::engine::{Rows, SqlError};
-use hstream_query::internal::{Cause, ChangeBuffer, scaled};
+use hstream_query::internal::{Cause, ChangeBuffer, scaled, step_limit};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
@@ -28,6 +28,8 @@ pub(crate) const MAX_ROW_BYTES: usize = 8 << 20;
 const STEP_BYTES: usize = 64 << 20;
 /// A step that writes more than this fails, before it exhausts the memory.
 const MAX_STEP_GROWTH: usize = 2 << 30;
+/// The range of that bound for the table itself, whose run then repeats the step in smaller ones. It follows the memory limit.
+const OWN_STEP_GROWTH: (usize, usize) = (2 * MAX_ROW_BYTES, 256 << 20);
 
 type Values<'a> = SmallVec<[Value<'a>; 16]>;
 
@@ -101,7 +103,8 @@ impl Table {
     ) -> Result<ChangeBuffer, SqlError> {
         self.rows.rewrite_outdated(&mut outcome.changes);
         let records = Records::read(batches, None, |place, why| outcome.errors.leave_out(NO_ROW, place, why));
-        let max_bytes = self.held_bytes() + MAX_STEP_GROWTH;
+        let own_growth = (step_limit(usize::MAX) / 2).clamp(OWN_STEP_GROWTH.0, OWN_STEP_GROWTH.1);
+        let max_bytes = self.held_bytes() + if self.is_copy { MAX_STEP_GROWTH } else { own_growth };
         for row in 0..records.len() {
             let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
             let fields = change_fields(&self.plan, &records, row);
@@ -117,9 +120,15 @@ impl Table {
             }
             if self.held_bytes() > max_bytes {
                 let (name, advice) = (&self.plan.name, self.memory_advice());
-                return Err(
-                    Cause::Limit.error(format!("the rows of table {name} take more than 2 GiB: {advice}"))
-                );
+                return Err(match self.is_copy {
+                    true => {
+                        Cause::Limit.error(format!("the rows of table {name} take more than 2 GiB: {advice}"))
+                    }
+                    false => Cause::Memory.error(format!(
+                        "one step enlarges table {name} by more than {} MiB",
+                        own_growth >> 20
+                    )),
+                });
             }
         }
         if batches.is_empty() && self.truncation.is_active() {
