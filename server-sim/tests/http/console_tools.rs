@@ -249,7 +249,8 @@ async fn requests_set_the_defaults_of_statements() {
     assert_eq!(sql(json!({"sql": insert, "params": [1], "wait": true})).await.1, json!([{"row_count": 1}]));
     assert_eq!(sql(json!({"sql": "SELECT 1 / (k - 1) FROM t", "strict": true})).await.0, 400);
     assert_eq!(sql(json!({"sql": "DELETE FROM t RETURNING *"})).await.1, json!([{"k": 1, "price": 1.5}]));
-    let long = "SELECT COUNT(*) FROM GENERATE_SERIES(1, 50000) a, GENERATE_SERIES(1, 50000) b";
+    sql(json!({"sql": "INSERT INTO t (k) SELECT n FROM GENERATE_SERIES(1, 200) n"})).await;
+    let long = "SELECT SUM(a.k + b.k + c.k) FROM t a, t b, t c";
     assert_eq!(sql(json!({"sql": long, "timeout_ms": 1})).await.0, 504);
     node.stop().await;
 }

@@ -110,6 +110,16 @@ export type DeadLetterUsers = {
   hidden: number
 }
 
+export type DeclaredColumn = {
+  name: string
+  data_type: string
+  not_null: boolean
+  /**
+   * Whether it is a part of the primary key.
+   */
+  is_key: boolean
+}
+
 /**
  * Records that were dropped for one reason.
  */
@@ -137,6 +147,18 @@ export type Found = {
    * The position in each shard that has not ended. Empty at the end of the search.
    */
   next: Array<string>
+}
+
+export type Lineage = {
+  /**
+   * The selected resources come first.
+   */
+  resources: Array<Resource>
+  /**
+   * Their number before the list was cut.
+   */
+  total: number
+  is_restricted: boolean
 }
 
 export type LogTail = {
@@ -283,6 +305,7 @@ export type Query = {
    */
   result: string
   is_view: boolean
+  is_table: boolean
   node: number | null
   status: string
   /**
@@ -303,6 +326,7 @@ export type Query = {
    */
   results: number
   dropped: number
+  held_bytes: number
 }
 
 export type QueryDetail = {
@@ -311,7 +335,14 @@ export type QueryDetail = {
   created_ms: number
   read: number
   written: number
-  held_bytes: number
+  /**
+   * The size of its journal and change log in the store.
+   */
+  stored_bytes: number
+  /**
+   * The token whose rights it runs with, if it depends on one.
+   */
+  owner: string | null
   lost: LostRecords
   reasons: Array<DropReason>
   /**
@@ -332,6 +363,7 @@ export type QueryDetail = {
    */
   result: string
   is_view: boolean
+  is_table: boolean
   node: number | null
   status: string
   /**
@@ -352,6 +384,7 @@ export type QueryDetail = {
    */
   results: number
   dropped: number
+  held_bytes: number
 }
 
 /**
@@ -396,6 +429,46 @@ export type RecordDetail = {
 }
 
 export type RecordKind = 'json' | 'text' | 'binary' | 'damaged'
+
+/**
+ * One box of the lineage.
+ */
+export type Resource = {
+  kind: ResourceKind
+  name: string
+  /**
+   * The query that maintains a table or a view.
+   */
+  query: string | null
+  /**
+   * A stream has no status.
+   */
+  status: string | null
+  /**
+   * The reason why it waits, has failed or has incomplete results, or else its first warning.
+   */
+  trouble: string | null
+  records_behind: number
+  /**
+   * Append time of the oldest unread record.
+   */
+  oldest_ms: number | null
+  is_estimate: boolean
+  /**
+   * Records per second appended to a stream.
+   */
+  records_in: number
+  /**
+   * The positions in the list of the resources that it reads.
+   */
+  inputs: Array<number>
+  /**
+   * Whether it also reads a resource that is not in the list.
+   */
+  has_other_inputs: boolean
+}
+
+export type ResourceKind = 'source' | 'stream' | 'table' | 'view' | 'query' | 'sink'
 
 /**
  * The effect of a seek.
@@ -475,6 +548,11 @@ export type StreamDetail = {
   can_write: boolean
   can_manage: boolean
   traffic: Traffic
+  columns: Array<DeclaredColumn>
+  /**
+   * Whether it holds the changes of the table with its name.
+   */
+  is_of_table: boolean
   subscriptions: Array<string>
   /**
    * The queries that read the stream. `None` stands for a push query, or one that the caller may not see.
@@ -650,6 +728,15 @@ export type SubscriptionStatus = {
   held_back: number
   dead_letters: number
   is_estimate: boolean
+}
+
+export type TableDetail = {
+  /**
+   * The query that maintains the table.
+   */
+  query: QueryDetail
+  columns: Array<DeclaredColumn>
+  primary_key: Array<string>
 }
 
 /**

@@ -9,6 +9,7 @@ use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
 use crate::api::response;
 use crate::http::context::HttpContext;
+use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
@@ -77,10 +78,23 @@ async fn run_sql(
     calls: Calls,
     request: Request,
 ) -> Result<Response, Problem> {
-    let Sql { sql, params, warnings, wait, strict, timeout_ms } = statement(request, &context).await?;
-    let (node, memory) = (calls.access()?, context.memory);
+    let sql = statement(request, &context).await?;
+    let timeout = sql.timeout_ms.map(|ms| Duration::from_millis(ms.get().into()));
+    let response = run(&calls, sql, timeout, context.memory);
+    match timeout {
+        Some(limit) => response::within(limit, false, response).await.map_err(status_to_problem)?,
+        None => response.await,
+    }
+}
+
+async fn run(
+    calls: &Calls,
+    Sql { sql, params, warnings, wait, strict, .. }: Sql,
+    timeout: Option<Duration>,
+    memory: ResponseMemory,
+) -> Result<Response, Problem> {
+    let node = calls.access()?;
     let parameters = parameters(params.as_deref())?;
-    let timeout = timeout_ms.map(|ms| Duration::from_millis(ms.get().into()));
     let sql = queries(&node).map_err(error_to_problem)?.with_defaults(&sql, RequestDefaults { strict, wait });
     let statement = Prepared::with_defaults(&node, &sql, parameters).await.map_err(error_to_problem)?;
     if !parameters.is_empty() && !statement.takes_parameters() {
@@ -103,11 +117,7 @@ async fn run_sql(
             Outcome::Reply(reply) => rows::reply(reply, warnings, &memory).await,
         }
     };
-    let respond = if is_read { as_read(&node, respond).boxed() } else { respond.boxed() };
-    match timeout {
-        Some(timeout) => response::within(timeout, false, respond).await.map_err(status_to_problem)?,
-        None => respond.await,
-    }
+    if is_read { as_read(&node, respond).await } else { respond.await }
 }
 
 /// Returns the parameters as text, so that long numbers keep their digits. The text is empty if there are none.
