@@ -15,7 +15,7 @@
 //! | `create_stream`, `create_query` | `CREATE` |
 //! | `columns`, `hold` | `ALTER` |
 //! | `cascade` | `DROP … CASCADE` |
-//! | `refresh` | `REFRESH`, and the option `CASCADE` |
+//! | `refresh`, `view_sinks` | `REFRESH`, and the option `CASCADE` |
 //! | `catalog`, `show_create` | `SHOW` and `DESCRIBE` |
 //! | `fields`, `proposal` | the fields in a sample of a stream, and a declaration for them |
 //! | `view_feeds` | the queries that connectors create in order to read views |
@@ -42,6 +42,7 @@ mod show_create;
 mod table_change;
 mod transfer;
 mod view_feeds;
+mod view_sinks;
 
 pub(crate) use changes::{Changes, follows_streams};
 pub(crate) use outcome::{Outcome, OutcomeKind, Reply};

@@ -2,6 +2,7 @@
 
 use super::cascade::RunStep;
 use super::outcome::Reply;
+use super::view_sinks::ViewSink;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::detached::run_detached;
@@ -23,10 +24,11 @@ pub(super) async fn refresh(node: &Access, kind: Kind, name: String, sql: &str) 
     refreshed.await
 }
 
-/// The queries that a statement refreshes after it has changed their view or table.
+/// The queries and sinks that a statement refreshes after it has changed their view or table.
 pub(super) struct Readers {
     view: String,
     queries: Vec<Arc<Definition>>,
+    sinks: Vec<ViewSink>,
     state: Option<StatePolicy>,
     /// Whether other readers may stay outdated.
     is_partial: bool,
@@ -57,8 +59,22 @@ impl Readers {
             _ => return Ok(None),
         };
         view.check_change(node.caller())?;
-        let queries = queries.readers_in_order(node.caller(), &view).await?;
-        Ok(Some(Readers { view: view.result.name.clone(), queries, state: options.state, is_partial: false }))
+        let mut queries = queries.readers_in_order(node.caller(), &view).await?;
+        let views: Vec<&str> = queries
+            .iter()
+            .chain([&view])
+            .filter(|one| one.is_view)
+            .map(|one| one.result.name.as_str())
+            .collect();
+        let sinks = ViewSink::of(node, &views).await?;
+        queries.retain(|query| sinks.iter().all(|sink| sink.feed != query.id));
+        Ok(Some(Readers {
+            view: view.result.name.clone(),
+            queries,
+            sinks,
+            state: options.state,
+            is_partial: false,
+        }))
     }
 
     /// Returns the views that wider columns need refreshed, also without `CASCADE`.
@@ -72,7 +88,13 @@ impl Readers {
                 format!("a view reads this column of table {table}, and the token may not replace that view");
             return Err(ServerError::new(Class::PermissionDenied, text));
         }
-        Ok(Readers { view: table.to_owned(), queries: views, state: None, is_partial: true })
+        Ok(Readers {
+            view: table.to_owned(),
+            queries: views,
+            sinks: Vec::new(),
+            state: None,
+            is_partial: true,
+        })
     }
 
     /// Refreshes the outdated readers, and adds their warnings to the reply of the statement.
@@ -86,7 +108,7 @@ impl Readers {
         reply.warnings =
             reply.warnings.iter().filter_map(|text| still_true(text)).map(str::to_owned).collect();
         for query in &self.queries {
-            let interrupted = |error| self.interrupted(query, error);
+            let interrupted = |error| self.interrupted(&query.reader_id().to_string(), error);
             if !queries(node)?.is_outdated(&query.id).await.map_err(interrupted)? {
                 continue;
             }
@@ -99,6 +121,10 @@ impl Readers {
             let warnings = warnings.iter().filter_map(|text| still_true(text));
             reply.warnings.extend(warnings.map(|text| format!("{}: {text}", query.reader_id())));
         }
+        for sink in &self.sinks {
+            let interrupted = |error| self.interrupted(&format!("connector {}", sink.name), error);
+            reply.warnings.extend(sink.refresh(node, self.state).await.map_err(interrupted)?);
+        }
         if self.is_partial
             && let Ok(table) = queries(node)?.view(&self.view).await
         {
@@ -108,12 +134,11 @@ impl Readers {
     }
 
     /// The result has no JSON body, because a body tells clients that nothing was applied.
-    fn interrupted(&self, query: &Definition, error: ServerError) -> ServerError {
+    fn interrupted(&self, reader: &str, error: ServerError) -> ServerError {
         let (error, view) = (without_redirect(error), quoted_name(&self.view));
         let text = format!(
-            "{view} has its new definition, but {} and the readers after it keep the previous one; REFRESH VIEW {view} WITH \
+            "{view} has its new definition, but {reader} and the readers after it keep the previous one; REFRESH VIEW {view} WITH \
              (CASCADE = TRUE) continues once this is corrected: {}",
-            query.reader_id(),
             error.detail()
         );
         ServerError::plain(error.code(), text)

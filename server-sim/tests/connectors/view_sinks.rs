@@ -135,6 +135,29 @@ async fn a_sink_deletes_the_row_of_a_key_that_an_update_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cascade_resets_the_sinks_that_replace_their_rows() {
+    let node = IoNode::start().await;
+    for sql in [
+        "CREATE TABLE t (id INT PRIMARY KEY);",
+        "INSERT INTO t VALUES (1);",
+        "CREATE VIEW v AS SELECT * FROM t;",
+    ] {
+        node.sql(sql).await;
+    }
+    sink(&node, "lake", json!({"view": "v", "primary_key": "id"})).await.unwrap();
+    sink(&node, "history", json!({"view": "t", "primary_key": []})).await.unwrap();
+    node.until_delivered("lake", 1).await;
+    let client = Client::builder().url(node.url()).connect().await.unwrap();
+    let reply =
+        client.execute_query("ALTER TABLE t ADD n INT DEFAULT 5 WITH (CASCADE = TRUE);").await.unwrap();
+    assert!(format!("{reply:?}").contains("connector history exports the previous definition"), "{reply:?}");
+    eventually("the sink has the new column", TIMEOUT, async || {
+        node.until_delivered("lake", 1).await.iter().any(|row| row.members.contains_key("n")).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn view_sink_needs_a_keyed_view_and_a_free_stream_name() {
     let node = IoNode::start().await;
     for sql in [

@@ -109,3 +109,20 @@ async fn a_cascade_and_the_cause_of_a_strict_stop_need_their_rights() {
         assert_eq!(status.await.contains("private"), shows_value);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cascade_keeps_the_state_of_readers_that_ignore_a_new_column() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    let setup = [
+        "CREATE TABLE t (id INT PRIMARY KEY, n INT);",
+        "INSERT INTO t VALUES (1, 3);",
+        "CREATE STREAM s (id INT);",
+        "CREATE VIEW total AS SELECT SUM(n) AS n FROM s JOIN t ON s.id = t.id;",
+        "INSERT INTO s VALUES (1);",
+    ];
+    run(&client, &setup).await;
+    assert_eq!(read(&client, "total").await.unwrap(), json!([{"n": 3}]));
+    run(&client, &["ALTER TABLE t ADD m INT WITH (CASCADE = TRUE);"]).await;
+    assert_eq!(read(&client, "total").await.unwrap(), json!([{"n": 3}]));
+}

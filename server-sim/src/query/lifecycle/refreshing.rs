@@ -93,22 +93,21 @@ impl Queries {
         Ok(readers)
     }
 
-    /// Whether a query has an earlier definition of a view or a table. Reflects all earlier writes of any node.
+    /// Whether the results of a query depend on an earlier definition of a view or a table. Reflects all earlier writes of any node.
     ///
     /// # Errors
     /// Store errors.
     pub(crate) async fn is_outdated(&self, id: &str) -> Result<bool> {
         self.context.catalog.catch_up().await?;
-        let query = self.manager.definition(id);
+        let Some(query) = self.manager.definition(id) else { return Ok(false) };
         let differs = |copy: &ViewCopy| {
-            let is_altered = self
-                .context
-                .catalog
-                .read()
-                .view(&copy.name)
-                .is_some_and(|now| now.is_table && now.sql != copy.sql);
-            is_altered || self.context.change_of(copy).is_some()
+            let current = self.context.catalog.read().view(&copy.name).cloned();
+            match current.filter(|now| now.is_table && now.sql != copy.sql) {
+                // A refresh would cost such a query its state, and gain nothing.
+                Some(altered) => !self.context.is_unaffected(&query, copy, &altered),
+                None => self.context.change_of(copy).is_some(),
+            }
         };
-        Ok(query.is_some_and(|query| query.copies().any(differs)))
+        Ok(query.copies().any(differs))
     }
 }
