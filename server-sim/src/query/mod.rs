@@ -36,7 +36,7 @@ pub(crate) use reads::scan_views::{ScanView, ViewPages};
 pub(crate) use reads::tables::PinnedRows;
 pub(crate) use reads::transient::Transient;
 pub(crate) use reads::warnings;
-pub(crate) use reads::warnings::is_own_failure;
+pub(crate) use reads::warnings::{is_own_failure, is_stale_source};
 pub(crate) use running::context::QueryContext;
 pub(crate) use running::manager::{Queries, QueryDetails};
 pub(crate) use running::paused_start::pause_at_start;

@@ -4,11 +4,11 @@ use super::select::{ReadOrigin, Selection, Streams};
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{SqlText, is_own_failure};
+use crate::query::{SqlText, is_own_failure, is_stale_source};
 use crate::routing::call::Call;
 use bytes::Bytes;
 use hstream_query::engine::{Command, Statement};
-use hstream_query::internal::{Holder, StateMemory, StatementRead, TableStatement, step_limit};
+use hstream_query::internal::{Holder, StateMemory, StatementRead, TableStatement, Verb, step_limit};
 
 /// Maximum size of the rows that one statement reads from other sources.
 const MAX_BYTES: usize = 256 << 20;
@@ -27,13 +27,18 @@ pub(super) struct Inputs {
 pub(super) async fn read_inputs(node: &Access, statement: &TableStatement) -> Result<Inputs> {
     let mut inputs = Inputs::default();
     for read in &statement.reads {
-        Box::pin(inputs.add(node, read)).await?;
+        Box::pin(inputs.add(node, statement.verb, read)).await?;
     }
     Ok(inputs)
 }
 
 impl Inputs {
-    async fn add(&mut self, node: &Access, StatementRead { sql, parameters }: &StatementRead) -> Result<()> {
+    async fn add(
+        &mut self,
+        node: &Access,
+        verb: Verb,
+        StatementRead { sql, parameters }: &StatementRead,
+    ) -> Result<()> {
         let text = SqlText { parameters, ..SqlText::new(sql, None) };
         let (Command::Statement(Statement::Select { query, .. }), context) =
             queries(node)?.parse_text(node.caller(), text).await?
@@ -48,6 +53,12 @@ impl Inputs {
         loop {
             if let Some(failure) = page.warnings.iter().find(|warning| is_own_failure(warning)) {
                 return Err(not_applied(Class::InvalidQuerySql, &failure.message));
+            }
+            // `NOT IN` would otherwise delete rows that have a match. An `INSERT` may copy the rows out of a stopped table.
+            if let Some(stale) =
+                page.warnings.iter().find(|warning| verb != Verb::Insert && is_stale_source(warning))
+            {
+                return Err(not_applied(Class::TableNotRunning, &stale.message));
             }
             self.grow(page.rows.iter().map(|row| size_of::<Bytes>() + row.len()).sum()).await?;
             self.warnings.extend(page.warnings.into_iter().map(|warning| warning.message));

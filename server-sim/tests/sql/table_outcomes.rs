@@ -18,8 +18,12 @@ async fn an_outcome_needs_a_running_table_and_its_details_need_the_right_to_read
     run(&admin, &["CREATE TABLE t (id INT PRIMARY KEY, n INT)", "INSERT INTO t VALUES (1, 10)"]).await;
     let (counted, returned) = ("UPDATE t SET n = n + 1", "UPDATE t SET n = n + 1 RETURNING n");
     assert_eq!(rows(&admin, counted).await, json!([{"row_count": 1}]));
-    assert_eq!(rows(&writer, counted).await, json!([]));
-    for sql in [returned, "DELETE FROM t WHERE n = (SELECT MAX(n) FROM t)", "TRUNCATE other"] {
+    assert_eq!(
+        rows(&writer, &format!("{counted} WHERE id = 1 AND n > 0 WITH (WAIT = TRUE)")).await,
+        json!([])
+    );
+    let (by_key, search) = ("DELETE FROM t WHERE id = 1 RETURNING n", "DELETE FROM t WHERE id = 2 OR n > 5");
+    for sql in [counted, by_key, search, "DELETE FROM t WHERE n = (SELECT MAX(n) FROM t)", "TRUNCATE other"] {
         assert_eq!(
             writer.execute_query(sql).await.expect_err(sql).kind(),
             ErrorKind::PermissionDenied,
@@ -38,6 +42,10 @@ async fn an_outcome_needs_a_running_table_and_its_details_need_the_right_to_read
     assert!(error.kind() == ErrorKind::FailedPrecondition && !error.may_have_been_applied(), "{error}");
     let stored = rows(&admin, "UPDATE t SET n = n * 2 WHERE id = 1").await.to_string();
     assert!(stored.contains("table t is paused"), "{stored}");
+    run(&admin, &["CREATE TABLE copied (id INT PRIMARY KEY)", "INSERT INTO copied (id) SELECT id FROM t"])
+        .await;
+    let stale = refusal(&admin, "DELETE FROM copied WHERE id NOT IN (SELECT id FROM t)").await;
+    assert!(stale.contains("not applied, because table t is paused"), "{stale}");
     run(&admin, &["RESUME QUERY t"]).await;
     assert_eq!(rows(&admin, returned).await, json!([{"n": 27}]));
 }

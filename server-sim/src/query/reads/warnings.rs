@@ -45,6 +45,11 @@ pub(crate) fn is_own_failure(warning: &QueryWarning) -> bool {
         .any(|start| warning.message.starts_with(start))
 }
 
+/// Whether a warning says that a view or a table may not have applied all earlier writes.
+pub(crate) fn is_stale_source(warning: &QueryWarning) -> bool {
+    ["paused", "terminated", "aborted", "stalled", "waiting", "full"].contains(&warning.reason.as_str())
+}
+
 /// Like [`dropped_rows`] for a view or a table, without the rows whose warning was cleared.
 fn uncleared_rows(view: &Definition, reason: &str, rows: u64, last_error: &str) -> Option<QueryWarning> {
     let rows = match view.cleared_rows.get(reason) {

@@ -38,6 +38,12 @@ pub(crate) fn assignment_cast(types: Types, column: &DeclaredColumn, is_strict: 
     ColumnType::of_types(Types::of(to.scalar.kind())).filter(|_| is_cast)
 }
 
+/// Whether an expression can give objects or arrays that [`assign`] casts for this column.
+pub(crate) fn may_cast_document(types: Types, column: &DeclaredColumn) -> bool {
+    types.iter().any(|kind| kind == Type::Json)
+        && column.data_type.is_some_and(|to| needs_cast(Type::Json, to))
+}
+
 /// Converts an assigned value to the type of its column. NULL stays, also for a `NOT NULL` column.
 ///
 /// # Errors

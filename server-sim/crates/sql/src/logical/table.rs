@@ -3,7 +3,7 @@
 use crate::expressions::Expression;
 use crate::state::state_codec;
 use crate::values::declared::DeclaredColumn;
-use crate::values::{Value, change, record};
+use crate::values::{Types, Value, change, record};
 use chrono::{DateTime, Utc};
 use hstream_query::internal::Schema;
 use std::sync::Arc;
@@ -48,6 +48,11 @@ impl TableColumn {
 }
 
 impl TablePlan {
+    /// The index and the types of each column of the primary key.
+    pub(crate) fn typed_key(&self) -> Vec<(usize, Types)> {
+        self.key.iter().map(|column| (*column, self.columns[*column].declared.types())).collect()
+    }
+
     /// The columns that rows hold, with their indexes.
     pub(crate) fn kept(&self) -> impl Iterator<Item = (usize, &TableColumn)> {
         self.columns.iter().enumerate().filter(|(_, column)| column.is_kept)

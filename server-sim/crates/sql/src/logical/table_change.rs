@@ -1,5 +1,7 @@
 //! The logical plan of a statement that the owner of a table evaluates.
 
+use super::key_ranges::prefixes;
+use super::table::TablePlan;
 use crate::expressions::Expression;
 use crate::values::Value;
 use hstream_query::engine::{Context, Query};
@@ -59,6 +61,19 @@ pub(crate) struct Selection {
 }
 
 impl ChangePlan {
+    /// Whether it computes with rows whose keys it does not give. Its success or failure could then reveal any key and value.
+    pub(crate) fn searches(&self, table: &TablePlan) -> bool {
+        let (condition, assignments) = match &self.action {
+            ChangeAction::Update(Matches::Where(condition), assignments) => (condition, &assignments[..]),
+            ChangeAction::Delete(Matches::Where(condition)) => (condition, &[][..]),
+            _ => return self.selection().is_some_and(|selection| selection.target.is_some()),
+        };
+        let gives_keys =
+            |condition: &Expression| prefixes(condition, &table.typed_key()).0 == table.key.len();
+        let mut expressions = condition.iter().chain(assignments.iter().map(|(_, value)| value));
+        !condition.as_ref().is_some_and(gives_keys) && expressions.any(|value| !value.columns().is_empty())
+    }
+
     pub(crate) fn selection(&self) -> Option<&Selection> {
         match &self.action {
             ChangeAction::Insert(NewRows::Selected(selection, _), _)

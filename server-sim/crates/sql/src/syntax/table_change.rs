@@ -75,6 +75,8 @@ pub(crate) enum Piece {
     Text(String),
     /// The name or the alias of the table, with the dot after it.
     Qualifier(String),
+    /// A qualifier that begins with `public.`. If the table has a column of that name, it is a path into that column instead.
+    SchemaQualifier(String),
     /// What may be a parameter, such as `$1` or `:name`. A `?` has its number.
     Parameter(String),
     /// `EXCLUDED.column`.
@@ -166,12 +168,33 @@ impl Cursor<'_> {
 
     fn update_action(&mut self, names: &[String], has_excluded: bool) -> Result<Action, SqlError> {
         self.expect("SET")?;
-        let assignments = self.list(|cursor| {
-            let column = cursor.column_name()?;
-            cursor.expect("=")?;
-            Ok((column, cursor.row_text(names, has_excluded)?))
-        })?;
-        self.action(assignments, "FROM", names, has_excluded)
+        let assignments = self.list(|cursor| cursor.set_item(names, has_excluded))?;
+        self.action(assignments.into_iter().flatten().collect(), "FROM", names, has_excluded)
+    }
+
+    /// Parses `a = x` or `(a, b) = [ROW] (x, y)`.
+    fn set_item(
+        &mut self,
+        names: &[String],
+        has_excluded: bool,
+    ) -> Result<Vec<(ColumnName, RowText)>, SqlError> {
+        if *self.peek(0) != Token::LParen {
+            let column = self.column_name()?;
+            self.expect("=")?;
+            return Ok(vec![(column, self.row_text(names, has_excluded)?)]);
+        }
+        let columns = self.parenthesised(Self::column_name)?;
+        self.expect("=")?;
+        self.take_words(&["ROW"]);
+        if is_any_word(self.peek(1), &["SELECT", "WITH"]) {
+            return Err(self.refused("a subquery cannot set a list of columns: use UPDATE … FROM"));
+        }
+        let (at, values) = (self.at(), self.parenthesised(|cursor| cursor.row_text(names, has_excluded))?);
+        if values.len() != columns.len() {
+            let message = format!("there are {} columns and {} values", columns.len(), values.len());
+            return Err(self.refused_at(at, &message));
+        }
+        Ok(columns.into_iter().zip(values).collect())
     }
 
     /// Parses the further tables, which follow the word `from`, and the condition.
@@ -244,8 +267,9 @@ impl Cursor<'_> {
                 Token::Word(word)
                     if is_qualifier && names.iter().any(|name| name.eq_ignore_ascii_case(&word.value)) =>
                 {
+                    let piece = if self.at() > at { Piece::SchemaQualifier } else { Piece::Qualifier };
                     self.skip(2);
-                    Piece::Qualifier(source.text(&(at..self.at())).to_owned())
+                    piece(source.text(&(at..self.at())).to_owned())
                 }
                 _ => {
                     self.skip(1);

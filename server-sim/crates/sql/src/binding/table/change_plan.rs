@@ -59,7 +59,7 @@ impl Binder<'_> {
             definition: definition.to_owned(),
             verb,
             returning: names,
-            reads_table: plan.selection().is_some_and(|selection| selection.target.is_some()),
+            reads_table: plan.searches(scope.table),
             reads: Vec::new(),
             bound: Arc::new(plan),
         }))
@@ -161,7 +161,8 @@ impl Binder<'_> {
                 values.push(Expression::Constant(self.column_value(scope, at, column, None)?));
                 continue;
             };
-            values.push(match (blocks.root.select.items.get(position), column.declared.data_type) {
+            let mut items = blocks.root.select.items.iter().filter(|item| !matches!(item, Item::Key(_)));
+            values.push(match (items.nth(position), column.declared.data_type) {
                 // A string literal takes the type of its column.
                 (Some(Item::Field(_, Expression::Constant(literal @ Value::Text(text)))), Some(to))
                     if self.result[position].types.declared().is_none() =>

@@ -5,7 +5,7 @@ use crate::binding::bound::Bound;
 use crate::binding::json_operands::malformed_literal;
 use crate::binding::scope::Binder;
 use crate::expressions::Expression;
-use crate::logical::assignment::{assign, assignment_cast};
+use crate::logical::assignment::{assign, assignment_cast, may_cast_document};
 use crate::logical::table::{TableColumn, TablePlan};
 use crate::syntax::ast::Located;
 use crate::syntax::columns::ColumnName;
@@ -19,7 +19,7 @@ use sqlparser::ast::Expr;
 use std::collections::BTreeMap;
 
 /// The parameters of some expressions, as JSON by their names.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Parameters {
     values: BTreeMap<String, String>,
     wall_clock: BTreeMap<String, String>,
@@ -224,6 +224,17 @@ impl Binder<'_> {
                 stored.parameters,
             ),
             None if read.is_empty() => Ok(stored),
+            // A cast of the other values would change them: `true` would become `TRUE`.
+            None if !scope.has_outcome && may_cast_document(stored.types, declared) => {
+                let value = &stored.text;
+                let cast = format!(
+                    "CASE WHEN JSONB_TYPEOF({value}) IN ('object', 'array') THEN CAST({value} AS TEXT) ELSE {value} END"
+                );
+                // An expression at the limit of its size stays valid.
+                Ok(self
+                    .bound_text(scope, Clause::Set, text.at, cast, stored.parameters.clone())
+                    .unwrap_or(stored))
+            }
             None => declared
                 .check_assignment(stored.types)
                 .map(|()| stored)
@@ -290,7 +301,12 @@ impl Binder<'_> {
         for piece in &written.pieces {
             match piece {
                 Piece::Text(piece) => text.push_str(piece),
-                Piece::Qualifier(piece) => text.push_str(if scope.is_qualified { piece } else { "" }),
+                Piece::SchemaQualifier(piece) if table.schema.position("public", false).is_some() => {
+                    text.push_str(piece)
+                }
+                Piece::Qualifier(piece) | Piece::SchemaQualifier(piece) => {
+                    text.push_str(if scope.is_qualified { piece } else { "" })
+                }
                 Piece::Parameter(placeholder) => {
                     text.push_str(placeholder);
                     if self.parameters.get(placeholder).is_none() {

@@ -85,12 +85,7 @@ impl<'a> Evaluation<'a> {
                 );
             }
         };
-        let key: Vec<_> = self
-            .table
-            .key
-            .iter()
-            .map(|column| (*column, self.table.columns[*column].declared.types()))
-            .collect();
+        let key = self.table.typed_key();
         let ranges = condition.map_or_else(|| vec![KeyRange::ALL], |condition| key_ranges(condition, &key));
         for (row, count) in ranges.iter().flat_map(|range| self.rows.range(range)).zip(1_usize..) {
             if count.is_multiple_of(TIMED_ROWS) {

@@ -76,6 +76,7 @@ fn statements_return_the_counts_and_rows_of_postgresql() {
         ("INSERT INTO t VALUES (1, 1), (2, 104.5), (1, 100) RETURNING n", "3: 1: 105: 100"),
         ("UPDATE t SET n = n * 1.1 RETURNING t.*", "2: 1 110 NULL: 2 116 NULL"),
         ("UPDATE t SET n = n WHERE id >= 2", "1"),
+        ("UPDATE t SET (note, n) = (n + 1, t.n) WHERE id = 1 RETURNING *", "1: 1 110 111"),
         ("UPDATE t SET n = NULL WHERE id = 1 AND n < 0", "0"),
         ("INSERT INTO t VALUES (2), (3), (3) ON CONFLICT DO NOTHING", "1"),
         (
@@ -92,6 +93,7 @@ fn statements_return_the_counts_and_rows_of_postgresql() {
         ("DELETE FROM t WHERE n > (SELECT AVG(n) FROM t)", "2"),
         ("DELETE FROM t USING t o WHERE o.n = t.id - 11 RETURNING 1", "2: 1: 1"),
         ("DELETE FROM public.t WHERE public.t.n > 0 RETURNING id, n", "1: 4 7"),
+        ("INSERT INTO t SELECT '9' AS @key, id, '8' FROM t RETURNING id, n", "1: 3 8"),
         ("TRUNCATE TABLE t", "1"),
     ] {
         assert_eq!(owner.execute(statement, &LIMITS), expected, "{statement}");
@@ -168,6 +170,17 @@ fn only_statements_that_no_released_record_expresses_go_to_the_owner() {
     assert!(stored[0].starts_with("wrong type: column n"), "{stored:?}");
     table.run("UPDATE t SET n = n * 1.1, day = at, at = NULL WHERE id = 1", "");
     assert_eq!(table.rows(), "1 116 2026-03-01 NULL NULL");
+}
+
+#[test]
+fn a_record_assigns_any_json_value_to_text() {
+    // The path begins like a name with a schema.
+    let mut table = Running::new("CREATE TABLE t (id INT PRIMARY KEY, note TEXT, public JSONB)");
+    for (json, text) in [(r#"{"a":1}"#, r#"{"a":1}"#), ("[1]", "[1]"), ("true", "true"), (r#""x""#, "x")] {
+        table.run(&format!(r#"INSERT INTO t VALUES (1, NULL, '{{"t": {{"id": {json}}}}}')"#), "");
+        table.run("UPDATE t SET note = public.t.id, public = NULL WHERE id = 1", "");
+        assert_eq!(table.rows(), format!("1 {text} NULL"));
+    }
 }
 
 #[test]
