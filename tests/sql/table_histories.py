@@ -111,6 +111,9 @@ class History:
         calls = [call for writer in writers for call in writer.result()]
         if self.troubles and not may_fail:
             raise Violation(f"{fault.__name__}: {self.troubles[0]}")
+        abandoned = [trouble for trouble in self.troubles if "may have been applied" in trouble]
+        if abandoned and fault == self.move_table:
+            raise Violation(f"move_table: {abandoned[0]}")
         calls += [self.settled(operations.read_view(name)) for name in VIEWS]
         calls.append(self.settled(operations.read(*VIEWS["whole"])))
         if not serial_order.exists(self.state, calls):

@@ -36,6 +36,7 @@ use crate::listener::Advertised;
 use crate::net::Net;
 use crate::node_state::context::{GuardedResources, NodeContext};
 use crate::node_state::resources::Resources;
+use crate::node_state::running_statements::RunningStatements;
 use crate::query::{Queries, QueryContext, QueryReaders, Scans};
 use crate::reader::PolledReaders;
 use crate::routing::table_rows::ClusterTables;
@@ -318,6 +319,7 @@ impl Node {
             deliveries: Budget::new(config.limits.response_memory, config.limits.stall),
             snapshots: Budget::new(config.limits.response_memory, config.limits.stall),
             scans: Scans::new(&config.limits),
+            statements: RunningStatements::default(),
             stop: client_server.stop.clone(),
             config,
         });
@@ -393,7 +395,7 @@ impl Node {
         self.context.bootstrap.drain();
         // Drain while consumers are still attached, so that each is told to move once another node can serve
         // it.
-        self.context.ownership.drain(timeout / 2).await;
+        tokio::join!(self.context.statements.drain(timeout / 2), self.context.ownership.drain(timeout / 2));
         self.context.stop.cancel();
         // Connectors and queries flush while the consumers end, and must finish before the store is closed.
         let max_wait = deadline.saturating_duration_since(Instant::now()) * 3 / 4;

@@ -2,6 +2,7 @@
 
 use super::config::NodeConfig;
 use super::resources::Resources;
+use super::running_statements::RunningStatements;
 use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::gossip::GossipMeter;
 use crate::cluster::ownership::Ownership;
@@ -65,6 +66,7 @@ pub struct NodeContext {
     pub(crate) snapshots: Arc<Budget>,
     /// The state of `SELECT` statements over stored records.
     pub(crate) scans: Scans,
+    pub(crate) statements: RunningStatements,
     /// Cancelled when the node stops, which ends long calls.
     pub(crate) stop: CancellationToken,
 }

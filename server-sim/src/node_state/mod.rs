@@ -9,3 +9,4 @@ mod included;
 pub(crate) mod named_producer;
 pub(crate) mod problems;
 pub(crate) mod resources;
+pub(crate) mod running_statements;

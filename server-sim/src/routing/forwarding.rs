@@ -12,13 +12,15 @@ use crate::cluster::ownership::Kind;
 use crate::error::{Class, ServerError};
 use crate::limits::charge_response;
 use crate::node_state::access::Access;
+use futures::TryFutureExt as _;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;
 use hstreamdb_proto::metadata::{NODE_ID, OWNER_UNREACHABLE};
 use prost::Message;
+use std::error::Error as _;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, ConnectError, Request, Response, Status};
 
 /// A forwarded response above this size counts towards the node's response memory.
 const MAX_UNCHARGED_BYTES: usize = 16 * 1024;
@@ -77,7 +79,20 @@ pub(super) async fn forward<Q, R, F: Future<Output = Outcome<R>>>(
     send: impl FnOnce(Channel, Request<Q>) -> F,
 ) -> Outcome<R> {
     let peer = Peer::responding(node, to.node, to.role.clause()).await.map_err(|why| to.role.unsent(&why))?;
-    peer.on_channel(origin, message, send).await
+    if node.stop.is_cancelled() {
+        let text = "the server is stopping; nothing was changed, retry on another node or later";
+        return Err(status(ServerError::new(Class::ServerNotAvailable, text)));
+    }
+    // The other node can shut down between the probe and the call.
+    let unless_unsent = |failure: Status| match is_connect_failure(&failure) {
+        true => to.role.unsent(&peer.unreachable_reason(failure.message())),
+        false => failure,
+    };
+    peer.on_channel(origin, message, |channel, request| send(channel, request).map_err(unless_unsent)).await
+}
+
+fn is_connect_failure(failure: &Status) -> bool {
+    std::iter::successors(failure.source(), |&cause| cause.source()).any(|cause| cause.is::<ConnectError>())
 }
 
 /// A copy of a call that only the owner of a resource can serve.

@@ -2,7 +2,7 @@
 
 use super::forwarded_identity::attach_identity;
 use super::origin::Origin;
-use crate::cluster::{Member, Members, NodeId};
+use crate::cluster::{Member, MemberState, Members, NodeId};
 use crate::error::ServerError;
 use crate::node_state::access::Access;
 use hstream_streams::status::status;
@@ -12,7 +12,7 @@ use hstreamdb_proto::internal::node_client::NodeClient;
 use std::error::Error as _;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::client::Grpc;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
@@ -20,6 +20,8 @@ use tonic::{Code, Request, Status};
 
 /// Maximum wait for the liveness probe that precedes a forwarded call.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum further wait for a node that has left. That news can overtake its last responses.
+const LEAVE_GRACE: Duration = Duration::from_secs(1);
 
 /// A node, with the generation and address that it had when the call was forwarded.
 #[derive(Clone)]
@@ -104,7 +106,18 @@ impl Peer {
         let channel = self.channel().map_err(unavailable)?;
         let unknown =
             |why| unavailable(format!("{why}; the call was sent to that node and may have been applied"));
-        self.response_or_loss(call(channel, self.request(origin, message)?)).await.map_err(unknown)?
+        let lost = async {
+            let why = self.lost().await;
+            if self.has_left() {
+                sleep(LEAVE_GRACE).await;
+            }
+            why
+        };
+        self.response_or_loss(call(channel, self.request(origin, message)?), lost).await.map_err(unknown)?
+    }
+
+    fn has_left(&self) -> bool {
+        self.node.members().get(self.id).is_some_and(|member| member.state == MemberState::Left)
     }
 
     fn request<T>(&self, origin: &Origin, message: T) -> Result<Request<T>, Status> {
@@ -121,19 +134,20 @@ impl Peer {
         &self,
         response: impl Future<Output = Result<R, Status>>,
     ) -> Result<R, Status> {
-        self.response_or_loss(response).await.map_err(unavailable)?
+        self.response_or_loss(response, self.lost()).await.map_err(unavailable)?
     }
 
     /// Returns the peer's own response, or the reason why none will come.
     async fn response_or_loss<R>(
         &self,
         response: impl Future<Output = Result<R, Status>>,
+        lost: impl Future<Output = String>,
     ) -> Result<Result<R, Status>, String> {
         tokio::select! {
             response = response => {
                 response.as_ref().err().and_then(|status| self.transport_failure(status)).map_or(Ok(response), Err)
             }
-            why = self.lost() => Err(why),
+            why = lost => Err(why),
         }
     }
 

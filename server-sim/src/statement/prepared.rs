@@ -105,7 +105,9 @@ impl Prepared {
                 "this kind of statement takes no parameters",
             ));
         }
+        let has_reply = self.kind() == OutcomeKind::Reply;
         let Prepared { node, sql, namespace, command, context, .. } = self;
+        let _running = has_reply.then(|| node.statements.track());
         let change = audit::change(&node, &command, &sql);
         let (has_entry, mut entry) = (change.is_some(), Entry::begin(&node, change));
         let read = ReadOrigin::new(call, options.read_deadline);

@@ -45,7 +45,7 @@ pub(super) async fn run(
     }
 }
 
-/// Returns `None` if the statement was bound with an outdated definition of its table.
+/// Returns `None` if the statement was bound with an outdated definition of its table, or if this node has begun to stop.
 async fn attempt(
     node: &Access,
     call: &Call,
@@ -60,6 +60,10 @@ async fn attempt(
         checked => checked.is_ok(),
     };
     let Some(table) = queries.table_of_stream(&statement.table) else { return Ok(None) };
+    let draining = &node.statements.draining;
+    if draining.is_cancelled() {
+        return Err(stopping(call));
+    }
     let owner = call.other_owner(node, Kind::Query, &table.id).await.map_err(not_begun)?;
     queries.check_outcomes(&table, owner.map(|owner| owner.node))?;
     if let Some(owner) = owner {
@@ -68,11 +72,12 @@ async fn attempt(
         return call.forward(node, owner, EXECUTE, request).await.map(Reply::from_response).map(Some);
     }
     let (columns, reads_begun) = (statement.returning.clone(), Instant::now());
-    let mut read = read_inputs(node, &statement).await.map_err(not_begun)?;
+    let read = draining.run_until_cancelled(read_inputs(node, &statement)).await;
+    let mut read = read.ok_or_else(|| stopping(call))?.map_err(not_begun)?;
     let inputs = std::mem::take(&mut read.rows);
     let request = StatementRequest { statement, inputs, shows_values };
     let warning = queries.backlog_warning(&table);
-    let applied = queries.change_table(&table, request, deadline + reads_begun.elapsed()).await?;
+    let applied = queries.change_table(&table, request, deadline + reads_begun.elapsed(), draining).await?;
     Ok(applied.map(|Applied { row_count, rows, is_truncation }| {
         entry.add("rows", row_count);
         Reply::applied(shows_values.then_some(row_count), columns.map(|columns| Returned { columns, rows }))
@@ -87,6 +92,15 @@ async fn parse_again(node: &Access, text: SqlText<'_>) -> Result<TableStatement>
         (Command::ChangeTable(statement), _) => Ok(statement),
         _ => Err(table_changed()),
     }
+}
+
+/// A forwarding node then looks for the next owner, and a client calls another node.
+fn stopping(call: &Call) -> ServerError {
+    let class = if call.is_forwarded { Class::WrongServer } else { Class::ServerNotAvailable };
+    ServerError::new(
+        class,
+        "the statement was not applied, because the server is stopping; retry on another node or later",
+    )
 }
 
 fn table_changed() -> ServerError {

@@ -1,11 +1,12 @@
 //! Tests of declared columns and tables across the nodes of a cluster.
 
-use crate::support::{DEADLINE, Wire, cluster, wires};
+use crate::support::{DEADLINE, Wire, cluster, steady_cluster, wires};
 use hstream_testkit::eventually;
 use hstreamdb::plain_row;
 use hstreamdb_proto::api::CommandQuery;
 use hstreamdb_proto::structure::Object;
 use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// Runs a statement, and returns the rows of a `SELECT`.
 async fn rows(node: &Wire, sql: &str) -> Result<Value, String> {
@@ -73,5 +74,49 @@ async fn the_losers_of_a_concurrent_create_learn_that_the_name_exists() {
     }
     rows(&nodes[1], "INSERT INTO a VALUES (1);").await.unwrap();
     assert_eq!(rows(&nodes[2], "SELECT id FROM a").await, Ok(json!([{"id": 1}])));
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_graceful_stop_leaves_no_outcome_unknown() {
+    const WRITERS: usize = 9;
+    let cluster = steady_cluster(3).await;
+    let nodes = wires(&cluster).await;
+    for sql in [
+        "CREATE TABLE IF NOT EXISTS t (id INT PRIMARY KEY, n INT);",
+        "INSERT INTO t VALUES (1, 0) WITH (WAIT = TRUE);",
+    ] {
+        for node in &nodes {
+            eventually("all nodes have published their release", DEADLINE, async || {
+                rows(node, sql).await.ok()
+            })
+            .await;
+        }
+    }
+    let (applied, is_over) = (&AtomicU64::new(0), &AtomicBool::new(false));
+    let writers = nodes.iter().cycle().take(WRITERS).map(|node| async move {
+        while !is_over.load(Relaxed) {
+            if let Err(error) = rows(node, "UPDATE t SET n = n + 1;").await {
+                assert!(!error.contains("may have been applied"), "{error}");
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            } else {
+                applied.fetch_add(1, Relaxed);
+            }
+        }
+    });
+    let stops = async {
+        // The first node owns the table, and the second forwards to it.
+        for node in [2, 1] {
+            let goal = applied.load(Relaxed) + WRITERS as u64;
+            eventually("statements are applied", DEADLINE, async || {
+                (applied.load(Relaxed) > goal).then_some(())
+            })
+            .await;
+            cluster.stop(node).await.unwrap();
+        }
+        is_over.store(true, Relaxed);
+    };
+    tokio::join!(futures::future::join_all(writers), stops);
+    assert_eq!(rows(&nodes[2], "SELECT n FROM t").await, Ok(json!([{"n": applied.load(Relaxed)}])));
     cluster.shutdown().await;
 }

@@ -65,6 +65,8 @@ async fn a_change_log_begins_with_the_first_follower_and_is_trimmed_behind_it() 
     assert_eq!(log_bytes().await, 0);
     run(&admin, &["CREATE VIEW v AS SELECT COUNT(*) AS n FROM t", "PAUSE QUERY v", &insert(2)]).await;
     assert!(log_bytes().await > ROW_BYTES);
+    let stale = refusal(&admin, "DELETE FROM t WHERE id NOT IN (SELECT n FROM v)").await;
+    assert!(stale.contains("view v is paused"), "{stale}");
     run(&admin, &["RESUME QUERY v"]).await;
     assert_eq!(read(&admin, "v").await.unwrap(), json!([{"n": 2}]));
     eventually("the log is trimmed", TIMEOUT, async || (log_bytes().await < ROW_BYTES).then_some(())).await;

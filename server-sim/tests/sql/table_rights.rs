@@ -124,6 +124,7 @@ async fn a_table_keeps_its_rows_when_another_token_takes_it_over() {
     let setup =
         ["CREATE STREAM s;", "CREATE TABLE t (id INT PRIMARY KEY) FROM s;", "INSERT INTO s (id) VALUES (1);"];
     run(&ann, &setup).await;
+    run(&ann, &["CREATE VIEW v AS SELECT COUNT(*) AS n FROM s;"]).await;
     assert!(answer(&admin, "DESCRIBE t;").await.contains(r#""owner":"ann""#));
     expect_denied(&ann, "ALTER TABLE t OWNER TO bob;", "needs the right").await;
     expect_denied(&admin, "ALTER TABLE t OWNER TO weak;", "weak may not read s").await;
@@ -132,6 +133,7 @@ async fn a_table_keeps_its_rows_when_another_token_takes_it_over() {
     expect_refusal(&admin, "ALTER TABLE t OWNER TO missing;", "no token named missing").await;
     server.set_tokens(others);
     eventually("the table has stopped", TIMEOUT, async || read(&admin, "t").await.err()).await;
+    expect_refusal(&admin, "SELECT * FROM v;", "view v has stopped: it runs with the rights of ann").await;
     assert_eq!(answer(&admin, "ALTER TABLE t OWNER TO bob;").await, r#"[{"owner":"bob"}]"#);
     assert_eq!(read(&admin, "t").await.unwrap(), json!([{"id": 1}]));
     assert_eq!(answer(&admin, "ALTER QUERY t OWNER TO CURRENT_USER;").await, r#"[{"owner":null}]"#);

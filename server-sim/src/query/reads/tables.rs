@@ -51,7 +51,7 @@ impl Queries {
     pub async fn pin_tables(&self, tables: &[Arc<Definition>]) -> Option<Vec<PinnedRows>> {
         let mut all = Vec::with_capacity(tables.len());
         for table in tables {
-            self.check_table_may_run(table).ok()?;
+            self.check_may_run(table).ok()?;
             self.stopped_state(table).await.ok().filter(Option::is_none)?;
             all.push((table, self.published(table, None).await.ok()??));
         }

@@ -108,7 +108,7 @@ impl Queries {
                 let rows = match self.stopped_state(&definition).await? {
                     Some(state) => self.read_stopped(&definition, state, read).await?,
                     None => {
-                        self.check_table_may_run(&definition)?;
+                        self.check_may_run(&definition)?;
                         tokio::select! {
                             biased;
                             rows = self.read_running(&definition, read) => rows?,
@@ -143,16 +143,10 @@ impl Queries {
         *self.view_reads.lock().entry(view.id.clone()).or_default() += 1;
     }
 
-    /// Refuses a table whose token has lost a right. Its readers need other rights, so they would wait for it in vain.
-    pub(super) fn check_table_may_run(&self, view: &Definition) -> Result<()> {
-        if !view.is_table {
-            return Ok(());
-        }
+    /// Refuses a view or a table whose token has lost a right. Its readers would wait for it in vain.
+    pub(super) fn check_may_run(&self, view: &Definition) -> Result<()> {
         view.check_maker(&self.context.tokens).map_err(|why| {
-            ServerError::plain(
-                Code::FailedPrecondition,
-                format!("table {} has stopped: {why}", view.result.name),
-            )
+            ServerError::plain(Code::FailedPrecondition, format!("{} has stopped: {why}", view.reader_id()))
         })
     }
 

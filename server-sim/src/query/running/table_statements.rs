@@ -14,13 +14,14 @@ use hstreamdb_proto::api::TaskStatusPb;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 /// Poll interval while the table has no active run.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Queries {
     /// Applies a statement unless the deadline passes before it begins. Returns `None`, without an effect, if it must be parsed
-    /// again because the table has changed.
+    /// again because the table has changed, or if it would have to wait for a run although the node is `draining`.
     ///
     /// # Errors
     /// `UNAVAILABLE` without a class if the statement may have been applied. After any other error it was not.
@@ -29,6 +30,7 @@ impl Queries {
         table: &Definition,
         request: StatementRequest,
         deadline: Instant,
+        draining: &CancellationToken,
     ) -> Result<Option<Applied>> {
         let (request, name) = (Arc::new(request), &table.result.name);
         let refused = |class, why: &str| {
@@ -59,6 +61,7 @@ impl Queries {
                         Err(_) => return Err(not_ready("its definition is being changed")),
                     }
                 }
+                Err(Rejection::NotRunning) if draining.is_cancelled() => return Ok(None),
                 Err(Rejection::NotRunning) => {
                     let is_same = |now: &Arc<Definition>| now.task == table.task && !now.is_deleted();
                     let Some(current) = self.manager.definition(&table.id).filter(is_same) else {
