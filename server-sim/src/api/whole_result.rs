@@ -1,11 +1,13 @@
 //! Collects a whole result for the unary RPCs of the upstream protocol.
 
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::limits::charge_response;
 use crate::node_state::access::Access;
+use crate::query::warnings::BACKLOG;
 use crate::routing::remote_result::EncodedRows;
 use crate::statement::Opened;
 use bytes::Bytes;
+use hstreamdb_proto::extension::SelectResponse;
 use tokio::time::Instant;
 use tonic::Response;
 
@@ -17,13 +19,15 @@ const ADVICE: &str =
 /// Collects the rows of all pages. `wrap` converts each row.
 ///
 /// # Errors
-/// [`Class::ResourceExhausted`] if the result is too large or a scan takes too long; those of [`Pages::next`](crate::statement::Pages::next).
+/// [`Class::ResourceExhausted`] if the result is too large or a scan takes too long; `FAILED_PRECONDITION` if changes wait for a
+/// full table; those of [`Pages::next`](crate::statement::Pages::next).
 pub(super) async fn whole_result(
     node: &Access,
     deadline: Option<Instant>,
     (mut page, rest): Opened,
     wrap: fn(Bytes) -> Bytes,
 ) -> Result<Response<EncodedRows>> {
+    check_no_backlog(&page)?;
     let Some(mut pages) = rest else {
         return Ok(Response::new(EncodedRows { rows: page.rows.into_iter().map(wrap).collect() }));
     };
@@ -64,5 +68,16 @@ pub(super) async fn whole_result(
             return Ok(response);
         }
         page = pages.next().await?;
+        check_no_backlog(&page)?;
     }
+}
+
+/// Refuses the rows of a full table that lack acknowledged changes, because the response has no place for the warning.
+fn check_no_backlog(page: &SelectResponse) -> Result<()> {
+    let Some(backlog) = page.warnings.iter().find(|warning| warning.reason == BACKLOG) else { return Ok(()) };
+    let text = format!(
+        "{}; to read its rows without those changes, use client.select, `hstream sql` or POST /v1/sql",
+        backlog.message
+    );
+    Err(ServerError::plain(Code::FailedPrecondition, text))
 }

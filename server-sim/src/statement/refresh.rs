@@ -125,10 +125,14 @@ impl Readers {
             let interrupted = |error| self.interrupted(&format!("connector {}", sink.name), error);
             reply.warnings.extend(sink.refresh(node, self.state).await.map_err(interrupted)?);
         }
-        if self.is_partial
-            && let Ok(table) = queries(node)?.view(&self.view).await
-        {
-            reply.warnings.extend(queries(node)?.outdated_readers(node.caller(), &table));
+        if self.is_partial {
+            let mut changed = vec![&self.view];
+            changed.extend(self.queries.iter().map(|view| &view.result.name));
+            for name in changed {
+                if let Ok(view) = queries(node)?.view(name).await {
+                    reply.warnings.extend(queries(node)?.outdated_readers(node.caller(), &view));
+                }
+            }
         }
         Ok(reply)
     }

@@ -107,6 +107,8 @@ mod system {
         until("1").await;
         // A sink that has confirmed nothing would replace the rows in any case.
         node.until("out", "confirmed", |now| counted(now) > 0).await;
+        // The backup has a sink with the previous columns.
+        node.sql("ALTER TABLE jobs ADD COLUMN note TEXT;").await;
         run("backup", &backup, &data);
         node.sql("INSERT INTO jobs (id) VALUES (2);").await;
         until("1 2").await;

@@ -158,6 +158,22 @@ async fn cascade_resets_the_sinks_that_replace_their_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn widening_names_the_sinks_of_the_table_and_of_its_rebuilt_views() {
+    let node = IoNode::start().await;
+    for sql in ["CREATE TABLE t (id INT PRIMARY KEY, n INT);", "CREATE VIEW v AS SELECT id, n FROM t;"] {
+        node.sql(sql).await;
+    }
+    for (name, view) in [("direct", "t"), ("derived", "v")] {
+        sink(&node, name, json!({"view": view, "primary_key": "id"})).await.unwrap();
+    }
+    let reply = node.library().await.execute_query("ALTER TABLE t ALTER n TYPE BIGINT;").await.unwrap();
+    for name in ["direct", "derived"] {
+        assert!(format!("{reply:?}").contains(&format!("(of sink {name}); reset each sink")), "{reply:?}");
+    }
+    assert!(node.get("direct").await.docker_status.contains("table t was altered"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn view_sink_needs_a_keyed_view_and_a_free_stream_name() {
     let node = IoNode::start().await;
     for sql in [

@@ -71,3 +71,29 @@ async fn a_change_log_begins_with_the_first_follower_and_is_trimmed_behind_it() 
     assert_eq!(read(&admin, "v").await.unwrap(), json!([{"n": 2}]));
     eventually("the log is trimmed", TIMEOUT, async || (log_bytes().await < ROW_BYTES).then_some(())).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn create_table_as_warns_that_it_follows_its_table() {
+    let server = Server::start("");
+    let admin = server.client(ADMIN).await;
+    run(&admin, &["CREATE TABLE t (id INT PRIMARY KEY)"]).await;
+    for (target, warns) in [("TABLE a", true), ("VIEW b", false)] {
+        let reply = rows(&admin, &format!("CREATE {target} AS SELECT * FROM t")).await.to_string();
+        assert_eq!(reply.contains("is a view, not a copy"), warns, "{reply}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lookup_of_a_widened_column_warns_until_it_is_refreshed() {
+    let server = Server::start("");
+    let admin = server.client(ADMIN).await;
+    let lookup = "CREATE STREAM joined AS SELECT e.id, t.n FROM e JOIN t ON t.id = e.id";
+    run(&admin, &["CREATE TABLE t (id INT PRIMARY KEY, n INT)", "CREATE STREAM e (id INT)", lookup]).await;
+    for (sql, warns) in
+        [("ALTER TABLE t ALTER n TYPE BIGINT", true), ("REFRESH TABLE t WITH (CASCADE = TRUE)", false)]
+    {
+        run(&admin, &[sql]).await;
+        let shown = rows(&admin, "SHOW QUERIES").await.to_string();
+        assert_eq!(shown.contains("may not fit the columns of joined"), warns, "{shown}");
+    }
+}

@@ -81,6 +81,12 @@ pub(super) async fn accept_all(meta: &dyn MetaStore, saved: &CheckpointStore) ->
     Mark { accepted: last.clone(), reported: last }.save(saved).await
 }
 
+/// Returns whether the store was restored since the last run of a view's sink.
+pub(super) async fn is_new(meta: &dyn MetaStore, saved: &CheckpointStore) -> Result<bool, StoreError> {
+    let last = last_restore(meta).await?;
+    Ok(Mark::load(saved).await?.is_some_and(|mark| mark.accepted != last))
+}
+
 /// Handles a restore since the last run of a view's sink: requests a reset if `resets` is set, and otherwise a warning.
 pub(super) async fn check_view_sink(
     meta: &dyn MetaStore,

@@ -10,6 +10,7 @@ use super::schedule::{MAX_ENDLESS_RETRY_DELAY, MIN_HEALTHY_RUN, delay_after};
 use super::settings::merge;
 use super::source_schemas::SourceSchemas;
 use super::task_log::{Level, TaskLog};
+use super::view_sinks::not_exported;
 use super::{restored, sink, source, webhook};
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -172,17 +173,35 @@ impl RunLoop {
         (outcome, was_healthy || self.progress.has_advanced())
     }
 
+    /// Stores the current key and columns of a sink's view, if a restore is about to reset the sink.
+    async fn adopt_restored_view(&self, sink: &Definition) -> Result<Option<Arc<Definition>>, Failure> {
+        let context = self.context();
+        if !sink.replaces_rows()
+            || !restored::is_new(&*context.meta, &context.saved(&self.claim, sink)).await?
+        {
+            return Ok(None);
+        }
+        let current = context.with_current_view(sink).await.map_err(not_exported)?;
+        let changed = self.connector.change(&self.claim, |stored| {
+            (stored.view_key, stored.view_columns) = (current.view_key, current.view_columns);
+            Ok(())
+        });
+        changed.await.map(Some).map_err(not_exported)
+    }
+
     async fn run(&self, definition: &Definition, program: Arc<Program>) -> Result<End, Failure> {
         let ConnectorsStart { records, streams, .. } = &**self.context();
-        let settings = definition.settings().map_err(Failure::lasting)?;
         definition.check_maker(&self.context().tokens).map_err(Failure::passing)?;
+        let adopted = self.adopt_restored_view(definition).await?;
+        let definition = adopted.as_deref().unwrap_or(definition);
+        let settings = definition.settings().map_err(Failure::lasting)?;
         let saved = self.context().saved(&self.claim, definition);
         if definition.has_cleanup() {
             restored::check(&*self.context().meta, &saved).await?;
         }
         if settings.view.is_some() {
             // Other sinks would get the view's rows as duplicates, or lose the history that they keep.
-            let resets = definition.extension.changes && !settings.primary_key.is_empty();
+            let resets = definition.replaces_rows();
             restored::check_view_sink(&*self.context().meta, &saved, &settings.streams, resets).await?;
         }
         let number = saved.next_run().await?;

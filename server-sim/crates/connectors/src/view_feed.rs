@@ -101,3 +101,9 @@ pub trait ViewFeeds: Debug + Send + Sync {
 pub(super) fn feed_name(connector: &str) -> String {
     format!("{connector}_changes")
 }
+
+/// Returns the name of the sink whose feed has this name.
+#[doc(hidden)]
+pub fn sink_name(feed: &str) -> Option<&str> {
+    feed.strip_suffix("_changes")
+}

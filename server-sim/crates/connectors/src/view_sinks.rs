@@ -10,7 +10,19 @@ use hstream_cluster::ownership::Claim;
 use hstream_streams::auth::Principal;
 use hstream_streams::error::{Class, Result, ServerError};
 
+pub(super) fn not_exported(error: ServerError) -> Failure {
+    Failure::passing(format!("the view cannot be exported again: {error}"))
+}
+
 impl Definition {
+    /// Whether this is the sink of a view, and a reset replaces the rows that it has exported.
+    pub(super) fn replaces_rows(&self) -> bool {
+        self.extension.changes
+            && self
+                .settings()
+                .is_ok_and(|settings| settings.view.is_some() && !settings.primary_key.is_empty())
+    }
+
     /// Rejects a change of the view, or one that leaves its rows without a key.
     pub(super) fn check_same_view(&self, before: &Definition) -> Result<()> {
         if self.view() != before.view() {
@@ -134,16 +146,14 @@ impl ConnectorContext {
 
     /// Replaces the feed of a sink with one that begins with the view's current rows. The call can be repeated.
     pub async fn renew_feed(&self, definition: &Definition) -> Result<(), Failure> {
-        let failure =
-            |error: ServerError| Failure::passing(format!("the view cannot be exported again: {error}"));
-        let current = self.with_current_view(definition).await.map_err(failure)?;
+        let current = self.with_current_view(definition).await.map_err(not_exported)?;
         if (&current.view_key, &current.view_columns) != (&definition.view_key, &definition.view_columns) {
             let text =
                 "the view now has another key or other columns; reset the sink to export it in that form";
             return Err(Failure::lasting(text));
         }
-        self.remove_feed(definition).await.map_err(failure)?;
-        self.prepare_input(&self.maker_of(definition), definition).await.map_err(failure)
+        self.remove_feed(definition).await.map_err(not_exported)?;
+        self.prepare_input(&self.maker_of(definition), definition).await.map_err(not_exported)
     }
 
     /// See [`ViewFeeds::initial_rows`].

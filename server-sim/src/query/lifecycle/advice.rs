@@ -35,10 +35,24 @@ impl Queries {
         warnings.extend(self.context.outdated_copies(query).map(|warning| warning.message));
         warnings.extend(self.stopped_tables(query).into_iter().map(|warning| warning.message));
         warnings.extend(self.shared_names(query));
+        warnings.extend(self.view_instead_of_copy(query));
         warnings.extend(self.filling_warning(query));
         warnings.extend(self.ignored_deletions(query));
         warnings.extend(self.sampled_warnings(query).await);
         warnings
+    }
+
+    /// Returns the warning for `CREATE TABLE … AS` over a table, which makes a copy in other databases.
+    fn view_instead_of_copy(&self, query: &Definition) -> Option<String> {
+        query.all_copies().find(|copy| query.is_view && copy.is_table)?;
+        let words = self.context.engine().ok()?.words(&query.sql);
+        (words.has("TABLE") && !words.has("VIEW")).then(|| {
+            format!(
+                "{} is a view, not a copy: it follows every change of its tables, including DELETE and TRUNCATE; to copy the rows, \
+                 create a table with columns and run INSERT INTO … SELECT … WITH (WAIT = TRUE)",
+                query.result.name
+            )
+        })
     }
 
     /// Returns a warning for each name in a statement that both a stream and a view have.

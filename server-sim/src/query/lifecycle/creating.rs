@@ -248,8 +248,12 @@ impl Queries {
                 None => return Ok(()),
             },
         };
+        let advice = match self.context.filled_table(query) {
+            Some(_) => "; to insert the current rows once, add WITH (WAIT = TRUE)",
+            None => "",
+        };
         Err(refused(format!(
-            "the query would read its own results, through {through}, and never come to an end"
+            "the query would read its own results, through {through}, and never come to an end{advice}"
         )))
     }
 

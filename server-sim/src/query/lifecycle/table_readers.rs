@@ -23,9 +23,13 @@ impl Queries {
         widened: &[(String, bool)],
     ) -> Result<()> {
         let refuse = |readers: &[Arc<Definition>], column: &str, verb: &str, remedy: &str| {
+            let for_sinks = match readers.iter().any(|reader| reader.is_feed()) {
+                true => "; delete each sink first, and create it again afterwards",
+                false => "",
+            };
             let Some(readers) = query_list(caller, readers) else { return Ok(()) };
             let text = format!(
-                "column {column} cannot be {verb} while table {table} is read by {readers}; {remedy}"
+                "column {column} cannot be {verb} while table {table} is read by {readers}; {remedy}{for_sinks}"
             );
             Err(ServerError::plain(Code::FailedPrecondition, text))
         };

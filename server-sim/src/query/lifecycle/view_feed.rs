@@ -97,8 +97,12 @@ impl Queries {
             ));
         };
         if let Some(change) = self.context.change_of(copy) {
+            let noun = if copy.is_table { "table" } else { "view" };
+            let is_same_task =
+                self.context.catalog.read().view(view).is_some_and(|now| now.task == copy.task);
+            let change = if copy.is_table && is_same_task { "altered" } else { change };
             return Some(format!(
-                "view {view} was {change}, and the sink has its previous definition; reset the sink"
+                "{noun} {view} was {change}, and the sink has its previous definition; reset the sink"
             ));
         }
         if let Some(waiting) = self.stopped_tables(query).into_iter().next() {

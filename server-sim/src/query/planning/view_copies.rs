@@ -15,6 +15,7 @@ use crate::query::running::context::QueryContext;
 use crate::query::running::manager::Queries;
 use crate::store::{Lsn, ShardId};
 use crate::task::DesiredState;
+use hstream_connectors::view_feed::sink_name;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::FeatureNames;
 use hstream_query::{Failure, ViewState};
@@ -115,15 +116,18 @@ impl Queries {
     pub(crate) fn outdated_readers(&self, caller: &Principal, view: &Definition) -> Option<String> {
         let (name, current) = (&view.result.name, view.is_view.then(|| view.to_copy())?);
         let engine = self.context.engine.as_deref()?;
-        let readers = query_list(
-            caller,
-            &self.readers_of(name, |reader, copy| {
-                !copy.is_same(&current, engine) && !self.context.is_unaffected(reader, copy, view)
-            }),
-        )?;
+        let readers = self.readers_of(name, |reader, copy| {
+            !copy.is_same(&current, engine) && !self.context.is_unaffected(reader, copy, view)
+        });
+        let remedy = match readers.iter().filter(|reader| reader.is_feed()).count() {
+            0 => "replace each reader, or create it again",
+            sinks if sinks == readers.len() => "reset each sink with `hstream connector reset`",
+            _ => "reset each sink with `hstream connector reset` and replace each other reader",
+        };
+        let readers = query_list(caller, &readers)?;
         let noun = if view.is_table { "table" } else { "view" };
         Some(format!(
-            "{OUTDATED_READERS} {noun} {name} is still used by {readers}; replace each reader, or create it again, or run \
+            "{OUTDATED_READERS} {noun} {name} is still used by {readers}; {remedy}, or run \
              REFRESH {} {} WITH (CASCADE = TRUE)",
             noun.to_uppercase(),
             hstream_query::internal::quoted_name(name)
@@ -149,7 +153,11 @@ impl Queries {
 /// Returns a phrase for some queries, or `None` if there are none. It has only the names that the caller may list.
 pub(crate) fn query_list(caller: &Principal, queries: &[Arc<Definition>]) -> Option<String> {
     let visible = queries.iter().filter(|query| query.check_see(caller).is_ok());
-    let names: Vec<&str> = visible.take(MAX_LISTED_QUERIES).map(|query| query.id.as_str()).collect();
+    let names = visible.take(MAX_LISTED_QUERIES).map(|query| match sink_name(&query.id) {
+        Some(sink) if query.is_feed() => format!("{} (of sink {sink})", query.id),
+        _ => query.id.clone(),
+    });
+    let names: Vec<String> = names.collect();
     Some(match (&names[..], queries.len() - names.len()) {
         ([], 0) => return None,
         ([], 1) => "a query that this token cannot list".to_owned(),

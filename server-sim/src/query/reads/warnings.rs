@@ -15,6 +15,8 @@ use hstreamdb_proto::extension::QueryWarning;
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
+/// The reason of the warning that changes wait for a full table.
+pub(crate) const BACKLOG: &str = "full";
 
 /// Builds the warning for the rows that `subject`, such as `view v`, has dropped for one reason.
 pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
@@ -47,7 +49,7 @@ pub(crate) fn is_own_failure(warning: &QueryWarning) -> bool {
 
 /// Whether a warning says that a view or a table may not have applied all earlier writes.
 pub(crate) fn is_stale_source(warning: &QueryWarning) -> bool {
-    ["paused", "terminated", "aborted", "stalled", "waiting", "full"].contains(&warning.reason.as_str())
+    ["paused", "terminated", "aborted", "stalled", "waiting", BACKLOG].contains(&warning.reason.as_str())
 }
 
 /// Like [`dropped_rows`] for a view or a table, without the rows whose warning was cleared.
@@ -138,7 +140,7 @@ fn about_view<R>(view: &Definition, read: &ViewRows<R>, removed: RemovedUnread) 
         }
         Some(warning)
     });
-    let full = || Some(about_statement("full", read.trouble.clone()?));
+    let full = || Some(about_statement(BACKLOG, read.trouble.clone()?));
     stopped.or_else(full).into_iter().chain(dropped).collect()
 }
 

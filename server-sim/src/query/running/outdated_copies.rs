@@ -76,6 +76,22 @@ impl QueryContext {
         self.outdated_copies(query).into_iter().chain(incomplete).collect()
     }
 
+    /// Returns the end of the warning for a query that writes a stream from a column that has since been widened.
+    fn misfit_clause(&self, query: &Definition) -> Option<String> {
+        let widened = query.all_copies().filter(|copy| copy.is_table && !query.is_view).find_map(|copy| {
+            let table = self.catalog.read().view(&copy.name).cloned()?;
+            let (old, new) = (self.table_info(&copy.sql)?.schema, self.table_info(&table.sql)?.schema);
+            new.columns.into_iter().find(|now| {
+                old.columns.iter().any(|before| before.name == now.name && before.data_type != now.data_type)
+                    && self.uses_column(query, &copy.name, &now.name)
+            })
+        })?;
+        Some(format!(
+            "; column {} is now {}, so results may not fit the columns of {}, and SQL then drops them",
+            widened.name, widened.data_type, query.result.name
+        ))
+    }
+
     /// Returns the warning for a query with a copy of an earlier definition of a table or a view, also behind other views.
     pub(in crate::query) fn outdated_copies(&self, query: &Definition) -> Option<Warning> {
         query.copies().next()?;
@@ -92,10 +108,11 @@ impl QueryContext {
             reason: "outdated".to_owned(),
             message: format!(
                 "{} has a copy of an earlier definition of {}, so it can differ from its SELECT; replace {} \
-                 (repeat the statement with CREATE OR REPLACE, or create it again)",
+                 (repeat the statement with CREATE OR REPLACE, or create it again){}",
                 query.reader_id(),
                 Vec::from_iter(found.changed).join(" and "),
                 found.order.join(", then "),
+                self.misfit_clause(query).unwrap_or_default(),
             ),
         })
     }

@@ -42,6 +42,8 @@ async fn a_full_table_refuses_growth_takes_deletions_and_loses_no_stored_row() {
     let error =
         server.client.execute_query("INSERT INTO big (u) VALUES (-1) WITH (WAIT = TRUE)").await.unwrap_err();
     assert_eq!(error.code(), Some(450), "{error}");
+    let error = server.client.execute_query("SELECT COUNT(*) FROM big").await.unwrap_err();
+    assert!(error.to_string().contains("without those changes, use client.select"), "{error}");
     server.run("DELETE FROM big WHERE u = 1").await;
     server.run("DELETE FROM big WHERE u = 2 AND w <> ''").await;
     server.run("DELETE FROM big WHERE u BETWEEN 3 AND 4").await;

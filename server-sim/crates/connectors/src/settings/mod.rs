@@ -385,7 +385,8 @@ impl Settings {
         } else if kind == ConnectorKind::Sink {
             if self.streams.is_empty() {
                 return Err(
-                    "\"stream\" is missing: name the stream that the sink reads, or set \"view\"".to_owned()
+                    "\"stream\" is missing: name the stream that the sink reads, or set \"view\"; for a registered program, \
+                     \"view\" needs the wrapped form {\"view\": …, \"config\": {…}}, as in `hstream connector create`".to_owned()
                 );
             }
             let mut names: Vec<&String> = self.streams.iter().collect();

@@ -3,6 +3,7 @@
 use super::ast::{Rows, Select, Table};
 use super::cursor::Cursor;
 use super::keywords::is_word;
+use super::unsupported::AFTER_WITH;
 use hstream_query::engine::SqlError;
 use sqlparser::tokenizer::Token;
 
@@ -34,6 +35,9 @@ impl Cursor<'_> {
         self.depth += 1;
         let start = self.at();
         let with = if self.take_words(&["WITH"]) { self.list(Self::named_query)? } else { Vec::new() };
+        if !with.is_empty() {
+            self.refuse(&AFTER_WITH)?;
+        }
         let mut select = Box::new(self.set_operations()?);
         self.result_clauses(&mut select)?;
         self.subqueries(start, &mut select)?;

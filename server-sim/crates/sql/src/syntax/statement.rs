@@ -4,7 +4,7 @@ use super::cursor::Cursor;
 use super::keywords::is_word;
 use super::server_options::{BOOLEANS, HOLD_RECORDS};
 use super::statement_ast::{Create, Statement};
-use super::unsupported::{OBJECTS, STATEMENTS};
+use super::unsupported::{AFTER_EXPLAIN, OBJECTS, STATEMENTS};
 use hstream_query::engine::{self, Command, Kind, SqlError};
 use hstream_query::internal::CatalogCommand;
 use sqlparser::tokenizer::Token;
@@ -32,10 +32,10 @@ impl Cursor<'_> {
     pub(crate) fn statement(&mut self) -> Result<Statement, SqlError> {
         let at = self.at() + 1;
         let statement = match self.take_explain() {
-            true if is_word(self.peek(0), "ANALYZE") => {
-                return Err(self.refused("EXPLAIN ANALYZE is not supported: SHOW QUERIES has the statistics"));
+            true => {
+                self.refuse(&AFTER_EXPLAIN)?;
+                Statement::Explain(at, Box::new(self.command()?))
             }
-            true => Statement::Explain(at, Box::new(self.command()?)),
             false => self.command()?,
         };
         self.end_of_statement().map(|()| statement)

@@ -11,7 +11,7 @@ pub(super) const STATEMENTS: [(&str, &str); 12] = [
     ("MERGE", "MERGE is not supported: INSERT into a table replaces the row with the same key"),
     (
         "TRUNCATE",
-        "TRUNCATE is not supported: drop a table and create it again; for a stream, use `hstream stream trim`",
+        "TRUNCATE is not supported here: it empties a table; for a stream, use `hstream stream trim`",
     ),
     (
         "ALTER",
@@ -27,9 +27,27 @@ pub(super) const STATEMENTS: [(&str, &str); 12] = [
     ("COPY", "COPY is not supported: use `hstream append` and `hstream read`"),
 ];
 
+/// The word after `EXPLAIN`, and the reason for refusing it.
+pub(super) const AFTER_EXPLAIN: [(&str, &str); 4] = [
+    ("ANALYZE", "EXPLAIN ANALYZE is not supported: SHOW QUERIES has the statistics"),
+    ("UPDATE", "EXPLAIN UPDATE is not supported: explain a SELECT with the same WHERE"),
+    ("DELETE", "EXPLAIN DELETE is not supported: explain a SELECT with the same WHERE"),
+    ("TRUNCATE", "EXPLAIN TRUNCATE is not supported"),
+];
+
+/// The word after the named queries of `WITH`, and the reason for refusing it.
+pub(super) const AFTER_WITH: [(&str, &str); 3] = [
+    ("INSERT", "WITH before INSERT is not supported: put it before the SELECT"),
+    ("UPDATE", "WITH before UPDATE is not supported: use a subquery in WHERE or FROM"),
+    ("DELETE", "WITH before DELETE is not supported: use a subquery in WHERE or USING"),
+];
+
 /// The word after `CREATE`, and the reason for refusing it.
 pub(super) const OBJECTS: [(&str, &str); 6] = [
-    ("INDEX", "indexes are not supported: a view finds rows by its GROUP BY values"),
+    (
+        "INDEX",
+        "indexes are not supported: a table finds rows by its primary key, and a view by its GROUP BY values",
+    ),
     ("FUNCTION", "user-defined functions are not supported"),
     ("DATABASE", "databases are not supported"),
     ("SCHEMA", "schemas are not supported"),

@@ -25,7 +25,10 @@ pub(super) fn check_memory(bytes: usize, max_bytes: usize, advice: &str) -> Resu
 pub(crate) fn memory_error(max_bytes: usize, advice: &str) -> SqlError {
     let limit =
         if max_bytes >= 1 << 20 { format!("{} MiB", max_bytes >> 20) } else { format!("{max_bytes} bytes") };
-    Cause::Limit.error(format!("this SELECT needs more than {limit} of memory: {advice}"))
+    Cause::Limit.error(format!(
+        "this SELECT needs more than {limit} of memory: {advice} (this is the limit of one statement, which a small \
+         --memory-limit lowers)"
+    ))
 }
 
 /// Turns rows or groups into the rows of a result.

@@ -29,8 +29,8 @@ pub(crate) fn node(
             Ok((Box::new(groups), is_updating))
         }
         (Mode::Continuous, true) if has_window => Err(refused(
-            "TUMBLE, HOP and SESSION cannot read rows that change, such as those of a view or of a GROUP BY without a window: \
-             put the window in the subquery, or use GROUP BY DATE_TRUNC(…)",
+            "TUMBLE, HOP and SESSION cannot read rows that change, such as those of a table, a view or a GROUP BY without a window: \
+             use GROUP BY DATE_TRUNC(…), or apply the window directly to a stream",
         )),
         (Mode::Continuous, true) if settings.has_old_rows && RetractingGroups::supports(&select) => {
             Ok((Box::new(RetractingGroups::new(select, settings.role, identity_of)), true))
