@@ -78,6 +78,52 @@ async fn stored_queries_keep_their_copies_and_their_state_until_the_user_upgrade
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
+async fn changes_that_stored_copies_cannot_apply_are_refused_until_they_are_upgraded() {
+    let (old, folder) = (old_server_with(&[Feature::Tables]).await, tempfile::tempdir().unwrap());
+    let server = start(&old, folder.path(), Store::Embedded);
+    let (top, ended) =
+        ("CREATE VIEW top AS SELECT MAX(n) AS n FROM total;", "CREATE VIEW ended AS SELECT id FROM t;");
+    run(&client_of(server.port()).await, &[TABLE[0], TABLE[1], TOTAL, top, ended, "TERMINATE QUERY ended;"])
+        .await;
+    server.stop().unwrap();
+
+    let server = start(&server_binary(), folder.path(), Store::Embedded);
+    let client = client_of(server.port()).await;
+    let expect_refusals = async |statements: &[&str], reason: &str| {
+        for sql in statements {
+            let error = client.execute_query(sql).await.expect_err(sql).to_string();
+            assert!(error.contains(reason), "{sql}: {error}");
+        }
+    };
+    run(&client, &["ALTER TABLE t ADD COLUMN m INT DEFAULT 5;"]).await;
+    let alterations = ["ALTER TABLE t ALTER n TYPE BIGINT;", "ALTER TABLE t DROP COLUMN m;"];
+    expect_refusals(&alterations, "each has its own copy of the table").await;
+    let changes = [
+        "UPDATE t SET n = t.n + m WHERE id IN (1, 2);",
+        "INSERT INTO t (id) VALUES (2) ON CONFLICT (id) DO UPDATE SET n = t.n + t.m;",
+        "INSERT INTO t (id) VALUES (2) ON CONFLICT (id) DO UPDATE SET n = 0 WHERE t.m = 0;",
+        "UPDATE t SET n = 0 WHERE id = 2 AND m = 0;",
+        "UPDATE t SET n = 0, m = 1 / (n - n) WHERE id = 2;",
+        "DELETE FROM t WHERE id = 1 AND m = 6;",
+    ];
+    expect_refusals(&changes, "added (m) after table t was copied by queries top, total, so nothing").await;
+    let harmless = [
+        "UPDATE t SET m = 3 + 3, n = n * 1 WHERE id = 1 AND n > 0;",
+        "INSERT INTO t VALUES (3, 0, 7);",
+        "INSERT INTO t VALUES (3, 0, 9) ON CONFLICT (id) DO UPDATE SET n = EXCLUDED.m;",
+        "UPDATE t SET n = n + m WHERE id = 3 WITH (WAIT = TRUE);",
+    ];
+    run(&client, &harmless).await;
+    assert_eq!(view(&client, "top").await, [json!({"n": 221})]);
+
+    run(&client, &["REFRESH VIEW total;"]).await;
+    expect_refusals(&changes, "copied by query top,").await;
+    run(&client, &[&["REFRESH VIEW top;", "DROP VIEW ended;"][..], &changes, &alterations].concat()).await;
+    assert_eq!(view(&client, "top").await, [json!({"n": 131})]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn a_view_follows_the_log_once_all_nodes_can_and_stays_exact_if_an_earlier_node_returns() {
     let (old, new) = (preceding_server(), server_binary());
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
