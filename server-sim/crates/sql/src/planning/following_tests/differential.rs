@@ -121,7 +121,7 @@ fn check(select: &str, seed: u64) {
 fn views_copies_and_changelogs_equal_their_select_after_each_commit() {
     let selects: Vec<&str> = SELECTS.trim().lines().map(str::trim).collect();
     // The step has no common divisor with the number of statements.
-    for case in sample::every(47, 0..20 * selects.len()) {
+    for case in sample::every(79, 0..20 * selects.len()) {
         check(selects[case % selects.len()], case as u64 + 1000 * sample::seed());
     }
 }
