@@ -81,7 +81,7 @@ impl Selection {
     /// The statement's error. [`Class::ServerNotAvailable`] with the reason if the view does not answer in time.
     pub(super) async fn read_view(&self, node: &Access, call: &ReadOrigin) -> Result<Opened> {
         let Some(name) = self.view() else {
-            let snapshot = Snapshot::evaluate(node, &self.query, &self.context)?;
+            let snapshot = Snapshot::evaluate(node, &self.query, &self.context).await?;
             return Pages::open(node, |_| Ok(()), Source::Local(snapshot)).await;
         };
         let queries = queries(node)?;

@@ -10,6 +10,8 @@ use hstream_query::Failure;
 use hstream_query::engine::{Context, Query, RowSet};
 use hstream_query::internal::advance_read;
 use hstreamdb_proto::extension::{QueryWarning, SelectResponse};
+use std::sync::LazyLock;
+use tokio::sync::Semaphore;
 
 /// Target size of a page.
 const PAGE_BYTES: usize = 256 * 1024;
@@ -17,6 +19,10 @@ const PAGE_BYTES: usize = 256 * 1024;
 const UNCHARGED_BYTES: usize = 2 * PAGE_BYTES;
 /// A snapshot may have this size even if the budget is smaller. It is then served alone.
 const MIN_SNAPSHOT_LIMIT: usize = 64 << 20;
+
+/// Limits the statements without stored sources to one for each CPU. A join of series can take seconds.
+static EVALUATIONS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)));
 
 /// The rows of a result that have not been sent yet.
 #[derive(Debug)]
@@ -32,13 +38,18 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     /// Evaluates a `SELECT` without `FROM`.
-    pub(super) fn evaluate(node: &Access, select: &Query, context: &Context) -> Result<Snapshot> {
+    pub(super) async fn evaluate(node: &Access, select: &Query, context: &Context) -> Result<Snapshot> {
         let queries = queries(node)?;
-        let rows = queries
-            .context()
-            .engine()?
-            .evaluate(select, context)
-            .map_err(|error| queries.sql_error(&error))?;
+        let (engine, select, context) =
+            (queries.context().engine()?.clone(), select.clone(), context.clone());
+        // The semaphore is never closed. An evaluation keeps its permit even if the caller is cancelled.
+        let permit = EVALUATIONS.acquire().await.ok();
+        let evaluated = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            engine.evaluate(&select, &context)
+        });
+        let failed = |error| ServerError::plain(Code::Internal, format!("the engine has failed: {error}"));
+        let rows = evaluated.await.map_err(failed)?.map_err(|error| queries.sql_error(&error))?;
         Ok(Snapshot::new(rows, Vec::new(), None))
     }
 
