@@ -48,6 +48,7 @@ use operators::limit::Limit;
 use operators::pipeline::Continuous;
 use operators::projection::Projection;
 use operators::results::refused;
+use syntax::text_cache::TextCache;
 
 /// Maximum size of the rows of a `SELECT` without a source.
 const MAX_CONSTANT_BYTES: usize = 16 << 20;
@@ -210,7 +211,8 @@ impl Engine for Sql {
     }
 
     fn words(&self, text: &str) -> Words {
-        execution::words::words(text)
+        static WORDS: TextCache<Words> = TextCache::of_short_texts();
+        WORDS.get(text, || execution::words::words(text), |_| true)
     }
 
     fn result_schema(&self, query: &Query, context: &Context) -> Result<Option<Schema>, SqlError> {
@@ -245,6 +247,8 @@ impl Engine for Sql {
     }
 
     fn take_options(&self, text: &str) -> Result<Option<(ServerOptions, String)>, SqlError> {
-        syntax::take_options(text)
+        static TAKEN: TextCache<Result<Option<(ServerOptions, String)>, SqlError>> =
+            TextCache::of_short_texts();
+        TAKEN.get(text, || syntax::take_options(text), |taken| matches!(taken, Ok(Some(_))))
     }
 }

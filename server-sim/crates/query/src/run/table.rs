@@ -96,7 +96,7 @@ impl Run {
         run.wants_other_log()
             || run.noted != self.journal.last()
             || self.may_be_fenced()
-            || (self.is_between_commits() && (owes_progress() || self.ready_group().is_some()))
+            || (self.is_between_commits() && (owes_progress() || self.ready_positions().is_some()))
     }
 
     /// Whether statements wait, which may need further input first.
@@ -151,13 +151,18 @@ impl Run {
         }
     }
 
-    /// Returns the next group of statements, if the table has applied the changes that were stored before its first one.
-    fn ready_group(&self) -> Option<Group> {
+    /// Returns the table's positions, if it has applied the changes that were stored before the first waiting statement.
+    fn ready_positions(&self) -> Option<BTreeMap<ShardId, Lsn>> {
         let queue = &self.table_run.as_ref().filter(|run| !run.active.queue.is_empty())?.active.queue;
-        let positions: BTreeMap<ShardId, Lsn> = self.reader().next_batches().collect();
-        (self.is_between_commits() && queue.has_ready(&positions)).then(|| Group {
-            queue: queue.clone(),
-            positions,
+        let positions = self.reader().next_batches().collect();
+        (self.is_between_commits() && queue.has_ready(&positions)).then_some(positions)
+    }
+
+    /// Returns the next group of statements, if one is ready. It measures the node's memory.
+    fn ready_group(&self) -> Option<Group> {
+        Some(Group {
+            positions: self.ready_positions()?,
+            queue: self.table_run.as_ref()?.active.queue.clone(),
             max_growth: self.max_growth(),
             max_echo_bytes: self.results.max_record_bytes(),
         })

@@ -28,6 +28,7 @@ pub(crate) mod subquery;
 pub(crate) mod suggest;
 pub(crate) mod table;
 pub(crate) mod table_change;
+pub(crate) mod text_cache;
 mod unsupported;
 mod view_columns;
 

@@ -1,6 +1,6 @@
 //! Binds the clauses of `INSERT`, `UPDATE` and `DELETE`, for change records and for statements with an outcome alike.
 
-use super::row_expression::{Clause, quoted, typed_row_expression};
+use super::row_expression::{Clause, cached_row_expression, quoted, typed_row_expression};
 use crate::binding::bound::Bound;
 use crate::binding::json_operands::malformed_literal;
 use crate::binding::scope::Binder;
@@ -278,7 +278,11 @@ impl Binder<'_> {
         text: String,
         parameters: Parameters,
     ) -> Result<Stored, SqlError> {
-        let bound = typed_row_expression(scope.table, clause, &text, self.clause_context(&parameters));
+        let context = || self.clause_context(&parameters);
+        let bound = match parameters.values.is_empty() {
+            true => cached_row_expression(scope.table, clause, &text, self.rules.strict, context),
+            false => typed_row_expression(scope.table, clause, &text, context()),
+        };
         let (expression, types, is_released) = bound.map_err(|why| self.bind_error(at, &why))?;
         Ok(Stored { expression, types, text, is_released, parameters })
     }

@@ -10,14 +10,14 @@ use crate::logical::table::{TableColumn, TablePlan};
 use crate::syntax::ast::{Located, Setting};
 use crate::syntax::suggest::{listed, nearest};
 use crate::syntax::table::{CreateTable, TableStatement};
+use crate::syntax::text_cache::TextCache;
 use crate::syntax::{HOLD_RECORDS, Source, with_cursor};
 use crate::values::Type;
 use crate::values::declared::DeclaredColumn;
 use chrono::Utc;
 use hstream_query::engine::{Context, Options, Query, SqlError};
 use hstream_query::internal::{Rules, Schema, SchemaKind, feature};
-use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The first three configure the table's own stream.
@@ -35,26 +35,15 @@ pub(crate) fn plan(text: &str) -> Result<TablePlan, SqlError> {
 
 /// Like [`plan`], from a cache. Binding a definition takes longer than binding a statement that changes one row.
 pub(super) fn cached_plan(text: &str) -> Result<Arc<TablePlan>, SqlError> {
-    const MAX_PLANS: usize = 128;
-    static PLANS: RwLock<BTreeMap<String, Arc<TablePlan>>> = RwLock::new(BTreeMap::new());
-    if let Some(known) = PLANS.read().ok().and_then(|plans| plans.get(text).cloned()) {
-        return Ok(known);
-    }
-    let table = Arc::new(plan(text)?);
+    static PLANS: TextCache<Result<Arc<TablePlan>, SqlError>> = TextCache::new();
     // A computed default can be far larger than its text.
     let default_bytes = |column: &TableColumn| match &column.default {
         Some(Expression::Constant(value)) => value.text_bytes(),
         _ => 0,
     };
-    if table.columns.iter().map(default_bytes).sum::<usize>() <= text.len()
-        && let Ok(mut plans) = PLANS.write()
-    {
-        if plans.len() == MAX_PLANS {
-            plans.clear();
-        }
-        plans.insert(text.to_owned(), table.clone());
-    }
-    Ok(table)
+    let is_small =
+        |table: &Arc<TablePlan>| table.columns.iter().map(default_bytes).sum::<usize>() <= text.len();
+    PLANS.get(text, || plan(text).map(Arc::new), |bound| bound.as_ref().is_ok_and(is_small))
 }
 
 /// Binds the query of a table. The root block selects the table's columns.

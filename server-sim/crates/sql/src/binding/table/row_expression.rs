@@ -4,15 +4,17 @@
 
 use crate::binding::purpose::Purpose;
 use crate::binding::scope::Binder;
-use crate::expressions::Expression;
+use crate::expressions::{Expression, Operation};
 use crate::logical::query::Blocks;
 use crate::logical::select::{Item, Select};
 use crate::logical::table::TablePlan;
+use crate::syntax::text_cache::TextCache;
 use crate::syntax::with_cursor;
 use crate::values::record::Column;
 use crate::values::{Types, Value};
 use hstream_query::engine::{Context, SqlError};
-use hstream_query::internal::Release;
+use hstream_query::internal::{Release, Schema};
+use std::sync::Arc;
 
 /// The place of an expression in its statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub(crate) enum Clause {
     Set,
     Where,
 }
+
+type Typed = (Expression, Types, bool);
 
 /// Binds an expression whose column numbers are those of the table.
 ///
@@ -41,7 +45,7 @@ pub(super) fn typed_row_expression(
     clause: Clause,
     text: &str,
     context: Context,
-) -> Result<(Expression, Types, bool), String> {
+) -> Result<Typed, String> {
     // The name of the result column cannot be that of a declared column.
     let (blocks, types) = match clause {
         Clause::Set => over_row(table, &format!("({text}\n) AS \"\t\""), "", context)?,
@@ -55,6 +59,31 @@ pub(super) fn typed_row_expression(
         _ => return Err(format!("{text} is not one expression")),
     };
     Ok((renumbered(table, &columns, expression)?, types.first().copied().unwrap_or(Types::ANY), is_released))
+}
+
+/// Like [`typed_row_expression`], from a cache, for a text without parameters. Replays rely on the same result each time.
+pub(super) fn cached_row_expression(
+    table: &TablePlan,
+    clause: Clause,
+    text: &str,
+    is_strict: bool,
+    context: impl FnOnce() -> Context,
+) -> Result<Typed, String> {
+    // An entry keeps its schema alive, so the address identifies the columns.
+    static BOUND: TextCache<(Result<Typed, String>, Arc<Schema>)> = TextCache::of_short_texts();
+    let key = format!("{:p} {clause:?} {is_strict} {text}", table.schema);
+    let bind = || (typed_row_expression(table, clause, text, context()), table.schema.clone());
+    BOUND.get(&key, bind, |(bound, _)| bound.as_ref().is_ok_and(|bound| size(&bound.0) <= text.len())).0
+}
+
+/// The number of nodes and of bytes in constants. Binding can make both far larger than the text. A compiled call has an unknown size.
+fn size(expression: &Expression) -> usize {
+    match expression {
+        Expression::Constant(value) => 1 + value.text_bytes(),
+        Expression::Column(_) => 1,
+        Expression::Call { operation: Operation::Compiled(_), .. } => usize::MAX,
+        Expression::Call { arguments, .. } => arguments.iter().map(size).fold(1, usize::saturating_add),
+    }
 }
 
 /// Binds the items of `RETURNING`.
