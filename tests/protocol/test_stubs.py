@@ -18,7 +18,15 @@ import grpc
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.struct_pb2 import Struct
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
-from hstream.extension import annotated_pb2, append_pb2, connector_pb2, push_query_pb2, read_pb2, select_pb2
+from hstream.extension import (
+    annotated_pb2,
+    append_pb2,
+    connector_pb2,
+    execute_pb2,
+    push_query_pb2,
+    read_pb2,
+    select_pb2,
+)
 from hstream.extension import service_pb2 as service
 from hstream.extension.service_pb2_grpc import ExtensionsStub
 from hstream.management import queue_pb2 as queues
@@ -109,6 +117,13 @@ class Stubs(unittest.TestCase):
         responses = self.stub.ReadShards(read_pb2.ReadShardsRequest(reads=reads))
         read = [one.recordIds[0].batchId for response in responses for one in response.receivedRecords]
         self.assertEqual(read, self.batch_ids)
+
+    def test_execute_returns_an_outcome(self) -> None:
+        self.stub.Execute(execute_pb2.ExecuteRequest(sql="CREATE TABLE t (n INT PRIMARY KEY)"))
+        request = execute_pb2.ExecuteRequest(sql="INSERT INTO t VALUES (1), ($1)", parameters="[9]", wait=True)
+        self.assertEqual(self.stub.Execute(request).row_count, 2)
+        deleted = self.stub.Execute(execute_pb2.ExecuteRequest(sql="DELETE FROM t WHERE n > 1 RETURNING n"))
+        self.assertEqual((list(deleted.columns), [integer(row) for row in deleted.rows]), (["n"], [9]))
 
     def test_execute_with_parameters(self) -> None:
         request = select_pb2.ExecuteWithParametersRequest(sql="INSERT INTO s (n) VALUES ($1)", parameters="[9]")
