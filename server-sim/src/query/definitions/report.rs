@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 /// The reason for records that were removed before a query read them.
 pub(crate) const GONE: &str = "gone";
+/// The reason of the warning that changes wait for a full table.
+pub(crate) const BACKLOG: &str = "full";
 
 /// The status, counters and positions of a query.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]

@@ -4,6 +4,7 @@
 use super::views::ViewRows;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
+pub(crate) use crate::query::definitions::report::BACKLOG;
 use crate::query::definitions::report::{self, GONE, Report};
 use crate::query::running::manager::Queries;
 use crate::stream::holds::RemovedUnread;
@@ -15,8 +16,6 @@ use hstreamdb_proto::extension::QueryWarning;
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
-/// The reason of the warning that changes wait for a full table.
-pub(crate) const BACKLOG: &str = "full";
 
 /// Builds the warning for the rows that `subject`, such as `view v`, has dropped for one reason.
 pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {

@@ -6,7 +6,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::followed::{initial_source, uses};
 use crate::query::definitions::inputs::{Input, ViewCopy};
-use crate::query::definitions::report::Warning;
+use crate::query::definitions::report::{BACKLOG, Warning};
 use crate::store::{Lsn, ShardId};
 use hstream_query::internal::{Commit, FollowedTable, OpenSnapshot};
 use std::collections::BTreeMap;
@@ -75,14 +75,13 @@ impl Queries {
     /// Says why a table applies no changes, as a predicate. Returns `None` if it runs or is about to.
     fn stop_of(&self, id: &str) -> Option<String> {
         let Some(table) = self.manager.definition(id) else { return Some("was dropped".to_owned()) };
-        let is_full = || {
-            self.report_of(id)
-                .full
-                .filter(|full| full.has_backlog)
-                .map(|_| "is full; SHOW QUERIES has the details".to_owned())
-        };
+        let is_full = || self.has_backlog(id).then(|| "is full; SHOW QUERIES has the details".to_owned());
         let lacks_space = || self.waits_for_disk_space(&table).then(|| "needs disk space".to_owned());
         self.stop_reason(&table).or_else(is_full).or_else(lacks_space)
+    }
+
+    fn has_backlog(&self, table: &str) -> bool {
+        self.report_of(table).full.is_some_and(|full| full.has_backlog)
     }
 
     /// Waits until a table's log has its input up to these tails, and returns the last commit. Also returns the reason if the table
@@ -124,7 +123,8 @@ impl Queries {
         let waits = self.context.tables_of(query).into_values().filter_map(|table| {
             let message =
                 format!("{subject} waits for {}, which {}", table.reader_id(), self.stop_of(&table.id)?);
-            Some(Warning { reason: "waiting".to_owned(), message })
+            let reason = if self.has_backlog(&table.id) { BACKLOG } else { "waiting" };
+            Some(Warning { reason: reason.to_owned(), message })
         });
         waits.collect()
     }

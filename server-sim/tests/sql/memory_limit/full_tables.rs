@@ -15,6 +15,7 @@ impl Server {
     async fn overfill(&self) -> u64 {
         self.run("CREATE TABLE big (u BIGINT PRIMARY KEY, w TEXT DEFAULT REPEAT('x', 100000))").await;
         self.run("INSERT INTO big (u) VALUES (0) WITH (WAIT = TRUE)").await;
+        self.run("CREATE VIEW counted AS SELECT COUNT(*) AS n FROM big").await;
         self.run("PAUSE QUERY big").await;
         for first in (0..ROWS).step_by(30) {
             self.append(first..first + 30, 0).await;
@@ -42,8 +43,11 @@ async fn a_full_table_refuses_growth_takes_deletions_and_loses_no_stored_row() {
     let error =
         server.client.execute_query("INSERT INTO big (u) VALUES (-1) WITH (WAIT = TRUE)").await.unwrap_err();
     assert_eq!(error.code(), Some(450), "{error}");
-    let error = server.client.execute_query("SELECT COUNT(*) FROM big").await.unwrap_err();
-    assert!(error.to_string().contains("without those changes, use client.select"), "{error}");
+    for select in ["SELECT COUNT(*) FROM big", "SELECT n FROM counted"] {
+        let error = server.client.execute_query(select).await.unwrap_err();
+        assert!(error.to_string().contains("without those changes, use client.select"), "{error}");
+    }
+    server.run("DROP VIEW counted").await;
     server.run("DELETE FROM big WHERE u = 1").await;
     server.run("DELETE FROM big WHERE u = 2 AND w <> ''").await;
     server.run("DELETE FROM big WHERE u BETWEEN 3 AND 4").await;
