@@ -100,7 +100,9 @@ async fn check_work(client: &Client, findings: &mut Findings) {
     let unknown = "stopped queries and connectors are unknown: try again when the store is reachable";
     let stopped = match timeout(STEP_TIMEOUT, stopped_work::find(client)).await {
         Ok(Ok(stopped)) => stopped,
-        Ok(Err(error)) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied) => return,
+        Ok(Err(error)) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied) => {
+            return;
+        }
         Ok(Err(error)) => return findings.warning("queries", error.to_string(), unknown),
         Err(_) => return findings.warning("queries", "the check timed out".to_owned(), unknown),
     };

@@ -32,8 +32,8 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod change_log;
 mod capacity;
+mod change_log;
 mod compute;
 mod counters;
 mod dead_letters;
@@ -67,8 +67,8 @@ mod state_table;
 mod status;
 mod step_size;
 mod stopped_view;
-mod table_replay;
 mod table;
+mod table_replay;
 #[doc(hidden)]
 pub mod test_engine;
 #[cfg(test)]

@@ -125,7 +125,7 @@ impl QueryStats {
     #[doc(hidden)]
     pub fn inherit(&self, held_bytes: usize, reached: Option<TableLimit>) {
         self.status().held_bytes = held_bytes;
-        let unscanned = |limit| Fullness { limit,  has_backlog: true, named_columns: ColumnSet(u64::MAX) };
+        let unscanned = |limit| Fullness { limit, has_backlog: true, named_columns: ColumnSet(u64::MAX) };
         self.set_fullness(reached.map(unscanned));
     }
 

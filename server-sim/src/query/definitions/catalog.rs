@@ -13,8 +13,8 @@ use crate::task::{DesiredState, TaskCatalog, TaskEntries};
 use async_trait::async_trait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
-use std::time::Duration;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 /// Key prefix of the status reports that query owners write.
 const REPORTS: &str = "query/status/";
@@ -154,7 +154,9 @@ impl Catalog {
 
     /// Whether a node has recently asked for the change log of a table.
     pub(in crate::query) fn is_used_within(&self, id: &str, time: Duration) -> bool {
-        self.uses.get(id).is_some_and(|used_ms| Duration::from_millis(now_ms().saturating_sub(*used_ms)) < time)
+        self.uses
+            .get(id)
+            .is_some_and(|used_ms| Duration::from_millis(now_ms().saturating_sub(*used_ms)) < time)
     }
 
     /// Whether the use of a temporary or push query has to be recorded again.

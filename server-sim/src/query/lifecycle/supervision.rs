@@ -3,12 +3,12 @@
 use super::temporary;
 use crate::cluster::ownership::{Kind, Ownership};
 use crate::error::Result;
+use crate::query::definitions::change_log::CHANGE_LOGS;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::versions::fields::{JOURNAL_PREFIXES, PUSH_RESULT_PREFIXES};
 use crate::query::running::context::QueryContext;
 use crate::query::running::manager::Queries;
 use crate::query::running::{quiesce, table_upkeep};
-use crate::query::definitions::change_log::CHANGE_LOGS;
 use crate::store::{Expect, background, now_ms};
 use crate::task::{DesiredState, TaskHandle as _, Tasks};
 use async_trait::async_trait;
@@ -62,7 +62,8 @@ impl Queries {
         let old = now_ms().saturating_sub(u64::try_from(ORPHAN_AGE.as_millis()).unwrap_or(u64::MAX));
         let hidden = JOURNAL_PREFIXES
             .into_iter()
-            .chain(PUSH_RESULT_PREFIXES).chain([CHANGE_LOGS])
+            .chain(PUSH_RESULT_PREFIXES)
+            .chain([CHANGE_LOGS])
             .flat_map(|prefix| streams.with_prefix(prefix));
         let hidden: Vec<String> =
             hidden.filter(|one| one.created_ms < old).map(|one| one.name.clone()).collect();

@@ -6,16 +6,16 @@ use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
+use crate::query::definitions::shortage::Shortage;
 use crate::store::ShardId;
 use crate::task::{Progress, Runner, Status, TaskHandle};
 use hstream_query::internal::{Fullness, InputHold, TableLink};
 use hstream_query::{Positions, QueryStats, SnapshotRead};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
-use tokio::time::Instant;
-use crate::query::definitions::shortage::Shortage;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 /// A query that this node serves, or has served since it started.
 #[derive(Debug)]
@@ -81,7 +81,10 @@ impl QueryHandle {
     /// Returns the live report, if this node's run is the current one.
     pub fn report(&self) -> Option<Report> {
         let Running { runner, stats, shortage, .. } = self.runs()?;
-        runner.is_current().then(|| Report { shortage: shortage.get().copied(), ..Report::now(runner.progress().status(), &stats) })
+        runner.is_current().then(|| Report {
+            shortage: shortage.get().copied(),
+            ..Report::now(runner.progress().status(), &stats)
+        })
     }
 
     /// Returns for how long the query has been running on this node.
@@ -128,7 +131,8 @@ impl QueryHandle {
             .run_all(pause, stored.shortage)
         };
         let runner = Runner::start(claim.clone(), progress.clone(), runs);
-        let running = Running { runner: Arc::new(runner), stats, shortage, started: Instant::now(), view_reads };
+        let running =
+            Running { runner: Arc::new(runner), stats, shortage, started: Instant::now(), view_reads };
         *self.runs.lock() = Some(running);
     }
 
