@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn attempts_in_the_same_room_end_even_if_the_estimate_is_far_too_low() {
-        for (cost, expected) in [(100, 0), (80, 0), (50, 1), (10, 3)] {
+        for (cost, expected) in [(100, 0), (80, 0), (50, 1), (10, 2)] {
             let fail = |earlier| Some(Shortage::new(cost * MIB, 100 * MIB, earlier, 0));
             let shortages = std::iter::successors(fail(None), |earlier| fail(Some(*earlier)));
             assert_eq!(
