@@ -24,6 +24,7 @@ const WITHOUT_ROW: &[&str] = &[
     "delete_subscription_with",
     "seek_subscription_with",
     "execute_query_with",
+    "execute_statement",
     "trim_stream_with",
     "trim_shard_with",
     "trim_shards_with",
