@@ -1,6 +1,7 @@
 //! The parts of a status report that describe a lack of memory.
 
 use hstream_query::internal::{Fullness, TableLimit};
+use hstream_store::memory;
 use serde::{Deserialize, Serialize};
 
 /// The room that any query needs beyond its state.
@@ -51,6 +52,8 @@ pub struct Shortage {
     pub needed_bytes: u64,
     /// The time of the stop, in milliseconds since the Unix epoch.
     at_ms: u64,
+    /// The memory limit of the node on which it stopped.
+    limit_bytes: usize,
 }
 
 impl Shortage {
@@ -62,7 +65,16 @@ impl Shortage {
     pub(in crate::query) fn new(cost: u64, room: u64, earlier: Option<Shortage>, now_ms: u64) -> Shortage {
         let bound = earlier.map_or(0, |earlier| 2 * earlier.needed_bytes).max(cost + cost / 2);
         let insufficient = room.clamp(cost, bound);
-        Shortage { needed_bytes: insufficient + insufficient / 16 + SPARE_BYTES, at_ms: now_ms }
+        Shortage {
+            needed_bytes: insufficient + insufficient / 16 + SPARE_BYTES,
+            at_ms: now_ms,
+            limit_bytes: memory::limit().bytes,
+        }
+    }
+
+    /// Whether this node has a higher limit than the query failed with. It then gets an attempt, because its estimate can be too high.
+    pub(in crate::query) fn had_lower_limit(self) -> bool {
+        self.limit_bytes < memory::limit().bytes
     }
 
     pub(in crate::query) fn is_due(self, now_ms: u64) -> bool {
@@ -75,6 +87,13 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn only_a_higher_limit_overrides_the_estimate() {
+        let here = Shortage::new(MIB, MIB, None, 0);
+        assert!(!here.had_lower_limit());
+        assert!(Shortage { limit_bytes: here.limit_bytes / 2, ..here }.had_lower_limit());
+    }
 
     #[test]
     fn attempts_in_the_same_room_end_even_if_the_estimate_is_far_too_low() {

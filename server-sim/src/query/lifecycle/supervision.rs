@@ -144,7 +144,7 @@ impl Tasks for Queries {
         let (earlier, revision) = (self.report_of(id).task, definition.intent.revision);
         if self.shortage_of(&definition).is_none() {
             self.manager.start_when_due(&query, claim, earlier, revision);
-        } else {
+        } else if !self.stopped_views.is_loading() {
             tracing::info!(query = id, "a query that lacked memory resumes");
             self.stopped_views.evict(id);
             self.manager.start(&query, claim, earlier, revision);

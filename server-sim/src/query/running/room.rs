@@ -52,7 +52,8 @@ impl Queries {
                 && starting.iter().any(|(is_table, bytes)| *is_table && *bytes > SMALL_STATE_BYTES);
             let has_room = self.shortage_of(query).is_none_or(|shortage| {
                 let room = self.room_to_resume(usage, query, bytes);
-                shortage.is_due(now_ms()) && shortage.needed_bytes + cost(&usage, &starting) <= room
+                let fits = shortage.needed_bytes + cost(&usage, &starting) <= room;
+                shortage.is_due(now_ms()) && (fits || (shortage.had_lower_limit() && starting.is_empty()))
             });
             if has_room && self.context.ownership.is_here(Kind::Query, &query.id) {
                 starting.push((query.is_table, bytes));

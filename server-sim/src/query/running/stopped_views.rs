@@ -2,6 +2,7 @@
 
 use super::context::QueryContext;
 use crate::query::definitions::definition::Definition;
+use crate::query::definitions::shortage::Shortage;
 use crate::store::memory::scaled;
 use hstream_query::internal::{Cause, Evictable, MemoryUsage};
 use hstream_query::{Failure, StoppedView};
@@ -37,7 +38,8 @@ struct CachedView {
 fn check_room(context: &QueryContext, view: &Definition) -> Result<(), Failure> {
     let report = context.catalog.read().report(&view.id).cloned().unwrap_or_default();
     let bytes = report.held_bytes as usize;
-    if report.current_shortage(view.intent).is_none() || MemoryUsage::now().can_restore(view.is_table, bytes)
+    if report.current_shortage(view.intent).is_none_or(Shortage::had_lower_limit)
+        || MemoryUsage::now().can_restore(view.is_table, bytes)
     {
         return Ok(());
     }
@@ -110,6 +112,11 @@ impl StoppedViews {
             let oldest = views.values().map(|cached| cached.last_read).min();
             views.retain(|_, cached| Some(cached.last_read) != oldest);
         }
+    }
+
+    /// Whether a read is restoring a state, whose memory is not fully counted yet.
+    pub fn is_loading(&self) -> bool {
+        self.loading.try_lock().is_err()
     }
 
     /// Returns the size of a view's state if it is cached, and otherwise 0.
