@@ -86,8 +86,20 @@ impl Header {
     /// Adds an attribute.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
-        put_attribute(&mut self.0, name, value);
+        self.add(name, value.as_bytes());
         self
+    }
+
+    /// Adds an attribute in place. The value must be UTF-8.
+    #[doc(hidden)]
+    pub fn add(&mut self, name: &str, value: &[u8]) {
+        put_attribute(&mut self.0, name, value);
+    }
+
+    /// Replaces the fields with those of `other`, and keeps the buffer.
+    #[doc(hidden)]
+    pub fn reset_to(&mut self, other: &Header) {
+        self.0.clone_from(&other.0);
     }
 }
 
@@ -106,8 +118,10 @@ pub struct NewRecord<'a> {
 
 impl NewRecord<'_> {
     fn header_len(&self) -> usize {
-        let attributes =
-            self.attributes.iter().filter_map(|(name, value)| Some(field_len(entry_len(name, (*value)?))));
+        let attributes = self
+            .attributes
+            .iter()
+            .filter_map(|(name, value)| Some(field_len(entry_len(name, (*value)?.as_bytes()))));
         self.header.0.len() + attributes.sum::<usize>() + optional_len(self.key.len())
     }
 }
@@ -122,7 +136,7 @@ impl Encode for NewRecord<'_> {
         out.extend_from_slice(&self.header.0);
         for (name, value) in self.attributes {
             if let Some(value) = value {
-                put_attribute(out, name, value);
+                put_attribute(out, name, value.as_bytes());
             }
         }
         put_optional(out, HEADER_KEY, self.key.as_bytes());
@@ -230,7 +244,7 @@ fn optional_len(length: usize) -> usize {
     if length == 0 { 0 } else { field_len(length) }
 }
 
-fn entry_len(name: &str, value: &str) -> usize {
+fn entry_len(name: &str, value: &[u8]) -> usize {
     optional_len(name.len()) + optional_len(value.len())
 }
 
@@ -246,10 +260,10 @@ fn put_optional(out: &mut Vec<u8>, field: u32, value: &[u8]) {
     }
 }
 
-fn put_attribute(out: &mut Vec<u8>, name: &str, value: &str) {
+fn put_attribute(out: &mut Vec<u8>, name: &str, value: &[u8]) {
     put_length(out, HEADER_ATTRIBUTES, entry_len(name, value));
     put_optional(out, ENTRY_NAME, name.as_bytes());
-    put_optional(out, ENTRY_VALUE, value.as_bytes());
+    put_optional(out, ENTRY_VALUE, value);
 }
 
 #[doc(hidden)]

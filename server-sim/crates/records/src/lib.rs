@@ -10,14 +10,19 @@
 //! | `labels` | replaces the type labels in JSON text with plain values |
 //! | `schema`, `column_change` | the declared columns of a stream, a table or a view; their changes |
 //! | `dead_letter` | adds the attributes of dead-letter records |
+//! | `continued` | marks the batches of a feed that do not end a commit |
 //! | `cursor`, `tailer` | read one shard, or all shards of a stream |
+//! | `commit_log` | the ends of a capture source's transactions in its streams |
 //! | `memory_pool`, `read_memory` | memory that readers share, and one reader's part of it |
 //! | `received` | converts a stored batch to the form that clients receive |
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 mod column_change;
+#[doc(hidden)]
+pub mod commit_log;
 pub mod content;
+mod continued;
 pub mod cursor;
 pub mod dead_letter;
 pub mod decoder;
@@ -38,6 +43,7 @@ pub use deprecated::*;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::column_change::{ColumnChange, ColumnEdit, changed_schema};
+    pub use crate::continued::{is_continued, mark_continued};
     pub use crate::memory_pool::{MemoryPool, Reservation};
     pub use crate::read_memory::{ReadMemory, expect_batches_of, read_bytes};
     pub use crate::schema::{Schema, SchemaColumn, SchemaKind, quoted_name};

@@ -154,6 +154,20 @@ impl<S: Clone> ShardBatcher<S> {
         Ok(())
     }
 
+    /// Closes all open batches, so that no batch has both earlier and later records.
+    #[doc(hidden)]
+    pub fn seal(&mut self) {
+        for queue in &mut self.queues {
+            queue.ready.extend(queue.open.take());
+        }
+    }
+
+    /// Returns the number of the first record of a queue's batch in flight.
+    #[doc(hidden)]
+    pub fn first_in_flight(&self, id: ShardQueueId) -> Option<u64> {
+        self.queues.get(id.0)?.in_flight.map(|(first, _)| first)
+    }
+
     /// Returns the next batch whose shard has no append in flight, and marks it as in flight.
     pub fn next_ready(&mut self) -> Option<ReadyBatch<S>> {
         let id = self.idle.pop()?;

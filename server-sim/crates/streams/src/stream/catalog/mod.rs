@@ -243,7 +243,8 @@ impl Streams {
     }
 
     /// Returns the log without the layer that counts appends, and that rejects those to hidden shards.
-    pub(crate) fn uncounted_log(&self) -> &dyn LogStore {
+    #[doc(hidden)]
+    pub fn uncounted_log(&self) -> &dyn LogStore {
         &*self.log
     }
 
