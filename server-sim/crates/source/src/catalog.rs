@@ -2,7 +2,7 @@
 
 use hstream_airbyte::failure::{Failure, Result};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::fmt;
 
 /// The name of a stream in the protocol.
@@ -20,33 +20,6 @@ impl fmt::Display for StreamName {
             None => formatter.write_str(&self.name),
         }
     }
-}
-
-/// Returns the catalog entry of a table whose records are `{"key": …, "value": …}`.
-///
-/// `columns` has the JSON Schema of each column, and `key` names some of them. The members of a JSON object have no
-/// order, so each schema gets its index as `hstream_position`.
-pub fn table(name: &StreamName, columns: &[(String, Value)], key: &[String]) -> Value {
-    let properties = |is_wanted: &dyn Fn(&String) -> bool| -> Map<String, Value> {
-        let wanted = columns.iter().enumerate().filter(|(_, (column, _))| is_wanted(column));
-        let positioned = |(position, (column, schema)): (usize, &(String, Value))| {
-            let mut schema = schema.clone();
-            schema["hstream_position"] = json!(position);
-            (column.clone(), schema)
-        };
-        wanted.map(positioned).collect()
-    };
-    json!({
-        "name": name.name,
-        "namespace": name.namespace,
-        "supported_sync_modes": ["incremental"],
-        "source_defined_cursor": true,
-        "source_defined_primary_key": key.iter().map(|column| ["key", column]).collect::<Vec<_>>(),
-        "json_schema": {"type": "object", "properties": {
-            "key": {"type": "object", "properties": properties(&|column| key.contains(column))},
-            "value": {"type": ["object", "null"], "properties": properties(&|_| true)},
-        }},
-    })
 }
 
 /// Returns the JSON Schema of a column that holds any JSON value.

@@ -8,12 +8,19 @@
 #![forbid(unsafe_code)]
 
 mod catalog;
+mod condition;
 mod confirmations;
+mod declaration;
 mod emitter;
 mod generator;
+mod identifier;
 mod json;
 mod mysql;
+mod order;
+mod pattern;
+mod policy;
 mod postgres;
+mod selection;
 mod source;
 mod state;
 

@@ -59,3 +59,10 @@ pub fn connector_id() -> Option<String> {
 pub fn connector_name() -> Option<String> {
     std::env::var("HSTREAM_CONNECTOR_NAME").ok().filter(|name| !name.is_empty())
 }
+
+/// Returns the position of the newest transaction in the streams and the id of its timeline, if the runtime knows them.
+pub fn written_position() -> Option<(u64, String)> {
+    let text = std::env::var("HSTREAM_WRITTEN").ok()?;
+    let (position, timeline) = text.split_once(' ')?;
+    Some((position.parse().ok()?, timeline.to_owned()))
+}

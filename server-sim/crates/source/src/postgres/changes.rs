@@ -1,15 +1,15 @@
 //! Turns the messages of `pgoutput` into records.
 
 use super::{
+    context::Context,
+    feedback::EPOCH,
     layout::{Cell, Layout},
     lookup::Lookup,
-    progress::Progress,
+    relation::Decoder,
+    roster::Roster,
     table::Table,
 };
-use crate::{
-    catalog::StreamName,
-    emitter::{Emitter, Truncation},
-};
+use crate::emitter::{OldRow, Operation, Truncation};
 use hstream_airbyte::{
     failure::{Failure, Result},
     output,
@@ -17,28 +17,8 @@ use hstream_airbyte::{
 use pg_walstream::{ColumnInfo, LogicalReplicationMessage as Message, Lsn, TupleData};
 use std::collections::BTreeMap;
 
-/// The effect of a message on the position.
-#[derive(Debug)]
-pub enum Outcome {
-    Continued,
-    /// A transaction has ended at this position.
-    Committed(Lsn),
-    /// A change of this table does not have its key, so only a new snapshot can continue it.
-    Unidentified(StreamName),
-}
-
-struct Captured {
-    table: Table,
-    /// The snapshot has the transactions that committed before this.
-    since: Lsn,
-    /// `None` if the log's current description of the table lacks the key.
-    layout: Option<Layout>,
-    /// The place of each field of `layout` in the log's rows, and the number of columns there.
-    places: Vec<usize>,
-    width: usize,
-    /// Whether the runtime knows `layout`. That waits for a record: a description can be older than the snapshot.
-    is_declared: bool,
-}
+/// Marks an old row that has all columns.
+const WHOLE_ROW: char = 'O';
 
 #[derive(Debug, Clone, Copy)]
 struct Transaction {
@@ -46,54 +26,76 @@ struct Transaction {
     commit: Lsn,
 }
 
-pub struct Changes<'a> {
-    pub lookup: Lookup<'a>,
-    tables: BTreeMap<u32, Captured>,
-    transaction: Option<Transaction>,
+/// An update has an old row only if its identity has changed, is stored out of line, or is the full row.
+#[derive(Clone, Copy)]
+struct Change<'a> {
+    old: Option<&'a TupleData>,
+    is_old_whole: bool,
+    new: Option<&'a TupleData>,
+    operation: fn(u64) -> Operation,
 }
 
-impl<'a> Changes<'a> {
-    pub fn new(tables: Vec<Table>, progress: &Progress, lookup: Lookup<'a>) -> Changes<'a> {
-        let captured = |table: Table| {
-            let since = progress.since(&table.stream()).unwrap_or(Lsn(0));
-            (
-                table.oid,
-                Captured { table, since, layout: None, places: Vec::new(), width: 0, is_declared: false },
-            )
-        };
-        Changes { lookup, tables: tables.into_iter().map(captured).collect(), transaction: None }
-    }
+#[derive(Default)]
+pub struct Changes {
+    /// PostgreSQL describes a table before its first change, and again after each migration. The table may be captured later.
+    relations: BTreeMap<u32, Vec<ColumnInfo>>,
+    transaction: Option<Transaction>,
+    /// Every row of the transaction takes two ordinals, whether or not it is captured.
+    ordinal: u64,
+}
 
+impl Changes {
     pub fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
     }
 
-    pub fn apply(&mut self, message: &Message, emitter: &mut Emitter) -> Result<Outcome> {
+    pub fn apply(&mut self, message: &Message, roster: &mut Roster, context: &mut Context<'_>) -> Result<()> {
         match (message, self.transaction) {
-            (Message::Begin { final_lsn, xid, .. }, None) => {
-                self.transaction = Some(Transaction { id: *xid, commit: Lsn(*final_lsn) });
+            (Message::Begin { final_lsn, xid, timestamp }, None) => {
+                (self.transaction, self.ordinal) =
+                    (Some(Transaction { id: *xid, commit: Lsn(*final_lsn) }), 0);
+                // PostgreSQL's positions cover the commits before them, and those of the runtime also an equal one.
+                context.emitter.begin(
+                    final_lsn.saturating_add(1),
+                    timestamp.saturating_add(EPOCH.as_micros() as i64),
+                    xid,
+                );
             }
-            (Message::Commit { end_lsn, .. }, Some(_)) => {
+            (Message::Commit { .. }, Some(_)) => {
                 self.transaction = None;
-                return Ok(Outcome::Committed(Lsn(*end_lsn)));
+                context.emitter.commit();
             }
             (Message::Insert { relation_id, tuple }, Some(open)) => {
-                return self.change(*relation_id, None, Some(tuple), open, emitter);
+                let change =
+                    Change { old: None, is_old_whole: false, new: Some(tuple), operation: Operation::Insert };
+                self.change(*relation_id, change, open, roster, context)?;
             }
-            (Message::Update { relation_id, old_tuple, new_tuple, .. }, Some(open)) => {
-                return self.change(*relation_id, old_tuple.as_ref(), Some(new_tuple), open, emitter);
+            (Message::Update { relation_id, old_tuple, new_tuple, key_type }, Some(open)) => {
+                let (old, is_old_whole) = (old_tuple.as_ref(), *key_type == Some(WHOLE_ROW));
+                let change = Change { old, is_old_whole, new: Some(new_tuple), operation: Operation::Update };
+                self.change(*relation_id, change, open, roster, context)?;
             }
-            (Message::Delete { relation_id, old_tuple, .. }, Some(open)) => {
-                return self.change(*relation_id, Some(old_tuple), None, open, emitter);
+            (Message::Delete { relation_id, old_tuple, key_type }, Some(open)) => {
+                let (old, is_old_whole) = (Some(old_tuple), *key_type == WHOLE_ROW);
+                let change = Change { old, is_old_whole, new: None, operation: Operation::Delete };
+                self.change(*relation_id, change, open, roster, context)?;
             }
             (Message::Truncate { relation_ids, .. }, Some(open)) => {
-                let truncated = relation_ids.iter().filter_map(|oid| self.tables.get(oid));
-                for captured in truncated.filter(|captured| open.commit >= captured.since) {
-                    emitter.truncate(&captured.table.stream(), Truncation::Statement)?;
+                for &oid in relation_ids {
+                    self.ordinal += 1;
+                    if let Some(captured) = roster.get(oid).filter(|found| found.follows(open.commit)) {
+                        // The review must see the new files now, because a restart would forget their reason.
+                        captured.refresh(open.id, context)?;
+                        captured.note_truncation(open.id);
+                        context.emitter.truncate(&captured.stream, Truncation::Statement(self.ordinal))?;
+                    }
                 }
             }
-            (Message::Relation { relation_id, columns, .. }, Some(open)) => {
-                self.describe(*relation_id, columns, open)?
+            (Message::Relation { relation_id, columns, .. }, Some(_)) => {
+                self.relations.insert(*relation_id, columns.clone());
+                if let Some(captured) = roster.get(*relation_id) {
+                    captured.decoder = None;
+                }
             }
             (Message::Type { .. } | Message::Origin { .. }, _) => {}
             _ => {
@@ -102,81 +104,93 @@ impl<'a> Changes<'a> {
                 ));
             }
         }
-        Ok(Outcome::Continued)
-    }
-
-    /// PostgreSQL describes a table before its first change, and after each change of its columns.
-    fn describe(&mut self, oid: u32, columns: &[ColumnInfo], open: Transaction) -> Result<()> {
-        let Some(Captured { table, layout, places, width, is_declared, .. }) = self.tables.get_mut(&oid)
-        else {
-            return Ok(());
-        };
-        let optional: Vec<&str> =
-            columns.iter().filter(|column| !column.is_key()).map(|column| &*column.name).collect();
-        let unwanted = self.lookup.unwanted_columns(table, &optional, open.id)?;
-        *width = columns.len();
-        *places =
-            (0..*width).filter(|&place| unwanted.iter().all(|name| **name != *columns[place].name)).collect();
-        let typed = |column: &ColumnInfo| {
-            let kind = self.lookup.column_type(column.type_id, open.id)?;
-            Ok((column.name.to_string(), kind.modified(column.type_modifier)))
-        };
-        let typed = places.iter().map(|&place| &columns[place]).map(typed).collect::<Result<_>>()?;
-        let is_identified = |layout: &Layout| layout.key.iter().all(|&index| columns[places[index]].is_key());
-        *layout = Layout::new(&table.stream(), typed, table.key_columns()).filter(is_identified);
-        *is_declared = false;
         Ok(())
     }
 
-    /// An update has an old row only if its identity has changed, is stored out of line, or is the full row.
     fn change(
         &mut self,
         oid: u32,
-        old: Option<&TupleData>,
-        new: Option<&TupleData>,
+        change: Change<'_>,
         open: Transaction,
-        emitter: &mut Emitter,
-    ) -> Result<Outcome> {
-        let Some(Captured { table, layout, places, width, is_declared, .. }) =
-            self.tables.get_mut(&oid).filter(|found| open.commit >= found.since)
-        else {
-            return Ok(Outcome::Continued);
+        roster: &mut Roster,
+        context: &mut Context<'_>,
+    ) -> Result<()> {
+        self.ordinal += 2;
+        let Some(captured) = roster.get(oid).filter(|found| found.follows(open.commit)) else {
+            return Ok(());
         };
-        let before = |index: usize| cell(old, places[index]);
-        // An old row has NULL in the columns that are not part of the identity.
-        let after = |index: usize| match cell(new, places[index]) {
-            Cell::Unchanged if matches!(before(index), Cell::Text(_)) => before(index),
-            cell => cell,
-        };
-        let is_complete = |layout: &&Layout| {
-            let has_key = |&index: &usize| {
-                (old.is_none() || matches!(before(index), Cell::Text(_)))
-                    && (new.is_none() || matches!(after(index), Cell::Text(_)))
-            };
-            layout.key.iter().all(has_key) && new.is_none_or(|new| new.columns.len() == *width)
-        };
-        let Some(layout) = layout.as_ref().filter(is_complete) else {
-            return Ok(Outcome::Unidentified(table.stream()));
-        };
-        if !std::mem::replace(is_declared, true) {
-            layout.declare(emitter)?;
-        }
-        let leaves_key = old.is_some() && layout.key.iter().any(|&index| before(index) != after(index));
-        if leaves_key {
-            layout.delete(emitter, before)?;
-        }
-        // A row can also enter a row filter with an update, which then arrives as an insert with omitted values.
-        let may_be_new = leaves_key || (old.is_none() && table.filter.is_some());
-        match new {
-            None => {}
-            Some(_)
-                if may_be_new && (0..layout.fields.len()).any(|index| after(index) == Cell::Unchanged) =>
-            {
-                upsert_completed(&mut self.lookup, table, layout, after, open, emitter)?;
+        if captured.decoder.is_none() {
+            captured.refresh(open.id, context)?;
+            if !captured.follows(open.commit) {
+                return Ok(());
             }
-            Some(_) => layout.upsert(emitter, after)?,
+            let logged = self.relations.get(&oid).map_or(&[][..], Vec::as_slice);
+            captured.decoder = Decoder::declare(captured, logged, open.id, context)?;
         }
-        Ok(Outcome::Continued)
+        match &captured.decoder {
+            Some(decoder) if change.is_identified(decoder) => {
+                change.emit(&captured.table, decoder, open.id, self.ordinal, context)
+            }
+            _ => {
+                let cause = format!(
+                    "the log has a change of {} without its key, because the key or the replica identity was altered",
+                    captured.stream
+                );
+                captured.interrupt(cause, context)
+            }
+        }
+    }
+}
+
+impl<'a> Change<'a> {
+    /// An old row has NULL in the columns that are not part of the identity.
+    fn after(self, place: usize) -> Cell<'a> {
+        match cell(self.new, place) {
+            Cell::Unchanged if matches!(cell(self.old, place), Cell::Text(_)) => cell(self.old, place),
+            cell => cell,
+        }
+    }
+
+    fn is_identified(self, Decoder { layout, places, width, .. }: &Decoder) -> bool {
+        let has_key = |&index: &usize| {
+            (self.old.is_none() || matches!(cell(self.old, places[index]), Cell::Text(_)))
+                && (self.new.is_none() || matches!(self.after(places[index]), Cell::Text(_)))
+        };
+        layout.key.iter().all(has_key) && self.new.is_none_or(|new| new.columns.len() == *width)
+    }
+
+    /// A deletion gets the ordinal before `ordinal`.
+    fn emit(
+        self,
+        table: &Table,
+        decoder: &Decoder,
+        transaction: u32,
+        ordinal: u64,
+        context: &mut Context<'_>,
+    ) -> Result<()> {
+        let (Decoder { layout, places, .. }, Context { emitter, lookup, .. }) = (decoder, context);
+        let before = |index: usize| cell(self.old, places[index]);
+        let after = |index: usize| self.after(places[index]);
+        let write_old = |out: &mut Vec<u8>| layout.write(out, before);
+        let mut old = (self.is_old_whole && decoder.has_old_rows).then_some::<OldRow<'_>>(&write_old);
+        let leaves_key = self.old.is_some() && layout.key.iter().any(|&index| before(index) != after(index));
+        if leaves_key {
+            layout.delete(emitter, ordinal - 1, old.take(), before)?;
+        }
+        if self.new.is_none() {
+            return Ok(());
+        }
+        let operation = if leaves_key { Operation::Insert(ordinal) } else { (self.operation)(ordinal) };
+        // A row can also enter a row filter with an update, which then arrives as an insert with omitted values.
+        let may_be_new = leaves_key || (self.old.is_none() && table.filter.is_some());
+        if !may_be_new || (0..layout.fields.len()).all(|index| after(index) != Cell::Unchanged) {
+            return layout.upsert(emitter, operation, old, after);
+        }
+        let values = omitted_values(lookup, table, layout, after, transaction)?;
+        layout.upsert(emitter, operation, old, |index| match values.get(&index) {
+            Some(value) => value.as_ref().map_or(Cell::Null, |value| Cell::Text(value.as_bytes())),
+            None => after(index),
+        })
     }
 }
 
@@ -188,33 +202,29 @@ fn cell(row: Option<&TupleData>, index: usize) -> Cell<'_> {
     }
 }
 
-/// Emits a row under a key that has no earlier record, so `unchanged` would refer to nothing.
+/// Returns the large values of a row by their index. Its key has no earlier record, so `unchanged` would refer to nothing.
 ///
 /// The omitted values come from the table. If they are newer than this change, a later change has them too.
-fn upsert_completed<'a>(
+fn omitted_values<'a>(
     lookup: &mut Lookup<'_>,
     table: &Table,
     layout: &Layout,
     row: impl Fn(usize) -> Cell<'a>,
-    open: Transaction,
-    emitter: &mut Emitter,
-) -> Result<()> {
+    transaction: u32,
+) -> Result<BTreeMap<usize, Option<String>>> {
     let omitted: Vec<usize> =
         (0..layout.fields.len()).filter(|&index| row(index) == Cell::Unchanged).collect();
     let columns: Vec<_> = omitted.iter().map(|&index| &layout.fields[index]).collect();
     let text = |&index: &usize| if let Cell::Text(text) = row(index) { Some(text) } else { None };
     let key: Vec<&[u8]> = layout.key.iter().filter_map(text).collect();
-    let Some(values) = lookup.values(table, &key, &columns, open.id)? else {
+    let Some(values) = lookup.values(table, &key, &columns, transaction)? else {
         let name = &table.sql_name;
         let warning = format!(
             "a row of {name} got a new key and has changed again, so one record lacks its large values; \
              ALTER TABLE {name} REPLICA IDENTITY FULL prevents this, but must not be used with a virtual column or a column list"
         );
         output::log("WARN", &warning)?;
-        return layout.upsert(emitter, row);
+        return Ok(BTreeMap::new());
     };
-    layout.upsert(emitter, |index| match omitted.binary_search(&index) {
-        Ok(place) => values[place].as_ref().map_or(Cell::Null, |value| Cell::Text(value.as_bytes())),
-        Err(_) => row(index),
-    })
+    Ok(omitted.into_iter().zip(values).collect())
 }

@@ -5,10 +5,40 @@ use hstream_airbyte::{failure::Result, postgres::error::ErrorContext as _};
 use postgres::{Client, types::Type};
 use serde_json::{Value, json};
 
+const DOING: &str = "look up a column's type";
 /// The digits of `money`, which is a 64-bit integer.
 const MONEY_PRECISION: u16 = 19;
 /// PostgreSQL adds this to a type modifier. A smaller number means that there is none.
 const MODIFIER_OFFSET: i32 = 4;
+
+/// Resolves domains and arrays down to a built-in type, whose id is below 10000. An enum or a composite has none.
+const NAMES: &str = "
+    WITH RECURSIVE chain (oid, modifier, suffix) AS (
+        SELECT $1::oid, $2::int, ''
+        UNION ALL
+        SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END, typtypmod, CASE typtype WHEN 'd' THEN suffix ELSE '[]' END
+        FROM chain JOIN pg_type USING (oid) WHERE oid >= 10000 AND (typtype = 'd' OR typcategory = 'A' AND typelem <> 0)
+    )
+    SELECT format_type($1, $2),
+        CASE WHEN $1 >= 10000 THEN coalesce(max(format_type(oid, modifier)) FILTER (WHERE oid < 10000), 'text') || max(suffix) END
+    FROM chain";
+
+/// A type with its modifier.
+#[derive(Debug, Clone)]
+pub struct SqlType {
+    pub kind: ColumnType,
+    pub name: String,
+    /// For a user-defined type, a built-in one that holds its values.
+    pub base_name: Option<String>,
+}
+
+impl SqlType {
+    pub fn of(client: &mut Client, oid: u32, modifier: i32) -> Result<SqlType> {
+        let row = client.query_one(NAMES, &[&oid, &modifier]);
+        let (name, base_name) = row.and_then(|row| Ok((row.try_get(0)?, row.try_get(1)?))).reason(DOING)?;
+        Ok(SqlType { kind: ColumnType::of(client, oid)?.modified(modifier), name, base_name })
+    }
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ColumnType {
@@ -57,8 +87,7 @@ impl ColumnType {
     }
 
     /// Looks up a type. A domain counts as its base type, and a type that no longer exists as text.
-    pub fn of(client: &mut Client, oid: u32) -> Result<ColumnType> {
-        const DOING: &str = "look up a column's type";
+    fn of(client: &mut Client, oid: u32) -> Result<ColumnType> {
         Ok(match ColumnType::built_in(oid) {
             Some(known) => known,
             None if oid == Type::MONEY.oid() => {
@@ -84,7 +113,7 @@ impl ColumnType {
     }
 
     /// Applies the type modifier of a column or a domain.
-    pub fn modified(self, modifier: i32) -> ColumnType {
+    fn modified(self, modifier: i32) -> ColumnType {
         if self != ColumnType::Numeric(None) || modifier < MODIFIER_OFFSET {
             return self;
         }

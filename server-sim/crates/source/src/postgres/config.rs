@@ -1,7 +1,12 @@
 //! The settings of the PostgreSQL source.
 
 use super::names::{self, TableName};
-use crate::source::{connector_id, connector_name};
+use crate::{
+    catalog::StreamName,
+    policy::{self, Policy},
+    selection::Selection,
+    source::{connector_id, connector_name},
+};
 use hstream_airbyte::{
     failure::{Failure, Result},
     permissions::Permissions,
@@ -18,6 +23,12 @@ const DEFAULT_WARNING_BYTES: u64 = 1 << 30;
 pub struct Config {
     pub server: Server,
     pub tables: Vec<TableName>,
+    pub selection: Selection,
+    /// The tables that the runtime has discovered, but not selected.
+    pub unselected: Vec<StreamName>,
+    pub policy: Policy,
+    /// Whether standbys synchronize the source's own slot. `None` leaves that as it is.
+    pub has_failover_slot: Option<bool>,
     /// A slot that the user has created. The source never creates or drops it.
     pub slot: Option<String>,
     /// A publication that the user has created. The source never changes it.
@@ -33,7 +44,7 @@ pub struct Config {
 
 pub fn spec() -> Value {
     let text = |description: &str| json!({"type": "string", "description": description});
-    json!({
+    policy::with_shared_settings(json!({
         "hstream": {"confirmations": true, "status": true, "cleanup": true},
         "connectionSpecification": {
             "title": "PostgreSQL change capture",
@@ -54,6 +65,10 @@ pub fn spec() -> Value {
                 "sslmode": {"type": "string", "default": "prefer", "enum": ENCRYPTIONS.map(|(name, _)| name)},
                 "ca_certificate": text("The trusted CAs as PEM text; by default those of the system"),
                 "slot": text("An existing replication slot; by default the source creates and drops its own"),
+                "failover_slot": {
+                    "type": "boolean",
+                    "description": "Whether standbys synchronize the source's own slot; needs PostgreSQL 17",
+                },
                 "publication": text("An existing publication; by default the source creates and drops its own"),
                 "snapshot": {"type": "boolean", "default": true, "description": "Whether to read existing rows first"},
                 "on_lost_position": {
@@ -66,25 +81,30 @@ pub fn spec() -> Value {
                 },
             },
         },
-    })
+    }))
 }
 
 impl Config {
     pub fn of(settings: &Settings, permissions: &Permissions) -> Result<Config> {
         let server = Server::of(settings, permissions, "the PostgreSQL server")?;
-        let (key, value) = match (settings.get("table"), settings.get("tables")) {
-            (Some(table), None) => ("table", table),
-            (None, Some(tables)) => ("tables", tables),
+        let schema = names::schema(server.schema.as_deref())?;
+        let selection = Selection::of(settings, &schema[1])?;
+        let tables = match (settings.get("table"), settings.get("tables")) {
+            (Some(table), None) => names::tables("table", table, &schema)?,
+            (None, Some(tables)) => names::tables("tables", tables, &schema)?,
+            (None, None) if selection.has_pattern() => Vec::new(),
             (None, None) => {
-                return Err(Failure::config("\"table\" or \"tables\" is missing: it names what to capture"));
+                return Err(Failure::config(
+                    "\"table\" or \"tables\" is missing: name what to capture, or set \"table_pattern\"",
+                ));
             }
             (Some(_), Some(_)) => {
                 return Err(Failure::config("set either \"table\" or \"tables\", not both"));
             }
         };
-        let tables = names::tables(key, value, server.schema.as_deref())?;
         let identity = connector_id().unwrap_or_else(|| {
-            tables.iter().fold(server.database.clone(), |text, table| format!("{text},{table}"))
+            let pattern = settings.get("table_pattern").map_or(String::new(), Value::to_string);
+            tables.iter().fold(server.database.clone() + &pattern, |text, table| format!("{text},{table}"))
         });
         let config = Config {
             own_name: own_name(connector_name().as_deref().unwrap_or("source"), &identity),
@@ -97,6 +117,10 @@ impl Config {
             warning_bytes: settings
                 .number("retained_warning_bytes", 1..=1 << 60)?
                 .unwrap_or(DEFAULT_WARNING_BYTES),
+            policy: Policy::of(settings)?,
+            has_failover_slot: settings.boolean("failover_slot")?,
+            unselected: Vec::new(),
+            selection,
             server,
             tables,
         };
@@ -106,11 +130,22 @@ impl Config {
                  that are older than the publication",
             ));
         }
+        if config.slot.is_some() && config.has_failover_slot.is_some() {
+            return Err(Failure::config(
+                "\"failover_slot\" applies only to the source's own slot: remove it, and create your \"slot\" with \
+                 failover => true",
+            ));
+        }
         Ok(config)
     }
 
     pub fn slot_name(&self) -> &str {
         self.slot.as_ref().unwrap_or(&self.own_name)
+    }
+
+    /// Returns the name of the temporary slot of a later snapshot.
+    pub fn snapshot_slot_name(&self) -> String {
+        format!("{}_snapshot", self.own_name)
     }
 
     pub fn publication_name(&self) -> &str {

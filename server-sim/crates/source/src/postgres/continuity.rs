@@ -6,6 +6,7 @@ use super::{
     slot::{Slot, cell},
     wire::Connection,
 };
+use crate::source;
 use hstream_airbyte::failure::Result;
 use pg_walstream::Lsn;
 
@@ -40,6 +41,18 @@ impl History {
         Ok(history)
     }
 
+    /// Names the history in which a change always has the same position and ordinal.
+    pub fn id(&self, publication: &Publication) -> String {
+        format!("{}/{}/{}", self.system, self.timeline, publication.oid)
+    }
+
+    /// Returns the timeline and the position of the newest change in the streams, which can be after the saved state.
+    fn written(&self) -> Option<(u32, Lsn)> {
+        let (position, id) = source::written_position()?;
+        let (timeline, _) = id.strip_prefix(&self.system)?.strip_prefix('/')?.split_once('/')?;
+        Some((timeline.parse().ok()?, Lsn(position)))
+    }
+
     /// Returns how far this server has the log of a timeline.
     fn end_of(&self, timeline: u32) -> Option<Lsn> {
         if timeline == self.timeline {
@@ -67,7 +80,9 @@ impl History {
             ));
         }
         let snapshots = saved.tables.values().filter_map(|table| table.since);
-        let newest = snapshots.fold(position.lsn.0, |newest, since| newest.max(since.0));
+        let written = self.written().filter(|(timeline, _)| *timeline == position.timeline);
+        let newest =
+            snapshots.map(|since| since.0).chain(written.map(|(_, lsn)| lsn)).fold(position.lsn.0, Lsn::max);
         if self.end_of(position.timeline).is_none_or(|end| end < newest) {
             return Some(format!(
                 "the server's log, on timeline {}, does not include the saved position {newest} of timeline {}, as after \

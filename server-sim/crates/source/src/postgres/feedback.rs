@@ -1,6 +1,6 @@
 //! Tells PostgreSQL which changes are durable, and that the source is alive.
 
-use super::{progress::Progress, wire::Transport};
+use super::{progress::Position, wire::Transport};
 use crate::confirmations;
 use bytes::{BufMut as _, BytesMut};
 use pg_walstream::Lsn;
@@ -15,7 +15,7 @@ use std::{
 };
 
 /// PostgreSQL counts time from the year 2000.
-const EPOCH: Duration = Duration::from_secs(946_684_800);
+pub const EPOCH: Duration = Duration::from_secs(946_684_800);
 
 /// Sends status updates from its own threads, so they continue while stdout is blocked.
 #[derive(Debug, Default)]
@@ -33,8 +33,8 @@ impl Feedback {
         if confirmations::are_sent() {
             let feedback = feedback.clone();
             confirmations::listen(move |state| {
-                if let Ok(Some(progress)) = Progress::of(&state) {
-                    feedback.confirm(progress.position.lsn.0);
+                if let Ok(position) = serde_json::from_value::<Position>(state.shared) {
+                    feedback.confirm(position.lsn.0);
                 }
             });
         }

@@ -1,181 +1,144 @@
-//! Looks up the tables and the publication, and lists everything that prevents their capture.
+//! Looks up the tables and the publication, and lists what prevents their capture.
 
 use super::{
     config::Config,
+    listing::Listing,
+    names::TableName,
     publication::{self, Publication},
     refusal::Refusal,
-    session,
-    slot::Slot,
     table::Table,
 };
 use crate::catalog::StreamName;
-use hstream_airbyte::{
-    failure::{Failure, Result},
-    output,
-    postgres::error::ErrorContext as _,
-};
+use hstream_airbyte::failure::{Failure, Result};
 use postgres::Client;
-use postgres_protocol::escape::{escape_identifier, escape_literal};
-use serde::Deserialize;
-
-/// The first version that can publish partitioned tables.
-const OLDEST_VERSION: u32 = 13;
-
-/// Connections of this connector do not count as used senders. Amazon RDS grants a role instead of the attribute.
-const SERVER: &str = "
-    SELECT json_build_object(
-        'version', current_setting('server_version_num')::int / 10000, 'is_standby', pg_is_in_recovery(),
-        'wal_level', current_setting('wal_level'),
-        'max_slots', current_setting('max_replication_slots')::int, 'slots', (SELECT count(*) FROM pg_replication_slots),
-        'max_senders', current_setting('max_wal_senders')::int,
-        'senders', (SELECT count(*) FROM pg_stat_replication WHERE application_name IS DISTINCT FROM $1),
-        'is_reading', EXISTS (SELECT FROM pg_stat_replication WHERE application_name = $1),
-        'may_replicate', EXISTS (SELECT FROM pg_roles WHERE rolname = session_user AND (rolsuper OR rolreplication)
-                                 OR rolname = 'rds_replication' AND pg_has_role(oid, 'USAGE')),
-        'may_create', has_database_privilege(current_database(), 'CREATE'))::text";
-
-#[derive(Debug, Deserialize)]
-struct ServerFacts {
-    version: u32,
-    is_standby: bool,
-    wal_level: String,
-    max_slots: u32,
-    slots: u32,
-    max_senders: u32,
-    senders: u32,
-    is_reading: bool,
-    may_replicate: bool,
-    may_create: bool,
-}
+use postgres_protocol::escape::escape_identifier;
 
 #[derive(Debug)]
 pub struct Inspection {
     pub tables: Vec<Table>,
     pub publication: Option<Publication>,
-    /// The problems of configured names that are not in `tables`.
-    pub unresolved: Vec<String>,
+    /// The configured names that are not in `tables`, with their problems.
+    pub unresolved: Vec<(TableName, String)>,
+    /// The tables of the pattern that have no usable key, or that the user's publication lacks.
+    pub skipped: Vec<(StreamName, String)>,
 }
 
 impl Inspection {
-    /// Looks up the configured tables. With `selected`, it keeps only those streams.
-    pub fn of(client: &mut Client, config: &Config, selected: Option<&[StreamName]>) -> Result<Inspection> {
+    pub fn of(client: &mut Client, config: &Config) -> Result<Inspection> {
         let publication = Publication::find(client, config.publication_name())?;
-        let (mut tables, mut unresolved) = (Vec::<Table>::new(), Vec::new());
-        for name in &config.tables {
-            let Some(mut table) = Table::find(client, name)? else {
-                unresolved.push(format!(
+        let Listing { named, matched } = Listing::of(client, config)?;
+        let mut found =
+            Inspection { tables: Vec::new(), publication, unresolved: Vec::new(), skipped: Vec::new() };
+        for (name, table) in named {
+            let Some(table) = table else {
+                let problem = format!(
                     "the database {:?} has no table {name}: create it, or correct \"table\" or \"tables\"",
                     config.server.database
-                ));
+                );
+                found.unresolved.push((name, problem));
                 continue;
             };
-            if let Some(problem) = table.unsuitability() {
-                unresolved.push(problem);
-            } else if tables.iter().all(|other| other.oid != table.oid) {
-                publication.iter().for_each(|publication| publication.narrow(&mut table));
-                if config.publication.is_none() {
-                    table.capture_generated_identity();
-                }
-                tables.push(table);
+            match table.unsuitability() {
+                Some(problem) => found.unresolved.push((name, problem)),
+                None => found.tables.extend(found.narrowed(table, config)),
             }
         }
-        if let Some(selected) = selected {
-            tables.retain(|table| selected.contains(&table.stream()));
-            let unknown =
-                selected.iter().find(|stream| tables.iter().all(|table| table.stream() != **stream));
-            if let Some(stream) = unknown.filter(|_| unresolved.is_empty()) {
-                unresolved.push(format!("the selected stream {stream} is not in \"table\" or \"tables\""));
+        for table in matched {
+            let Some(table) = found.narrowed(table, config) else { continue };
+            match found
+                .identity_problems(&table, config)
+                .into_iter()
+                .next()
+                .or_else(|| found.absence(&table, config))
+            {
+                Some(problem) => found.skipped.push((table.stream(), problem)),
+                None => found.tables.push(table),
             }
         }
-        Ok(Inspection { tables, publication, unresolved })
+        Ok(found)
     }
 
-    /// Runs all checks, and fails with every problem. It changes nothing.
-    pub fn checked(
-        client: &mut Client,
-        config: &Config,
-        selected: Option<&[StreamName]>,
-    ) -> Result<Inspection> {
-        let server = ServerFacts::of(client, config)?;
-        let inspection = Inspection::of(client, config, selected)?;
-        let slot = Slot::find(client, config.slot_name())?;
-        let mut problems = server.problems(config, slot.is_some());
-        problems.extend(inspection.table_problems(config));
-        problems.extend(inspection.ownership_problems(config, &server));
-        problems.extend(config.slot.as_ref().and_then(|name| slot_problem(name, slot.as_ref())));
-        // `read` waits for the slot instead, and a source may be checked while it is running.
-        if let Some(Slot { holder: Some(pid), holder_name: Some(holder), .. }) = &slot
-            && selected.is_none()
-            && *holder != config.own_name
-        {
-            problems.push(format!(
-                "the process {pid} of another client ({holder:?}) uses the replication slot {}: stop that client, or \
-                 give this source its own slot",
-                config.slot_name()
-            ));
-        }
-        // `read` opens its own connection next, and a running one may have the last sender.
-        if selected.is_none()
-            && server.may_replicate
-            && server.senders < server.max_senders
-            && !server.is_reading
-        {
-            match session::replication(config) {
-                Ok(connection) => connection.close(),
-                Err(failure) => problems.push(failure.message),
-            }
-        }
-        refuse(problems)?;
-        inspection.refusals().iter().try_for_each(|warning| output::log("WARN", warning))?;
-        Ok(inspection)
+    /// Returns `None` for a table that is already known, or not selected.
+    fn narrowed(&self, mut table: Table, config: &Config) -> Option<Table> {
+        table.narrow(config, self.publication.as_ref());
+        let is_new = self.tables.iter().all(|other| other.oid != table.oid);
+        (is_new && !config.unselected.contains(&table.stream())).then_some(table)
     }
 
-    /// Returns the problems that can also arise while the source runs.
+    /// Returns the problems that stop a running source.
+    pub fn fatal_problems(&self, config: &Config) -> Vec<String> {
+        let mut problems =
+            if config.policy.isolates_tables { Vec::new() } else { self.table_problems(config) };
+        problems.extend(self.publication_problems(config));
+        problems
+    }
+
+    /// Returns the problems that concern single tables.
     pub fn table_problems(&self, config: &Config) -> Vec<String> {
-        let mut problems = self.unresolved.clone();
-        for table in &self.tables {
-            problems.extend(self.identity_problems(table, config));
-            problems.extend(table.missing_grants(&escape_identifier(&config.server.user)));
-            let contains = |other: &&Table| {
-                let has = |oid| other.parts.iter().skip(1).any(|part| part.oid == oid);
-                other.oid != table.oid
-                    && (has(table.oid) || table.parts.last().is_some_and(|part| has(part.oid)))
-            };
-            if let Some(other) = self.tables.iter().find(contains) {
-                problems.push(format!(
-                    "{} and {} share a partition: capture only one",
-                    table.sql_name, other.sql_name
-                ));
-            }
-        }
-        problems.extend(
-            self.publication.iter().flat_map(|publication| publication.option_problems(&self.tables)),
-        );
+        let unresolved = self.unresolved.iter().map(|(_, problem)| problem.clone());
+        unresolved.chain(self.tables.iter().flat_map(|table| self.problems_of(table, config))).collect()
+    }
+
+    pub fn publication_problems(&self, config: &Config) -> Vec<String> {
         match (&config.publication, &self.publication) {
-            (Some(name), None) => {
-                problems.push(format!(
-                    "there is no publication {name:?}: {}",
-                    publication::creation(name, &self.tables)
-                ));
-            }
-            (Some(_), Some(publication)) => {
-                let is_absent =
-                    |table: &&Table| !publication.includes(table) && publication.entry(table).is_none();
-                problems.extend(self.tables.iter().filter(is_absent).map(|table| {
-                    let (name, table, entry) = (&publication.sql_name, &table.sql_name, table.row_source());
-                    format!("the publication {name} does not include {table}: ALTER PUBLICATION {name} ADD TABLE {entry}")
-                }));
-                let is_covered =
-                    |table: &&Table| !publication.includes(table) && publication.entry(table).is_some();
-                if problems.is_empty() {
-                    problems.extend(self.tables.iter().filter(is_covered).map(|Table { sql_name, .. }| {
-                        format!("the publication sends the changes of {sql_name} under its parent's name: capture the parent")
-                    }));
-                }
-            }
-            (None, _) => {}
+            (_, Some(publication)) => publication.option_problems(&self.tables),
+            (Some(name), None) => vec![format!("there is no publication {name:?}: {}", self.creation(name))],
+            (None, None) => Vec::new(),
+        }
+    }
+
+    /// Returns the statement that publishes all tables.
+    pub fn creation(&self, name: &str) -> String {
+        publication::creation(name, &Vec::from_iter(&self.tables))
+    }
+
+    /// Returns the tables that have no problem.
+    pub fn sound_tables(&self, config: &Config) -> Vec<&Table> {
+        self.tables.iter().filter(|table| self.problems_of(table, config).is_empty()).collect()
+    }
+
+    pub fn problems_of(&self, table: &Table, config: &Config) -> Vec<String> {
+        let (name, role) = (&table.sql_name, escape_identifier(&config.server.user));
+        let mut problems = self.identity_problems(table, config);
+        problems.extend(table.missing_grants(&role));
+        let contains = |other: &&Table| {
+            let has = |oid| other.parts.iter().skip(1).any(|part| part.oid == oid);
+            other.oid != table.oid && (has(table.oid) || table.parts.last().is_some_and(|part| has(part.oid)))
+        };
+        if let Some(other) = self.tables.iter().find(contains) {
+            problems.push(format!("{name} and {} share a partition: capture only one", other.sql_name));
+        }
+        problems.extend(self.absence(table, config));
+        if self.needs_owner(table, config) {
+            problems.push(format!("only its owner can publish {name}: ALTER TABLE {name} OWNER TO {role}"));
         }
         problems
+    }
+
+    /// Returns whether the source would have to publish a table that its user does not own.
+    pub fn needs_owner(&self, table: &Table, config: &Config) -> bool {
+        let is_new = self.publication.as_ref().is_none_or(|found| found.entry(table).is_none());
+        config.publication.is_none() && !table.is_owned && is_new
+    }
+
+    /// Returns why the user's publication does not send the table's changes, unless one of its options is the reason.
+    fn absence(&self, table: &Table, config: &Config) -> Option<String> {
+        let publication = self
+            .publication
+            .as_ref()
+            .filter(|found| config.publication.is_some() && !found.includes(table))?;
+        let (name, sql_name) = (&publication.sql_name, &table.sql_name);
+        if publication.entry(table).is_none() {
+            return Some(format!(
+                "the publication {name} does not include {sql_name}: {}",
+                publication.addition(table)
+            ));
+        }
+        publication.option_problems(std::slice::from_ref(table)).is_empty().then(|| {
+            format!(
+                "the publication sends the changes of {sql_name} under its parent's name: capture the parent"
+            )
+        })
     }
 
     /// Returns why the log would not identify the table's rows, or why publishing it would stop the application's writes.
@@ -193,102 +156,32 @@ impl Inspection {
         problems
     }
 
+    /// Describes the settings that do not have the effect that the user expects.
+    pub fn setting_warnings(&self, config: &Config) -> Vec<String> {
+        let columns = self.tables.iter().flat_map(|table| {
+            table.columns.iter().map(|column| [&*table.schema, &*table.name, &*column.name])
+        });
+        let mut warnings = config.selection.omission_warnings(&columns.collect::<Vec<_>>());
+        let partial = self
+            .tables
+            .iter()
+            .filter(|_| config.policy.has_old_rows)
+            .filter_map(Table::part_without_old_rows);
+        let partial: Vec<&str> = partial.map(|part| &*part.sql_name).collect();
+        if !partial.is_empty() {
+            warnings.push(format!(
+                "\"old_rows\" has no effect on {}: ALTER TABLE <table> REPLICA IDENTITY FULL",
+                partial.join(", ")
+            ));
+        }
+        warnings
+    }
+
     /// Describes the tables whose writes the publication blocks now.
     pub fn refusals(&self) -> Vec<String> {
         let Some(publication) = &self.publication else { return Vec::new() };
         let published = self.tables.iter().filter(|table| publication.includes(table));
         published.filter_map(|table| Some(Refusal::of(table, Some(publication))?.message(true))).collect()
-    }
-
-    /// Returns the rights that the user lacks for maintaining the source's own publication.
-    fn ownership_problems(&self, config: &Config, server: &ServerFacts) -> Vec<String> {
-        let mut problems = Vec::new();
-        if config.publication.is_some() {
-            return problems;
-        }
-        let (role, database) =
-            (escape_identifier(&config.server.user), escape_identifier(&config.server.database));
-        match &self.publication {
-            None if !server.may_create => problems.push(format!(
-                "the user cannot create a publication: GRANT CREATE ON DATABASE {database} TO {role}"
-            )),
-            Some(Publication { is_owned: false, sql_name, .. }) => problems.push(format!(
-                "another role owns the connector's publication: ALTER PUBLICATION {sql_name} OWNER TO {role}"
-            )),
-            _ => {}
-        }
-        let is_new =
-            |table: &Table| self.publication.as_ref().is_none_or(|found| found.entry(table).is_none());
-        for Table { sql_name, .. } in self.tables.iter().filter(|table| !table.is_owned && is_new(table)) {
-            problems.push(format!(
-                "only its owner can publish {sql_name}: ALTER TABLE {sql_name} OWNER TO {role}"
-            ));
-        }
-        if let Some(last) = problems.last_mut() {
-            *last += &format!(
-                " (or set \"publication\" = 'hstream', and let the tables' owner run {})",
-                publication::creation("hstream", &self.tables)
-            );
-        }
-        problems
-    }
-}
-
-impl ServerFacts {
-    fn of(client: &mut Client, config: &Config) -> Result<ServerFacts> {
-        const DOING: &str = "read the server's settings";
-        let row = client.query_one(SERVER, &[&config.own_name]).reason(DOING)?;
-        let facts: ServerFacts = serde_json::from_str(row.try_get(0).reason(DOING)?)
-            .map_err(|error| Failure::system(format!("cannot {DOING}: {error}")))?;
-        if facts.version < OLDEST_VERSION {
-            return Err(Failure::config(format!(
-                "change capture needs PostgreSQL {OLDEST_VERSION} or later, and this server has version {}",
-                facts.version
-            )));
-        }
-        if facts.is_standby {
-            // It may be promoted soon.
-            return Err(Failure::transient(
-                "this PostgreSQL server is a standby; set \"host\" to the primary",
-            ));
-        }
-        Ok(facts)
-    }
-
-    fn problems(&self, config: &Config, has_slot: bool) -> Vec<String> {
-        let restart = |problem: &str, setting: &str, value: &dyn std::fmt::Display| {
-            format!("{problem}: ALTER SYSTEM SET {setting} = {value}, then restart PostgreSQL")
-        };
-        let mut problems = Vec::new();
-        if self.wal_level != "logical" {
-            problems.push(restart(&format!("wal_level is {}", self.wal_level), "wal_level", &"logical"));
-        }
-        if !has_slot && self.slots >= self.max_slots {
-            problems.push(restart("no replication slot is free", "max_replication_slots", &(self.slots + 2)));
-        }
-        if self.senders >= self.max_senders {
-            problems.push(restart("no WAL sender is free", "max_wal_senders", &(self.senders + 2)));
-        }
-        if !self.may_replicate {
-            let role = escape_identifier(&config.server.user);
-            problems.push(format!("the user may not replicate: ALTER ROLE {role} REPLICATION"));
-        }
-        problems
-    }
-}
-
-fn slot_problem(name: &str, slot: Option<&Slot>) -> Option<String> {
-    let literal = escape_literal(name);
-    let creation = format!("SELECT pg_create_logical_replication_slot({literal}, 'pgoutput')");
-    match slot {
-        None => Some(format!("there is no replication slot {name:?}: {creation}")),
-        Some(Slot { is_compatible: false, .. }) => Some(format!(
-            "the replication slot {name:?} is not a permanent pgoutput slot of this database without two_phase: name another"
-        )),
-        Some(Slot { is_invalid: true, .. }) => Some(format!(
-            "PostgreSQL has invalidated the replication slot {name:?}: SELECT pg_drop_replication_slot({literal}), then {creation}"
-        )),
-        Some(_) => None,
     }
 }
 

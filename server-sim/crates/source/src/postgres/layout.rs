@@ -1,12 +1,19 @@
 //! Writes the rows of a table as change records.
 
-use super::{column_type::ColumnType, value};
+use super::{
+    column_type::{ColumnType, SqlType},
+    lookup::Lookup,
+    table::{Column, Table},
+    value,
+};
 use crate::{
-    catalog::{self, StreamName},
-    emitter::{Emitter, RecordPrefix},
+    catalog::StreamName,
+    declaration::{Declaration, DeclaredColumn},
+    emitter::{Emitter, OldRow, Operation, RecordPrefix},
     json,
 };
 use hstream_airbyte::failure::{Failure, Result};
+use serde_json::Value;
 
 /// A column of one row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +30,25 @@ pub struct Field {
     /// The name as a JSON string, and a colon.
     label: Vec<u8>,
     pub kind: ColumnType,
+    declared: DeclaredColumn,
+}
+
+impl Field {
+    pub fn new(name: &str, sql_type: SqlType, id: Option<u32>, not_null: bool) -> Field {
+        let SqlType { kind, name: sql_type, base_name: base_type } = sql_type;
+        let declared = DeclaredColumn {
+            name: name.to_owned(),
+            schema: kind.schema(),
+            sql_type,
+            base_type,
+            not_null,
+            id,
+        };
+        let mut label = Vec::new();
+        json::string(&mut label, name);
+        label.push(b':');
+        Field { name: name.to_owned(), label, kind, declared }
+    }
 }
 
 /// The columns of a table, in the order in which PostgreSQL sends them.
@@ -31,38 +57,56 @@ pub struct Layout {
     pub fields: Vec<Field>,
     /// Indexes into `fields`.
     pub key: Vec<usize>,
+    /// The catalog entry.
+    pub entry: Value,
     stream: StreamName,
     prefix: RecordPrefix,
 }
 
 impl Layout {
     /// Returns `None` if a column of the key is missing.
-    pub fn new(stream: &StreamName, columns: Vec<(String, ColumnType)>, key: &[String]) -> Option<Layout> {
-        let position = |name| columns.iter().position(|(column, _)| column == name);
-        let key = key.iter().map(position).collect::<Option<_>>()?;
-        let field = |(name, kind): (String, ColumnType)| {
-            let mut label = Vec::new();
-            json::string(&mut label, &name);
-            label.push(b':');
-            Field { name, label, kind }
+    pub fn new(table: &Table, fields: Vec<Field>) -> Option<Layout> {
+        let position = |name: &String| fields.iter().position(|field| field.name == *name);
+        let (key, stream) =
+            (table.key()?.columns.iter().map(position).collect::<Option<_>>()?, table.stream());
+        let declaration = Declaration {
+            stream: &stream,
+            columns: fields.iter().map(|field| field.declared.clone()).collect(),
+            key: table.key_columns(),
+            system: "postgresql",
+            table_id: Some(table.oid.to_string()),
+            foreign_keys: &table.foreign_keys,
         };
-        let fields = columns.into_iter().map(field).collect();
-        Some(Layout { fields, key, stream: stream.clone(), prefix: RecordPrefix::new(stream) })
+        Some(Layout { entry: declaration.entry(), prefix: RecordPrefix::new(&stream), fields, key, stream })
+    }
+
+    /// The same with the columns that the catalog has.
+    pub fn of(table: &Table, lookup: &mut Lookup<'_>) -> Result<Option<Layout>> {
+        let field = |column: &Column| {
+            let sql_type = lookup.sql_type(column.type_oid, column.type_modifier)?;
+            Ok(Field::new(&column.name, sql_type, Some(column.id), column.not_null))
+        };
+        Ok(Layout::new(table, table.captured_columns().map(field).collect::<Result<_>>()?))
     }
 
     /// Announces the columns to the runtime.
     pub fn declare(&self, emitter: &mut Emitter) -> Result<()> {
-        let columns: Vec<_> =
-            self.fields.iter().map(|field| (field.name.clone(), field.kind.schema())).collect();
-        let key: Vec<_> = self.key.iter().map(|&index| self.fields[index].name.clone()).collect();
-        emitter.declare(&self.stream, catalog::table(&self.stream, &columns, &key))
+        emitter.declare(&self.stream, self.entry.clone())
     }
 
-    /// Emits the new contents of a row. `row` returns the cell with an index.
-    pub fn upsert<'a>(&self, emitter: &mut Emitter, row: impl Fn(usize) -> Cell<'a>) -> Result<()> {
-        emitter.record(&self.prefix, |out| {
+    /// Emits the new contents of a row, or rejects it. `row` returns the cell with an index.
+    pub fn upsert<'a>(
+        &self,
+        emitter: &mut Emitter,
+        operation: Operation,
+        old: Option<OldRow<'_>>,
+        row: impl Fn(usize) -> Cell<'a>,
+    ) -> Result<()> {
+        let key = |out: &mut Vec<u8>| self.object(out, self.key.iter().copied(), &row).map(drop);
+        let mut is_converted = false;
+        let emitted = emitter.change(&self.prefix, operation, old, |out| {
             out.extend_from_slice(br#"{"key":"#);
-            self.object(out, self.key.iter().copied(), &row)?;
+            key(out)?;
             out.extend_from_slice(br#","value":"#);
             if !self.object(out, 0..self.fields.len(), &row)? {
                 out.extend_from_slice(br#","unchanged":["#);
@@ -76,18 +120,34 @@ impl Layout {
                 out.push(b']');
             }
             out.push(b'}');
+            is_converted = true;
             Ok(())
-        })
+        });
+        match emitted {
+            Err(failure) if !is_converted => emitter.reject(&self.prefix, operation, failure, key),
+            emitted => emitted,
+        }
     }
 
     /// Emits the deletion of a row, of which only the key is read.
-    pub fn delete<'a>(&self, emitter: &mut Emitter, row: impl Fn(usize) -> Cell<'a>) -> Result<()> {
-        emitter.record(&self.prefix, |out| {
+    pub fn delete<'a>(
+        &self,
+        emitter: &mut Emitter,
+        ordinal: u64,
+        old: Option<OldRow<'_>>,
+        row: impl Fn(usize) -> Cell<'a>,
+    ) -> Result<()> {
+        emitter.change(&self.prefix, Operation::Delete(ordinal), old, |out| {
             out.extend_from_slice(br#"{"key":"#);
             self.object(out, self.key.iter().copied(), &row)?;
             out.extend_from_slice(br#","value":null}"#);
             Ok(())
         })
+    }
+
+    /// Appends a row as an object.
+    pub fn write<'a>(&self, out: &mut Vec<u8>, row: impl Fn(usize) -> Cell<'a>) -> Result<()> {
+        self.object(out, 0..self.fields.len(), &row).map(drop)
     }
 
     /// Appends some columns as an object. Returns whether none of them was left out as unchanged.

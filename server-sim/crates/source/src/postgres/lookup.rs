@@ -1,11 +1,17 @@
 //! Asks the database for what the log leaves out.
 
-use super::{column_type::ColumnType, config::Config, layout::Field, session, table::Table};
+use super::{
+    column_type::{ColumnType, SqlType},
+    config::Config,
+    layout::Field,
+    session,
+    table::Table,
+};
 use hstream_airbyte::{
     failure::{Failure, Result},
     postgres::error::ErrorContext as _,
 };
-use postgres::{Client, SimpleQueryMessage};
+use postgres::{Client, SimpleQueryMessage, error::SqlState};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use std::{
     collections::HashMap,
@@ -14,12 +20,15 @@ use std::{
 
 /// How long a commit may be in the log but invisible, for example while it waits for a synchronous standby.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same if the source can do without it.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(1);
+const NO_MODIFIER: i32 = -1;
 
 /// It connects when it is first needed.
 pub struct Lookup<'a> {
     config: &'a Config,
     client: Option<Client>,
-    types: HashMap<u32, ColumnType>,
+    types: HashMap<(u32, i32), SqlType>,
     /// The last transaction that is known to be visible.
     visible: Option<u32>,
 }
@@ -29,7 +38,7 @@ impl<'a> Lookup<'a> {
         Lookup { config, client: None, types: HashMap::new(), visible: None }
     }
 
-    fn client(&mut self) -> Result<&mut Client> {
+    pub fn client(&mut self) -> Result<&mut Client> {
         let client = self.client.take().map_or_else(|| session::ordinary(self.config), Ok)?;
         Ok(self.client.insert(client))
     }
@@ -39,41 +48,32 @@ impl<'a> Lookup<'a> {
         self.client = None;
     }
 
-    pub fn column_type(&mut self, oid: u32, transaction: u32) -> Result<ColumnType> {
-        if let Some(known) = self.types.get(&oid).cloned().or_else(|| ColumnType::built_in(oid)) {
-            return Ok(known);
+    /// Returns a type that the catalog has named.
+    pub fn sql_type(&mut self, oid: u32, modifier: i32) -> Result<SqlType> {
+        if let Some(known) = self.types.get(&(oid, modifier)) {
+            return Ok(known.clone());
         }
-        // This transaction may have created the type.
-        self.await_visible(transaction)?;
-        let found = ColumnType::of(self.client()?, oid)?;
-        self.types.insert(oid, found.clone());
+        let found = SqlType::of(self.client()?, oid, modifier)?;
+        self.types.insert((oid, modifier), found.clone());
         Ok(found)
     }
 
-    /// Returns those of `names` that are generated, and that only the source's own publication has put into the log.
-    pub fn unwanted_columns(
-        &mut self,
-        table: &Table,
-        names: &[&str],
-        transaction: u32,
-    ) -> Result<Vec<String>> {
-        let is_ordinary = |name: &&str| {
-            table.columns.iter().any(|column| column.name == *name && column.generation.is_none())
-        };
-        if !table.can_publish_generated || self.config.publication.is_some() || names.is_empty() {
-            return Ok(Vec::new());
-        }
-        if !names.iter().all(is_ordinary) {
+    /// Returns a type that the log has named. `transaction` may have created it.
+    pub fn logged_type(&mut self, oid: u32, modifier: i32, transaction: u32) -> Result<SqlType> {
+        if ColumnType::built_in(oid).is_none() && !self.types.contains_key(&(oid, modifier)) {
             self.await_visible(transaction)?;
         }
-        let doing = format!("look up the generated columns of {}", table.sql_name);
-        let sql = "SELECT ARRAY(SELECT attname::text FROM pg_attribute
-            WHERE attrelid = $1 AND attgenerated <> '' AND attname::text = ANY ($2))";
-        self.client()?.query_one(sql, &[&table.oid, &names]).and_then(|row| row.try_get(0)).reason(&doing)
+        self.sql_type(oid, modifier)
+    }
+
+    /// Returns whether the values of two types are written in the same way.
+    pub fn have_same_form(&mut self, one: u32, other: u32) -> Result<bool> {
+        Ok(one == other
+            || self.sql_type(one, NO_MODIFIER)?.kind.has_form_of(&self.sql_type(other, NO_MODIFIER)?.kind))
     }
 
     /// Reads the current values of some columns of a row that `transaction` has written. Returns `None` if the row no
-    /// longer has this key, or if a column has since been dropped or has changed its type.
+    /// longer has this key, if the table or a column has since been dropped, or if a type has changed.
     pub fn values(
         &mut self,
         table: &Table,
@@ -94,7 +94,9 @@ impl<'a> Lookup<'a> {
             comparisons.map(condition).collect::<Vec<_>>().join(" AND ")
         );
         let messages = match self.client()?.simple_query(&sql) {
-            Err(error) if error.code() == Some(&postgres::error::SqlState::UNDEFINED_COLUMN) => {
+            Err(error)
+                if matches!(error.code(), Some(&SqlState::UNDEFINED_COLUMN | &SqlState::UNDEFINED_TABLE)) =>
+            {
                 return Ok(None);
             }
             answer => answer.reason(&format!(
@@ -111,7 +113,7 @@ impl<'a> Lookup<'a> {
         let mut values = Vec::new();
         for (place, column) in columns.iter().enumerate() {
             let Some(oid) = cell(2 * place).and_then(|oid| oid.parse().ok()) else { return Ok(None) };
-            if !self.column_type(oid, transaction)?.has_form_of(&column.kind) {
+            if !self.sql_type(oid, NO_MODIFIER)?.kind.has_form_of(&column.kind) {
                 return Ok(None);
             }
             values.push(cell(2 * place + 1).map(str::to_owned));
@@ -119,23 +121,35 @@ impl<'a> Lookup<'a> {
         Ok(Some(values))
     }
 
-    /// A transaction releases the lock on its id after it has become visible.
+    /// Waits a moment for a transaction to become visible. It may itself wait for the source, as its synchronous standby.
+    pub fn await_briefly(&mut self, transaction: u32) -> Result<()> {
+        self.becomes_visible(transaction, BRIEF_TIMEOUT).map(drop)
+    }
+
     fn await_visible(&mut self, transaction: u32) -> Result<()> {
+        if self.becomes_visible(transaction, VISIBILITY_TIMEOUT)? {
+            return Ok(());
+        }
+        Err(Failure::transient(format!(
+            "the transaction {transaction} is in the log but not yet visible; check the synchronous standbys"
+        )))
+    }
+
+    /// A transaction releases the lock on its id after it has become visible.
+    fn becomes_visible(&mut self, transaction: u32, timeout: Duration) -> Result<bool> {
         let sql = format!(
             "SELECT FROM pg_locks WHERE transactionid = '{transaction}' AND mode = 'ExclusiveLock' AND granted"
         );
-        let deadline = Instant::now() + VISIBILITY_TIMEOUT;
+        let deadline = Instant::now() + timeout;
         while self.visible != Some(transaction) {
             if self.client()?.execute(&sql, &[]).reason("wait for a commit")? == 0 {
                 self.visible = Some(transaction);
             } else if Instant::now() < deadline {
                 std::thread::sleep(Duration::from_millis(10));
             } else {
-                return Err(Failure::transient(format!(
-                    "the transaction {transaction} is in the log but not yet visible; check the synchronous standbys"
-                )));
+                return Ok(false);
             }
         }
-        Ok(())
+        Ok(true)
     }
 }

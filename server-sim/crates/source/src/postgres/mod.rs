@@ -1,46 +1,56 @@
 //! Captures the changes of PostgreSQL tables: a snapshot, then logical replication with `pgoutput`.
 //!
-//! `start` checks the database, sets up the publication and the slot, and takes snapshots. `log` then follows the slot,
-//! while `feedback` and `watch` run on their own threads.
+//! `start` checks the database, sets up the publication and the slot, and takes the first snapshots. `log` then follows
+//! the slot, while `feedback`, `watch` and the `preparation` of a later snapshot run on their own threads. `roster` has the
+//! tables, and `drift` finds the migrations that leave their copies wrong.
 
+mod captured;
 mod changes;
 mod column_type;
 mod config;
+mod context;
 mod continuity;
+mod copy_row;
+mod drift;
 mod feedback;
 mod inspection;
 mod layout;
+mod listing;
 mod log;
 mod lookup;
 mod names;
+mod preparation;
+mod prerequisites;
+mod probe;
 mod progress;
 mod protection;
 mod publication;
 mod refusal;
+mod relation;
+mod roster;
 mod session;
+mod shape;
 mod slot;
 mod snapshot;
 mod start;
 mod status;
+mod survey;
 mod table;
 mod value;
 mod watch;
 mod wire;
 
 use crate::{
-    catalog::{self, StreamName},
-    emitter::Emitter,
+    catalog::StreamName,
     source::{Source, Status},
     state::State,
 };
 use config::Config;
 use feedback::Feedback;
-use hstream_airbyte::{
-    failure::{Failure, Result},
-    permissions::Permissions,
-    settings::Settings,
-};
+use hstream_airbyte::{failure::Result, permissions::Permissions, settings::Settings};
 use inspection::Inspection;
+use layout::Layout;
+use lookup::Lookup;
 use progress::Progress;
 use serde_json::Value;
 use slot::Slot;
@@ -66,31 +76,30 @@ impl Source for Postgres {
     }
 
     fn check(&self) -> Result<()> {
-        Inspection::checked(&mut session::ordinary(&self.0)?, &self.0, None).map(drop)
+        prerequisites::check(&mut session::ordinary(&self.0)?, &self.0)
     }
 
     fn discover(&self) -> Result<Vec<Value>> {
-        let mut client = session::ordinary(&self.0)?;
-        let found = Inspection::of(&mut client, &self.0, None)?;
-        let keyless = found.tables.iter().filter(|table| table.key().is_none());
-        let key_problems = keyless.flat_map(|table| found.identity_problems(table, &self.0));
-        inspection::refuse(found.unresolved.iter().cloned().chain(key_problems).collect())?;
+        let (config, mut lookup) = (&self.0, Lookup::new(&self.0));
+        let found = Inspection::of(lookup.client()?, config)?;
         let mut streams = Vec::new();
+        let mut problems: Vec<_> = found.unresolved.iter().map(|(_, problem)| problem.clone()).collect();
         for table in &found.tables {
-            let columns =
-                table.typed_columns(&mut client)?.into_iter().map(|(name, kind)| (name, kind.schema()));
-            streams.push(catalog::table(&table.stream(), &columns.collect::<Vec<_>>(), table.key_columns()));
+            match Layout::of(table, &mut lookup)? {
+                Some(layout) => streams.push(layout.entry),
+                None => problems.extend(found.identity_problems(table, config)),
+            }
+        }
+        if !config.policy.isolates_tables {
+            inspection::refuse(problems)
+                .map_err(|failure| prerequisites::naming_the_option(failure, config))?;
         }
         Ok(streams)
     }
 
     fn read(&self, selected: &[StreamName], state: State) -> Result<()> {
-        if selected.is_empty() {
-            return Err(Failure::config("no stream is selected"));
-        }
-        let (config, feedback, mut emitter) = (self.config(&state), Feedback::listen(), Emitter::default());
-        let started = start::start(&config, selected, Progress::of(&state)?, &mut emitter)?;
-        log::follow(&config, started, &feedback, emitter)
+        let (mut config, feedback) = (self.config(&state), Feedback::listen());
+        log::follow(start::start(&mut config, selected, Progress::of(&state)?)?, &feedback)
     }
 
     fn status(&self, state: &State) -> Result<Status> {
@@ -99,8 +108,8 @@ impl Source for Postgres {
         let slot = Slot::find(&mut client, config.slot_name())?;
         let status = status::of(&config, slot.as_ref(), !state.streams.is_empty());
         // No other command runs while the source is paused or has failed.
-        let mut warnings = match protection::protect(&mut client, &config, None) {
-            Ok(found) => status::table_warnings(&found, state),
+        let mut warnings = match protection::protect(&mut client, &config) {
+            Ok(found) => [status::table_warnings(&found, state), found.setting_warnings(&config)].concat(),
             Err(failure) => vec![failure.message],
         };
         warnings.splice(..0, status.warning);

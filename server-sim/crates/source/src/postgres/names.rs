@@ -1,96 +1,79 @@
 //! Parses table names as users type them.
 
+use crate::{
+    catalog::StreamName,
+    identifier::{self, Identifier},
+    selection,
+};
 use hstream_airbyte::failure::{Failure, Result};
 use serde_json::Value;
 use std::fmt;
 
-/// The name of a schema or a table.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Identifier {
-    text: String,
-    is_quoted: bool,
-}
+/// The streams of this schema have no namespace.
+const DEFAULT_SCHEMA: &str = "public";
 
-impl Identifier {
-    /// Returns the name as it was typed, and as PostgreSQL would read it. The first one wins if both exist.
-    pub fn spellings(&self) -> [String; 2] {
-        [self.text.clone(), if self.is_quoted { self.text.clone() } else { self.text.to_ascii_lowercase() }]
-    }
-}
+/// A name as it was typed, and as PostgreSQL would read it. The first one wins if both exist.
+pub type Spellings = [String; 2];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableName {
-    pub schema: Identifier,
-    pub table: Identifier,
+    pub schemas: Spellings,
+    pub tables: Spellings,
+}
+
+impl TableName {
+    pub fn is(&self, stream: &StreamName) -> bool {
+        self.tables.contains(&stream.name) && self.schemas.iter().any(|schema| schema == schema_of(stream))
+    }
+
+    /// Returns the likely stream of a table that does not exist.
+    pub fn stream(&self) -> StreamName {
+        stream(&self.schemas[1], &self.tables[1])
+    }
 }
 
 impl fmt::Display for TableName {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}.{}", self.schema.text, self.table.text)
+        write!(formatter, "{}.{}", self.schemas[0], self.tables[0])
+    }
+}
+
+pub fn stream(schema: &str, table: &str) -> StreamName {
+    StreamName { namespace: (schema != DEFAULT_SCHEMA).then(|| schema.to_owned()), name: table.to_owned() }
+}
+
+pub fn schema_of(stream: &StreamName) -> &str {
+    stream.namespace.as_deref().unwrap_or(DEFAULT_SCHEMA)
+}
+
+/// Parses the setting `schema`.
+pub fn schema(text: Option<&str>) -> Result<Spellings> {
+    match split(text.unwrap_or(DEFAULT_SCHEMA)).as_deref() {
+        Some([parts]) if parts.len() == 1 => Ok(spellings(&parts[0])),
+        _ => Err(Failure::config("\"schema\" must name one schema")),
     }
 }
 
 /// Parses the setting `key`: names with commas between them, or a JSON list, which may itself be in a string.
-pub fn tables(key: &str, value: &Value, schema: Option<&str>) -> Result<Vec<TableName>> {
+pub fn tables(key: &str, value: &Value, schema: &Spellings) -> Result<Vec<TableName>> {
     let invalid = || {
         Failure::config(format!("{key:?} must name tables, such as orders, sales.items or \"Order Lines\""))
     };
-    let schema = match split(schema.unwrap_or("public")).as_deref() {
-        Some([parts]) if parts.len() == 1 => parts[0].clone(),
-        _ => return Err(Failure::config("\"schema\" must name one schema")),
-    };
-    let texts: Vec<String> = match value {
-        Value::String(text) if text.trim_start().starts_with('[') => serde_json::from_str(text).ok(),
-        Value::String(text) => Some(vec![text.clone()]),
-        list => serde_json::from_value(list.clone()).ok(),
-    }
-    .ok_or_else(invalid)?;
-    let names = split(&texts.join(",")).ok_or_else(invalid)?;
+    let names = selection::list_text(value).and_then(|text| split(&text)).ok_or_else(invalid)?;
     let qualified = |parts: &Vec<Identifier>| match parts.as_slice() {
-        [table] => Ok(TableName { schema: schema.clone(), table: table.clone() }),
-        [schema, table] => Ok(TableName { schema: schema.clone(), table: table.clone() }),
+        [table] => Ok(TableName { schemas: schema.clone(), tables: spellings(table) }),
+        [schema, table] => Ok(TableName { schemas: spellings(schema), tables: spellings(table) }),
         _ => Err(invalid()),
     };
     names.iter().map(qualified).collect()
 }
 
-/// Splits at commas, and each name at dots.
-fn split(mut text: &str) -> Option<Vec<Vec<Identifier>>> {
-    let mut names = vec![Vec::new()];
-    loop {
-        let (identifier, rest) = identifier(text.trim_start())?;
-        names.last_mut()?.push(identifier);
-        let mut rest = rest.trim_start().chars();
-        match rest.next() {
-            None => return Some(names),
-            Some(',') => names.push(Vec::new()),
-            Some('.') => {}
-            Some(_) => return None,
-        }
-        text = rest.as_str();
-    }
+fn split(text: &str) -> Option<Vec<Vec<Identifier>>> {
+    identifier::split(text, &['"'])
 }
 
-/// Returns the identifier at the start of `text`, and the rest.
-fn identifier(text: &str) -> Option<(Identifier, &str)> {
-    let (name, rest) = match text.strip_prefix('"') {
-        Some(mut rest) => {
-            let mut name = String::new();
-            loop {
-                let (part, after) = rest.split_once('"')?;
-                name.push_str(part);
-                let Some(after) = after.strip_prefix('"') else { break (name, after) };
-                name.push('"');
-                rest = after;
-            }
-        }
-        None => {
-            let (name, rest) = text.split_at(text.find([',', '.', '"']).unwrap_or(text.len()));
-            (name.trim_end().to_owned(), rest)
-        }
-    };
-    let is_valid = !name.is_empty() && !name.contains('\0');
-    is_valid.then_some((Identifier { text: name, is_quoted: text.starts_with('"') }, rest))
+fn spellings(Identifier { text, is_quoted }: &Identifier) -> Spellings {
+    [text.clone(), if *is_quoted { text.clone() } else { text.to_ascii_lowercase() }]
 }
 
 #[cfg(test)]
@@ -99,8 +82,8 @@ mod tests {
     use serde_json::json;
 
     fn folded(value: Value) -> Option<Vec<String>> {
-        let text = |name: &TableName| format!("{}|{}", name.schema.spellings()[1], name.table.spellings()[1]);
-        Some(tables("tables", &value, Some("Shop")).ok()?.iter().map(text).collect())
+        let text = |name: &TableName| format!("{}|{}", name.schemas[1], name.tables[1]);
+        Some(tables("tables", &value, &schema(Some("Shop")).ok()?).ok()?.iter().map(text).collect())
     }
 
     #[test]

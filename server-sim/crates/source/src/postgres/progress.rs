@@ -1,6 +1,6 @@
 //! The saved state: a position in the log, and the snapshot of each table.
 
-use super::{publication::Publication, table::Table};
+use super::{publication::Publication, shape::Shape, table::Table};
 use crate::{catalog::StreamName, state::State};
 use hstream_airbyte::failure::{Failure, Result};
 use pg_walstream::Lsn;
@@ -28,16 +28,38 @@ pub struct Position {
     pub own_name: String,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+/// Release 0.7 has only `identity` and `since`. The default is a table that needs a snapshot.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct TableProgress {
     #[serde(flatten)]
     pub identity: TableIdentity,
     /// The snapshot has the transactions that committed before this. `None` while a snapshot is due.
     pub since: Option<LsnText>,
+    /// The table when it was last reviewed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<Shape>,
+    /// The migrations since the snapshot that have left copies wrong.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
+    /// Whether release 0.7 has run since the snapshot. It drops `changes`, so only the runtime knows the table's condition.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_inherited: bool,
+    /// The ids and names of renamed and dropped columns, until the log has passed their migration.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_columns: Vec<(u32, String)>,
+    /// A transaction that has emptied all partitions, until the log shows its `TRUNCATE`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaited_truncation: Option<u32>,
+}
+
+impl TableProgress {
+    pub fn new(identity: TableIdentity, since: Option<LsnText>) -> TableProgress {
+        TableProgress { identity, since, ..TableProgress::default() }
+    }
 }
 
 /// If any of this changes, the log no longer continues the table's earlier records.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableIdentity {
     oid: u32,
     key: Vec<String>,
@@ -46,13 +68,18 @@ pub struct TableIdentity {
 }
 
 impl TableIdentity {
-    pub fn of(table: &Table, publication: Option<&Publication>) -> TableIdentity {
+    pub fn of(table: &Table, publication: &Publication) -> TableIdentity {
         TableIdentity {
             oid: table.oid,
             key: table.key_columns().to_vec(),
-            is_published: publication.is_some_and(|publication| publication.includes(table)),
-            publication_entry: publication.and_then(|publication| publication.entry(table)),
+            is_published: publication.includes(table),
+            publication_entry: publication.entry(table),
         }
+    }
+
+    /// Returns whether the log would continue a snapshot.
+    pub fn is_usable(&self) -> bool {
+        self.is_published && !self.key.is_empty()
     }
 
     /// Completes the phrase "the table …", if `now` differs.
@@ -96,20 +123,9 @@ impl Progress {
         Ok(Some(Progress { position: parse(&state.shared)?, tables: tables.collect::<Result<_>>()? }))
     }
 
-    pub fn state(&self) -> State {
-        let streams = self.tables.iter().map(|(name, table)| (name.clone(), json!(table))).collect();
-        State { shared: json!(self.position), streams }
-    }
-
     /// Returns the position of a table's snapshot.
     pub fn since(&self, stream: &StreamName) -> Option<Lsn> {
         Some(self.tables.get(stream)?.since?.0)
-    }
-
-    pub fn set_since(&mut self, stream: &StreamName, since: Option<Lsn>) {
-        if let Some(table) = self.tables.get_mut(stream) {
-            table.since = since.map(LsnText);
-        }
     }
 }
 

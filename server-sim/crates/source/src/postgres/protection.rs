@@ -3,14 +3,13 @@
 use super::{
     config::Config, inspection::Inspection, publication::GENERATED_OPTION, refusal::Refusal, table::Table,
 };
-use crate::catalog::StreamName;
 use hstream_airbyte::{failure::Result, output, postgres::error::ErrorContext as _};
 use postgres::Client;
 
 /// Publishes generated columns, and withdraws each table that PostgreSQL cannot update while it is published. Returns the
 /// tables as they are afterwards.
-pub fn protect(client: &mut Client, config: &Config, selected: Option<&[StreamName]>) -> Result<Inspection> {
-    let found = Inspection::of(client, config, selected)?;
+pub fn protect(client: &mut Client, config: &Config) -> Result<Inspection> {
+    let found = Inspection::of(client, config)?;
     let Some(own) = found.publication.as_ref().filter(|own| config.publication.is_none() && own.is_owned)
     else {
         return Ok(found);
@@ -27,7 +26,7 @@ pub fn protect(client: &mut Client, config: &Config, selected: Option<&[StreamNa
         withdraw(client, name, table)?;
         is_changed = true;
     }
-    if is_changed { Inspection::of(client, config, selected) } else { Ok(found) }
+    if is_changed { Inspection::of(client, config) } else { Ok(found) }
 }
 
 fn is_refused(table: &Table) -> bool {
@@ -39,8 +38,8 @@ fn withdraw(client: &mut Client, publication: &str, table: &Table) -> Result<()>
     let sql = format!("BEGIN; ALTER PUBLICATION {publication} DROP TABLE ONLY {}", table.sql_name);
     // The statement may have waited for a migration that has repaired the table.
     let is_needed = client.batch_execute(&sql).reason(&doing).and_then(|()| {
-        let now = Table::find_exact(client, &table.schema, &table.name)?;
-        Ok(now.is_some_and(|now| now.oid == table.oid && is_refused(&now)))
+        let now = Table::describe(client, &[table.oid])?.pop();
+        Ok(now.is_some_and(|now| now.sql_name == table.sql_name && is_refused(&now)))
     });
     client.batch_execute(if matches!(is_needed, Ok(true)) { "COMMIT" } else { "ROLLBACK" }).reason(&doing)?;
     if is_needed? { output::log("WARN", &withdrawal(table)) } else { Ok(()) }

@@ -1,6 +1,6 @@
 //! Reads a publication, and maintains the source's own one.
 
-use super::table::Table;
+use super::table::{Generation, Table};
 use hstream_airbyte::{
     failure::{Failure, Result},
     postgres::error::ErrorContext as _,
@@ -73,12 +73,14 @@ impl Publication {
         self.published.iter().find(|found| found.is(table))
     }
 
-    /// Looks up the published tables that are not in `known`, such as one that was renamed.
+    /// Looks up the listed tables that are not in `known`, such as one that was renamed.
     pub fn other_tables(&self, client: &mut Client, known: &[Table]) -> Result<Vec<Table>> {
-        let others = self.published.iter().filter(|found| !known.iter().any(|table| found.is(table)));
-        others
-            .filter_map(|found| Table::find_exact(client, &found.schemaname, &found.tablename).transpose())
-            .collect()
+        let others = self
+            .entries
+            .iter()
+            .map(|entry| entry.table)
+            .filter(|oid| known.iter().all(|table| table.oid != *oid));
+        Table::describe(client, &others.collect::<Vec<_>>())
     }
 
     pub fn includes(&self, table: &Table) -> bool {
@@ -98,13 +100,33 @@ impl Publication {
     /// Applies the column list and the row filter, so that the snapshot matches the log.
     pub fn narrow(&self, table: &mut Table) {
         let Some(published) = self.published(table) else { return };
-        if let Some(names) = &published.attnames {
-            for column in &mut table.columns {
-                column.is_captured = names.contains(&column.name)
-                    && (column.generation.is_none() || table.can_publish_generated);
-            }
+        let listed = self.column_list(table);
+        for column in &mut table.columns {
+            column.is_captured = match (listed, column.generation) {
+                (Some(names), _) => names.contains(&column.name),
+                (None, generation) => {
+                    generation.is_none_or(|kind| kind == Generation::Stored && self.has_generated)
+                }
+            };
         }
         table.filter.clone_from(&published.rowfilter);
+    }
+
+    /// Returns the statements that make it list exactly `tables`, each with the id of its table.
+    pub fn adjustments(&self, tables: &[&Table]) -> Vec<(u32, String)> {
+        let name = &self.sql_name;
+        let removed = self.entries.iter().filter(|entry| tables.iter().all(|table| table.oid != entry.table));
+        let added = tables.iter().filter(|table| self.entry(table).is_none());
+        removed
+            .map(|entry| {
+                (entry.table, format!("ALTER PUBLICATION {name} DROP TABLE ONLY {}", entry.sql_name))
+            })
+            .chain(added.map(|table| (table.oid, self.addition(table))))
+            .collect()
+    }
+
+    pub fn addition(&self, table: &Table) -> String {
+        format!("ALTER PUBLICATION {} ADD TABLE {}", self.sql_name, table.row_source())
     }
 
     /// Returns the options that would hide changes of the tables.
@@ -128,45 +150,25 @@ impl Publication {
 }
 
 /// Returns the statement that creates a suitable publication. `ONLY` keeps out inheriting tables, which may have no key.
-pub fn creation(name: &str, tables: &[Table]) -> String {
+pub fn creation(name: &str, tables: &[&Table]) -> String {
     let has_generated = tables.iter().any(|table| table.can_publish_generated);
     let generated = if has_generated { format!(", {GENERATED_OPTION}") } else { String::new() };
-    let tables: Vec<String> = tables.iter().map(Table::row_source).collect();
-    let tables = if tables.is_empty() { "<tables>".to_owned() } else { tables.join(", ") };
+    let tables: Vec<String> = tables.iter().map(|table| table.row_source()).collect();
+    let tables = if tables.is_empty() { String::new() } else { format!(" FOR TABLE {}", tables.join(", ")) };
     format!(
-        "CREATE PUBLICATION {} FOR TABLE {tables} WITH (publish_via_partition_root = true{generated})",
+        "CREATE PUBLICATION {}{tables} WITH (publish_via_partition_root = true{generated})",
         escape_identifier(name)
     )
 }
 
-/// Makes the source's own publication list exactly `tables`, in one transaction.
-pub fn maintain(
-    client: &mut Client,
-    name: &str,
-    existing: Option<&Publication>,
-    tables: &[Table],
-) -> Result<()> {
-    let quoted = escape_identifier(name);
-    let statements: Vec<String> = match existing {
-        None => vec![
-            creation(name, tables),
-            format!(
-                "COMMENT ON PUBLICATION {quoted} IS 'Created by hstream-source, and dropped with its connector'"
-            ),
-        ],
-        Some(existing) => {
-            let removed =
-                existing.entries.iter().filter(|entry| tables.iter().all(|table| table.oid != entry.table));
-            let added = tables.iter().filter(|table| existing.entry(table).is_none());
-            removed
-                .map(|entry| format!("ALTER PUBLICATION {quoted} DROP TABLE ONLY {}", entry.sql_name))
-                .chain(
-                    added.map(|table| format!("ALTER PUBLICATION {quoted} ADD TABLE {}", table.row_source())),
-                )
-                .collect()
-        }
-    };
-    client.batch_execute(&statements.join(";")).reason(&format!("set up the publication {name}"))
+/// Creates the source's own publication.
+pub fn create(client: &mut Client, name: &str, tables: &[&Table]) -> Result<()> {
+    let sql = format!(
+        "{}; COMMENT ON PUBLICATION {} IS 'Created by hstream-source, and dropped with its connector'",
+        creation(name, tables),
+        escape_identifier(name)
+    );
+    client.batch_execute(&sql).reason(&format!("set up the publication {name}"))
 }
 
 pub fn remove(client: &mut Client, name: &str) -> Result<()> {

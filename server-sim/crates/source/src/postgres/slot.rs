@@ -19,6 +19,7 @@ const DESCRIPTION: &str = "
         'is_compatible', (plugin = 'pgoutput' AND database = current_database() AND NOT temporary
                           AND (to_jsonb(s) ->> 'two_phase')::bool IS NOT TRUE) IS TRUE,
         'is_invalid', (wal_status = 'lost' OR to_jsonb(s) ->> 'invalidation_reason' IS NOT NULL) IS TRUE,
+        'has_failover', (to_jsonb(s) ->> 'failover')::bool IS TRUE,
         'holder', active_pid, 'holder_name', (SELECT application_name FROM pg_stat_activity WHERE pid = active_pid),
         'confirmed', coalesce(confirmed_flush_lsn - '0/0', 0), 'spare_bytes', safe_wal_size,
         'retained_bytes', greatest(0, CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
@@ -31,6 +32,8 @@ pub struct Slot {
     pub is_compatible: bool,
     /// Whether PostgreSQL has removed WAL that the slot needs.
     pub is_invalid: bool,
+    /// Whether standbys synchronize it.
+    pub has_failover: bool,
     /// The process that uses it.
     pub holder: Option<i32>,
     /// Its `application_name`.
@@ -99,6 +102,17 @@ pub fn create(connection: &mut Connection, name: &str, purpose: Purpose) -> Resu
     let rows = connection
         .query(&format!("CREATE_REPLICATION_SLOT {} {options}", escape_identifier(name)), &doing)?;
     cell(&rows, 1, &doing)
+}
+
+pub fn set_failover(connection: &mut Connection, name: &str, has_failover: bool) -> Result<()> {
+    let sql = format!("ALTER_REPLICATION_SLOT {} (FAILOVER {has_failover})", escape_identifier(name));
+    connection.query(&sql, &format!("change the replication slot {name}")).map(drop)
+}
+
+/// Returns the position up to which slots can read.
+pub fn end_of_log(client: &mut Client) -> Result<Lsn> {
+    let row = client.query_one("SELECT (pg_current_wal_flush_lsn() - '0/0')::int8", &[]);
+    Ok(Lsn(row.and_then(|row| row.try_get::<_, i64>(0)).reason("read the end of the log")? as u64))
 }
 
 /// Drops a slot, if it exists.

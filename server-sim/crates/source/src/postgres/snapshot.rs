@@ -1,78 +1,137 @@
 //! Reads the existing rows of tables with `COPY`.
 
 use super::{
-    config::Config,
-    layout::{Cell, Layout},
-    progress::Progress,
+    captured::Captured,
+    context::Context,
+    copy_row::CopyRow,
+    layout::Layout,
+    prerequisites::naming_the_option,
+    progress::{Position, TableIdentity},
+    roster::Roster,
     table::Table,
-    watch,
     wire::Connection,
 };
-use crate::emitter::{Emitter, Truncation};
+use crate::{
+    condition::Condition,
+    emitter::{Operation, Truncation},
+    order,
+};
 use hstream_airbyte::{
-    failure::{Failure, Result},
+    failure::{Failure, FailureKind, Result},
     output,
 };
 use pg_walstream::Lsn;
-use postgres::Client;
 use postgres_protocol::escape::escape_identifier;
-use std::ops::Range;
+use std::collections::HashMap;
 
-/// Emits the tables whose snapshot is due, each followed by a state. It ends the connection's transaction, which must
-/// see the database at `position`.
-pub fn take(
-    connection: &mut Connection,
-    client: &mut Client,
-    config: &Config,
-    tables: &[Table],
-    position: Lsn,
-    progress: &mut Progress,
-    emitter: &mut Emitter,
-) -> Result<()> {
-    for table in tables.iter().filter(|table| progress.since(&table.stream()).is_none()) {
-        lock(connection, table)?;
-    }
-    // Columns may have changed before the locks were taken.
-    for table in watch::unchanged_tables(client, config, progress)? {
-        if progress.since(&table.stream()).is_none() {
-            let rows = copy(connection, client, &table, emitter)?;
-            progress.set_since(&table.stream(), Some(position));
-            emitter.state(&progress.state())?;
-            output::log("INFO", &format!("the snapshot of {} has {rows} rows", table.sql_name))?;
-        }
-    }
-    connection.query("COMMIT", "end the snapshot").map(drop)
+/// A table as it was before the snapshot's slot was created.
+#[derive(Debug, Clone)]
+pub struct Request {
+    pub oid: u32,
+    row_source: String,
+    identity: TableIdentity,
 }
 
-/// Keeps `ALTER TABLE` and `TRUNCATE` away. A table that they have rewritten looks empty to an older snapshot.
-fn lock(connection: &mut Connection, table: &Table) -> Result<()> {
-    let oids: Vec<String> = table.parts.iter().map(|part| part.oid.to_string()).collect();
-    // `pg_class` is read at the snapshot, while the function returns the current file.
-    let sql = format!(
-        "SELECT FROM {} LIMIT 0; SELECT FROM pg_class WHERE oid = ANY ('{{{}}}') AND relfilenode <> pg_relation_filenode(oid)",
-        table.row_source(),
-        oids.join(",")
-    );
-    if connection.query(&sql, &format!("lock {} for its snapshot", table.sql_name))?.is_empty() {
-        return Ok(());
+impl Request {
+    pub fn of(Captured { table, progress, .. }: &Captured) -> Request {
+        Request { oid: table.oid, row_source: table.row_source(), identity: progress.identity.clone() }
     }
-    Err(Failure::transient(format!(
-        "{} was rewritten as its snapshot began; the next attempt takes a new one",
-        table.sql_name
-    )))
+}
+
+/// A transaction that sees exactly the commits before `position`.
+#[derive(Debug)]
+pub struct Snapshot {
+    pub position: Lsn,
+    requests: Vec<Request>,
+    /// The signatures that the tables had at `position`.
+    signatures: Vec<u64>,
+}
+
+impl Snapshot {
+    /// Locks the tables against `ALTER TABLE` and `TRUNCATE`.
+    pub fn open(connection: &mut Connection, position: Lsn, requests: Vec<Request>) -> Result<Snapshot> {
+        for Request { row_source, .. } in &requests {
+            let doing = format!("lock {} for its snapshot", row_source.trim_start_matches("ONLY "));
+            connection.query(&format!("SELECT FROM {row_source} LIMIT 0"), &doing)?;
+        }
+        let signatures = Table::signatures(connection, &oids(&requests))?;
+        connection.query("SAVEPOINT locked", "begin the snapshot")?;
+        Ok(Snapshot { position, requests, signatures })
+    }
+
+    /// Emits the tables, each followed by a state with `saved`, and ends the transaction.
+    pub fn emit(
+        self,
+        connection: &mut Connection,
+        roster: &mut Roster,
+        saved: &Position,
+        context: &mut Context<'_>,
+    ) -> Result<()> {
+        let tables = self.unchanged_tables(roster, context)?;
+        for table in &tables {
+            let Some(captured) = roster.get(table.oid) else { continue };
+            (captured.progress.since, captured.follows_from) = (None, None);
+            context.emitter.condition(&captured.stream, Condition::Copying, "")?;
+        }
+        roster.save(saved, context)?;
+        for table in tables {
+            let Some(captured) = roster.get(table.oid) else { continue };
+            match copy(connection, &table, context) {
+                Ok(rows) => {
+                    context.emitter.end_snapshot(&captured.stream, self.position.0)?;
+                    let message = format!("the snapshot of {} has {rows} rows", table.sql_name);
+                    captured.restart(table, self.position);
+                    roster.save(saved, context)?;
+                    output::log("INFO", &message)?;
+                }
+                Err(failure) if failure.kind != FailureKind::Config => return Err(failure),
+                Err(failure) if context.config.policy.isolates_tables && connection.recover()? => {
+                    connection.query("ROLLBACK TO locked", "continue the snapshot")?;
+                    captured.postpone(&failure, context)?;
+                }
+                Err(failure) => return Err(naming_the_option(failure, context.config)),
+            }
+        }
+        connection.query("COMMIT", "end the snapshot").map(drop)
+    }
+
+    /// Returns the tables to read, parents first. One that has changed between the slot and its lock stays due: the
+    /// snapshot would have newer columns than the log, or see no rows after a rewrite.
+    fn unchanged_tables(&self, roster: &mut Roster, context: &mut Context<'_>) -> Result<Vec<Table>> {
+        let described = context.describe(&oids(&self.requests))?;
+        let mut described: HashMap<u32, Table> =
+            described.into_iter().map(|table| (table.oid, table)).collect();
+        let mut tables = Vec::new();
+        for request in &self.requests {
+            let Some(captured) = roster.get(request.oid) else { continue };
+            let is_unchanged = |table: &Table| {
+                self.signatures.contains(&table.signature)
+                    && table.row_source() == request.row_source
+                    && TableIdentity::of(table, &context.publication) == request.identity
+            };
+            match described.remove(&request.oid).filter(is_unchanged) {
+                Some(table) => tables.push(table),
+                None => captured.defer(),
+            }
+        }
+        let parents = |table: &Table| table.foreign_keys.iter().map(|key| key.parent.clone()).collect();
+        Ok(order::parents_first(tables, |table| (table.stream(), parents(table))))
+    }
+}
+
+fn oids(requests: &[Request]) -> Vec<u32> {
+    requests.iter().map(|request| request.oid).collect()
 }
 
 /// Returns the number of rows.
 fn copy(
     connection: &mut Connection,
-    client: &mut Client,
     table: &Table,
-    emitter: &mut Emitter,
+    Context { emitter, lookup, .. }: &mut Context<'_>,
 ) -> Result<u64> {
     let doing = format!("read the rows of {}", table.sql_name);
     let malformed = || Failure::system(format!("cannot {doing}: they do not have the table's columns"));
-    let layout = Layout::new(&table.stream(), table.typed_columns(client)?, table.key_columns())
-        .ok_or_else(malformed)?;
+    let layout = Layout::of(table, lookup)?.ok_or_else(malformed)?;
     let columns: Vec<String> = layout.fields.iter().map(|field| escape_identifier(&field.name)).collect();
     let filter = table.filter.as_ref().map_or(String::new(), |filter| format!(" WHERE {filter}"));
     let sql = format!("COPY (SELECT {} FROM {}{filter}) TO STDOUT", columns.join(", "), table.row_source());
@@ -80,69 +139,9 @@ fn copy(
     emitter.truncate(&table.stream(), Truncation::Snapshot)?;
     let (mut row, mut count) = (CopyRow::default(), 0);
     connection.copy(&sql, &doing, |line| {
-        row.parse(line).filter(|()| row.cells.len() == columns.len()).ok_or_else(malformed)?;
+        let cell = row.parse(line, columns.len()).ok_or_else(malformed)?;
         count += 1;
-        layout.upsert(emitter, |index| row.cell(index))
+        layout.upsert(emitter, Operation::Snapshot, None, cell)
     })?;
     Ok(count)
-}
-
-/// A line of `COPY`'s text format. Its buffers are reused for all rows.
-#[derive(Debug, Default)]
-struct CopyRow {
-    unescaped: Vec<u8>,
-    cells: Vec<Option<Range<usize>>>,
-}
-
-impl CopyRow {
-    fn parse(&mut self, mut line: &[u8]) -> Option<()> {
-        self.unescaped.clear();
-        self.cells.clear();
-        let (mut start, mut is_null) = (0, false);
-        while !line.is_empty() {
-            let (plain, rest) = line.split_at(memchr::memchr3(b'\t', b'\n', b'\\', line)?);
-            self.unescaped.extend_from_slice(plain);
-            line = match rest {
-                [b'\\', escape, rest @ ..] => {
-                    is_null = *escape == b'N';
-                    self.unescaped.push(match escape {
-                        b'b' => 8,
-                        b'f' => 12,
-                        b'n' => b'\n',
-                        b'r' => b'\r',
-                        b't' => b'\t',
-                        b'v' => 11,
-                        other => *other,
-                    });
-                    rest
-                }
-                [b'\t' | b'\n', rest @ ..] => {
-                    self.cells.push((!is_null).then_some(start..self.unescaped.len()));
-                    (start, is_null) = (self.unescaped.len(), false);
-                    rest
-                }
-                _ => return None,
-            };
-        }
-        Some(())
-    }
-
-    fn cell(&self, index: usize) -> Cell<'_> {
-        self.cells[index].clone().map_or(Cell::Null, |range| Cell::Text(&self.unescaped[range]))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn copy_lines_distinguish_null_from_its_spelling() {
-        let mut row = CopyRow::default();
-        row.parse(b"\\N\t\\\\N\t\ta\\tb\\n\\v\n").unwrap();
-        let expected = [Cell::Null, Cell::Text(b"\\N"), Cell::Text(b""), Cell::Text(b"a\tb\n\x0b")];
-        assert_eq!([0, 1, 2, 3].map(|index| row.cell(index)), expected);
-        assert_eq!(row.parse(b"a\\"), None);
-        assert_eq!(row.parse(b"a\tb"), None);
-    }
 }

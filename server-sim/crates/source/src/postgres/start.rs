@@ -1,93 +1,99 @@
-//! Prepares the publication and the slot, and takes the snapshots that are due.
+//! Prepares the publication and the slot, and takes the snapshots that cannot wait for the log.
 
 use super::{
     config::Config,
+    context::Context,
     continuity::{History, REMEDY},
     inspection::Inspection,
-    progress::{LsnText, Position, Progress, TableIdentity, TableProgress},
-    protection,
-    publication::{self, Publication},
+    lookup::Lookup,
+    prerequisites::ServerFacts,
+    progress::{LsnText, Position, Progress, TableProgress},
+    protection, publication,
+    roster::Roster,
     session,
     slot::{self, Purpose, Slot},
-    snapshot,
+    snapshot::{Request, Snapshot},
+    survey::Survey,
     table::Table,
     wire::Connection,
 };
-use crate::{catalog::StreamName, emitter::Emitter};
+use crate::{
+    catalog::StreamName,
+    emitter::{self, Emitter},
+};
 use hstream_airbyte::{
     failure::{Failure, Result},
     output,
 };
 use pg_walstream::Lsn;
 use postgres::Client;
-use std::collections::BTreeMap;
 
 /// A source that is ready to follow the log.
-pub struct Started {
+pub struct Started<'a> {
     pub client: Client,
     pub connection: Connection,
-    pub tables: Vec<Table>,
-    pub progress: Progress,
+    pub context: Context<'a>,
+    pub roster: Roster,
+    pub position: Position,
     /// The position that the runtime had saved before this run, if it is still valid.
     pub saved: Option<Lsn>,
     /// The end of the log at the start of this run.
     pub end: Lsn,
+    /// Whether snapshots can be opened while the log is followed. Otherwise each needs a new run.
+    pub has_second_connection: bool,
 }
 
-pub fn start(
-    config: &Config,
+pub fn start<'a>(
+    config: &'a mut Config,
     selected: &[StreamName],
     saved: Option<Progress>,
-    emitter: &mut Emitter,
-) -> Result<Started> {
+) -> Result<Started<'a>> {
     let mut client = session::ordinary(config)?;
     slot::end_stale_connections(&mut client, &config.own_name)?;
-    protection::protect(&mut client, config, None)?;
-    let Inspection { tables, publication: existing, .. } =
-        Inspection::checked(&mut client, config, Some(selected))?;
+    let server = ServerFacts::of(&mut client, config)?;
+    let mut found = protection::protect(&mut client, config)?;
+    select(config, &mut found, selected)?;
+    let config = &*config;
+    let slot = Slot::find(&mut client, config.slot_name())?;
+    server.admit(config, &found, slot.as_ref())?;
     let mut connection = session::replication(config)?;
     let history = History::of(&mut connection, saved.as_ref())?;
-    let slot = Slot::find(&mut client, config.slot_name())?;
     slot.iter().try_for_each(|slot| slot.ensure_unused(config.slot_name()))?;
 
     // The position matters only if a table continues from it.
-    let continued =
-        saved.as_ref().filter(|saved| selected.iter().any(|stream| saved.since(stream).is_some()));
-    let gap =
-        continued.and_then(|saved| history.gap(saved, config.slot_name(), slot.as_ref(), existing.as_ref()));
-    match &gap {
+    let continued = saved
+        .as_ref()
+        .filter(|saved| found.tables.iter().any(|table| saved.since(&table.stream()).is_some()));
+    let gap = continued
+        .and_then(|saved| history.gap(saved, config.slot_name(), slot.as_ref(), found.publication.as_ref()));
+    let resumed = continued.filter(|_| gap.is_none()).map(|saved| saved.position.lsn.0);
+    let mut known = saved.map(|saved| saved.tables).unwrap_or_default();
+    match gap {
         Some(gap) if config.recovers_by_snapshot => {
-            output::log("WARN", &format!("{gap}; reading all tables again"))?
+            output::log("WARN", &format!("{gap}; reading all tables again"))?;
+            known.extend(found.tables.iter().map(|table| (table.stream(), TableProgress::default())));
         }
         Some(gap) => return Err(Failure::config(format!("changes may be missing, because {gap}; {REMEDY}"))),
         None => {}
     }
-    let resumed = continued.filter(|_| gap.is_none()).map(|saved| saved.position.lsn.0);
+    if resumed.is_none() {
+        known.values_mut().for_each(|table| table.since = None);
+    }
+    let is_reset = |table: &&Table| {
+        !known.contains_key(&table.stream())
+            && found.publication.as_ref().is_some_and(|old| old.includes(table))
+    };
+    let reset: Vec<u32> = found.tables.iter().filter(is_reset).map(|table| table.oid).collect();
 
     // PostgreSQL decodes a change with the publication as it was then, so the publication precedes the slot.
-    let publication = prepare_publication(&mut client, config, existing.as_ref(), &tables)?;
-    let planned = plan(config, &tables, &publication, saved.as_ref(), gap.is_some())?;
-    let needs_snapshot = planned.values().any(|table| table.since.is_none());
-    // The source's own slot is replaced unless it has changes that are still needed.
-    let is_usable =
-        |slot: &&Slot| slot.is_compatible && !slot.is_invalid && existing.is_some() && !needs_snapshot;
-    let kept = slot.as_ref().filter(|slot| config.slot.is_some() || resumed.is_some() || is_usable(slot));
-    let (first, snapshot_position) = match kept {
-        Some(slot) if !needs_snapshot => (Lsn(slot.confirmed), None),
-        Some(_) => {
-            let position =
-                create_slot(&mut connection, &format!("{}_snapshot", config.own_name), Purpose::Snapshot)?;
-            (position, Some(position))
-        }
-        None => {
-            slot::remove(&mut client, &config.own_name)?;
-            let purpose = if needs_snapshot { Purpose::LogAndSnapshot } else { Purpose::Log };
-            let position = create_slot(&mut connection, &config.own_name, purpose)?;
-            (position, needs_snapshot.then_some(position))
-        }
-    };
+    if found.publication.is_none() {
+        publication::create(&mut client, &config.own_name, &found.sound_tables(config))?;
+    }
+    let survey = Survey::take(&mut client, config)??;
+    let (mut emitter, publication) = (Emitter::default(), survey.publication.clone());
+    emitter.timeline(&history.id(&publication), resumed.map(|lsn| lsn.0), history.end.0)?;
     let position = Position {
-        lsn: LsnText(resumed.unwrap_or(first)),
+        lsn: LsnText(resumed.unwrap_or(Lsn(0))),
         system: history.system,
         timeline: history.timeline,
         slot: config.slot_name().to_owned(),
@@ -95,61 +101,110 @@ pub fn start(
         publication_oid: publication.oid,
         own_name: config.own_name.clone(),
     };
-    let mut progress = Progress { position, tables: planned };
-    emitter.state(&progress.state())?;
-    remove_replaced(&mut client, config)?;
+    let mut started = Started {
+        client,
+        connection,
+        context: Context {
+            config,
+            emitter,
+            lookup: Lookup::new(config),
+            publication,
+            has_unsaved_progress: false,
+        },
+        roster: Roster::new(known, selected),
+        position,
+        saved: resumed,
+        end: history.end,
+        has_second_connection: emitter::has_transactions() && server.has_spare_sender(),
+    };
+    started.roster.review(survey, &mut started.context)?;
+    started.follow_until_snapshot(&reset);
+    started.open_slot(slot, found.publication.is_some())?;
+    Ok(started)
+}
 
-    if let Some(position) = snapshot_position {
-        snapshot::take(&mut connection, &mut client, config, &tables, position, &mut progress, emitter)?;
-        if kept.is_some() {
-            connection.query(
-                &format!("DROP_REPLICATION_SLOT {}_snapshot", config.own_name),
-                "drop the snapshot's slot",
-            )?;
+/// Leaves out the tables that the runtime has not selected. If the runtime can add tables, a pattern decides alone.
+fn select(config: &mut Config, found: &mut Inspection, selected: &[StreamName]) -> Result<()> {
+    if config.selection.has_pattern() && emitter::has_transactions() {
+        return Ok(());
+    }
+    if !config.policy.isolates_tables {
+        if selected.is_empty() {
+            return Err(Failure::config("no stream is selected"));
+        }
+        let unknown =
+            selected.iter().find(|stream| found.tables.iter().all(|table| table.stream() != **stream));
+        if let Some(stream) =
+            unknown.filter(|_| found.unresolved.is_empty() && !config.selection.has_pattern())
+        {
+            return Err(Failure::config(format!(
+                "the selected stream {stream} is not in \"table\" or \"tables\""
+            )));
         }
     }
-    Ok(Started { client, connection, tables, progress, saved: resumed, end: history.end })
+    // A table without a key is missing from the runtime's catalog, but is wanted once it is repaired.
+    let is_wanted = |table: &Table| {
+        selected.contains(&table.stream()) || (config.policy.isolates_tables && table.key().is_none())
+    };
+    config.unselected =
+        found.tables.extract_if(.., |table| !is_wanted(table)).map(|table| table.stream()).collect();
+    Ok(())
 }
 
-fn prepare_publication(
-    client: &mut Client,
-    config: &Config,
-    existing: Option<&Publication>,
-    tables: &[Table],
-) -> Result<Publication> {
-    if config.publication.is_none() {
-        publication::maintain(client, &config.own_name, existing, tables)?;
+impl Started<'_> {
+    /// Keeps emitting the changes of reset tables, because those of other tables can reference their rows.
+    ///
+    /// A source that fails at a bad row skips them instead: there, a reset is the way past that row.
+    fn follow_until_snapshot(&mut self, reset: &[u32]) {
+        for &oid in reset.iter().filter(|_| self.context.config.policy.isolates_tables) {
+            if let Some(captured) = self.roster.get(oid) {
+                captured.follows_from = captured.follows_from.or(self.saved);
+            }
+        }
     }
-    let name = config.publication_name();
-    Publication::find(client, name)?
-        .ok_or_else(|| Failure::transient(format!("the publication {name} was just dropped")))
-}
 
-/// Decides which tables need a snapshot.
-fn plan(
-    config: &Config,
-    tables: &[Table],
-    publication: &Publication,
-    saved: Option<&Progress>,
-    has_gap: bool,
-) -> Result<BTreeMap<StreamName, TableProgress>> {
-    let mut planned = BTreeMap::new();
-    for table in tables {
-        let identity = TableIdentity::of(table, Some(publication));
-        let since = match saved.and_then(|saved| saved.tables.get(&table.stream())) {
-            _ if has_gap => None,
-            None => (!config.takes_snapshot).then_some(LsnText(Lsn(0))),
-            Some(saved) => match saved.identity.change(&identity) {
-                Some(change) => {
-                    output::log("WARN", &format!("the table {} {change}; reading it again", table.sql_name))?;
-                    None
-                }
-                None => saved.since,
-            },
+    /// Keeps or creates the slot, and sends the first state.
+    fn open_slot(&mut self, slot: Option<Slot>, had_publication: bool) -> Result<()> {
+        let Started { client, connection, context, roster, position, saved, .. } = self;
+        let config = context.config;
+        let can_wait = self.has_second_connection && saved.is_some();
+        let due = roster.due(context).filter(|captured| !can_wait && captured.progress.identity.is_usable());
+        let requests: Vec<Request> = due.map(Request::of).collect();
+        // The source's own slot is replaced unless it has changes that are still needed.
+        let is_usable =
+            |slot: &Slot| slot.is_compatible && !slot.is_invalid && had_publication && requests.is_empty();
+        let kept = slot.filter(|slot| config.slot.is_some() || saved.is_some() || is_usable(slot));
+        let first = match &kept {
+            Some(slot) if requests.is_empty() => Lsn(slot.confirmed),
+            Some(_) => create_slot(connection, &config.snapshot_slot_name(), Purpose::Snapshot)?,
+            None => {
+                slot::remove(client, &config.own_name)?;
+                let purpose = if requests.is_empty() { Purpose::Log } else { Purpose::LogAndSnapshot };
+                create_slot(connection, &config.own_name, purpose)?
+            }
         };
-        planned.insert(table.stream(), TableProgress { identity, since });
+        position.lsn = LsnText(saved.unwrap_or(first));
+        context.emitter.reach(position.lsn.0.0);
+        roster.save(position, context)?;
+        remove_replaced(client, config)?;
+
+        if !requests.is_empty() {
+            Snapshot::open(connection, first, requests)?.emit(connection, roster, position, context)?;
+            if kept.is_some() {
+                connection.query(
+                    &format!("DROP_REPLICATION_SLOT {}", config.snapshot_slot_name()),
+                    "drop the snapshot's slot",
+                )?;
+            }
+        }
+        let has_failover = kept.is_some_and(|slot| slot.has_failover);
+        match config.has_failover_slot {
+            Some(wanted) if wanted != has_failover => {
+                slot::set_failover(connection, &config.own_name, wanted)
+            }
+            _ => Ok(()),
+        }
     }
-    Ok(planned)
 }
 
 fn create_slot(connection: &mut Connection, name: &str, purpose: Purpose) -> Result<Lsn> {

@@ -1,14 +1,19 @@
 //! Describes a table, and finds the reasons why it cannot be captured.
 
-use super::{column_type::ColumnType, names::TableName};
-use crate::catalog::StreamName;
+use super::{config::Config, names, publication::Publication, wire::Connection};
+use crate::{catalog::StreamName, declaration::ForeignKey};
 use hstream_airbyte::{
     failure::{Failure, Result},
     postgres::error::ErrorContext as _,
 };
-use postgres::{Client, types::ToSql};
+use postgres::{Client, Row};
 use postgres_protocol::escape::escape_identifier;
 use serde::Deserialize;
+use std::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
+
+const DESCRIPTION: &str = include_str!("table.sql");
+const DOING: &str = "describe the tables";
 
 /// The result of `table.sql`.
 #[derive(Debug, Clone, Deserialize)]
@@ -23,6 +28,18 @@ pub struct Table {
     pub columns: Vec<Column>,
     /// The table itself, then its partitions that hold rows.
     pub parts: Vec<Part>,
+    pub foreign_keys: Vec<ForeignKey>,
+    /// A hash of the catalog's description.
+    #[serde(skip)]
+    pub signature: u64,
+    /// The description has the effects of all transactions with an earlier id.
+    #[serde(skip)]
+    pub horizon: u32,
+    /// The end of the log when the table was described.
+    #[serde(skip)]
+    pub position: u64,
+    #[serde(skip, default = "Instant::now")]
+    pub read_at: Instant,
     /// The row filter of the publication.
     #[serde(skip)]
     pub filter: Option<String>,
@@ -39,9 +56,19 @@ pub struct Table {
 
 #[derive(Debug, Clone, Deserialize)]
 pub struct Column {
+    /// `pg_attribute.attnum`.
+    pub id: u32,
     pub name: String,
-    type_oid: u32,
-    type_modifier: i32,
+    pub type_oid: u32,
+    pub type_modifier: i32,
+    pub not_null: bool,
+    /// The transaction that has last changed its entry in the catalog.
+    pub altered_by: u32,
+    pub default_oid: Option<u32>,
+    /// Whether rows that are older than the column get a value from the catalog.
+    pub fills_old_rows: bool,
+    /// The labels of its enum, oldest first.
+    pub labels: Vec<String>,
     pub generation: Option<Generation>,
     /// Whether records have it.
     pub is_captured: bool,
@@ -58,6 +85,13 @@ pub enum Generation {
 pub struct Part {
     pub oid: u32,
     pub sql_name: String,
+    /// `pg_class.relfilenode`.
+    pub file: u32,
+    /// The transaction that has last changed its entry in the catalog.
+    pub altered_by: u32,
+    /// The transaction that has made it a partition of the table.
+    pub attached_by: Option<u32>,
+    pub may_select: bool,
     is_logged: bool,
     /// `pg_class.relreplident`.
     identity: char,
@@ -73,6 +107,15 @@ pub struct Index {
     is_deferrable: bool,
 }
 
+impl Column {
+    /// Returns a number that changes with each `ALTER COLUMN … TYPE`, which also creates the default again.
+    ///
+    /// The default is the better sign, because `VACUUM FULL` can change the entry of a column that was added with one.
+    pub fn version(&self) -> u32 {
+        self.default_oid.unwrap_or(self.altered_by)
+    }
+}
+
 impl Part {
     pub fn has_full_identity(&self) -> bool {
         self.identity == 'f'
@@ -86,36 +129,41 @@ impl Part {
 }
 
 impl Table {
-    pub fn find(client: &mut Client, name: &TableName) -> Result<Option<Table>> {
-        let (schemas, tables) = (name.schema.spellings(), name.table.spellings());
-        Table::look_up(client, &schemas, &tables, &name.to_string())
-    }
-
-    /// Looks up a table by its names in the catalog.
-    pub fn find_exact(client: &mut Client, schema: &str, name: &str) -> Result<Option<Table>> {
-        Table::look_up(client, &[schema], &[name], &format!("{schema}.{name}"))
-    }
-
-    fn look_up<T: ToSql + Sync>(
-        client: &mut Client,
-        schemas: &[T],
-        tables: &[T],
-        shown: &str,
-    ) -> Result<Option<Table>> {
-        let doing = format!("look up the table {shown}");
-        let Some(row) = client.query_opt(include_str!("table.sql"), &[&schemas, &tables]).reason(&doing)?
-        else {
-            return Ok(None);
+    /// Describes those of the relations that exist, in any order.
+    pub fn describe(client: &mut Client, oids: &[u32]) -> Result<Vec<Table>> {
+        if oids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let parse = |row: &Row| {
+            let (text, number): (&str, _) =
+                (row.try_get(0).reason(DOING)?, |at| row.try_get::<_, i64>(at).reason(DOING));
+            let table = serde_json::from_str(text)
+                .map_err(|error| Failure::transient(format!("cannot {DOING}: {error}")))?;
+            let (horizon, position) = (number(1)? as u32, number(2)? as u64);
+            Ok(Table { signature: xxh3_64(text.as_bytes()), horizon, position, ..table })
         };
-        let table = serde_json::from_str(row.try_get(0).reason(&doing)?);
-        table.map(Some).map_err(|error| Failure::transient(format!("cannot {doing}: {error}")))
+        client.query(DESCRIPTION, &[&oids]).reason(DOING)?.iter().map(parse).collect()
+    }
+
+    /// Returns the signatures that the tables have in the connection's snapshot.
+    pub fn signatures(connection: &mut Connection, oids: &[u32]) -> Result<Vec<u64>> {
+        let rows = connection.query(&DESCRIPTION.replace("$1", &format!("ARRAY{oids:?}::oid[]")), DOING)?;
+        Ok(rows.iter().filter_map(|row| Some(xxh3_64(row.first()?.as_ref()?.as_bytes()))).collect())
+    }
+
+    /// Decides which columns and rows the records have.
+    pub fn narrow(&mut self, config: &Config, publication: Option<&Publication>) {
+        publication.into_iter().for_each(|publication| publication.narrow(self));
+        if config.publication.is_none() {
+            self.capture_generated_identity();
+        }
+        for column in &mut self.columns {
+            column.is_captured &= !config.selection.omits(&self.schema, &self.name, &column.name);
+        }
     }
 
     pub fn stream(&self) -> StreamName {
-        StreamName {
-            namespace: Some(self.schema.clone()).filter(|schema| schema != "public"),
-            name: self.name.clone(),
-        }
+        names::stream(&self.schema, &self.name)
     }
 
     pub fn is_partitioned(&self) -> bool {
@@ -140,15 +188,17 @@ impl Table {
     }
 
     /// Returns the columns that records have.
-    pub fn typed_columns(&self, client: &mut Client) -> Result<Vec<(String, ColumnType)>> {
-        let typed = |column: &Column| {
-            Ok((column.name.clone(), ColumnType::of(client, column.type_oid)?.modified(column.type_modifier)))
-        };
-        self.logged_columns().map(typed).collect()
+    pub fn captured_columns(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(|column| column.is_captured)
     }
 
-    fn logged_columns(&self) -> impl Iterator<Item = &Column> {
-        self.columns.iter().filter(|column| column.is_captured)
+    pub fn column(&self, id: u32) -> Option<&Column> {
+        self.columns.get(self.columns.binary_search_by_key(&id, |column| column.id).ok()?)
+    }
+
+    /// Returns the table or a partition for which the log has only a part of each old row.
+    pub fn part_without_old_rows(&self) -> Option<&Part> {
+        self.parts.iter().find(|part| !part.has_full_identity())
     }
 
     /// Returns whether the replica identity of `part` includes a column.
@@ -162,7 +212,7 @@ impl Table {
     }
 
     /// Adds the stored generated columns of the replica identity to the records.
-    pub fn capture_generated_identity(&mut self) {
+    fn capture_generated_identity(&mut self) {
         let Some(root) = self.parts.first().filter(|_| self.can_publish_generated) else { return };
         for index in 0..self.columns.len() {
             let column = &self.columns[index];
@@ -213,10 +263,10 @@ impl Table {
             });
             return problems;
         }
-        for column in key.iter().filter(|name| !self.logged_columns().any(|column| column.name == **name)) {
+        for column in key.iter().filter(|name| !self.captured_columns().any(|column| column.name == **name)) {
             problems.push(format!(
-                "the key column {column:?} of {name} is generated or not in the publication's column list, so the log \
-                 does not have it"
+                "the key column {column:?} of {name} is generated, in \"omit_columns\" or not in the publication's \
+                 column list, so records would not have it"
             ));
         }
         let is_primary = self.primary_key.as_ref().is_some_and(|key| !key.is_deferrable);
@@ -257,7 +307,7 @@ impl Table {
                 "the user cannot use the schema {schema}: GRANT USAGE ON SCHEMA {schema} TO {role}"
             ));
         }
-        if self.logged_columns().any(|column| !column.may_select) {
+        if self.captured_columns().any(|column| !column.may_select) {
             problems.push(format!("the user cannot read {name}: GRANT SELECT ON {name} TO {role}"));
         }
         if self.hides_rows {

@@ -1,103 +1,137 @@
-//! Notices changes that the log does not report, such as a dropped table.
+//! Polls the catalog for changes that the log does not report, such as a new table or the migration of an idle one.
 
-use super::{
-    config::Config,
-    inspection::{Inspection, refuse},
-    progress::{Progress, TableIdentity},
-    protection, session,
-    table::Table,
-    wire::Transport,
-};
-use crate::catalog::StreamName;
+use super::{config::Config, session, survey::Survey, wire::Transport};
 use hstream_airbyte::{
-    failure::{Failure, FailureKind, Result},
+    failure::{Failure, Result},
     output,
+    postgres::error::ErrorContext as _,
 };
 use postgres::Client;
 use std::{
-    collections::HashSet,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
-const INTERVAL: Duration = Duration::from_secs(3);
-/// With many tables, the pause grows so that the checks take at most one part in this many of the time.
+/// The interval between two fingerprints.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The interval between two surveys while the fingerprint stays the same. It does not cover roles and schemas.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
+/// With a large catalog, the intervals grow so that the checks take at most one part in this many of the time.
 const IDLE_FACTOR: u32 = 50;
 const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
+/// The status warns after this many failed checks in a row.
+const TOLERATED_FAILURES: u32 = 3;
+const SUBJECT: &str = "catalog";
 
-/// Looks up the tables again. Fails if the log no longer continues one of them.
-pub fn unchanged_tables(client: &mut Client, config: &Config, progress: &Progress) -> Result<Vec<Table>> {
-    verify(inspect(client, config, progress)?, config, progress)
+/// Every migration replaces a row of one of these catalogs. `$1` lists the tables of the last survey.
+const FINGERPRINT: &str = "
+    SELECT coalesce(sum(hashtext(version::text)), 0)::int8 FROM (
+        SELECT xmin FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence <> 't'
+        UNION ALL SELECT xmin FROM pg_attribute WHERE attrelid = ANY ($1) AND attnum > 0
+        UNION ALL SELECT xmin FROM pg_index WHERE indisprimary OR indisreplident
+        UNION ALL SELECT xmin FROM pg_enum
+        UNION ALL SELECT xmin FROM pg_publication
+        UNION ALL SELECT xmin FROM pg_publication_rel
+    ) versions (version)";
+
+/// The results of a thread that checks the tables.
+#[derive(Debug, Default)]
+pub struct Watch {
+    newest: Mutex<Option<Survey>>,
+    is_requested: AtomicBool,
+    problem: OnceLock<Failure>,
 }
 
-fn inspect(client: &mut Client, config: &Config, progress: &Progress) -> Result<Inspection> {
-    let selected: Vec<StreamName> = progress.tables.keys().cloned().collect();
-    protection::protect(client, config, Some(&selected))
-}
-
-/// Its failures are transient: a migration may be under way, and the next start decides.
-fn verify(inspection: Inspection, config: &Config, progress: &Progress) -> Result<Vec<Table>> {
-    refuse(inspection.table_problems(config))
-        .map_err(|failure| Failure { kind: FailureKind::Transient, ..failure })?;
-    for table in &inspection.tables {
-        let now = TableIdentity::of(table, inspection.publication.as_ref());
-        if let Some(change) =
-            progress.tables.get(&table.stream()).and_then(|saved| saved.identity.change(&now))
-        {
-            return Err(Failure::transient(format!(
-                "the table {} {change}; the source starts again",
-                table.sql_name
-            )));
-        }
-    }
-    Ok(inspection.tables)
-}
-
-/// Dropping old partitions is routine, so it does not cause a new snapshot.
-fn warn_of_removed_partitions(before: &[Table], now: &[Table]) -> Result<()> {
-    for (before, now) in before.iter().zip(now) {
-        let remaining: HashSet<u32> = now.parts.iter().map(|part| part.oid).collect();
-        for part in before.parts.iter().filter(|part| !remaining.contains(&part.oid)) {
-            let (part, table) = (&part.sql_name, &now.sql_name);
-            let warning =
-                format!("{part} is no longer a partition of {table}; reset the stream to remove its rows");
-            output::log("WARN", &warning)?;
-        }
-    }
-    Ok(())
-}
-
-/// Checks the tables periodically on a new thread. At a problem, it fills the returned cell and closes `transport`.
-///
-/// That also happens when PostgreSQL shuts down, which would otherwise wait for a source that is under backpressure.
-pub fn spawn(
-    mut client: Client,
+struct Poller {
+    client: Client,
     config: Config,
-    progress: Progress,
-    mut tables: Vec<Table>,
-    transport: Arc<Transport>,
-) -> Arc<OnceLock<Failure>> {
-    let problem = Arc::new(OnceLock::new());
-    let found = problem.clone();
-    std::thread::spawn(move || {
-        let mut pause = INTERVAL;
-        let failure = loop {
-            std::thread::sleep(pause);
-            let began = Instant::now();
-            let checked = match inspect(&mut client, &config, &progress) {
-                Ok(inspection) => verify(inspection, &config, &progress).and_then(|now| {
-                    warn_of_removed_partitions(&std::mem::replace(&mut tables, now), &tables)
-                }),
-                // A lock timeout or a terminated session does not concern the replication connection.
-                Err(_) => session::ordinary(&config).map(|new| client = new),
-            };
-            if let Err(failure) = checked {
-                break failure;
+    tables: Vec<u32>,
+    fingerprint: Option<i64>,
+    next_survey: Instant,
+    pause: Duration,
+}
+
+impl Watch {
+    /// Starts the thread. It closes `transport` at a problem that stops the source.
+    ///
+    /// That also happens when PostgreSQL shuts down, which would otherwise wait for a source that is under backpressure.
+    pub fn spawn(client: Client, config: Config, transport: Arc<Transport>) -> Arc<Watch> {
+        let watch = Arc::new(Watch::default());
+        let (results, next_survey) = (watch.clone(), Instant::now());
+        let poller =
+            Poller { client, config, tables: Vec::new(), fingerprint: None, next_survey, pause: INTERVAL };
+        std::thread::spawn(move || {
+            let Err(failure) = poller.run(&results);
+            let _ = results.problem.set(failure);
+            transport.close();
+        });
+        watch
+    }
+
+    pub fn take(&self) -> Option<Survey> {
+        self.newest.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Asks for another survey, even if the catalog is unchanged.
+    pub fn request(&self) {
+        self.is_requested.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns why the thread has closed the connection.
+    pub fn problem(&self) -> Option<Failure> {
+        self.problem.get().cloned()
+    }
+}
+
+impl Poller {
+    fn run(mut self, watch: &Watch) -> Result<std::convert::Infallible> {
+        let mut failures = 0;
+        loop {
+            std::thread::sleep(self.pause);
+            if watch.is_requested.swap(false, Ordering::Relaxed) {
+                self.fingerprint = None;
             }
-            pause = (began.elapsed() * IDLE_FACTOR).clamp(INTERVAL, LONGEST_INTERVAL);
-        };
-        let _ = found.set(failure);
-        transport.close();
-    });
-    problem
+            match self.poll() {
+                Ok(None) => {}
+                Ok(Some(survey)) => {
+                    let survey = survey?;
+                    self.tables = survey.tables.iter().map(|(table, _)| table.oid).collect();
+                    *watch.newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(survey);
+                    if std::mem::take(&mut failures) >= TOLERATED_FAILURES {
+                        output::resolved(SUBJECT, "the source checks its tables again")?;
+                    }
+                }
+                // A lock timeout or a terminated session does not concern the replication connection.
+                Err(failure) => {
+                    (self.client, self.fingerprint) = (session::ordinary(&self.config)?, None);
+                    failures += 1;
+                    if failures == TOLERATED_FAILURES {
+                        output::warn(
+                            SUBJECT,
+                            &format!("new tables and migrations are noticed late: {failure}"),
+                        )?;
+                    }
+                }
+            }
+        }
+    }
+
+    fn poll(&mut self) -> Result<Option<Result<Survey>>> {
+        let began = Instant::now();
+        let pause = |least: Duration| (began.elapsed() * IDLE_FACTOR).clamp(least, LONGEST_INTERVAL);
+        let row = self.client.query_one(FINGERPRINT, &[&self.tables]);
+        let fingerprint = row.and_then(|row| row.try_get(0)).reason("check the catalog for changes")?;
+        // One slow answer does not mean that the catalog is large.
+        self.pause = pause(INTERVAL).min(self.pause * 2);
+        if self.fingerprint.replace(fingerprint) == Some(fingerprint) && began < self.next_survey {
+            return Ok(None);
+        }
+        let survey = Survey::take(&mut self.client, &self.config)?;
+        self.next_survey = Instant::now() + pause(SURVEY_INTERVAL);
+        self.pause = self.pause.max(began.elapsed().min(LONGEST_INTERVAL));
+        Ok(Some(survey))
+    }
 }

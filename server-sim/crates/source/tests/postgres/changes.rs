@@ -34,6 +34,37 @@ fn changes_have_upstreams_form_and_a_changed_key_is_a_deletion_and_an_insert() {
 }
 
 #[test]
+fn a_replay_has_the_same_transaction_operations_and_old_rows() {
+    let database = Database::new(&format!(
+        "{ITEMS}; ALTER TABLE items REPLICA IDENTITY FULL; CREATE TABLE other (id int PRIMARY KEY)"
+    ));
+    let mut connector = database.connector("items,other");
+    connector.config["old_rows"] = json!(true);
+    connector.read_to_end().unwrap();
+    assert_mentions(&connector.status().unwrap().to_string(), &["has no effect on public.other"]);
+    let facts = database.run(
+        "INSERT INTO other VALUES (1); UPDATE items SET name = 'b'; UPDATE items SET id = 2;
+         SELECT txid_current(); SELECT (extract(epoch FROM now()) * 1e6)::int8",
+    );
+    let [first, second] = ["items,other", "items"].map(|tables| {
+        let mut connector = connector.successor();
+        connector.config["tables"] = json!(tables);
+        let mut run = connector.start();
+        run.confirms = false;
+        let begin = run.message("a transaction", |message| message["type"] == "BEGIN")["begin"].take();
+        let records = [(); 3].map(|()| {
+            let record = &run.message("a change", |message| message["record"]["stream"] == "items")["record"];
+            json!([record["op"], record["ordinal"], record["old"]["name"]])
+        });
+        (begin, records)
+    });
+    assert_eq!(first, second);
+    assert_eq!(first.0["id"], facts[0]);
+    assert!(first.0["time"].as_i64() > facts[1].parse().ok());
+    assert_eq!(first.1, [json!(["update", 4, "a"]), json!(["delete", 5, "b"]), json!(["insert", 6, null])]);
+}
+
+#[test]
 fn unchanged_large_values_are_marked_or_taken_from_the_old_row() {
     let database = Database::new(DOCUMENTS);
     let mut connector = database.connector("documents");
@@ -99,14 +130,6 @@ fn partitions_arrive_under_the_name_of_their_table() {
     database.assert_caught_up(&mut connector, "sales");
     assert_eq!(snapshots(&connector, "sales"), 1);
     assert_mentions(&database.connector("sales,north").check().unwrap(), &["share a partition"]);
-
-    let mut run = connector.start();
-    database.run("DELETE FROM sales WHERE id = 2");
-    database.await_equal(&mut run, "sales");
-    database.run("DROP TABLE west");
-    run.until("a warning", |store| {
-        store.log.iter().any(|line| line.contains("public.west is no longer a partition"))
-    });
 }
 
 #[test]

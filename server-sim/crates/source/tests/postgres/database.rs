@@ -117,6 +117,21 @@ impl Database {
         run.until_rows(table, &self.rows(table));
     }
 
+    /// Waits for a state that covers the log up to now, and has no snapshot left.
+    pub fn await_saved(&self, run: &mut Run<'_>) {
+        let end = self.run("SELECT pg_current_wal_flush_lsn()").remove(0);
+        run.until("a current state", |store| {
+            let Some(global) = store.state.as_ref().map(|state| &state["global"]) else { return false };
+            let position = global["shared_state"]["lsn"].as_str().unwrap();
+            global["stream_states"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .all(|table| table["stream_state"]["since"].is_string())
+                && self.run(&format!("SELECT '{position}'::pg_lsn >= '{end}'")) == ["t"]
+        });
+    }
+
     /// Reads to the end, and compares the stream's table with the database's.
     pub fn assert_caught_up(&self, connector: &mut Connector, table: &str) {
         connector.read_to_end().unwrap();

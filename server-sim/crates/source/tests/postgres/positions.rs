@@ -132,6 +132,15 @@ fn a_slot_that_is_ahead_of_the_saved_position_is_detected() {
 }
 
 #[test]
+fn a_server_that_lacks_changes_after_the_saved_state_is_detected() {
+    let database = Database::new(ITEMS);
+    let mut connector = database.connector("items");
+    database.await_saved(&mut connector.start());
+    connector.store.frames.last_transaction = 9 << 32;
+    assert_mentions(&connector.start().end().unwrap_err().message, &["does not include", "9/0"]);
+}
+
+#[test]
 fn a_dropped_publication_is_detected() {
     let database = Database::new(ITEMS);
     let mut connector = database.connector("items");

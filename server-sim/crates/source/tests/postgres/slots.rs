@@ -41,6 +41,21 @@ fn the_users_slot_and_publication_survive_cleanup() {
 }
 
 #[test]
+fn the_own_slot_becomes_a_failover_slot_on_request() {
+    let database = Database::new(ITEMS);
+    let mut connector = database.connector("items");
+    connector.config["failover_slot"] = json!(true);
+    if database.version() < 17 {
+        return assert_mentions(&connector.check().unwrap(), &["need PostgreSQL 17"]);
+    }
+    for (setting, expected) in [(json!(true), "t"), (json!(null), "t"), (json!(false), "f")] {
+        connector.config["failover_slot"] = setting;
+        connector.read_to_end().unwrap();
+        assert_eq!(database.slots("failover"), [expected]);
+    }
+}
+
+#[test]
 fn keepalives_are_answered_under_backpressure() {
     let database = Database::new(ITEMS);
     database.run(&format!("ALTER DATABASE {} SET wal_sender_timeout = '3s'", database.name));

@@ -99,10 +99,8 @@ fn a_replaced_table_is_noticed_and_read_again() {
     database.run("INSERT INTO items VALUES (2, 'b')");
     database.await_equal(&mut run, "items");
     database.run("ALTER TABLE items RENAME TO old; CREATE TABLE items (code text PRIMARY KEY); INSERT INTO items VALUES ('x')");
-    let failed = run.end().unwrap_err();
-    assert_eq!(failed.kind, "transient_error");
-    assert_mentions(&failed.message, &["public.items was replaced"]);
-    database.assert_caught_up(&mut connector, "items");
+    assert_mentions(&run.until_condition("items", "copying"), &["public.items was replaced"]);
+    database.await_equal(&mut run, "items");
     assert_eq!(database.published_tables(), ["items"]);
 }
 

@@ -17,6 +17,8 @@ pub struct Connector {
     pub config: Value,
     /// Options before the command, such as `--no-hosts`.
     pub options: Vec<&'static str>,
+    /// Whether `on_table_error` is `continue`.
+    pub isolates_tables: bool,
     /// It outlives each run.
     pub store: Store,
     kind: &'static str,
@@ -30,7 +32,15 @@ impl Connector {
         static LAST_ID: AtomicU32 = AtomicU32::new(0);
         let id = LAST_ID.fetch_add(1, Ordering::Relaxed) + 1;
         let folder = tempfile::tempdir().unwrap();
-        Connector { config, options: Vec::new(), store: Store::default(), kind, id, folder }
+        Connector {
+            config,
+            options: Vec::new(),
+            isolates_tables: false,
+            store: Store::default(),
+            kind,
+            id,
+            folder,
+        }
     }
 
     /// Returns the same connector on another node, with a copy of the store.
@@ -60,7 +70,11 @@ impl Connector {
     /// Starts to read all streams after the stored state, with confirmations.
     pub fn start(&mut self) -> Run<'_> {
         let mut command = self.read_command(self.discover().unwrap());
-        command.env("HSTREAM_CONFIRMATIONS", "stdin");
+        command.env("HSTREAM_CONFIRMATIONS", "stdin").env("HSTREAM_TRANSACTIONS", "1");
+        let frames = &self.store.frames;
+        if frames.last_transaction > 0 {
+            command.env("HSTREAM_WRITTEN", format!("{} {}", frames.last_transaction, frames.timeline));
+        }
         Run::start(command, &mut self.store, true)
     }
 
@@ -81,6 +95,7 @@ impl Connector {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hstream-source"));
         command.args(["--type", self.kind]).args(&self.options).arg(name);
         command.env("HSTREAM_CONNECTOR_ID", self.id.to_string()).env("HSTREAM_CONNECTOR_NAME", "shop");
+        command.env("HSTREAM_ON_TABLE_ERROR", if self.isolates_tables { "continue" } else { "fail" });
         self.pass_file(&mut command, "config", &self.config);
         if let Some(state) = self.store.state.as_ref().filter(|_| !matches!(name, "check" | "discover")) {
             self.pass_file(&mut command, "state", &json!([state]));

@@ -1,6 +1,7 @@
 //! A small runtime: it starts the program, stores its records and confirms its states.
 
 mod connector;
+mod frames;
 mod run;
 mod store;
 

@@ -154,6 +154,16 @@ impl<'a> Run<'a> {
         });
     }
 
+    /// Stores messages until a table has a state, and returns the reason.
+    pub fn until_condition(&mut self, stream: &str, state: &str) -> String {
+        let (what, end) = (format!("{stream} is {state}"), Instant::now() + HANG_TIMEOUT);
+        while self.store.condition(stream).0 != state {
+            self.assert_alive(&what, end);
+            self.poll();
+        }
+        self.store.condition(stream).1.to_owned()
+    }
+
     /// Stores all remaining messages, and returns how the program has ended.
     pub fn end(mut self) -> Result<(), Failed> {
         let end = Instant::now() + HANG_TIMEOUT;

@@ -1,5 +1,6 @@
 //! The records and the state that the runtime has stored.
 
+use super::frames::Frames;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -11,6 +12,7 @@ pub struct Store {
     pub log: Vec<String>,
     /// The number of CATALOG messages.
     pub catalogs: usize,
+    pub frames: Frames,
     streams: BTreeMap<String, Stream>,
 }
 
@@ -29,6 +31,7 @@ pub fn full_name(namespace: &Value, name: &Value) -> String {
 
 impl Store {
     pub fn apply(&mut self, message: &Value) {
+        self.frames.apply(message);
         match message["type"].as_str() {
             Some("STATE") => self.state = Some(message["state"].clone()),
             Some("CATALOG") => self.catalogs += 1,
@@ -60,6 +63,11 @@ impl Store {
     /// Returns the newest row of each key, ordered by the key's JSON text.
     pub fn rows(&self, stream: &str) -> Vec<Value> {
         self.streams.get(stream).map_or(Vec::new(), |stream| stream.rows.values().cloned().collect())
+    }
+
+    /// Returns the state of a table and its reason. Both are empty for an unknown table.
+    pub fn condition(&self, stream: &str) -> (&str, &str) {
+        self.frames.conditions.get(stream).map_or(("", ""), |(state, reason)| (state, reason))
     }
 
     /// Removes a stream's entry from the state, as a reset does.

@@ -34,6 +34,8 @@ pub struct Connection {
     scratch: Vec<u8>,
     /// The time of the last read, if it was small.
     small_read: Option<Instant>,
+    /// Whether the server has answered the last command with an error.
+    is_refused: bool,
     /// Completes the phrase "cannot …" in errors.
     doing: String,
 }
@@ -41,7 +43,14 @@ pub struct Connection {
 impl Connection {
     pub(super) fn new(transport: Transport, doing: String) -> Connection {
         let (transport, scratch) = (Arc::new(transport), vec![0; READ_BYTES]);
-        Connection { transport, received: BytesMut::new(), scratch, small_read: None, doing }
+        Connection {
+            transport,
+            received: BytesMut::new(),
+            scratch,
+            small_read: None,
+            is_refused: false,
+            doing,
+        }
     }
 
     pub fn transport(&self) -> Arc<Transport> {
@@ -72,6 +81,11 @@ impl Connection {
                 None => self.await_data()?,
             }
         }
+    }
+
+    /// Prepares for the next command after an error of the server. Returns false if the failure had another cause.
+    pub fn recover(&mut self) -> Result<bool> {
+        if std::mem::take(&mut self.is_refused) { self.rows().map(|_| true) } else { Ok(false) }
     }
 
     /// Sends `START_REPLICATION`, and waits until the server accepts it.
@@ -136,7 +150,10 @@ impl Connection {
     pub(super) fn message(&mut self) -> Result<Message> {
         loop {
             match Message::parse(&mut self.received).map_err(|error| self.lost(&error))? {
-                Some(Message::ErrorResponse(body)) => return Err(self.refusal(&body)),
+                Some(Message::ErrorResponse(body)) => {
+                    self.is_refused = true;
+                    return Err(self.refusal(&body));
+                }
                 Some(message) => return Ok(message),
                 None => self.await_data()?,
             }

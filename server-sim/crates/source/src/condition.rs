@@ -1,0 +1,20 @@
+//! The condition of a table, as the source reports it to the runtime.
+
+use serde::Serialize;
+
+/// The runtime keeps it across runs, until the table's next condition or snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Condition {
+    InSync,
+    /// It waits for its snapshot.
+    Copying,
+    /// Its changes are captured, but copies have wrong rows.
+    Stale,
+    /// Its changes are not captured.
+    Failed,
+    /// It no longer exists.
+    Dropped,
+    /// It matches the pattern, but cannot be captured. It has no stream, and each run reports it again.
+    Skipped,
+}

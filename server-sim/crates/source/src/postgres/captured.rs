@@ -1,0 +1,208 @@
+//! One captured table: its newest description, its condition, and whether it needs a snapshot.
+//!
+//! The catalog is ahead of the log. A migration is therefore reported as soon as it is seen, but its columns are declared
+//! with their first record, or when the log has passed it. The table is then *settled*.
+
+use super::{
+    context::Context,
+    drift::Drift,
+    layout::Layout,
+    progress::{LsnText, TableIdentity, TableProgress},
+    relation::Decoder,
+    shape::Shape,
+    table::Table,
+};
+use crate::{catalog::StreamName, condition::Condition};
+use hstream_airbyte::{
+    failure::{Failure, Result},
+    output,
+};
+use pg_walstream::Lsn;
+use std::time::{Duration, Instant};
+
+/// A reason names at most this many changes.
+const MAX_CHANGES: usize = 8;
+/// The pause after a failed snapshot doubles between these bounds.
+const FIRST_RETRY: Duration = Duration::from_secs(1);
+const LAST_RETRY: Duration = Duration::from_secs(300);
+
+pub struct Captured {
+    pub stream: StreamName,
+    pub table: Table,
+    pub progress: TableProgress,
+    /// The transactions that commit from here on are emitted.
+    pub follows_from: Option<Lsn>,
+    /// `None` until the next change, whenever the log has described the table anew.
+    pub decoder: Option<Decoder>,
+    /// The position at which the log has passed all known migrations.
+    pub settles_at: Option<Lsn>,
+    /// A position at which the table no longer existed. That is a problem if the settings name it.
+    pub departure: Option<(Lsn, Option<String>)>,
+    /// The reason for the snapshot that is due.
+    pub cause: Option<String>,
+    /// The last transaction whose `TRUNCATE` was in the log.
+    truncated_by: Option<u32>,
+    /// The time of the last failed snapshot, and the pause after it.
+    retry: Option<(Instant, Duration)>,
+}
+
+impl Captured {
+    pub fn new(table: Table, progress: TableProgress) -> Captured {
+        Captured {
+            stream: table.stream(),
+            follows_from: progress.since.map(|since| since.0),
+            settles_at: Some(Lsn(table.position)),
+            table,
+            progress,
+            decoder: None,
+            departure: None,
+            cause: None,
+            truncated_by: None,
+            retry: None,
+        }
+    }
+
+    pub fn follows(&self, commit: Lsn) -> bool {
+        self.follows_from.is_some_and(|first| commit >= first)
+    }
+
+    pub fn needs_snapshot(&self, context: &Context<'_>) -> bool {
+        self.progress.since.is_none()
+            || (context.config.policy.repairs_by_snapshot && !self.progress.changes.is_empty())
+    }
+
+    /// A snapshot locks its table until the log has reached it, so it does not start while the log is far behind.
+    pub fn is_ready_for_snapshot(&self) -> bool {
+        self.settles_at.is_none()
+            && self.departure.is_none()
+            && self.progress.identity.is_usable()
+            && self.retry.is_none_or(|(failed, pause)| failed.elapsed() >= pause)
+    }
+
+    /// Takes a newer description, and reports what has happened since the last one.
+    pub fn review(&mut self, table: Table, context: &mut Context<'_>) -> Result<()> {
+        let (identity, shape) = (TableIdentity::of(&table, &context.publication), Shape::of(&table));
+        if table.signature != self.table.signature {
+            (self.settles_at, context.has_unsaved_progress) = (Some(Lsn(table.position)), true);
+        }
+        self.table = table;
+        let before = self.progress.shape.take();
+        if let Some(change) = self.progress.identity.change(&identity) {
+            self.progress.identity = identity;
+            self.interrupt(format!("the table {} {change}", self.table.sql_name), context)?;
+        } else if let Some(before) = before {
+            if self.progress.since.is_some() {
+                let Drift { changes, truncated_by } = Drift::of(&before, &self.table, &mut context.lookup)?;
+                if truncated_by.is_some() && truncated_by != self.truncated_by {
+                    self.progress.awaited_truncation = truncated_by;
+                }
+                self.mark_stale(changes, context)?;
+            }
+            let former = before.columns.into_iter().map(|column| (column.id, column.name));
+            let is_gone =
+                |(id, name): &(u32, String)| self.table.column(*id).is_none_or(|now| now.name != *name);
+            self.progress.former_columns.extend(former.filter(is_gone));
+        }
+        self.progress.shape = Some(shape);
+        Ok(())
+    }
+
+    /// Reviews the table, unless its description is newer than `transaction`.
+    pub fn refresh(&mut self, transaction: u32, context: &mut Context<'_>) -> Result<()> {
+        if (transaction.wrapping_sub(self.table.horizon) as i32) < 0 {
+            return Ok(());
+        }
+        context.lookup.await_briefly(transaction)?;
+        match context.describe(&[self.table.oid])?.pop() {
+            Some(table) if table.stream() == self.stream => self.review(table, context),
+            // The next survey reports that it is gone.
+            _ => Ok(()),
+        }
+    }
+
+    /// Reports migrations that leave copies wrong until the next snapshot.
+    pub fn mark_stale(&mut self, changes: Vec<String>, context: &mut Context<'_>) -> Result<()> {
+        if changes.is_empty() || self.progress.since.is_none() {
+            return Ok(());
+        }
+        for change in changes {
+            if self.progress.changes.len() < MAX_CHANGES && !self.progress.changes.contains(&change) {
+                self.progress.changes.push(change);
+            }
+        }
+        context.has_unsaved_progress = true;
+        self.report(context)
+    }
+
+    /// Stops emitting changes, because only a snapshot can continue the table.
+    pub fn interrupt(&mut self, cause: String, context: &mut Context<'_>) -> Result<()> {
+        output::log("WARN", &format!("{cause}; reading it again"))?;
+        (self.progress.since, self.follows_from, self.cause) = (None, None, Some(cause));
+        context.has_unsaved_progress = true;
+        self.report(context)
+    }
+
+    /// Sends the table's condition, if it is known.
+    pub fn report(&self, context: &mut Context<'_>) -> Result<()> {
+        let (condition, mut reasons) = if self.progress.since.is_none() {
+            (Condition::Copying, Vec::from_iter(self.cause.clone()))
+        } else if !self.progress.changes.is_empty() {
+            (Condition::Stale, vec![context.config.policy.stale_reason(&self.progress.changes.join("; "))])
+        } else if self.progress.is_inherited {
+            return Ok(());
+        } else {
+            (Condition::InSync, Vec::new())
+        };
+        if self.needs_snapshot(context) {
+            reasons.push(
+                "its snapshot starts after the write transactions that are open on the server".to_owned(),
+            );
+        }
+        let reason = reasons.join("; ");
+        context.emitter.condition(&self.stream, condition, &reason)
+    }
+
+    pub fn note_truncation(&mut self, transaction: u32) {
+        self.truncated_by = Some(transaction);
+        self.progress.awaited_truncation.take_if(|awaited| *awaited == transaction);
+    }
+
+    /// Declares the current columns. Call it when the log has reached `settles_at`.
+    pub fn settle(&mut self, context: &mut Context<'_>) -> Result<()> {
+        self.settles_at = None;
+        self.progress.former_columns.clear();
+        if self.progress.awaited_truncation.take().is_some() {
+            let change = format!("the partitions of {} were truncated or rewritten", self.table.sql_name);
+            self.mark_stale(vec![change], context)?;
+        }
+        self.declare(context)
+    }
+
+    pub fn declare(&self, context: &mut Context<'_>) -> Result<()> {
+        let layout = Layout::of(&self.table, &mut context.lookup)?;
+        layout.map_or(Ok(()), |layout| layout.declare(&mut context.emitter))
+    }
+
+    /// Starts again from a snapshot that has read `table` at `position`.
+    pub fn restart(&mut self, table: Table, position: Lsn) {
+        let mut progress = TableProgress::new(self.progress.identity.clone(), Some(LsnText(position)));
+        progress.shape = Some(Shape::of(&table));
+        *self = Captured { settles_at: None, ..Captured::new(table, progress) };
+    }
+
+    /// Delays the snapshot of a table that is being migrated.
+    pub fn defer(&mut self) {
+        self.retry = Some((Instant::now(), FIRST_RETRY));
+    }
+
+    /// Reports a failed snapshot, and delays the next one.
+    pub fn postpone(&mut self, failure: &Failure, context: &mut Context<'_>) -> Result<()> {
+        let pause = self.retry.map_or(FIRST_RETRY, |(_, pause)| (pause * 2).min(LAST_RETRY));
+        self.retry = Some((Instant::now(), pause));
+        let failed =
+            format!("the snapshot of {} has failed, and is tried again: {failure}", self.table.sql_name);
+        let reason = [&self.progress.changes[..], &[failed]].concat().join("; ");
+        let condition = if self.follows_from.is_some() { Condition::Stale } else { Condition::Failed };
+        context.emitter.condition(&self.stream, condition, &reason)
+    }
+}

@@ -1,0 +1,25 @@
+//! The parts of a `read` that all tables share.
+
+use super::{config::Config, lookup::Lookup, publication::Publication, table::Table};
+use crate::emitter::Emitter;
+use hstream_airbyte::failure::Result;
+use std::sync::Arc;
+
+pub struct Context<'a> {
+    pub config: &'a Config,
+    pub emitter: Emitter,
+    pub lookup: Lookup<'a>,
+    /// As of the last survey. Looking it up can wait for a lock on any of its tables.
+    pub publication: Arc<Publication>,
+    /// Whether the progress of a table has changed since the last state.
+    pub has_unsaved_progress: bool,
+}
+
+impl Context<'_> {
+    /// Describes those of the tables that still exist.
+    pub fn describe(&mut self, oids: &[u32]) -> Result<Vec<Table>> {
+        let mut tables = Table::describe(self.lookup.client()?, oids)?;
+        tables.iter_mut().for_each(|table| table.narrow(self.config, Some(&self.publication)));
+        Ok(tables)
+    }
+}

@@ -1,0 +1,151 @@
+//! Finds the migrations that have changed a table's rows without a trace in the log. A doubt counts as a change.
+
+use super::{
+    lookup::Lookup,
+    probe::Probe,
+    shape::{ColumnShape, LeafShape, Shape},
+    table::{Column, Part, Table},
+};
+use hstream_airbyte::failure::Result;
+use std::collections::BTreeMap;
+
+#[derive(Debug, Default)]
+pub struct Drift {
+    /// A clause for each change.
+    pub changes: Vec<String>,
+    /// A transaction that has emptied all partitions. The log has that only if the statement named their table.
+    pub truncated_by: Option<u32>,
+}
+
+struct Comparison<'a, 'b> {
+    before: &'a Shape,
+    table: &'a Table,
+    lookup: &'a mut Lookup<'b>,
+    probe: Probe<'a>,
+    /// The leaves that have a new file.
+    moved: Vec<&'a Part>,
+    /// Those of them that have none of their earlier rows.
+    renewed: Vec<&'a Part>,
+    drift: Drift,
+}
+
+impl Drift {
+    /// It asks the database nothing if the table is unchanged.
+    pub fn of(before: &Shape, table: &Table, lookup: &mut Lookup<'_>) -> Result<Drift> {
+        let (probe, drift) = (Probe::new(table), Drift::default());
+        let mut comparison =
+            Comparison { before, table, lookup, probe, moved: Vec::new(), renewed: Vec::new(), drift };
+        comparison.compare_leaves()?;
+        comparison.compare_columns()?;
+        if table.is_partitioned() && comparison.drift.changes.is_empty() {
+            comparison.find_truncations()?;
+        }
+        Ok(comparison.drift)
+    }
+}
+
+impl Comparison<'_, '_> {
+    fn compare_leaves(&mut self) -> Result<()> {
+        let mut known: BTreeMap<u32, &LeafShape> =
+            self.before.leaves.iter().map(|leaf| (leaf.oid, leaf)).collect();
+        for part in self.table.leaves() {
+            match (known.remove(&part.oid), part.attached_by) {
+                (Some(leaf), attached_by) if leaf.attached_by != attached_by => {
+                    self.note_partition(&part.sql_name, "was detached and attached again");
+                }
+                (Some(leaf), _) if leaf.file != part.file => self.moved.push(part),
+                (None, Some(by))
+                    if !self.probe.is_written_after(self.lookup.client()?, part, by, None)? =>
+                {
+                    self.note_partition(&part.sql_name, "was attached with its rows");
+                }
+                _ => {}
+            }
+        }
+        known.values().for_each(|leaf| self.note_partition(&leaf.name, "was dropped or detached"));
+        let is_altered =
+            |old: &ColumnShape| self.table.column(old.id).is_some_and(|new| new.version() != old.version);
+        if self.table.is_partitioned() || self.before.columns.iter().any(is_altered) {
+            for part in &self.moved {
+                if !self.probe.has_row_before(self.lookup.client()?, part, self.before.horizon)? {
+                    self.renewed.push(part);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn compare_columns(&mut self) -> Result<()> {
+        let mut is_rewritten = false;
+        for part in &self.renewed {
+            is_rewritten = is_rewritten || !self.probe.is_empty(self.lookup.client()?, part)?;
+        }
+        for old in &self.before.columns {
+            let change = match self.table.column(old.id) {
+                None => "was dropped",
+                Some(new) if new.name != old.name => &format!("was renamed to {:?}", new.name),
+                Some(new) if !new.is_captured => "is no longer captured",
+                Some(new) if is_rewritten && new.version() != old.version => {
+                    "was altered, and its values were rewritten"
+                }
+                Some(new) if !self.lookup.have_same_form(old.type_oid, new.type_oid)? => "has another type",
+                Some(new) if old.type_oid == new.type_oid && !old.has_labels_of(new) => {
+                    "has a renamed enum value"
+                }
+                Some(_) => continue,
+            };
+            self.note_column(&old.name, change);
+        }
+        for new in self.table.captured_columns() {
+            if new.id > self.before.last_column {
+                if self.has_filled_rows(new)? {
+                    self.note_column(&new.name, "was added with values for the existing rows");
+                }
+            } else if self.before.columns.iter().all(|old| old.id != new.id) {
+                self.note_column(&new.name, "was not captured before");
+            }
+        }
+        Ok(())
+    }
+
+    /// PostgreSQL keeps a constant default for old rows in the catalog, until the table gets a new file.
+    fn has_filled_rows(&mut self, column: &Column) -> Result<bool> {
+        let mut is_filled = column.fills_old_rows;
+        for part in &self.moved {
+            is_filled = is_filled
+                || column.default_oid.is_some()
+                || !self.probe.is_written_after(
+                    self.lookup.client()?,
+                    part,
+                    column.altered_by,
+                    Some(&column.name),
+                )?;
+        }
+        Ok(is_filled)
+    }
+
+    fn find_truncations(&mut self) -> Result<()> {
+        let mut emptied = Vec::new();
+        for &part in &self.renewed {
+            if !self.probe.is_unused(self.lookup.client()?, part)? {
+                emptied.push(part);
+            }
+        }
+        let Some(first) = emptied.first() else { return Ok(()) };
+        let together = self.renewed.iter().filter(|part| part.altered_by == first.altered_by);
+        if together.count() == self.before.leaves.len() {
+            self.drift.truncated_by = Some(first.altered_by);
+        } else {
+            emptied.iter().for_each(|part| self.note_partition(&part.sql_name, "was truncated or rewritten"));
+        }
+        Ok(())
+    }
+
+    fn note_column(&mut self, name: &str, change: &str) {
+        self.drift.changes.push(format!("the column {name:?} of {} {change}", self.table.sql_name));
+    }
+
+    fn note_partition(&mut self, name: &str, change: &str) {
+        self.drift.changes.push(format!("the partition {name} of {} {change}", self.table.sql_name));
+    }
+}

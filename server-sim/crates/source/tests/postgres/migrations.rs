@@ -1,0 +1,170 @@
+//! Migrations that change rows without logging them, and those that are harmless.
+
+use super::database::{Database, ITEMS, assert_mentions, snapshots};
+use crate::support::Connector;
+use serde_json::{Value, json};
+
+/// `$` stands for the name of a case's table.
+const PLAIN: &str = "
+    CREATE TYPE $_mood AS ENUM ('ok'); CREATE TABLE $ (id int PRIMARY KEY, n int, v varchar(5), at timestamp, mood $_mood);
+    INSERT INTO $ VALUES (1, 1, 'a', '2026-01-05', 'ok'), (2, 2, 'b', NULL, NULL); ALTER TABLE $ ADD d int DEFAULT 7";
+const PARTED: &str = "
+    CREATE TABLE $ (id int PRIMARY KEY, n int) PARTITION BY LIST (id); CREATE TABLE $_1 PARTITION OF $ FOR VALUES IN (1);
+    CREATE TABLE $_2 PARTITION OF $ FOR VALUES IN (2); INSERT INTO $ VALUES (1, 1), (2, 2)";
+
+/// Captures a table for each case, and runs each statement of its migration while the source is stopped.
+fn migrated(database: &Database, cases: &[(&str, &str)]) -> Connector {
+    let names: Vec<String> = (0..cases.len()).map(|case| format!("t{case}")).collect();
+    for (name, (creation, _)) in names.iter().zip(cases) {
+        database.run(&creation.replace('$', name));
+    }
+    let mut connector = database.connector(&names.join(","));
+    database.await_saved(&mut connector.start());
+    for (name, (_, migration)) in names.iter().zip(cases) {
+        migration.split(';').for_each(|sql| drop(database.run(&sql.replace('$', name))));
+    }
+    connector
+}
+
+#[test]
+fn a_table_is_stale_until_a_snapshot_repairs_it() {
+    let cases = [
+        (PLAIN, "ALTER TABLE $ RENAME n TO m", r#""n" of public.$ was renamed to "m""#),
+        (
+            PLAIN,
+            "ALTER TABLE $ RENAME n TO m; UPDATE $ SET m = 5; ALTER TABLE $ RENAME m TO n",
+            r#""m" of public.$"#,
+        ),
+        (PLAIN, "ALTER TABLE $ DROP d, ADD d int", r#""d" of public.$ was dropped"#),
+        (
+            PLAIN,
+            "ALTER TABLE $ ALTER n TYPE int USING n * 100; ALTER TABLE $ ALTER n SET NOT NULL; VACUUM FULL $",
+            r#""n" of"#,
+        ),
+        (PLAIN, "ALTER TABLE $ ALTER d TYPE int USING d * 100", r#""d" of public.$ was altered"#),
+        (PLAIN, "ALTER TABLE $ ADD c text DEFAULT 'EUR'", r#""c" of public.$ was added"#),
+        (
+            PLAIN,
+            "ALTER TABLE $ ADD c int DEFAULT 1; ALTER TABLE $ ALTER c DROP DEFAULT; VACUUM FULL $",
+            r#""c" of"#,
+        ),
+        (PLAIN, "ALTER TABLE $ ADD c int GENERATED ALWAYS AS IDENTITY", r#""c" of public.$ was added"#),
+        (
+            PLAIN,
+            "SET TimeZone = UTC; ALTER TABLE $ ALTER at TYPE timestamptz; UPDATE $ SET at = NULL",
+            "another type",
+        ),
+        (PLAIN, "ALTER TYPE $_mood RENAME VALUE 'ok' TO 'fine'", r#""mood" of public.$ has a renamed"#),
+        (PARTED, "ALTER TABLE $ ADD c int DEFAULT 1", r#""c" of public.$ was added"#),
+        (PARTED, "ALTER TABLE $ ALTER n TYPE int USING 9", r#""n" of public.$ was altered"#),
+        (PARTED, "DROP TABLE $_1", "public.$_1 of public.$ was dropped"),
+        (PARTED, "TRUNCATE $_1; VACUUM $_2", "public.$_1 of public.$ was truncated"),
+        (PARTED, "TRUNCATE $_1, $_2", "the partitions of public.$ were truncated"),
+        (
+            PARTED,
+            "CREATE TABLE $_3 (LIKE $); INSERT INTO $_3 VALUES (3); ALTER TABLE $ ATTACH PARTITION $_3 DEFAULT",
+            "$_3",
+        ),
+    ];
+    let database = Database::new("");
+    let mut connector = migrated(&database, &cases.map(|(creation, migration, _)| (creation, migration)));
+    let mut run = connector.start();
+    for (case, (.., reason)) in cases.iter().enumerate() {
+        let name = format!("t{case}");
+        assert_mentions(
+            &run.until_condition(&name, "stale"),
+            &[&reason.replace('$', &name), "on_schema_change"],
+        );
+    }
+    database.await_saved(&mut run);
+    drop(run);
+
+    connector.config["on_schema_change"] = json!("snapshot");
+    let mut run = connector.start();
+    for name in (0..cases.len()).map(|case| format!("t{case}")) {
+        run.until_condition(&name, "in_sync");
+        database.await_equal(&mut run, &name);
+    }
+    drop(run);
+    assert_eq!(snapshots(&connector, "t0"), 2);
+}
+
+#[test]
+fn harmless_statements_raise_no_alarm() {
+    let server = super::database::server(&[]);
+    let database = Database::on(&server, "");
+    let unused = format!("{PARTED}; CREATE TABLE $_3 PARTITION OF $ DEFAULT");
+    let cases = [
+        (
+            PLAIN,
+            "CREATE INDEX ON $ (n); ANALYZE $; GRANT SELECT (n) ON $ TO PUBLIC; ALTER TYPE $_mood ADD VALUE 'a' BEFORE 'ok'",
+        ),
+        (PLAIN, "UPDATE $ SET n = 3; ALTER TABLE $ ADD c text; UPDATE $ SET c = 'x'; VACUUM FULL $"),
+        (PLAIN, "ALTER TABLE $ ADD c int; ALTER TABLE $ ALTER c SET DEFAULT 1; UPDATE $ SET c = 2"),
+        (
+            PLAIN,
+            "ALTER TABLE $ ALTER v TYPE text, ALTER n SET NOT NULL, ALTER d SET DEFAULT 8; CLUSTER $ USING $_pkey",
+        ),
+        (PLAIN, "TRUNCATE $; INSERT INTO $ VALUES (3)"),
+        (PARTED, "CREATE TABLE $_3 PARTITION OF $ DEFAULT; INSERT INTO $ VALUES (3, 3)"),
+        (PARTED, "TRUNCATE $; INSERT INTO $ VALUES (1, 5); TRUNCATE $; INSERT INTO $ VALUES (2, 5)"),
+        (if database.version() >= 14 { &unused } else { PARTED }, "VACUUM FULL $"),
+    ];
+    let mut connector = migrated(&database, &cases);
+    let mut run = connector.start();
+    run.state();
+    database.await_saved(&mut run);
+    for name in (0..cases.len()).map(|case| format!("t{case}")) {
+        assert_eq!(run.store.condition(&name), ("in_sync", ""));
+        database.await_equal(&mut run, &name);
+    }
+}
+
+#[test]
+fn a_migration_is_reported_before_its_first_record_and_also_without_one() {
+    let database = Database::new(ITEMS);
+    let mut connector = database.connector("items");
+    connector.config["on_schema_change"] = json!("snapshot");
+    let mut run = connector.start();
+    run.until_condition("items", "in_sync");
+    database
+        .run("ALTER TABLE items ALTER name TYPE text USING upper(name); INSERT INTO items VALUES (2, 'B')");
+    run.message("the insertion", |message| message["record"]["op"] == "insert");
+    assert_eq!(run.store.condition("items").0, "stale");
+    database.await_equal(&mut run, "items");
+    database.run("ALTER TABLE items RENAME name TO title");
+    database.await_equal(&mut run, "items");
+}
+
+#[test]
+fn declarations_follow_the_log_and_keep_the_id_of_a_renamed_column() {
+    let database = Database::new(ITEMS);
+    let mut connector = database.connector("items");
+    connector.read_to_end().unwrap();
+    database.run("UPDATE items SET name = 'b'");
+    database.run("ALTER TABLE items RENAME name TO title; ALTER TABLE items ADD name text");
+    let ids = |entry: Value| {
+        ["name", "title"].map(|name| {
+            entry["json_schema"]["properties"]["value"]["properties"][name]["hstream_source"]["id"].as_u64()
+        })
+    };
+    let mut run = connector.start();
+    assert_eq!(ids(run.catalog()), [Some(2), None]);
+    assert_eq!(run.row()["name"], "b");
+    assert_eq!(ids(run.catalog()), [Some(3), Some(2)]);
+}
+
+#[test]
+fn a_state_of_0_7_continues_without_a_snapshot() {
+    let database = Database::new(ITEMS);
+    let mut connector = database.connector("items");
+    connector.read_to_end().unwrap();
+    let state = &mut connector.store.state.as_mut().unwrap()["global"]["stream_states"][0]["stream_state"];
+    state.as_object_mut().unwrap().remove("shape").unwrap();
+    connector.config["on_schema_change"] = json!("snapshot");
+    database.run("UPDATE items SET name = 'b'");
+    database.assert_caught_up(&mut connector, "items");
+    assert_eq!(snapshots(&connector, "items"), 1);
+    database.run("ALTER TABLE items DROP name");
+    database.assert_caught_up(&mut connector, "items");
+}
