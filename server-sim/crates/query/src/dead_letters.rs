@@ -36,7 +36,7 @@ pub(crate) fn dead_letter(query: &str, dropped: &[RowError], slices: &[Slice]) -
             batches.get(&(shard_id, batch_id)).filter(|slice| slice.records.contains(&batch_index))?;
         let bytes = slice.fetched.records().ok()?.get(batch_index as usize)?;
         let mut record = match slice.fetched.content {
-            Content::Records => {
+            Content::Records | Content::Mark(_) | Content::Boundary(_) => {
                 HStreamRecord::decode(bytes.clone()).unwrap_or_else(|_| new_record(Flag::Raw, bytes.clone()))
             }
             Content::Changes { .. } | Content::Initial(_) => {

@@ -1,5 +1,6 @@
 //! Stops the input of a running query at given batches, so that several views can be read at the same positions.
 
+use crate::feed::Event;
 use hstream_records::tailer::TailEvent;
 use hstream_store::memory::scaled;
 use hstream_store::{Lsn, Result, ShardId};
@@ -98,7 +99,7 @@ impl Drop for HoldGuard {
 #[derive(Debug, Default)]
 pub(crate) struct Deferred {
     pub hold: InputHold,
-    events: VecDeque<TailEvent>,
+    events: VecDeque<Event>,
     bytes: usize,
 }
 
@@ -111,23 +112,25 @@ impl Deferred {
         self.events.is_empty()
     }
 
-    pub fn push(&mut self, event: TailEvent) {
+    pub fn push(&mut self, event: Event) {
         let is_full = self.bytes > scaled(MAX_DEFERRED_BYTES);
+        // A mark must neither wait nor pass earlier batches.
+        let is_blocked = matches!(event, Event::Mark(_)) && !self.is_empty();
         self.bytes += size_of_event(&event);
         self.events.push_back(event);
-        if is_full {
+        if is_full || is_blocked {
             self.hold.end();
         }
     }
 
     pub fn has_batch_before(&self, time_ms: u64) -> bool {
-        self.events
-            .iter()
-            .any(|event| matches!(event, TailEvent::Batch { batch, .. } if batch.time_ms < time_ms))
+        self.events.iter().any(
+            |event| matches!(event, Event::Tail(TailEvent::Batch { batch, .. }) if batch.time_ms < time_ms),
+        )
     }
 
     /// Takes the first event that the query may process.
-    pub fn pop(&mut self) -> Option<TailEvent> {
+    pub fn pop(&mut self) -> Option<Event> {
         let index = self.first_allowed(&self.hold.limits.borrow())?;
         let event = self.events.remove(index)?;
         self.bytes -= size_of_event(&event);
@@ -153,16 +156,20 @@ impl Deferred {
     }
 
     fn first_allowed(&self, limits: &Limits) -> Option<usize> {
+        if matches!(self.events.back(), Some(Event::Mark(_))) {
+            return Some(0);
+        }
         self.events.iter().position(|event| {
             let (shard, last) = match event {
-                TailEvent::Batch { shard, batch, .. } => (shard, batch.lsn),
-                TailEvent::Missing { shard, gap } => (shard, gap.to),
+                Event::Mark(_) => return true,
+                Event::Tail(TailEvent::Batch { shard, batch, .. }) => (shard, batch.lsn),
+                Event::Tail(TailEvent::Missing { shard, gap }) => (shard, gap.to),
             };
             limits.as_ref().is_none_or(|limits| limits.get(shard).is_some_and(|limit| last <= *limit))
         })
     }
 }
 
-fn size_of_event(event: &TailEvent) -> usize {
-    size_of::<TailEvent>() + event.stored_bytes()
+fn size_of_event(event: &Event) -> usize {
+    size_of::<Event>() + if let Event::Tail(event) = event { event.stored_bytes() } else { 0 }
 }

@@ -1,6 +1,7 @@
 //! Items for the server's other crates. They are not part of the API, and can change in any release.
 
 pub use crate::capacity::TableLimit;
+pub use crate::capture::{AwaitedInput, Captured, SourceLookup, Uncommitted};
 pub use crate::change_log::{ChangeBuffer, Commit, Header, InputPosition, Joiner, RowChange};
 pub use crate::change_log::{encode_batches, last_commit};
 pub use crate::default_dialect::WithDefaultDialect;
@@ -8,13 +9,14 @@ pub use crate::engine::cause::Cause;
 pub use crate::engine::change_class::{ChangeClass, Classifier, ColumnSet};
 pub use crate::engine::conformer::Conformer;
 pub use crate::engine::feature::{self, Feature, FeatureNames};
+pub use crate::engine::lineage::Lineage;
 pub use crate::engine::release::Release;
 pub use crate::engine::replacement::Replacement;
 pub use crate::engine::row_snapshot::{KeyedRow, RowSnapshot, ViewInput};
 pub use crate::engine::rules::{Rules, StateFormat};
 pub use crate::engine::server_options::{RequestDefaults, ServerOptions, StatePolicy};
 pub use crate::engine::statement::CatalogCommand;
-pub use crate::engine::table::{Partitioner, TableInfo, ViewFetch};
+pub use crate::engine::table::{CapturedInput, Partitioner, SourceTables, TableInfo, ViewFetch};
 pub use crate::engine::table_operator::{Effects, Execution, TableOperator};
 pub use crate::engine::table_statement::{Applied, StatementRead, TableStatement, Verb};
 pub use crate::engine::watcher::{Coverage, Holdup, Warning, Watcher};
@@ -24,12 +26,14 @@ pub use crate::follow::{FollowedTable, OpenSnapshot, SnapshotPages};
 pub use crate::hold::{HoldGuard, InputHold};
 pub use crate::journal_positions::JournalPositions;
 pub use crate::memory::{Holder, MemoryUsage, StateMemory, check_restored_bytes, snapshot_limit, step_limit};
+pub use crate::notice::Notice;
 pub use crate::run::{RunHooks, SourceLog, flush_journal};
 pub use crate::scan::paging::advance_read;
 pub use crate::scan::threads::in_parallel;
 pub use crate::serve::serve_with_hold;
 pub use crate::status::Fullness;
 pub use crate::table::{Published, Rejection, StatementRequest, TableHooks, TableLink};
+pub use hstream_records::commit_log::TableSchema;
 pub use hstream_records::internal::{ColumnChange, ColumnEdit, changed_schema, quoted_name};
 pub use hstream_records::internal::{Schema, SchemaColumn, SchemaKind};
 pub use hstream_store::memory::scaled;

@@ -11,6 +11,8 @@
 //! | `input`, `step_size` | Source positions; divides fetched batches into steps |
 //! | `feed`, `time_order` | Read the source shards alternately, or merge them by append time |
 //! | `follow` | Gives a query the initial rows and the changes of its tables |
+//! | `capture` | Gives a table the transactions of a capture source whole |
+//! | `notice` | The reasons why the rows of a table may be wrong |
 //! | `hold` | Stops the input at given batches, for a read of several views |
 //! | `compute`, `lanes` | Run steps on the blocking thread pool, and keep short work apart from long work |
 //! | `dead_letters` | Builds dead-letter records |
@@ -33,6 +35,7 @@
 #![warn(missing_docs)]
 
 mod capacity;
+mod capture;
 mod change_log;
 mod compute;
 mod counters;
@@ -53,6 +56,7 @@ mod journal_copy;
 mod journal_positions;
 mod lanes;
 mod memory;
+mod notice;
 mod positions;
 mod quiesce;
 mod recovery;

@@ -13,6 +13,7 @@ use crate::status::QueryStats;
 use bytes::{Bytes, BytesMut};
 use futures::future::join_all;
 use hstream_records::encoder::{Batch, MAX_BATCH_BYTES, added_len};
+use hstream_records::internal::mark_continued;
 use hstream_store::{LogStore, Lsn, NewBatch, ShardId, StoredBatch};
 use hstreamdb_proto::api::BatchedRecord;
 use hstreamdb_proto::partition::key_hash;
@@ -40,6 +41,10 @@ pub(crate) enum Kind {
     Results,
     /// One result that keeps its order relative to those of all shards.
     Barrier,
+    /// Results for a sink. Each batch is marked as continued, except the last of a commit.
+    Feed {
+        ends_commit: bool,
+    },
     DeadLetters,
 }
 
@@ -109,7 +114,7 @@ impl Results {
         outputs: Vec<Output>,
     ) -> (Vec<ResultBatch>, Vec<Change>, Vec<Output>) {
         let shards = match kind {
-            Kind::Results | Kind::Barrier => &self.shards,
+            Kind::Results | Kind::Barrier | Kind::Feed { .. } => &self.shards,
             Kind::DeadLetters => &self.dead_letters,
         };
         let (mut ready, mut too_large) = (Vec::new(), Vec::new());
@@ -142,8 +147,11 @@ impl Results {
             batch.push(&record);
         }
         ready.extend(growing);
-        let ready = ready.into_iter().map(|(shard, batch)| (shard, batch.finish()));
-        let (batches, changes) = self.stamp(ready, matches!(kind, Kind::Barrier));
+        let mut ready = Vec::from_iter(ready.into_iter().map(|(shard, batch)| (shard, batch.finish())));
+        if let Kind::Feed { ends_commit } = kind {
+            ready.iter_mut().rev().skip(ends_commit.into()).for_each(|(_, batch)| mark_continued(batch));
+        }
+        let (batches, changes) = self.stamp(ready.into_iter(), matches!(kind, Kind::Barrier));
         (batches, changes, too_large)
     }
 

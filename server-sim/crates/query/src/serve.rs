@@ -2,6 +2,7 @@
 
 use crate::engine::Operator;
 use crate::failure::Failure;
+use crate::feed::Feed;
 use crate::hold::InputHold;
 use crate::memory::STEP_POOL;
 use crate::run::{Run, RunHooks, RunStart};
@@ -130,19 +131,21 @@ async fn main_loop<R: Read>(
         // During a backlog, a delay would not make the next step larger. The statements of a table would wait for it.
         let pause =
             if has_rows && !is_busy && !link.allows_statements() { run.pace() } else { Duration::ZERO };
-        if !pause.is_zero() {
+        let hurries = run.input().follows_capture();
+        if !(pause.is_zero() || (hurries && view_reads.has_waiting())) {
             run.send().await?;
             run.input().release(&feed, 0);
             drop(permit);
             let is_stopped = tokio::select! {
-                biased;
-                () = &mut stop => true,
-                () = link.woken() => false,
-                () = sleep(pause) => false,
-            };
+                            biased;
+                            () = &mut stop => true,
+                            () = link.woken() => false,
+                            () = view_reads.arrival(), if hurries => false,
+            () = sleep(pause) => false,
+                        };
             permit = quiesce.step().await;
             if is_stopped {
-                return run.end().await;
+                return finish(run, &mut feed).await;
             }
         }
         let lacks_memory = run.input().lacks_memory();
@@ -179,14 +182,26 @@ async fn main_loop<R: Read>(
         };
         permit = quiesce.step().await;
         if is_stopped {
-            // Nodes of earlier releases can continue only from the start of a batch. A stopped view must have whole rows.
-            while (run.input().is_within_batch() || run.is_busy()) && !run.is_finished() {
-                run.advance().await?;
-            }
-            return run.end().await;
+            return finish(run, &mut feed).await;
         }
     }
     run.end().await?;
     stats.set_finished();
     Ok(())
+}
+
+/// Ends a run that was stopped. Earlier releases can continue only from the start of a batch, and readers need whole rows and
+/// whole transactions.
+async fn finish(mut run: Run, feed: &mut Feed) -> Result<(), Failure> {
+    while !run.is_finished() {
+        if run.input().is_within_entry() && !run.check_capacity().await {
+            run.input().fetch(feed).await?;
+        }
+        let input = run.input();
+        if !(input.is_within_batch() || (input.is_within_entry() && input.has_batches()) || run.is_busy()) {
+            break;
+        }
+        run.advance().await?;
+    }
+    run.end().await
 }

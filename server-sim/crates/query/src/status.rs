@@ -3,6 +3,7 @@
 use crate::capacity::TableLimit;
 use crate::engine::change_class::ColumnSet;
 use crate::engine::watcher::{Holdup, Warning};
+use crate::notice::Notice;
 use crate::positions::Positions;
 use crate::watermark::IDLE_LAG_MS;
 use hstream_store::{Backoff, Lsn, ShardId};
@@ -63,6 +64,7 @@ pub struct QueryStats(Arc<LiveStatus>);
 struct LiveStatus {
     status: Mutex<Status>,
     warnings: Mutex<Vec<Warning>>,
+    notices: Mutex<Vec<Notice>>,
     holdup: Mutex<Option<Holdup>>,
     build: Mutex<Option<String>>,
     fullness: watch::Sender<Option<Fullness>>,
@@ -106,6 +108,16 @@ impl QueryStats {
     #[doc(hidden)]
     pub fn warnings(&self) -> Vec<Warning> {
         self.0.warnings.lock().clone()
+    }
+
+    /// Internal. Returns the reasons why the table, or tables that the query follows, were wrong after the last step.
+    #[doc(hidden)]
+    pub fn notices(&self) -> Vec<Notice> {
+        self.0.notices.lock().clone()
+    }
+
+    pub(crate) fn set_notices(&self, notices: Vec<Notice>) {
+        *self.0.notices.lock() = notices;
     }
 
     /// Internal. Returns why results waited after the last step. Its end is a time of this node's clock.

@@ -1,5 +1,6 @@
 //! The last state of a view whose query does not run.
 
+use crate::capture::Mark;
 use crate::compute::run_short;
 use crate::counters;
 use crate::engine::row_snapshot::RowSnapshot;
@@ -8,6 +9,7 @@ use crate::failure::Failure;
 use crate::follow::Progress;
 use crate::journal::Journal;
 use crate::memory::{StateMemory, snapshot_limit};
+use crate::notice::{Notice, with_notices};
 use crate::recovery::{Recovered, recover};
 use crate::result_writer::last_stored;
 use crate::state_table::{KeyKind, StateTable};
@@ -121,7 +123,16 @@ impl StoppedView {
         context: Context,
         max_bytes: usize,
     ) -> Result<Box<dyn RowSet>, Failure> {
-        let operator = self.operator.clone().lock_owned().await;
-        run_short(move || operator.snapshot(&select, &context, snapshot_limit(max_bytes))).await
+        let (mut operator, mark) = (self.operator.clone().lock_owned().await, Mark::of(&self.table));
+        let is_unfinished = operator.table().is_some_and(|table| table.has_unfinished_change());
+        let mut notices = if mark.log != 0 && (mark.is_open || is_unfinished) {
+            mark.partial().notices
+        } else {
+            mark.notices
+        };
+        notices.extend(self.progress.notices.iter().flatten().cloned());
+        notices.extend(operator.rows().iter().flat_map(|rows| rows.warnings()).map(Notice::from));
+        let rows = run_short(move || operator.snapshot(&select, &context, snapshot_limit(max_bytes))).await?;
+        Ok(with_notices(rows, notices))
     }
 }

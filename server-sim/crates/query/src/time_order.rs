@@ -41,6 +41,8 @@ pub(crate) struct TimeMerge {
     unread: Vec<usize>,
     /// The indices of the shards that were at their tail.
     idle: Vec<usize>,
+    /// The heads of the shards that have passed their end.
+    stopped: Vec<Reverse<(u64, usize)>>,
     gap: Option<(ShardId, Gap)>,
     /// The append time of the last released batch.
     last_ms: u64,
@@ -55,6 +57,8 @@ struct MergedShard {
     batches: VecDeque<StoredBatch>,
     /// The batches up to this LSN were stored before the last catch-up began.
     confirmed: Lsn,
+    /// See [`TimeMerge::stop_at`].
+    end: Lsn,
 }
 
 impl TimeMerge {
@@ -67,7 +71,7 @@ impl TimeMerge {
         starts.sort_by_key(|(shard, _, leads)| (!leads, *shard));
         let open = |(shard, next, _): &(ShardId, Lsn, bool)| {
             let cursor = Cursor::open(&*log, *shard, *next, None)?;
-            Ok(MergedShard { cursor, batches: VecDeque::new(), confirmed: 0 })
+            Ok(MergedShard { cursor, batches: VecDeque::new(), confirmed: 0, end: Lsn::MAX })
         };
         let shards: Vec<MergedShard> = starts.iter().map(open).collect::<Result<_>>()?;
         let max_bytes = (scaled(MAX_READ_AHEAD_BYTES) / shards.len().max(1))
@@ -78,6 +82,7 @@ impl TimeMerge {
             heads: BinaryHeap::new(),
             unread: (0..shards.len()).collect(),
             idle: Vec::new(),
+            stopped: Vec::new(),
             shards,
             gap: None,
             last_ms: 0,
@@ -88,35 +93,69 @@ impl TimeMerge {
 
     /// Returns the next event that belongs to the step, or `None` if the step is complete.
     pub async fn try_next(&mut self, fill: Fill) -> Result<Option<TailEvent>> {
+        Ok(if self.find_next(fill).await? { self.take_next() } else { None })
+    }
+
+    /// Returns no batch after these, which must be stored and below this node's tails. An empty list ends the limit.
+    pub fn stop_at(&mut self, ends: &[(ShardId, Lsn)]) {
+        for shard in &mut self.shards {
+            let end = ends.iter().find(|(id, _)| *id == shard.cursor.shard).map(|(_, end)| *end);
+            (shard.end, shard.confirmed) = (end.unwrap_or(Lsn::MAX), shard.confirmed.max(end.unwrap_or(0)));
+        }
+        self.heads.extend(self.stopped.drain(..));
+        self.unread.append(&mut self.idle);
+    }
+
+    /// Returns the first batch of each shard that is not released.
+    pub fn positions(&self) -> impl Iterator<Item = (ShardId, Lsn)> {
+        self.shards.iter().map(|shard| (shard.cursor.shard, shard.next_lsn()))
+    }
+
+    /// Returns the event that [`TimeMerge::find_next`] has found, unless it is a gap.
+    pub fn next_batch(&self) -> Option<(ShardId, &StoredBatch)> {
+        let Reverse((_, index)) = self.heads.peek().filter(|_| self.gap.is_none())?;
+        let shard = self.shards.get(*index)?;
+        Some((shard.cursor.shard, shard.batches.front()?))
+    }
+
+    /// Like [`TimeMerge::try_next`], but leaves the event for [`TimeMerge::take_next`].
+    pub async fn find_next(&mut self, fill: Fill) -> Result<bool> {
         if fill == Fill::Empty {
             self.unread.append(&mut self.idle);
         }
         let mut needed = None;
         loop {
             self.read_ahead(needed).await?;
-            if let Some((shard, gap)) = self.gap.take() {
-                return Ok(Some(TailEvent::Missing { shard, gap }));
+            if self.gap.is_some() {
+                return Ok(true);
             }
-            let Some(&Reverse((time_ms, index))) = self.heads.peek() else { return Ok(None) };
-            let Some(shard) = self.shards.get(index) else { return Ok(None) };
+            let Some(&Reverse((time_ms, index))) = self.heads.peek() else { return Ok(false) };
+            let Some(shard) = self.shards.get(index) else { return Ok(false) };
+            if shard.next_lsn() > shard.end {
+                self.stopped.extend(self.heads.pop());
+                continue;
+            }
             let is_confirmed = self.idle.is_empty() || shard.next_lsn() <= shard.confirmed;
             // A step that has rows does not wait for the store again, except to complete its last millisecond.
             if time_ms != self.last_ms && (fill == Fill::Full || (fill == Fill::Partial && !is_confirmed)) {
-                return Ok(None);
+                return Ok(false);
             }
             if shard.batches.is_empty() {
                 self.heads.pop();
                 self.unread.push(index);
                 needed = Some(index);
             } else if is_confirmed {
-                return Ok(self.release());
+                return Ok(true);
             } else {
                 self.catch_up().await?;
             }
         }
     }
 
-    fn release(&mut self) -> Option<TailEvent> {
+    pub fn take_next(&mut self) -> Option<TailEvent> {
+        if let Some((shard, gap)) = self.gap.take() {
+            return Some(TailEvent::Missing { shard, gap });
+        }
         let Reverse((time_ms, index)) = self.heads.pop()?;
         let shard = self.shards.get_mut(index)?;
         let batch = shard.batches.pop_front()?;

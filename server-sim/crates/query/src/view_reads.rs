@@ -3,6 +3,7 @@
 use crate::engine::{Context, Operator, Query, RowSet, SqlError};
 use crate::failure::Failure;
 use crate::memory::snapshot_limit;
+use crate::notice::{Notice, with_notices};
 use crate::run::Run;
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
@@ -42,7 +43,7 @@ pub(crate) trait Read: Send + 'static {
     fn is_abandoned(&self) -> bool;
 
     /// Evaluates the read and sends the result, unless the caller has disconnected.
-    fn answer(self, operator: &dyn Operator);
+    fn answer(self, operator: &dyn Operator, notices: Vec<Notice>);
 }
 
 impl Read for ViewRead {
@@ -54,7 +55,7 @@ impl Read for ViewRead {
         self.answer.is_closed()
     }
 
-    fn answer(self, operator: &dyn Operator) {
+    fn answer(self, operator: &dyn Operator, _: Vec<Notice>) {
         let _ = self.answer.send(operator.select(&self.select));
     }
 }
@@ -68,9 +69,9 @@ impl Read for SnapshotRead {
         self.answer.is_closed()
     }
 
-    fn answer(self, operator: &dyn Operator) {
-        let _ =
-            self.answer.send(operator.snapshot(&self.select, &self.context, snapshot_limit(self.max_bytes)));
+    fn answer(self, operator: &dyn Operator, notices: Vec<Notice>) {
+        let rows = operator.snapshot(&self.select, &self.context, snapshot_limit(self.max_bytes));
+        let _ = self.answer.send(rows.map(|rows| with_notices(rows, notices)));
     }
 }
 
@@ -84,6 +85,10 @@ pub(crate) struct ViewReads<'a, R> {
 impl<'a, R: Read> ViewReads<'a, R> {
     pub fn new(arriving: &'a mut mpsc::Receiver<R>) -> Self {
         ViewReads { arriving, waiting: Vec::new() }
+    }
+
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
     /// Waits for the next read. Cancel-safe.
@@ -113,7 +118,8 @@ impl<'a, R: Read> ViewReads<'a, R> {
         let ready: Vec<R> = self.waiting.extract_if(.., is_ready).collect();
         for read in ready {
             if !read.is_abandoned() {
-                run.inspect(move |operator| read.answer(operator)).await?;
+                let notices = run.notices();
+                run.inspect(move |operator| read.answer(operator, notices)).await?;
             }
         }
         Ok(())

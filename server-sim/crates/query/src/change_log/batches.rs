@@ -4,8 +4,10 @@
 //! of a large row or many input shards, is stored as several pieces.
 
 use super::change::ChangeBuffer;
+use crate::capture::Uncommitted;
 use crate::engine::SqlError;
 use crate::engine::cause::Cause;
+use crate::notice::Notice;
 use bytes::{Bytes, BytesMut};
 use hstream_records::encoder::{Batch, added_len};
 use hstream_store::{Lsn, NewBatch, ShardId, StoredBatch};
@@ -17,7 +19,8 @@ const OVERHEAD_BYTES: usize = 128;
 /// The facts about one batch. Readers ignore unknown fields.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Header {
-    /// The append time of the input that caused the changes, or the time of the statements. It never decreases within a log.
+    /// The append time of the input that caused the changes, or the time of the statements or of the source's entry. It
+    /// never decreases within a log.
     #[prost(uint64, tag = "1")]
     pub time_ms: u64,
     /// Whether the batch is the last of a commit.
@@ -35,6 +38,15 @@ pub struct Header {
     /// Whether the batch has no changes. It has one empty record then, because stores take no batch without records.
     #[prost(bool, tag = "6")]
     pub is_empty: bool,
+    /// The shard of the commit log whose entries the table applies, or 0.
+    #[prost(uint64, tag = "7")]
+    pub source: ShardId,
+    /// At the end of a commit, the reasons why the rows may be wrong. A commit ends wherever they change.
+    #[prost(message, repeated, tag = "8")]
+    pub notices: Vec<Notice>,
+    /// At the end of a commit, the batches that wait for their entry, if it is late.
+    #[prost(message, optional, tag = "9")]
+    pub uncommitted: Option<Uncommitted>,
 }
 
 /// The position of a table in one input shard.
@@ -67,9 +79,9 @@ impl Header {
         extension(batch).map(|(header, _)| header)
     }
 
-    /// Returns whether the commit includes this batch of an input shard.
-    pub fn has_applied(&self, shard: ShardId, lsn: Lsn) -> bool {
-        self.inputs.iter().any(|input| input.shard == shard && input.next > lsn)
+    /// Returns the header for the end of a commit, without its time.
+    pub fn commit(inputs: Vec<InputPosition>) -> Header {
+        Header { ends_commit: true, inputs, ..Header::default() }
     }
 }
 
@@ -83,16 +95,17 @@ fn extension(batch: &StoredBatch) -> Result<(Header, Bytes), SqlError> {
 }
 
 /// Encodes changes as one or more batches of at most `max_bytes`. `time_ms` is the time of the log's last batch, before and after
-/// the call. With `inputs`, the last batch ends a commit.
+/// the call. `last` is the header of the last batch, whose time can rise.
 pub fn encode_batches(
     changes: &ChangeBuffer,
     time_ms: &mut u64,
-    inputs: Option<Vec<InputPosition>>,
+    last: Header,
     max_bytes: usize,
 ) -> Vec<NewBatch> {
     let room = max_bytes.saturating_sub(OVERHEAD_BYTES).max(OVERHEAD_BYTES);
     let (mut batches, mut batch) = (Vec::new(), Batch::default());
-    let within_commit = |time_ms| Header { time_ms, ..Header::default() };
+    let (source, end_ms) = (last.source, last.time_ms);
+    let within_commit = |time_ms| Header { time_ms, source, ..Header::default() };
     for (changed_ms, record) in changes.records() {
         if batch.records() > 0 && (changed_ms > *time_ms || !batch.has_room(added_len(&record), room)) {
             add(&mut batches, std::mem::take(&mut batch), within_commit(*time_ms), room);
@@ -100,15 +113,13 @@ pub fn encode_batches(
         *time_ms = changed_ms.max(*time_ms);
         batch.push(&record);
     }
-    let last = Header {
-        ends_commit: inputs.is_some(),
-        inputs: inputs.unwrap_or_default(),
-        ..within_commit(*time_ms)
-    };
+    let last = Header { time_ms: end_ms.max(*time_ms), ..last };
     // Only a batch with one record may become pieces.
-    if batch.records() > 1 && batch.len_with(last.encoded_len()) > room {
+    let is_too_large = batch.records() > 1 && batch.len_with(last.encoded_len()) > room;
+    if is_too_large || (batch.records() > 0 && last.time_ms > *time_ms) {
         add(&mut batches, std::mem::take(&mut batch), within_commit(*time_ms), room);
     }
+    *time_ms = last.time_ms;
     add(&mut batches, batch, last, room);
     batches
 }

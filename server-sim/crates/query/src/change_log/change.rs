@@ -65,6 +65,11 @@ impl ChangeBuffer {
         self.bytes.extend_from_slice(&later.bytes);
     }
 
+    /// Gives all changes one time.
+    pub(crate) fn set_time(&mut self, time_ms: u64) {
+        self.records.iter_mut().for_each(|record| record.0 = time_ms);
+    }
+
     /// Returns the number of changes.
     pub fn len(&self) -> usize {
         self.records.len()

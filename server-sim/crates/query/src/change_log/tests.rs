@@ -20,7 +20,7 @@ fn batches_fit_their_limit_and_keep_the_changes_with_rising_times() {
         }
         let inputs = Vec::from_iter((0..shards).map(|shard| InputPosition { shard, next: u64::MAX }));
         let (mut joiner, mut read, mut ends) = (Joiner::default(), Vec::new(), Vec::new());
-        for batch in encode_batches(&changes, &mut 5, Some(inputs.clone()), 512) {
+        for batch in encode_batches(&changes, &mut 5, Header::commit(inputs.clone()), 512) {
             assert!(batch.bytes.len() <= 512 - 32 && ends.is_empty());
             let stored = StoredBatch { lsn: 1, time_ms: 0, records: batch.records, bytes: batch.bytes };
             let Some((header, batch)) = joiner.push(stored).unwrap() else { continue };

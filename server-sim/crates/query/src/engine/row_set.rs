@@ -4,6 +4,7 @@ use super::cause::Cause;
 use super::error::SqlError;
 use super::row_snapshot::RowSnapshot;
 use super::watcher::Warning;
+use crate::notice::Notice;
 use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -48,6 +49,12 @@ pub trait RowSet: Send + fmt::Debug {
     #[doc(hidden)]
     fn warnings(&self) -> Vec<Warning> {
         Vec::new()
+    }
+
+    /// Internal. Returns the reasons why tables behind these rows were wrong at the time of the read.
+    #[doc(hidden)]
+    fn notices(&self) -> &[Notice] {
+        &[]
     }
 
     /// Returns the memory that the snapshot uses, in bytes.

@@ -4,8 +4,10 @@ use super::context::Context;
 use super::error::SqlError;
 use super::row_set::RowSet;
 use super::statement::Query;
+use super::watcher::Warning;
 use bytes::Bytes;
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -36,6 +38,16 @@ pub trait RowSnapshot: Any + Send + Sync + fmt::Debug {
 
     /// Returns the memory of the replaced rows that all snapshots of the same operator keep together.
     fn pinned_bytes(&self) -> usize;
+
+    /// Returns the reasons why a table's rows are wrong, as clauses. They also reach the table's followers.
+    fn warnings(&self) -> Vec<Warning> {
+        Vec::new()
+    }
+
+    /// Returns the numbers of dropped changes by reason that precede the last snapshot of a table's source.
+    fn repaired_rows(&self) -> BTreeMap<String, u64> {
+        BTreeMap::new()
+    }
 
     /// Returns the rows whose keys follow `after`, in key order: up to about `max_bytes`, and none only at the end.
     fn page(&self, after: &[u8], max_bytes: usize) -> Vec<KeyedRow>;

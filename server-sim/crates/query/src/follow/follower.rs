@@ -1,5 +1,6 @@
 //! The tables of one run: their builds, their logs, and whether the operator has only whole commits.
 
+use super::alignment::Alignment;
 use super::build::Build;
 use super::log_reader::LogReader;
 use super::merge::Merge;
@@ -11,7 +12,7 @@ use crate::status::QueryStats;
 use bytes::Bytes;
 use hstream_store::memory::scaled;
 use hstream_store::{LogStore, ShardId};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// Bytes that all logs together read ahead.
@@ -26,6 +27,8 @@ pub(crate) struct Follower {
     pub merge: Merge,
     progress: Progress,
     journalled: Progress,
+    /// Set until tables that may have started at different entries of their source have reached the same one.
+    is_unaligned: bool,
     stats: QueryStats,
 }
 
@@ -42,12 +45,18 @@ impl Follower {
         let max_bytes = scaled(MAX_BUFFERED_BYTES) / uses.len().max(1);
         for (shard, next) in positions {
             match uses.iter().find(|table| table.shard == *shard) {
-                Some(table) => tables.push(LogReader::open(&*log, table, next.batch, max_bytes).await?),
+                Some(table) => {
+                    tables.push(LogReader::open(&*log, table, next.batch, &progress, max_bytes).await?)
+                }
                 None => streams.push(*shard),
             }
         }
-        let (merge, journalled) = (Merge::new(log.clone(), tables, streams), progress.clone());
-        let mut follower = Follower { log, uses, build: None, merge, progress, journalled, stats };
+        let alignment = Alignment::new(&tables, &progress);
+        let is_unaligned = alignment.awaits_first_boundary();
+        stats.set_notices(progress.notices.clone().unwrap_or_default());
+        let (merge, journalled) = (Merge::new(log.clone(), tables, streams, alignment), progress.clone());
+        let mut follower =
+            Follower { log, uses, build: None, merge, progress, journalled, is_unaligned, stats };
         follower.start_build();
         Ok(follower)
     }
@@ -105,6 +114,10 @@ impl Follower {
     pub fn note_step(&mut self, slices: &[Slice]) {
         for Slice { fetched, records, .. } in slices {
             note(&mut self.progress.open, fetched, records.end == fetched.batch.records);
+            if let Content::Boundary(boundary) = &fetched.content {
+                (self.progress.notices, self.is_unaligned) = (Some(boundary.notices.clone()), false);
+                self.stats.set_notices(boundary.notices.clone());
+            }
         }
     }
 
@@ -112,7 +125,7 @@ impl Follower {
     pub fn is_open(&self, positions: &BTreeMap<ShardId, Position>) -> bool {
         let is_ahead =
             |table: &FollowedTable| positions.get(&table.shard).is_some_and(|next| next.batch < table.start);
-        !self.progress.is_complete(self.uses.len()) || self.uses.iter().any(is_ahead)
+        self.is_unaligned || !self.progress.is_complete(self.uses.len()) || self.uses.iter().any(is_ahead)
     }
 
     /// Returns the journal changes since the last call.
@@ -125,10 +138,11 @@ impl Follower {
     }
 }
 
-fn note(open: &mut BTreeSet<ShardId>, fetched: &Fetched, is_finished: bool) {
-    match fetched.content {
-        Content::Records | Content::Initial(_) => {}
-        Content::Changes { is_whole } if is_whole && is_finished => _ = open.remove(&fetched.shard),
-        Content::Changes { .. } => _ = open.insert(fetched.shard),
+fn note(open: &mut BTreeMap<ShardId, u64>, fetched: &Fetched, is_finished: bool) {
+    match &fetched.content {
+        Content::Records | Content::Initial(_) | Content::Mark(_) => {}
+        Content::Boundary(boundary) => open.retain(|shard, _| !boundary.closed.contains(shard)),
+        Content::Changes { is_whole } if *is_whole && is_finished => _ = open.remove(&fetched.shard),
+        Content::Changes { .. } => _ = open.insert(fetched.shard, fetched.batch.time_ms),
     }
 }

@@ -2,13 +2,16 @@
 //!
 //! A change reaches a log later than its time says. The merge therefore works in rounds. A round takes the batches that are stored,
 //! and then notes the tails of each table's input. A batch waits until every other table has either published a later change, or
-//! applied its input up to those tails. Within one millisecond, changes precede records.
+//! applied its input up to those tails. Within one millisecond, changes precede records. Among themselves, the tables of one
+//! capture source follow the rules of [`alignment`] instead.
 
+use super::alignment::{self, Alignment};
 use super::log_reader::LogReader;
 use crate::failure::Failure;
-use crate::hold::{Allowance, InputHold};
+use crate::hold::InputHold;
 use crate::input::{Content, Fetched};
 use futures::future::select_all;
+use hstream_records::commit_log::batch_position;
 use hstream_store::{LogStore, Retry, ShardId, StoreError};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,12 +35,34 @@ pub(crate) struct Merge {
     /// When the tables that have not caught up count as late.
     deadline: Option<Instant>,
     pub hold: InputHold,
+    alignment: Alignment,
 }
 
 impl Merge {
-    pub(super) fn new(log: Arc<dyn LogStore>, tables: Vec<LogReader>, streams: Vec<ShardId>) -> Merge {
+    pub(super) fn new(
+        log: Arc<dyn LogStore>,
+        tables: Vec<LogReader>,
+        streams: Vec<ShardId>,
+        alignment: Alignment,
+    ) -> Merge {
         let (records, hold) = Default::default();
-        Merge { log, tables, streams, records, round_ms: None, deadline: None, hold }
+        Merge { log, tables, streams, records, round_ms: None, deadline: None, hold, alignment }
+    }
+
+    pub fn has_captured_table(&self) -> bool {
+        self.tables.iter().any(|table| table.source != 0)
+    }
+
+    /// Whether there is one table, or all tables have one source.
+    fn has_one_origin(&self) -> bool {
+        self.tables
+            .split_first()
+            .is_some_and(|(first, rest)| rest.iter().all(|table| table.is_sibling_of(first)))
+    }
+
+    /// Whether the round needs the tails of a table's input.
+    fn lacks_tails(&self) -> bool {
+        (!self.has_one_origin() || !self.records.is_empty()) && self.tables.iter().any(LogReader::lacks_tails)
     }
 
     pub fn has_streams(&self) -> bool {
@@ -77,11 +102,14 @@ impl Merge {
             }
         }
         // A view cannot answer within a commit.
-        let has_passed_hold = |table: &LogReader| table.has_begun && self.is_at_limit(table);
+        let has_passed_hold = |table: &LogReader| table.has_begun && table.is_at_limit(&self.hold);
         if self.tables.iter().any(has_passed_hold) {
             self.hold.end();
         }
-        self.tables.iter_mut().any(LogReader::can_read)
+        let can_read = self.tables.iter_mut().any(LogReader::can_read);
+        self.alignment.has_work(&mut self.tables, &self.hold)
+            || can_read
+            || (self.is_in_round() && self.lacks_tails())
             || self.next_input().is_some()
             || (!self.is_in_round() && self.first_change().is_some())
     }
@@ -90,11 +118,12 @@ impl Merge {
     pub async fn work(&mut self) -> Result<(), Failure> {
         let mut limits = self.hold.changes();
         if !self.has_work() {
+            let due = self.deadline.into_iter().chain(self.alignment.next_poll(&self.tables)).min();
             let logs = select_all(self.tables.iter_mut().map(|table| Box::pin(table.readable())));
             tokio::select! {
                 (readable, ..) = logs => readable?,
                 _ = limits.changed() => {}
-                () = sleep_until(self.deadline.unwrap_or_else(Instant::now)), if self.deadline.is_some() => {}
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             }
         }
         Ok(())
@@ -127,21 +156,19 @@ impl Merge {
 
     /// Returns the batches whose turn has come, in order.
     pub async fn release(&mut self) -> Result<VecDeque<Arc<Fetched>>, Failure> {
+        self.alignment.find_start(&*self.log, &mut self.tables).await?;
         self.fill().await?;
-        if self.tables.len() > 1 || !self.records.is_empty() {
-            let shards = Vec::from_iter(self.tables.iter().flat_map(LogReader::unawaited));
-            catch_up(&*self.log, &shards).await?;
-            self.tables.iter_mut().try_for_each(|table| table.await_tails(&*self.log))?;
-            self.fill().await?;
-        }
-        let mut released = VecDeque::new();
+        self.note_tails().await?;
+        let mut released = VecDeque::from_iter(self.take_boundary(0));
         while let Some(input) = self.next_input() {
             let Some(table) = self.tables.get_mut(input) else {
                 released.extend(self.records.pop_front());
                 continue;
             };
-            let Some((batch, is_whole)) = table.pop() else { break };
+            let Some((batch, ends_commit)) = table.pop() else { break };
+            let (time_ms, is_whole) = (batch.time_ms, !self.alignment.note_release(table) && ends_commit);
             released.push_back(Arc::new(Fetched::new(table.shard, batch, Content::Changes { is_whole })));
+            released.extend(self.take_boundary(time_ms));
         }
         self.mark_cuts(&mut released);
         if self.is_in_round() {
@@ -153,9 +180,32 @@ impl Merge {
         Ok(released)
     }
 
+    /// Fetches the tails that the round and the probes need, and reads the logs up to theirs.
+    async fn note_tails(&mut self) -> Result<(), Failure> {
+        let (for_round, probes) = (self.lacks_tails(), Vec::from_iter(alignment::due_probes(&self.tables)));
+        if !for_round && probes.is_empty() {
+            return Ok(());
+        }
+        catch_up(&*self.log, &Vec::from_iter(self.tables.iter().flat_map(LogReader::shards))).await?;
+        if for_round {
+            self.tables.iter_mut().try_for_each(|table| table.await_tails(&*self.log))?;
+        }
+        for (index, entry_ms) in probes {
+            self.tables.get_mut(index).map_or(Ok(()), |table| table.probe(&*self.log, entry_ms))?;
+        }
+        self.fill().await
+    }
+
+    fn take_boundary(&mut self, time_ms: u64) -> Option<Arc<Fetched>> {
+        Some(Fetched::marker(
+            time_ms,
+            Content::Boundary(self.alignment.take_boundary(&self.tables, &self.hold)?),
+        ))
+    }
+
     /// Another input can stop a commit between two milliseconds. The table has had that state, and no statement spans it.
     fn mark_cuts(&self, released: &mut VecDeque<Arc<Fetched>>) {
-        for table in &self.tables {
+        for table in self.tables.iter().filter(|table| table.source == 0) {
             let last =
                 released.iter_mut().rfind(|fetched| fetched.shard == table.shard).and_then(Arc::get_mut);
             if let Some(last) = last
@@ -169,26 +219,31 @@ impl Merge {
     /// Returns the index of the table whose turn it is. The streams have the index after the last table.
     fn next_input(&self) -> Option<usize> {
         let record_ms = self.records.front().map(|fetched| fetched.batch.time_ms);
-        let is_alone = self.tables.len() == 1 && self.streams.is_empty();
+        let is_alone = self.has_one_origin() && self.streams.is_empty();
         if let Some((time_ms, index)) = self.first_change()
             && (is_alone || Some(time_ms) <= record_ms.or(self.round_ms))
         {
-            let has_passed =
-                |table: &LogReader| table.is_late || self.next_ms(table).is_none_or(|next| next >= time_ms);
+            let changed = self.tables.get(index)?;
+            let has_passed = |table: &LogReader| match table.is_sibling_of(changed) {
+                true => alignment::has_reached(table, time_ms, &self.hold),
+                false => table.is_late || self.next_ms(table).is_none_or(|next| next >= time_ms),
+            };
             return self.tables.iter().all(has_passed).then_some(index);
         }
         let record_ms = record_ms?;
-        let has_passed = |table: &LogReader| self.next_ms(table).is_none_or(|next| next > record_ms);
+        // A captured record must see the rows of earlier transactions, even if their entry is late.
+        let is_captured =
+            || self.records.front().is_some_and(|record| batch_position(&record.batch).is_some());
+        let has_passed = |table: &LogReader| {
+            let next_ms = self.next_ms(table).or_else(|| table.uncommitted_ms().filter(|_| is_captured()));
+            next_ms.is_none_or(|next| next > record_ms)
+        };
         self.tables.iter().all(has_passed).then_some(self.tables.len())
     }
 
     /// Like [`LogReader::next_ms`]. The limit of a hold includes all changes that the held records must see.
     fn next_ms(&self, table: &LogReader) -> Option<u64> {
-        table.next_ms().filter(|_| !self.is_at_limit(table))
-    }
-
-    fn is_at_limit(&self, table: &LogReader) -> bool {
-        matches!(self.hold.allowance(table.shard), Allowance::UpTo(last) if table.next_lsn() > last)
+        table.next_ms().filter(|_| !table.is_at_limit(&self.hold))
     }
 }
 

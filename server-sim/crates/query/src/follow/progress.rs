@@ -3,21 +3,34 @@
 //! | Key after [`KeyKind::Follow`] | Value |
 //! | --- | --- |
 //! | `k`, and the number of a [use](super::FollowedTable) in one byte | The key of the last initial row so far. Empty after all rows. |
-//! | `o`, and the shard of a log | Empty. The entry exists while the position is within a commit. |
+//! | `o`, and the shard of a log | The time of its last change. The entry exists while the position is within a commit. |
+//! | `n` | The notices at the last [boundary](super::Boundary). |
+//! | `r` | The result that a feed keeps back. See `run/commit_ends.rs`. |
 
-use crate::state_table::{KeyKind, StateTable};
+use crate::notice::Notice;
+use crate::state_table::{KeyKind, StateTable, stored_number};
 use bytes::Bytes;
 use hstream_store::ShardId;
-use std::collections::{BTreeMap, BTreeSet};
+use prost::Message as _;
+use std::collections::BTreeMap;
 
 const CURSOR: u8 = b'k';
 const OPEN: u8 = b'o';
+const NOTICES: u8 = b'n';
+
+#[derive(prost::Message)]
+struct StoredNotices {
+    #[prost(message, repeated, tag = "1")]
+    notices: Vec<Notice>,
+}
 
 /// The entries of the kind [`KeyKind::Follow`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(super) cursors: BTreeMap<u8, Bytes>,
-    pub(super) open: BTreeSet<ShardId>,
+    pub(super) open: BTreeMap<ShardId, u64>,
+    /// `None` before the first boundary.
+    pub notices: Option<Vec<Notice>>,
 }
 
 impl Progress {
@@ -27,7 +40,13 @@ impl Progress {
             match KeyKind::Follow.of(key) {
                 Some([CURSOR, number]) => _ = progress.cursors.insert(*number, value.clone()),
                 Some([OPEN, shard @ ..]) => {
-                    progress.open.extend(shard.try_into().map(ShardId::from_be_bytes))
+                    let time_ms = table.number(key).unwrap_or(0);
+                    progress
+                        .open
+                        .extend(shard.try_into().map(|shard| (ShardId::from_be_bytes(shard), time_ms)));
+                }
+                Some([NOTICES]) => {
+                    progress.notices = StoredNotices::decode(&value[..]).ok().map(|stored| stored.notices)
                 }
                 _ => {}
             }
@@ -55,10 +74,16 @@ impl Progress {
     pub fn changes_since(&self, before: &Progress) -> Vec<(Bytes, Option<Bytes>)> {
         let moved = self.cursors.iter().filter(|(number, key)| before.cursors.get(number) != Some(key));
         let moved = moved.map(|(number, key)| (KeyKind::Follow.key(&[CURSOR, *number]), Some(key.clone())));
-        let toggled = self.open.symmetric_difference(&before.open).map(|shard| {
+        let closed = before.open.keys().filter(|shard| !self.open.contains_key(shard));
+        let changed = self.open.keys().filter(|shard| self.open.get(shard) != before.open.get(shard));
+        let toggled = closed.chain(changed).map(|shard| {
             let key = KeyKind::Follow.key(&[&[OPEN][..], &shard.to_be_bytes()].concat());
-            (key, self.open.contains(shard).then(Bytes::new))
+            (key, self.open.get(shard).copied().map(stored_number))
         });
-        moved.chain(toggled).collect()
+        let notices = self.notices.as_ref().filter(|_| self.notices != before.notices).cloned();
+        let notices = notices.map(|notices| {
+            (KeyKind::Follow.key(&[NOTICES]), Some(StoredNotices { notices }.encode_to_vec().into()))
+        });
+        moved.chain(toggled).chain(notices).collect()
     }
 }

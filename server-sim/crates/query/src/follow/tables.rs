@@ -32,6 +32,8 @@ pub struct FollowedTable {
     pub initial: usize,
     /// Reads the table from its owner.
     pub open: OpenSnapshot,
+    /// Returns whether the table applies no changes until a user acts. The other tables of its source then go on without it.
+    pub is_stopped: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl fmt::Debug for FollowedTable {

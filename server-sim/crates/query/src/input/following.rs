@@ -30,6 +30,11 @@ impl Input {
         self.follower.as_ref().is_some_and(|follower| follower.is_open(&self.positions))
     }
 
+    /// Whether the query follows a table that a source captures.
+    pub fn follows_capture(&self) -> bool {
+        self.follower.as_ref().is_some_and(|follower| follower.merge.has_captured_table())
+    }
+
     /// Whether the streams wait for a table.
     pub fn waits_for_table(&self) -> bool {
         self.follower
@@ -107,7 +112,7 @@ impl Input {
 
     /// Takes initial rows if there are any, and otherwise queued batches.
     pub(super) fn take_rows(&mut self, max_rows: usize) -> Vec<Slice> {
-        let Some(follower) = &mut self.follower else { return self.take_slices(max_rows, usize::MAX) };
+        let Some(follower) = &mut self.follower else { return self.take_captured(max_rows) };
         if let Some((source, rows)) = follower.take_initial(max_rows) {
             let records = rows.len() as u32;
             let batch = StoredBatch { lsn: 0, time_ms: self.watermark_ms(), records, bytes: Bytes::new() };

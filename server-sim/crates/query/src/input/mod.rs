@@ -1,17 +1,20 @@
 //! The input of a query: its position in each source shard, and the batches that it has fetched but not processed.
 
+mod captured;
 mod following;
 
+use crate::capture::Mark;
 use crate::engine::{Operator, RowError, ShardProgress, Step};
 use crate::failure::Failure;
-use crate::feed::Feed;
-use crate::follow::Follower;
+use crate::feed::{Event, Feed};
+use crate::follow::{Boundary, Follower};
 use crate::memory::STEP_POOL;
 use crate::positions::Positions;
 use crate::step_size::StepSize;
 use crate::time_order::Fill;
 use crate::watermark::{IDLE_LAG_MS, Watermark};
 use bytes::Bytes;
+use captured::Capture;
 use hstream_records::decoder::Unpacked;
 use hstream_records::internal::{MemoryPool, ReadMemory};
 use hstream_records::tailer::TailEvent;
@@ -28,6 +31,8 @@ use tokio::time::Instant;
 const MAX_FETCH_ROWS: u32 = 64 << 10;
 const MAX_FETCH_BYTES: usize = 4 << 20;
 const MAX_LARGE_FETCH_BYTES: usize = 16 << 20;
+/// A mark counts as this many rows, because each entry takes a step.
+const MARK_ROWS: u32 = 64;
 /// A fetch is charged this multiple of its size, to cover the results.
 const STEP_COPIES: usize = 2;
 /// The buffer of one merge takes at most the pool divided by this.
@@ -57,6 +62,10 @@ pub(crate) enum Content {
     Changes { is_whole: bool },
     /// Records in place of those of a stored batch: initial rows of a table, or early deletions of a full one.
     Initial(Vec<Bytes>),
+    /// No batch, but the beginning or the end of an entry in the input of a table.
+    Mark(Box<Mark>),
+    /// No batch, but the end of an entry in the input of a follower.
+    Boundary(Boundary),
 }
 
 /// A stored batch. It is decompressed once, even if several steps share it.
@@ -73,10 +82,16 @@ impl Fetched {
         Fetched { shard, batch, content, unpacked: OnceLock::new() }
     }
 
+    /// Returns an item of the queue that has no records and belongs to no shard.
+    pub fn marker(time_ms: u64, content: Content) -> Arc<Fetched> {
+        Arc::new(Fetched::new(0, StoredBatch { lsn: 0, time_ms, records: 0, bytes: Bytes::new() }, content))
+    }
+
     /// Like [`Fetched::unpacked`], for any content.
     pub fn records(&self) -> Result<&[Bytes], &String> {
         match &self.content {
             Content::Initial(rows) => Ok(rows),
+            Content::Mark(_) | Content::Boundary(_) => Ok(&[]),
             Content::Records | Content::Changes { .. } => self.unpacked().as_ref().map(Unpacked::records),
         }
     }
@@ -122,6 +137,7 @@ pub(crate) struct Input {
     last_step: Instant,
     memory: ReadMemory,
     follower: Option<Box<Follower>>,
+    capture: Option<Box<Capture>>,
 }
 
 impl Input {
@@ -142,6 +158,7 @@ impl Input {
             last_step: Instant::now(),
             memory: ReadMemory::new(&STEP_POOL),
             follower: None,
+            capture: None,
         }
     }
 
@@ -153,6 +170,7 @@ impl Input {
     /// Frees the fetched batches, and returns a second input at the same positions. Each needs a new feed.
     pub fn split_off(&mut self) -> Input {
         (self.queue, self.gap, self.next_times) = Default::default();
+        self.capture.iter_mut().for_each(|capture| capture.note_full());
         self.memory = ReadMemory::new(&STEP_POOL);
         Input { positions: self.positions.clone(), ..Input::new(self.log.clone(), BTreeMap::new(), 0) }
     }
@@ -188,8 +206,15 @@ impl Input {
         let mut starts =
             Vec::from_iter(self.positions.iter().map(|(shard, next)| (*shard, next.batch, next.source)));
         starts.retain(|(shard, ..)| self.follower.as_ref().is_none_or(|follower| !follower.is_log(*shard)));
-        Feed::open(self.log.clone(), starts.into_iter(), operator, self.memory.pool().total() / MERGE_DIVISOR)
-            .map_err(unreadable)
+        let gate = self.capture.as_deref().map(Capture::gate);
+        Feed::open(
+            self.log.clone(),
+            starts.into_iter(),
+            operator,
+            self.memory.pool().total() / MERGE_DIVISOR,
+            gate,
+        )
+        .map_err(unreadable)
     }
 
     pub fn push(&mut self, shard: ShardId, batch: StoredBatch) {
@@ -234,7 +259,7 @@ impl Input {
     }
 
     fn note_next_times(&mut self, feed: &Feed) {
-        if let Feed::TimeOrder(merge) = feed {
+        if let Feed::TimeOrder(merge, _) = feed {
             self.next_times = merge.next_times().collect();
         }
     }
@@ -279,6 +304,14 @@ impl Input {
             };
             let Some(event) = feed.try_next(fill).await.map_err(unreadable)? else {
                 return Ok((fill == Fill::Full, memory));
+            };
+            let event = match event {
+                Event::Tail(event) => event,
+                Event::Mark(mark) => {
+                    rows = rows.saturating_add(MARK_ROWS);
+                    self.queue.push_back(Fetched::marker(0, Content::Mark(Box::new(mark))));
+                    continue;
+                }
             };
             let size = if self.step_size.is_some() { event.unpacked_bytes() } else { event.stored_bytes() };
             match event {
@@ -359,6 +392,13 @@ impl Input {
             && !self.would_split_millisecond(slices.last(), room)
             && let Some(fetched) = self.queue.pop_front()
         {
+            if let Content::Boundary(_) = fetched.content {
+                slices.push(Slice { source: 0, fetched, records: 0..0 });
+                continue;
+            } else if let Content::Mark(_) = fetched.content {
+                self.queue.push_front(fetched);
+                break;
+            }
             let (shard, StoredBatch { lsn, records, time_ms, .. }) = (fetched.shard, &fetched.batch);
             let Some(position) = self.positions.get_mut(&shard).filter(|next| *lsn >= next.batch) else {
                 continue;

@@ -81,6 +81,9 @@ impl Run {
         if has_changed {
             growth.ahead = (!was_full).then(|| Box::new(self.input.split_off()));
             growth.backlog = Backlog::default();
+            if let Some(table) = self.operator.as_mut().and_then(|operator| operator.table()) {
+                table.observe_fullness(!was_full);
+            }
             self.note_skipped_input();
         }
         self.report_fullness();

@@ -1,9 +1,11 @@
 //! One run of a query. It resumes where the previous run stopped and writes each result exactly once.
 
+mod commit_ends;
 mod compaction;
 mod full_table;
 mod table;
 
+use crate::capture::Mark;
 use crate::compute::{Computed, ErrorPolicy, compute, run_blocking, run_short, step_cancelled};
 use crate::counters;
 use crate::engine::change_class::Classifier;
@@ -16,6 +18,7 @@ use crate::input::{Input, StepInput};
 use crate::journal::{Change, Entry, Journal};
 use crate::journal_positions::advance;
 use crate::memory::StateMemory;
+use crate::notice::Notice;
 use crate::positions::Positions;
 use crate::quiesce::QuiesceGate;
 use crate::recovery::{Recovered, recover};
@@ -37,6 +40,8 @@ use tokio::time::Instant;
 
 /// Delay before journalling positions that produced no results. Reading those rows again is harmless.
 const POSITION_WRITE_DELAY: Duration = Duration::from_secs(1);
+/// Maximum pause between the steps of a captured table. Its source has grouped the transactions already.
+const CAPTURED_PACE: Duration = Duration::from_millis(5);
 /// The steps of one stored batch share a journal entry up to this size. Beyond it, the journal records a position within the batch.
 const MAX_SHARED_ENTRY_BYTES: usize = if cfg!(test) { 128 } else { 32 << 20 };
 
@@ -90,6 +95,8 @@ pub struct RunHooks {
     pub classifier: Option<Classifier>,
     /// Each use of a table whose log is among the sources. Their order is part of the stored state.
     pub followed: Vec<FollowedTable>,
+    /// Whether the query feeds a sink, which must know where the commits of those tables end.
+    pub is_feed: bool,
 }
 
 impl std::fmt::Debug for RunHooks {
@@ -106,6 +113,7 @@ pub struct Run {
     journal: Journal,
     results: Results,
     partitioner: Option<Partitioner>,
+    marks_commits: bool,
     table_run: Option<TableRun>,
     growth: Option<Growth>,
     table: StateTable,
@@ -152,6 +160,7 @@ impl Run {
         results.set_change_log(
             hooks.table.as_ref().and_then(|table| Some((table.link.wanted_log()?, table.hidden.clone()))),
         );
+        let marks_commits = hooks.is_feed && !hooks.followed.is_empty() && start.results.len() == 1;
         let RunStart { log, sources, dead_letters, figures: stats, standstill: quiesce, .. } = start;
         let dead_letter_query = dead_letters.map(|dead_letters| dead_letters.query);
         let Recovered { table, mut operator, memory, obsolete, parts, counts } =
@@ -172,6 +181,9 @@ impl Run {
         if hooks.classifier.is_some() && !stats.status().positions.is_empty() {
             input.start_small();
         }
+        if let Some(TableHooks { hidden, source: Some(source), .. }) = &hooks.table {
+            input.await_commits(hidden.clone(), source.clone(), Mark::of(&table));
+        }
         input.follow(hooks.followed, Progress::of(&table), &stats).await?;
         let errors = Arc::new(ErrorPolicy { dead_letter_query, reported: table.reported() });
         {
@@ -186,6 +198,7 @@ impl Run {
             journal,
             results,
             partitioner: hooks.partitioner,
+            marks_commits,
             table_run: None,
             growth: hooks.classifier.map(|classifier| Growth::new(classifier, &stats)),
             table,
@@ -257,7 +270,13 @@ impl Run {
 
     /// Minimum interval between steps.
     pub(crate) fn pace(&self) -> Duration {
-        self.operator.as_ref().map_or(Duration::ZERO, |operator| operator.pace())
+        let pace = self.operator.as_ref().map_or(Duration::ZERO, |operator| operator.pace());
+        if self.input.entry_ms().is_some() { pace.min(CAPTURED_PACE) } else { pace }
+    }
+
+    /// Returns the reasons why the current results may be wrong.
+    pub(crate) fn notices(&self) -> Vec<Notice> {
+        self.stats.notices()
     }
 
     /// Calls `read` with the operator, on the blocking thread pool.
@@ -295,7 +314,7 @@ impl Run {
         self.obey_wanted_log().await?;
         let mut entry = Entry::default();
         let mut bytes = self.add_step(&mut entry).await?;
-        while self.reader().is_within_batch()
+        while (self.reader().is_within_batch() || self.takes_next_entry())
             && bytes < scaled(MAX_SHARED_ENTRY_BYTES)
             && !self.is_busy()
             && !self.is_finished()
@@ -308,6 +327,7 @@ impl Run {
 
     /// Journals the outcome of some steps, unless they have changed nothing.
     async fn commit(&mut self, mut entry: Entry) -> Result<(), Failure> {
+        self.pend_mark();
         self.add_log_batches(&mut entry);
         if entry.results.is_empty() && entry.changes.is_empty() && !self.may_be_fenced() {
             self.note_journalled()?;
@@ -359,6 +379,7 @@ impl Run {
         let (mut bytes, mut written) = (self.add_effects(entry, &mut dropped).await?, 0);
         let results = match self.partitioner.clone().filter(|_| !results.is_empty()) {
             Some(partitioner) => run_blocking(move || Ok(partitioned(results, &partitioner))).await?,
+            None if self.marks_commits => vec![self.mark_commit_end(results)],
             None => vec![(Kind::Results, results)],
         };
         for (kind, outputs) in results.into_iter().chain([(Kind::DeadLetters, dead_letters)]) {

@@ -4,17 +4,21 @@
 //! echoes and the batches of the change log. Once those are stored, the run publishes the rows and answers the statements.
 
 use super::{Run, too_large_result};
+use crate::capture::Mark;
+use crate::change_log::{Header, InputPosition};
 use crate::compute::{Computed, run_short, step_cancelled};
 use crate::engine::table_operator::Effects;
 use crate::engine::{Output, RowError};
 use crate::failure::Failure;
 use crate::input::StepInput;
 use crate::journal::Entry;
+use crate::notice::Notice;
 use crate::results::split_at_barriers;
 use crate::state_table::{KeyKind, OFFSET_GUARD, stored_number};
 use crate::table::{ActiveRun, Commits, Group, LogWriter, Published, TableHooks, TableLink, UnreadEchoes};
 use bytes::Bytes;
 use hstream_store::{LogStore, Lsn, ShardId};
+use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -40,6 +44,8 @@ pub(super) struct TableRun {
     is_executing: bool,
     /// The watermark of the last step.
     watermark_ms: u64,
+    /// The notices after the last whole entry or batch.
+    notices: Vec<Notice>,
 }
 
 impl Run {
@@ -60,6 +66,7 @@ impl Run {
             commits: Commits::default(),
             echoes,
             is_executing: false,
+            notices: Vec::new(),
             watermark_ms: self.table.number(&KeyKind::Clock.key(&[])).unwrap_or(0),
         });
         self.switch_log(hooks.link.wanted_log());
@@ -92,7 +99,7 @@ impl Run {
     /// Whether the table needs a commit even without input.
     pub(crate) fn has_table_work(&self) -> bool {
         let Some(run) = &self.table_run else { return false };
-        let owes_progress = || run.log.as_ref().is_some_and(|log| !log.ends_at(self.positions()));
+        let owes_progress = || run.log.as_ref().is_some_and(|log| !log.ends_with(&self.log_header()));
         run.wants_other_log()
             || run.noted != self.journal.last()
             || self.may_be_fenced()
@@ -116,7 +123,41 @@ impl Run {
     }
 
     fn is_between_commits(&self) -> bool {
-        !self.is_busy() && !self.reader().is_within_batch()
+        !self.is_busy() && !self.reader().is_within_batch() && !self.input.is_within_entry()
+    }
+
+    /// Whether the commit can include a further entry. It ends where the notices change, because only its end has them.
+    pub(super) fn takes_next_entry(&mut self) -> bool {
+        self.input.has_entry_end() && !self.update_notices()
+    }
+
+    /// Returns whether the notices have changed.
+    fn update_notices(&mut self) -> bool {
+        let is_between = self.is_between_commits();
+        let Some(run) = self.table_run.as_mut().filter(|_| is_between) else { return false };
+        let mut notices = self.input.mark().map(|mark| mark.notices.clone()).unwrap_or_default();
+        let rows = self.operator.as_ref().and_then(|operator| operator.rows());
+        notices.extend(rows.iter().flat_map(|rows| rows.warnings()).map(Notice::from));
+        std::mem::replace(&mut run.notices, notices) != run.notices
+    }
+
+    /// Journals the table's place in the commit log together with its next positions.
+    pub(super) fn pend_mark(&mut self) {
+        let Some(mark) = self.input.mark() else { return };
+        let stored = Some(Bytes::from(mark.encode_to_vec())).filter(|stored| !stored.is_empty());
+        if self.pending.0.contains_key(&Mark::KEY) || stored.as_ref() != self.table.get(&Mark::KEY) {
+            self.pend(Mark::KEY, stored);
+        }
+    }
+
+    /// Returns the header for the last batch of the changes so far.
+    fn log_header(&self) -> Header {
+        let Mark { log: source, time_ms, uncommitted, .. } = self.input.mark().cloned().unwrap_or_default();
+        let Some(run) = self.table_run.as_ref().filter(|_| self.is_between_commits()) else {
+            return Header { source, ..Header::default() };
+        };
+        let inputs = self.positions().map(|(shard, next)| InputPosition { shard, next }).collect();
+        Header { time_ms, source, notices: run.notices.clone(), uncommitted, ..Header::commit(inputs) }
     }
 
     /// Removes the table's own echoes from the input of a step, and prepares the operator. Returns whether it needs the step.
@@ -154,7 +195,12 @@ impl Run {
     /// Returns the table's positions, if it has applied the changes that were stored before the first waiting statement.
     fn ready_positions(&self) -> Option<BTreeMap<ShardId, Lsn>> {
         let queue = &self.table_run.as_ref().filter(|run| !run.active.queue.is_empty())?.active.queue;
-        let positions = self.reader().next_batches().collect();
+        let mut positions: BTreeMap<ShardId, Lsn> = self.reader().next_batches().collect();
+        for seen in
+            self.input.mark().iter().flat_map(|mark| &mark.uncommitted).flat_map(|waiting| &waiting.seen)
+        {
+            positions.entry(seen.shard).and_modify(|next| *next = seen.next.max(*next));
+        }
         (self.is_between_commits() && queue.has_ready(&positions)).then_some(positions)
     }
 
@@ -191,9 +237,14 @@ impl Run {
         entry: &mut Entry,
         dropped: &mut Vec<RowError>,
     ) -> Result<usize, Failure> {
-        let Some(Effects { changes, echoes, truncations }) = self.take_effects().await? else { return Ok(0) };
+        let Some(Effects { mut changes, echoes, truncations }) = self.take_effects().await? else {
+            return Ok(0);
+        };
         let bytes = changes.bytes() + echoes.iter().map(|echo| echo.record.len()).sum::<usize>();
-        if let Some(log) = self.table_run.as_mut().and_then(|run| run.log.as_mut()) {
+        if let Some(TableRun { log: Some(log), is_executing, .. }) = &mut self.table_run {
+            if let Some(time_ms) = self.input.entry_ms().filter(|_| !*is_executing) {
+                changes.set_time(time_ms);
+            }
             log.changes.append(changes);
         }
         if !truncations.is_empty() {
@@ -239,9 +290,10 @@ impl Run {
 
     /// Adds the batches of the change log to an entry that is about to be journalled.
     pub(super) fn add_log_batches(&mut self, entry: &mut Entry) {
-        let positions = self.is_between_commits().then(|| self.input.next_batches());
+        self.update_notices();
+        let header = self.log_header();
         let Some(log) = self.table_run.as_mut().and_then(|run| run.log.as_mut()) else { return };
-        let batches = log.take_batches(positions, self.results.max_bytes());
+        let batches = log.take_batches(header, self.results.max_bytes());
         let (shard, time_ms) = (log.shard, log.time_ms);
         if !batches.is_empty() {
             let (batches, sent) = self.results.stamp(batches.into_iter().map(|batch| (shard, batch)), false);
@@ -258,7 +310,18 @@ impl Run {
         let Some(run) = &mut self.table_run else { return Ok(()) };
         let rows = self.operator.as_ref().filter(|_| is_between).and_then(|operator| operator.rows());
         let (positions, journalled) = (self.input.next_batches().collect(), self.journal.last());
-        let rows = rows.map(|rows| Published { rows, positions, passed, log: None, journalled });
+        let (notices, uncommitted) =
+            (run.notices.clone(), self.input.mark().and_then(|mark| mark.uncommitted.clone()));
+        self.stats.set_notices(notices.clone());
+        let rows = rows.map(|rows| Published {
+            rows,
+            positions,
+            passed,
+            log: None,
+            notices,
+            uncommitted,
+            journalled,
+        });
         run.noted = journalled;
         run.echoes.note_journalled();
         // A truncation that precedes an echo removes the echo's row only in a later step.

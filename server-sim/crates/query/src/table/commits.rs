@@ -2,8 +2,8 @@
 
 use super::link::Published;
 use super::statements::Executed;
-use crate::change_log::{ChangeBuffer, InputPosition, encode_batches};
-use hstream_store::{Lsn, NewBatch, ShardId};
+use crate::change_log::{ChangeBuffer, Header, encode_batches};
+use hstream_store::{NewBatch, ShardId};
 
 /// The snapshot and the outcomes that wait for the store.
 #[derive(Debug, Default)]
@@ -38,34 +38,26 @@ pub(crate) struct LogWriter {
     pub changes: ChangeBuffer,
     /// The time of the last batch.
     pub time_ms: u64,
-    /// The positions in the last batch, if this run has written it and it ends a commit.
-    inputs: Option<Vec<InputPosition>>,
+    /// The header that this run has last written.
+    last: Header,
 }
 
 impl LogWriter {
     pub fn new(shard: ShardId, time_ms: u64) -> LogWriter {
-        LogWriter { shard, changes: ChangeBuffer::default(), time_ms, inputs: None }
+        LogWriter { shard, changes: ChangeBuffer::default(), time_ms, last: Header::default() }
     }
 
-    /// Whether the log ends with a commit at these positions.
-    pub fn ends_at(&self, positions: impl Iterator<Item = (ShardId, Lsn)>) -> bool {
-        self.inputs
-            .as_ref()
-            .is_some_and(|inputs| positions.eq(inputs.iter().map(|one| (one.shard, one.next))))
+    /// Whether the log ends with this header.
+    pub fn ends_with(&self, header: &Header) -> bool {
+        self.last == *header
     }
 
-    /// Takes the changes as batches. With positions, they end a commit. There are none if readers would learn nothing.
-    pub fn take_batches(
-        &mut self,
-        positions: Option<impl Iterator<Item = (ShardId, Lsn)>>,
-        max_bytes: usize,
-    ) -> Vec<NewBatch> {
-        let inputs =
-            positions.map(|all| Vec::from_iter(all.map(|(shard, next)| InputPosition { shard, next })));
-        if self.changes.is_empty() && (inputs.is_none() || inputs == self.inputs) {
+    /// Takes the changes as batches, the last with this header. There are none if readers would learn nothing.
+    pub fn take_batches(&mut self, last: Header, max_bytes: usize) -> Vec<NewBatch> {
+        if self.changes.is_empty() && (!last.ends_commit || self.ends_with(&last)) {
             return Vec::new();
         }
-        self.inputs.clone_from(&inputs);
-        encode_batches(&std::mem::take(&mut self.changes), &mut self.time_ms, inputs, max_bytes)
+        self.last.clone_from(&last);
+        encode_batches(&std::mem::take(&mut self.changes), &mut self.time_ms, last, max_bytes)
     }
 }

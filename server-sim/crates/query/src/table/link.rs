@@ -3,10 +3,12 @@
 //! A caller first fetches the tails of the table's input and of its journal. The former say which changes precede the call. The
 //! latter shows a later run, so an owner that was deposed before the call cannot answer it.
 
+use crate::capture::{AwaitedInput, Uncommitted};
 use crate::engine::SqlError;
 use crate::engine::row_snapshot::RowSnapshot;
 use crate::engine::table_statement::{Applied, TableStatement};
 use crate::hold::InputHold;
+use crate::notice::Notice;
 use bytes::Bytes;
 use hstream_store::{LogStore, Lsn, ShardId, StoreError};
 use parking_lot::Mutex;
@@ -32,6 +34,10 @@ pub struct Published {
     pub passed: Option<BTreeMap<ShardId, Lsn>>,
     /// The shard of the change log, and its first batch that the rows do not reflect.
     pub log: Option<(ShardId, Lsn)>,
+    /// The reasons why the rows may be wrong.
+    pub notices: Vec<Notice>,
+    /// Set while further batches wait for a late commit of their source.
+    pub uncommitted: Option<Uncommitted>,
     /// The last batch of the journal that the rows reflect.
     pub(crate) journalled: Lsn,
 }
@@ -142,10 +148,20 @@ impl TableLink {
     pub async fn current(&self, log: &dyn LogStore) -> Result<Option<Arc<Published>>, StoreError> {
         let Some(shards) = self.shards() else { return Ok(None) };
         let (inputs, journal) = tails(log, &shards).await?;
-        let is_current = |rows: &Published| {
-            rows.journalled >= journal && has_read(rows.passed.as_ref().unwrap_or(&rows.positions), &inputs)
-        };
-        Ok(self.first_of_run(&shards, is_current).await)
+        let mut awaited = AwaitedInput { tails: inputs, commits: None };
+        let mut outdated = None;
+        loop {
+            let is_applied =
+                |rows: &Published| has_read(rows.passed.as_ref().unwrap_or(&rows.positions), &awaited.tails);
+            let may_be_current = |rows: &Published| {
+                rows.journalled >= journal && (is_applied(rows) || rows.uncommitted != outdated)
+            };
+            let Some(rows) = self.first_of_run(&shards, may_be_current).await else { return Ok(None) };
+            if is_applied(&rows) || awaited.check(log, rows.uncommitted.as_ref()).await? {
+                return Ok(Some(rows));
+            }
+            outdated.clone_from(&rows.uncommitted);
+        }
     }
 
     /// Waits for a snapshot that passes a test. Returns `None` if no run is active, or if it ends first.

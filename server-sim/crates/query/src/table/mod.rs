@@ -13,6 +13,7 @@ pub(crate) use link::ActiveRun;
 pub use link::{Published, Rejection, StatementRequest, TableLink};
 pub(crate) use statements::Group;
 
+use crate::capture::SourceLookup;
 use crate::results::Shards;
 use hstream_store::LogStore;
 use std::sync::Arc;
@@ -28,4 +29,6 @@ pub struct TableHooks {
     pub own_stream: Shards,
     /// The store through which the hidden shard of a change log can be written.
     pub hidden: Arc<dyn LogStore>,
+    /// Finds the commit log of the table's stream.
+    pub source: Option<Arc<dyn SourceLookup>>,
 }

@@ -48,12 +48,17 @@ impl RowSnapshot for Counters {
 #[derive(Default)]
 pub struct CounterTable {
     rows: Counters,
+    is_row_by_row: bool,
     records: bool,
     step: Step,
     effects: Effects,
 }
 
 impl CounterTable {
+    pub fn row_by_row() -> CounterTable {
+        CounterTable { is_row_by_row: true, ..CounterTable::default() }
+    }
+
     /// Returns the echo of a change that has an effect.
     fn apply(&mut self, text: &str, time_ms: u64) -> Option<Output> {
         let (key, old) = self.rows.apply(text);
@@ -80,6 +85,10 @@ impl Operator for CounterTable {
             }
         }
         Ok(std::mem::take(&mut self.step))
+    }
+
+    fn max_step_rows(&self) -> usize {
+        if self.is_row_by_row { 1 } else { usize::MAX }
     }
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {

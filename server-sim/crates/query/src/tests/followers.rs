@@ -1,7 +1,7 @@
 //! Tests a follower against a model of a table, under crashes and failing snapshots.
 
 use super::{Harness, batch_of};
-use crate::change_log::{ChangeBuffer, InputPosition, RowChange, encode_batches};
+use crate::change_log::{ChangeBuffer, Header, InputPosition, RowChange, encode_batches};
 use crate::engine::row_snapshot::KeyedRow;
 use crate::engine::{Operator, Rows, SqlError, Step};
 use crate::follow::{FollowedTable, OpenSnapshot, SnapshotPages};
@@ -132,7 +132,7 @@ impl History {
             sleep(Duration::from_millis(1)).await;
         }
         let inputs = vec![InputPosition { shard: INPUT, next: applied + 1 }];
-        for batch in encode_batches(&changes, &mut time_ms, Some(inputs), 400) {
+        for batch in encode_batches(&changes, &mut time_ms, Header::commit(inputs), 400) {
             log.append(LOG, batch).await.unwrap();
         }
         self.model.lock().published = (self.rows.clone(), log.tail(LOG).unwrap() + 1);
@@ -159,8 +159,14 @@ impl History {
             );
             async move { Ok(SnapshotPages { next, pages: stream::iter(pages).boxed() }) }.boxed()
         });
-        let followed =
-            vec![FollowedTable { name: "t".into(), shard: LOG, start: self.start, initial: 2, open }];
+        let followed = vec![FollowedTable {
+            name: "t".into(),
+            shard: LOG,
+            start: self.start,
+            initial: 2,
+            open,
+            is_stopped: Arc::new(|| false),
+        }];
         let mirror = Box::new(Mirror {
             rows: Table::new(),
             prefix: if self.is_copy { crate::state_prefix(0, 0).into() } else { Vec::new() },

@@ -1,5 +1,7 @@
 //! Tests that a query writes each result exactly once under crashes, fencing and store faults.
 
+mod bank;
+mod captured;
 mod counter_table;
 mod engine_methods;
 mod followers;

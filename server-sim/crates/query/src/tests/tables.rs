@@ -30,8 +30,13 @@ impl Owner {
         let (start, link, hold) = (harness.start(number, log), TableLink::default(), InputHold::default());
         link.choose_log(|| changes);
         let own_stream = vec![(u128::MAX, OWN)];
-        let table =
-            TableHooks { link: link.clone(), definition: "t".into(), own_stream, hidden: log.clone() };
+        let table = TableHooks {
+            link: link.clone(),
+            definition: "t".into(),
+            own_stream,
+            hidden: log.clone(),
+            source: None,
+        };
         let hooks = RunHooks { table: Some(table), ..RunHooks::default() };
         let (quiesce, held, mut published) = (start.standstill.clone(), hold.clone(), link.watch());
         let task = tokio::spawn(async move {
@@ -196,7 +201,7 @@ async fn a_log_begins_and_ends_within_a_run_and_reports_input_that_changes_nothi
     let idle = harness.log.append(OWN, batch_of(&["a+0".into()])).await.unwrap();
     let current = owner.link.current(&*harness.log).await.unwrap().unwrap();
     let last = last_commit(&*harness.log, CHANGES).await.unwrap().unwrap();
-    assert!(last.header.is_empty && last.header.has_applied(OWN, idle.lsn));
+    assert!(last.header.is_empty && last.header.inputs[0].next > idle.lsn);
     assert_eq!(current.log, Some((CHANGES, last.next)));
     owner.link.choose_log(|| None);
     owner.link.first(|rows| rows.log.is_none()).await.unwrap();

@@ -55,6 +55,10 @@ impl RowSet for WarnedRows {
         vec![self.warning.clone()]
     }
 
+    fn notices(&self) -> &[hstream_query::internal::Notice] {
+        self.rows.notices()
+    }
+
     fn held_bytes(&self) -> usize {
         self.rows.held_bytes()
     }

@@ -41,6 +41,10 @@ impl RowSet for AffectedRows {
         self.rows.warnings()
     }
 
+    fn notices(&self) -> &[hstream_query::internal::Notice] {
+        self.rows.notices()
+    }
+
     fn held_bytes(&self) -> usize {
         self.rows.held_bytes()
     }
