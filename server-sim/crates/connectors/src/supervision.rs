@@ -5,6 +5,7 @@ use super::definition::Definition;
 use super::manager::Connectors;
 use super::placement::keep_publishing;
 use super::retention::keep_asking;
+use super::source::remove_orphaned_logs;
 use async_trait::async_trait;
 use hstream_cluster::ownership::{Kind, Ownership};
 use hstream_store::background;
@@ -115,6 +116,9 @@ impl Tasks for Connectors {
 
     async fn tidy(&self) {
         self.stop_paused().await;
+        if let Err(error) = remove_orphaned_logs(&self.context).await {
+            tracing::debug!(%error, "cannot remove the commit log of a deleted source yet");
+        }
         let tasks: BTreeMap<String, String> = {
             let catalog = self.context.catalog.read();
             catalog.definitions().map(|one| (one.task.clone(), one.name.clone())).collect()

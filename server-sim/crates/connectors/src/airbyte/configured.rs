@@ -50,7 +50,7 @@ pub enum DestinationSyncMode {
 
 impl ConfiguredStream {
     /// Configures a source's stream: incremental if it has a cursor, otherwise full refresh.
-    pub(super) fn discovered(stream: AirbyteStream, sync_id: u64) -> ConfiguredStream {
+    pub(crate) fn discovered(stream: AirbyteStream, sync_id: u64) -> ConfiguredStream {
         let has_cursor = stream.source_defined_cursor || !stream.default_cursor_field.is_empty();
         let incremental = stream.incremental && (has_cursor || !stream.full_refresh);
         ConfiguredStream {

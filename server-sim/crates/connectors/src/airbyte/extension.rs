@@ -3,7 +3,6 @@
 use super::damaged::Damaged;
 use super::stream_name::StreamName;
 use crate::settings::{WorkLimit, work_limit};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -23,6 +22,8 @@ pub struct Extension {
     pub cleanup: bool,
     /// Destinations: the program applies change records.
     pub changes: bool,
+    /// Destinations: the program takes snapshots, stores positions, and writes many tables in one transaction.
+    pub tables: bool,
     /// Destinations: `check` accepts `--catalog`.
     pub check_catalog: bool,
     /// Destinations: the default of the setting `state_every`.
@@ -63,13 +64,8 @@ pub(crate) struct Truncate {
     /// Whether all rows of the table follow.
     #[serde(default)]
     pub snapshot: bool,
-}
-
-impl Truncate {
-    /// Parses a line. Returns `None` if it is not a TRUNCATE message.
-    pub fn parse(line: &[u8]) -> Option<Result<Truncate, Damaged>> {
-        parse(line, "TRUNCATE", "truncate")
-    }
+    /// Its place within the transaction, if the source has transactions.
+    pub ordinal: Option<u64>,
 }
 
 /// The answer to `status`.
@@ -85,13 +81,10 @@ pub(crate) struct SourceStatus {
 impl SourceStatus {
     /// Parses a line. Returns `None` if it is not a STATUS message.
     pub(super) fn parse(line: &[u8]) -> Option<Result<SourceStatus, Damaged>> {
-        parse(line, "STATUS", "status")
+        let message =
+            serde_json::from_slice::<Value>(line).ok().filter(|message| message["type"] == "STATUS")?;
+        Some(SourceStatus::deserialize(&message["status"]).map_err(|error| Damaged::new("STATUS", error)))
     }
-}
-
-fn parse<T: DeserializeOwned>(line: &[u8], kind: &'static str, field: &str) -> Option<Result<T, Damaged>> {
-    let message = serde_json::from_slice::<Value>(line).ok().filter(|message| message["type"] == kind)?;
-    Some(T::deserialize(&message[field]).map_err(|error| Damaged::new(kind, error)))
 }
 
 #[cfg(test)]
@@ -109,19 +102,6 @@ mod tests {
         assert!(Extension::parse(json!({})).unwrap().is_declared() && Extension::default().is_absent());
         for wrong in [json!({"status": "yes"}), json!({"state_every": "soon"}), json!(true)] {
             assert!(Extension::parse(wrong.clone()).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn a_malformed_truncate_message_is_an_error_and_other_lines_are_skipped() {
-        let line = br#"{"type":"TRUNCATE","truncate":{"stream_descriptor":{"name":"a"}}}"#;
-        assert_eq!(
-            Truncate::parse(line),
-            Some(Ok(Truncate { stream: StreamName::new("a"), snapshot: false }))
-        );
-        assert!(Truncate::parse(br#"{"type":"TRUNCATE"}"#).unwrap().is_err());
-        for other in ["TRUNCATE", "[]", r#"{"type":"STATUS"}"#, r#"{"type":"TRUNCATE","trun"#] {
-            assert_eq!(Truncate::parse(other.as_bytes()), None, "{other}");
         }
     }
 }

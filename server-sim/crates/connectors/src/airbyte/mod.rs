@@ -14,9 +14,11 @@
 //! | `primary_key`, `json_path` | derive the partition key of a record; find its values |
 //! | `write` | writes states and stream statuses for destinations |
 //! | `extension` | the declaration and the messages of HStream's extension |
+//! | `capture` | the messages of a source with transactions |
 //! | `command` | runs the short commands, such as `spec` and `check` |
 //! | `stream_name`, `object`, `numbers` | stream names; parsing of objects and numbers |
 
+pub(crate) mod capture;
 pub mod catalog;
 pub mod command;
 pub mod configured;
@@ -25,6 +27,7 @@ pub mod extension;
 pub(crate) mod field_type;
 mod json_path;
 pub mod message;
+mod notice;
 mod numbers;
 mod object;
 pub mod offered;

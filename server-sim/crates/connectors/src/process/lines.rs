@@ -130,6 +130,11 @@ impl Lines {
         }
     }
 
+    /// Returns whether the output has ended. Until then, every line had a terminator.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.is_at_end
+    }
+
     /// Takes the next complete line from the buffer.
     fn take(&mut self) -> Option<Line> {
         let Some(found) = self.buffer.get(self.searched..).and_then(|rest| memchr(b'\n', rest)) else {

@@ -75,14 +75,15 @@ impl DiscoveredStreams {
         Ok(saved.put(vec![(OFFERED.to_owned(), self.text().into())]).await?)
     }
 
-    /// Replaces the stored entries of these streams, and returns once that is durable.
+    /// Replaces or adds the stored entries of these streams, and returns once that is durable.
     pub async fn replace(saved: &CheckpointStore, streams: Vec<AirbyteStream>) -> Result<(), Failure> {
         let offered = saved.get(OFFERED).await?.and_then(|stored| DiscoveredStreams::parse(&stored));
         let mut offered =
             offered.ok_or_else(|| Failure::passing("the stored catalog of the source cannot be read"))?;
         for stream in streams {
-            if let Some(known) = offered.catalog.streams.iter_mut().find(|known| known.name == stream.name) {
-                *known = stream;
+            match offered.catalog.streams.iter_mut().find(|known| known.name == stream.name) {
+                Some(known) => *known = stream,
+                None => offered.catalog.streams.push(stream),
             }
         }
         Ok(saved.put_with_retry(vec![(OFFERED.to_owned(), offered.text().into())]).await?)

@@ -1,7 +1,7 @@
 //! Runs a source: appends its records to streams and stores its states.
 //!
 //! A state is stored only after all records before it are durable. After a crash the source resumes
-//! from that state, so delivery is at least once.
+//! from that state, so delivery is at least once. `capture` skips the repeated changes.
 //!
 //! | module | job |
 //! | --- | --- |
@@ -13,20 +13,25 @@
 //! | `reading` | processes the source's messages |
 //! | `envelopes` | recognises records without parsing their envelopes again |
 //! | `confirmations`, `truncation` | return saved states to the source; handle TRUNCATE messages |
-//! | `append` | appends a batch to the log |
+//! | `capture` | the positions, table conditions and commit log of a source with transactions |
+//! | `context` | reads and writes metadata outside the checkpoints |
+//! | `output`, `append` | the streams that a run writes; their appends |
 //! | `pending_states`, `saver` | hold states until their records are durable; store them |
 //! | `idle_timer` | detects a stalled source |
 //! | `outcome` | decides whether a run has completed |
 
 mod append;
+mod capture;
 mod checkpoint;
 mod confirmations;
+mod context;
 mod cursors;
 mod envelopes;
 mod idle_timer;
 mod listing;
 mod name;
 mod outcome;
+mod output;
 mod pending_states;
 mod plan;
 mod positions;
@@ -37,21 +42,24 @@ mod target;
 mod tests;
 mod truncation;
 
+pub(crate) use capture::{check_pattern, remove_log, remove_orphaned_logs};
 pub(crate) use checkpoint::{declared_key, declared_properties, state_file, target_streams};
+pub(crate) use context::SourceContext;
 pub(crate) use listing::{cached_catalog, check_selection, list_streams};
 pub(crate) use positions::Positions;
 pub(crate) use target::open as open_stream;
-pub(crate) use truncation::OtherSources;
 
 use super::airbyte::{ConfiguredCatalog, Extension, States};
 use super::process::Process;
 use super::run::{End, Failure, Run};
 use super::task_log::Level;
-use checkpoint::DiscoveredStreams;
-use hstream_records::lanes::ShardBatcher;
+use capture::{Policy, Recovered};
+use checkpoint::{Checkpoint, DiscoveredStreams};
+use output::Output;
 use plan::Plan;
 use reading::Reading;
 use std::ffi::OsString;
+use std::sync::Arc;
 use std::time::Duration;
 use target::Targets;
 use tokio::time::sleep;
@@ -73,17 +81,21 @@ pub async fn run(run: Run) -> Result<End, Failure> {
 }
 
 /// Like [`run`], with the parts of the extension that the program supports. TRUNCATE and CATALOG messages count only with
-/// `others`.
+/// `context`.
 pub(crate) async fn run_extended(
-    run: Run,
+    mut run: Run,
     extension: &Extension,
-    others: Option<OtherSources>,
+    context: Option<SourceContext>,
 ) -> Result<End, Failure> {
+    if extension.confirmations {
+        let choice = Policy::of(&run).on_table_error.name().to_owned();
+        Arc::make_mut(&mut run.program).environment.insert("HSTREAM_ON_TABLE_ERROR".to_owned(), choice);
+    }
     let ended = tokio::select! {
         biased;
         // Dropping the run kills its program.
         () = run.claim.lost().cancelled() => return Err(Failure::lost()),
-        ended = run_to_end(&run, extension.confirmations, others.as_ref()) => ended,
+        ended = run_to_end(&run, extension.confirmations, context.as_ref()) => ended,
     };
     match ended {
         Err(failure) if run.stop.is_cancelled() => {
@@ -94,17 +106,18 @@ pub(crate) async fn run_extended(
     }
 }
 
-async fn run_to_end(run: &Run, confirms: bool, others: Option<&OtherSources>) -> Result<End, Failure> {
+async fn run_to_end(run: &Run, confirms: bool, context: Option<&SourceContext>) -> Result<End, Failure> {
     let fencing = run.take_over().await?;
-    let Plan { config, catalog, states, mut runs } = Plan::make(run).await?;
-    let batcher = ShardBatcher::new(run.max_record_size, Some((run.producer, run.number)));
+    let Plan { config, catalog, mut states, mut runs } = Plan::make(run).await?;
     let targets = Targets::open(run, &catalog, &mut runs.names, confirms).await?;
     fencing.enter(targets.shards()).await?;
-    let process = launch(run, &config, &catalog, &states, confirms).await?;
+    let recovered = if confirms { Some(Recovered::load(run, &targets, &mut states).await?) } else { None };
+    let process = launch(run, &config, &catalog, &states, recovered.as_ref()).await?;
     let Process { input, mut output, group, .. } = process;
     // Without confirmations, this closes stdin.
     let input = confirms.then_some(input);
-    let mut reading = Reading::new(run, fencing, targets, batcher, states, others, input);
+    let mut reading =
+        Reading::new(run, Output::new(run, fencing, targets), states, context, recovered, input);
 
     let stopping = async {
         run.stop.cancelled().await;
@@ -152,7 +165,8 @@ async fn run_to_end(run: &Run, confirms: bool, others: Option<&OtherSources>) ->
     let (targets, errors) = reading.targets_and_errors();
     let incomplete = outcome::judge(&targets.statuses(), errors, exit, group.last_stderr_line())?;
     let warning = outcome::warning(&incomplete);
-    runs.completed = true;
+    // The run may have named further streams.
+    let runs = Checkpoint { completed: true, ..Checkpoint::load(&run.saved).await? };
     let mut changes = vec![runs.change()];
     if let Some(warning) = warning {
         run.log.line(Level::WARN, &warning);
@@ -164,12 +178,13 @@ async fn run_to_end(run: &Run, confirms: bool, others: Option<&OtherSources>) ->
     Ok(End::Completed)
 }
 
+/// Starts `read`. Only a source with confirmations has `recovered`.
 async fn launch(
     run: &Run,
     config: &[u8],
     catalog: &ConfiguredCatalog,
     states: &States,
-    confirms: bool,
+    recovered: Option<&Recovered>,
 ) -> Result<Process, Failure> {
     let started = async {
         let config = run.folder.write("config.json", config).await?;
@@ -180,8 +195,12 @@ async fn launch(
             arguments.extend(["--state".into(), run.folder.write("state.json", &state).await?.into()]);
         }
         let mut program = (*run.program).clone();
-        if confirms {
+        if let Some(recovered) = recovered {
             program.environment.insert("HSTREAM_CONFIRMATIONS".to_owned(), "stdin".to_owned());
+            program.environment.insert("HSTREAM_TRANSACTIONS".to_owned(), "1".to_owned());
+            program
+                .environment
+                .extend(recovered.written().map(|written| ("HSTREAM_WRITTEN".to_owned(), written)));
         }
         run.launcher.launch(&program, arguments, &run.folder, &run.log).await
     };

@@ -8,6 +8,7 @@ use super::checkpoint::{Checkpoint, DiscoveredStreams, fingerprint, load_states}
 use super::cursors;
 use super::name::Names;
 use super::reading::configure;
+use super::target::key_paths;
 use crate::airbyte::{self, Catalog, ConfiguredCatalog, States, StreamName, SyncMode};
 use crate::run::{Failure, Run};
 use bytes::Bytes;
@@ -66,10 +67,7 @@ impl Plan {
             if stream.sync_mode == SyncMode::FullRefresh {
                 stream.generation_id = runs.generation;
             }
-            if !run.settings.primary_key.is_empty() {
-                stream.stream.primary_key =
-                    run.settings.primary_key.iter().map(|name| vec![name.clone()]).collect();
-            }
+            stream.stream.primary_key = key_paths(&run.settings, &stream.stream.primary_key);
         }
         runs.completed = false;
         runs.names = exact.unwrap_or_else(|| runs.names.under(&run.settings.prefix));

@@ -10,8 +10,13 @@ use hstream_store::{ShardId, concurrently};
 use hstream_streams::error::Class;
 use hstream_streams::stream::{NewStream, Stream, Streams};
 use std::collections::BTreeSet;
+use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
+/// The attribute with the source's name of the stream.
+pub(super) const STREAM_ATTRIBUTE: &str = "airbyte_stream";
+/// The attribute with the time at which the source read the record.
+pub(super) const EMITTED_AT_ATTRIBUTE: &str = "airbyte_emitted_at";
 /// Maximum number of unselected stream names that are remembered.
 const MAX_UNKNOWN: usize = 1000;
 
@@ -23,7 +28,7 @@ pub(super) struct Target {
     /// The header attributes that all its records share.
     pub header: Header,
     /// The primary key. Without one, all records have the empty key.
-    pub key: Option<PrimaryKey>,
+    key: PrimaryKey,
     /// The stream's entry in the stored catalog.
     pub declaration: String,
     /// The record counts, for detecting missing records.
@@ -50,7 +55,7 @@ pub(super) struct Row<'a> {
 impl Target {
     fn new(configured: &ConfiguredStream, stream: Arc<Stream>, position: usize, is_endless: bool) -> Target {
         let name = configured.stream.name.clone();
-        let mut header = Header::new().with("airbyte_stream", &name.name);
+        let mut header = Header::new().with(STREAM_ATTRIBUTE, &name.name);
         if let Some(namespace) = &name.namespace {
             header = header.with("airbyte_namespace", namespace);
         }
@@ -61,7 +66,6 @@ impl Target {
                 .with("airbyte_sync_id", &configured.sync_id.to_string());
         }
         let key = PrimaryKey::new(configured.stream.primary_key.clone());
-        let key = Some(key).filter(|key| *key != PrimaryKey::default());
         let tally = Tally::default();
         Target {
             name,
@@ -77,6 +81,34 @@ impl Target {
         }
     }
 
+    /// Takes the partition key from a new declaration.
+    pub fn set_key(&mut self, settings: &Settings, declared: &[Vec<String>]) {
+        self.key = PrimaryKey::new(key_paths(settings, declared));
+    }
+
+    /// Replaces the contents of `key` with the partition key of a record.
+    pub fn read_key(&self, data: &str, key: &mut String) {
+        self.key.read(data, key);
+    }
+
+    /// Returns the shard of a partition key.
+    pub fn shard(&self, key: &str) -> Result<ShardId, Failure> {
+        let stream = &self.stream;
+        let no_shard =
+            || Failure::passing(format!("no shard of stream {:?} covers the key {key:?}", stream.name));
+        match &stream.shards[..] {
+            [only] => Ok(only.id),
+            _ => Ok(stream.shard_of_key(key).ok_or_else(no_shard)?.id),
+        }
+    }
+
+    /// Returns the queue for the next record of a shard.
+    pub fn queue(&mut self, batcher: &mut ShardBatcher<Arc<Stream>>, shard: ShardId) -> ShardQueueId {
+        let queue = self.only_queue.unwrap_or_else(|| batcher.queue(&self.stream, shard));
+        (self.has_records, self.only_queue) = (true, (self.stream.shards.len() == 1).then_some(queue));
+        queue
+    }
+
     /// Adds a record to the batch of its shard, and leaves its partition key in `key`.
     pub fn push(
         &mut self,
@@ -84,20 +116,10 @@ impl Target {
         row: Row<'_>,
         key: &mut String,
     ) -> Result<Result<(), TooLarge>, Failure> {
-        key.clear();
-        if let Some(columns) = &self.key {
-            columns.read(row.data, key);
-        }
-        let stream = &self.stream;
-        let no_shard =
-            || Failure::passing(format!("no shard of stream {:?} covers the key {key:?}", stream.name));
-        let queue = match self.only_queue {
-            Some(queue) => queue,
-            None => batcher.queue(stream, stream.shard_of_key(key).ok_or_else(no_shard)?.id),
-        };
-        (self.has_records, self.only_queue) = (true, (stream.shards.len() == 1).then_some(queue));
+        self.read_key(row.data, key);
+        let queue = self.queue(batcher, self.shard(key)?);
         let emitted_at = Some(row.emitted_at).filter(|time| !time.is_empty());
-        let attributes = [("airbyte_emitted_at", emitted_at), ("airbyte_meta", row.meta)];
+        let attributes = [(EMITTED_AT_ATTRIBUTE, emitted_at), ("airbyte_meta", row.meta)];
         Ok(batcher
             .push(queue, &NewRecord { header: &self.header, attributes, key, payload: row.data.as_bytes() }))
     }
@@ -147,6 +169,19 @@ impl Targets {
         Ok(Targets::new(targets.await?))
     }
 
+    /// Opens or creates the stream `name` as a further target of an endless source.
+    pub async fn add(
+        &mut self,
+        run: &Run,
+        configured: &ConfiguredStream,
+        name: &str,
+    ) -> Result<&Target, Failure> {
+        let (stream, position) = (open(&run.streams, &run.settings, name).await?, self.all.len());
+        self.all.push(Target::new(configured, stream, position, true));
+        *self = Targets::new(std::mem::take(&mut self.all));
+        Ok(&self[position])
+    }
+
     fn new(all: Vec<Target>) -> Targets {
         let positions = all.iter().enumerate();
         let mut known: Vec<_> =
@@ -177,9 +212,9 @@ impl Targets {
         (position.and_then(|position| self.all.get_mut(position)), is_new)
     }
 
-    /// Returns the target with this [`Target::position`].
-    pub fn at(&mut self, position: usize) -> Option<&mut Target> {
-        self.all.get_mut(position)
+    /// Returns the target with exactly this name and namespace.
+    pub fn exact(&mut self, stream: StreamRef<'_>) -> Option<&mut Target> {
+        self.find(stream).0.filter(|target| target.name.namespace.as_deref() == stream.namespace)
     }
 
     /// Matches by name alone, if that is unique. Some sources omit the namespace in records, or use
@@ -200,6 +235,29 @@ impl Targets {
     /// All streams, in the order of the catalog.
     pub fn iter(&self) -> impl Iterator<Item = &Target> {
         self.all.iter()
+    }
+}
+
+/// The index is a [`Target::position`].
+impl Index<usize> for Targets {
+    type Output = Target;
+
+    fn index(&self, position: usize) -> &Target {
+        &self.all[position]
+    }
+}
+
+impl IndexMut<usize> for Targets {
+    fn index_mut(&mut self, position: usize) -> &mut Target {
+        &mut self.all[position]
+    }
+}
+
+/// Returns the paths of a stream's partition key: the setting `primary_key`, or else the declared key.
+pub(super) fn key_paths(settings: &Settings, declared: &[Vec<String>]) -> Vec<Vec<String>> {
+    match &settings.primary_key[..] {
+        [] => declared.to_vec(),
+        chosen => chosen.iter().map(|name| vec![name.clone()]).collect(),
     }
 }
 
@@ -248,7 +306,7 @@ mod tests {
             name: StreamName { namespace: namespace.map(Into::into), name: name.into() },
             stream,
             header: Header::new(),
-            key: None,
+            key: PrimaryKey::default(),
             declaration: String::new(),
             tally: Tally::default(),
             status: None,

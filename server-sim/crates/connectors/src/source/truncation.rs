@@ -1,67 +1,65 @@
 //! Turns a TRUNCATE message into the records that empty the tables of a stream.
 
-use super::checkpoint::target_streams;
+use super::context::SourceContext;
+use super::output::Output;
 use super::target::Target;
-use crate::catalog::Catalog;
-use crate::registry::ConnectorKind;
+use crate::airbyte::extension::Truncate;
 use crate::run::{Failure, Run};
 use crate::task_log::Level;
-use hstream_store::append_time::MAX_CLOCK_SKEW_MS;
-use hstream_store::{FIRST_LSN, MetaMirror, MetaStore, StoreError, now_ms};
-use hstream_task::DesiredState;
-use std::sync::Arc;
-use std::time::Duration;
+use hstream_store::FIRST_LSN;
+use hstreamdb_proto::change::field::TRUNCATE_RECORD;
 
-/// The record at which a table removes all its rows.
-pub(super) const RECORD: &[u8] = br#"{"_hstream_change":"truncate"}"#;
-
-/// Finds the other sources that write a stream.
-#[derive(Debug)]
-pub(crate) struct OtherSources {
-    pub meta: Arc<dyn MetaStore>,
-    pub catalog: Arc<MetaMirror<Catalog>>,
+/// The rows that the copies of a stream have before a snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EarlierRows {
+    /// The stream has never had a record.
+    None,
+    /// The snapshot replaces them.
+    Own,
+    /// They must stay, because another source writes the stream too.
+    Shared,
 }
 
-impl OtherSources {
-    async fn write(&self, own: &str, stream: &str) -> Result<bool, StoreError> {
-        self.catalog.catch_up().await?;
-        let definitions: Vec<_> = self.catalog.read().definitions().cloned().collect();
-        for other in definitions {
-            if other.kind != ConnectorKind::Source
-                || other.name == own
-                || other.intent.wanted == DesiredState::Deleted
-            {
-                continue;
-            }
-            let is_writer = match other.settings().map(|settings| settings.stream) {
-                Ok(Some(exact)) => exact == stream,
-                _ => target_streams(&*self.meta, &other.saved()).await?.iter().any(|target| target == stream),
-            };
-            if is_writer {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-}
-
-/// Returns whether a snapshot must first remove the rows of earlier records.
-pub(super) async fn precedes_snapshot(
+/// Handles the message of a source without transactions.
+pub(super) async fn truncate(
     run: &Run,
-    others: &OtherSources,
+    context: &SourceContext,
+    message: &Truncate,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let (Some(target), _) = output.targets.find(message.stream.borrowed()) else { return Ok(()) };
+    if message.snapshot && earlier_rows(run, context, target).await? != EarlierRows::Own {
+        return Ok(());
+    }
+    output.appender.barrier(&target.stream).await?;
+    target
+        .push_everywhere(&mut output.appender.batcher, TRUNCATE_RECORD.as_bytes())
+        .map_err(|_| too_large())?;
+    output.appender.barrier(&target.stream).await
+}
+
+pub(super) fn too_large() -> Failure {
+    Failure::lasting("max-record-size is too small for the truncate record")
+}
+
+/// Finds out what precedes a snapshot, and warns if it cannot remove those rows.
+pub(super) async fn earlier_rows(
+    run: &Run,
+    context: &SourceContext,
     target: &Target,
-) -> Result<bool, Failure> {
+) -> Result<EarlierRows, Failure> {
     let stream = &target.stream;
+    let is_shared = context.has_other_writer(&run.name, &stream.name).await?;
     if !target.has_records {
         let shards: Vec<_> = stream.shards.iter().map(|shard| shard.id).collect();
         run.records.catch_up(&shards).await?;
         // A stream whose records have expired does not count as empty, because its tables still have the rows.
         if shards.iter().all(|shard| run.records.tail(*shard).is_ok_and(|tail| tail < FIRST_LSN)) {
-            return Ok(false);
+            return Ok(if is_shared { EarlierRows::Shared } else { EarlierRows::None });
         }
     }
-    if !others.write(&run.name, &stream.name).await? {
-        return Ok(true);
+    if !is_shared {
+        return Ok(EarlierRows::Own);
     }
     let text = format!(
         "another connector also writes stream {}, so the snapshot of {} did not remove earlier rows; rows that were \
@@ -70,12 +68,5 @@ pub(super) async fn precedes_snapshot(
     );
     run.log.line(Level::WARN, &text);
     run.progress.note(text);
-    Ok(false)
-}
-
-/// Waits until every new batch gets a later append time than `last_ms`, the time of a durable batch.
-pub(super) async fn pass_append_time(last_ms: u64) {
-    // The store may use its own clock, so wait at least one whole millisecond even if this clock is ahead.
-    let ahead_ms = last_ms.saturating_sub(now_ms()).min(MAX_CLOCK_SKEW_MS);
-    tokio::time::sleep(Duration::from_millis(ahead_ms + 2)).await;
+    Ok(EarlierRows::Shared)
 }

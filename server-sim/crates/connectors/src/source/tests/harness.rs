@@ -5,7 +5,7 @@ use crate::catalog::{Catalog, PREFIXES};
 use crate::process::{Launcher, TaskFolder};
 use crate::run::{End, Failure, Run};
 use crate::settings::Settings;
-use crate::source::{OtherSources, run_extended};
+use crate::source::{SourceContext, run_extended};
 use crate::task_log::TaskLog;
 use crate::{ConnectorKind, Program};
 use bytes::Bytes;
@@ -66,6 +66,8 @@ pub(super) struct Harness {
     pub max_record_size: usize,
     /// Whether the source may send the messages of the extension.
     pub has_extension: bool,
+    /// Whether it also declares `confirmations`.
+    pub is_endless: bool,
     pub folder: TaskFolder,
     pub task_log: TaskLog,
     pub controls: mpsc::Receiver<Bytes>,
@@ -125,6 +127,7 @@ impl Harness {
             settings: Settings::default(),
             max_record_size: 100_000,
             has_extension: false,
+            is_endless: false,
             task_log: TaskLog::open(&folder).await.unwrap(),
             folder,
             controls,
@@ -174,10 +177,12 @@ impl Harness {
             controls: self.control.clone(),
         };
         let meta = self.has_extension.then(|| self.meta.clone());
+        let (ownership, mut extension) = (self.ownership.clone(), Extension::default());
+        extension.confirmations = self.is_endless;
         let run = tokio::spawn(async move {
             let Some(meta) = meta else { return super::super::run(run).await };
             let catalog = MetaMirror::open(meta.clone(), &PREFIXES, Catalog::default()).await.unwrap();
-            run_extended(run, &Extension::default(), Some(OtherSources { meta, catalog })).await
+            run_extended(run, &extension, Some(SourceContext { meta, catalog, ownership })).await
         });
         Started { stop, progress, run }
     }

@@ -1,5 +1,6 @@
 //! End-to-end tests of source runs, with a small script and a real store.
 
+mod capture;
 mod declarations;
 mod harness;
 

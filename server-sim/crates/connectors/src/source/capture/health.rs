@@ -1,0 +1,59 @@
+//! Changes the conditions of tables, and shows them in the connector's status.
+
+use super::Capture;
+use super::condition::Condition;
+use crate::airbyte::capture::{ReportedState, TableReport};
+use hstreamdb_proto::change::TableState;
+
+impl Capture<'_> {
+    /// Handles a TABLE message.
+    pub(super) fn report(&mut self, report: TableReport) {
+        let (name, reason) =
+            (report.stream.to_string(), self.run.log.mask(&report.reason.unwrap_or_default()));
+        match (self.tables.iter().position(|table| table.name == name), report.state) {
+            (Some(index), state) => {
+                self.update(index, |condition| condition.report(state, &reason));
+                let table = &mut self.tables[index];
+                table.snapshot.take_if(|_| !table.condition.is_in_snapshot);
+            }
+            (None, ReportedState::Skipped | ReportedState::Captured(TableState::Failed)) => {
+                self.run.progress.warn(&name, format!("table {name} is not captured: {reason}"));
+            }
+            (None, _) => self.run.progress.resolve(&name),
+        }
+    }
+
+    /// Changes the condition of a table, from the next entry on.
+    pub(super) fn update(&mut self, index: usize, change: impl FnOnce(&mut Condition)) {
+        let condition = &mut self.tables[index].condition;
+        let before = condition.clone();
+        change(condition);
+        if *condition != before {
+            self.announce(index);
+        }
+    }
+
+    /// Requests an entry for a changed table. The status shows trouble at once, and its end when readers can see that.
+    pub(super) fn announce(&mut self, index: usize) {
+        let table = &mut self.tables[index];
+        (self.is_due, table.changed_in) = (true, Some(self.log.added() + 1));
+        if let Some(health) = table.health(self.run).filter(|health| health.state != TableState::InSync) {
+            self.run.progress.set_table(health);
+        }
+    }
+
+    pub(super) fn show_durable_changes(&mut self) {
+        let durable = self.log.durable();
+        if std::mem::replace(&mut self.shown_entry, durable) == durable {
+            return;
+        }
+        for table in &mut self.tables {
+            if table.changed_in.take_if(|entry| *entry <= durable).is_some() {
+                match table.health(self.run) {
+                    Some(health) => self.run.progress.set_table(health),
+                    None => self.run.progress.remove_table(&table.name),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The settings that decide how a capture source reacts to trouble with one table.
+
+use crate::definition::Definition;
+use crate::run::Run;
+use crate::settings::OnTableError;
+use serde_json::Value;
+
+/// The setting with which an included source selects its tables itself.
+const TABLE_PATTERN: &str = "table_pattern";
+
+/// The reactions of one run.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::source) struct Policy {
+    pub on_table_error: OnTableError,
+    /// Whether a table whose stream was replaced is copied again. That would replay an outbox, so it is not the default.
+    pub repairs_gaps: bool,
+}
+
+impl Policy {
+    pub fn of(run: &Run) -> Policy {
+        // The settings of a registered program may have the same names and another meaning.
+        let config: Value = serde_json::from_slice(&run.config)
+            .ok()
+            .filter(|_| run.program.is_included())
+            .unwrap_or_default();
+        let has_pattern = !config[TABLE_PATTERN].is_null();
+        let default = if has_pattern { OnTableError::Continue } else { OnTableError::Fail };
+        Policy {
+            on_table_error: run.settings.on_table_error.unwrap_or(default),
+            repairs_gaps: config["on_lost_position"]
+                .as_str()
+                .is_some_and(|choice| choice.eq_ignore_ascii_case("snapshot")),
+        }
+    }
+}
+
+/// Refuses a second selection beside a pattern. The source would count a table as copied although the server discards its rows.
+pub(crate) fn check_pattern(source: &Definition) -> Result<(), String> {
+    let has_pattern =
+        source.is_included() && source.config.own.get(TABLE_PATTERN).is_some_and(|value| !value.is_null());
+    match ["streams", "stream"].into_iter().find(|name| has_pattern && source.has_setting(name)) {
+        Some(name) => Err(format!(
+            "a source has either {name:?} or {TABLE_PATTERN:?}; to leave tables out, set \"exclude_tables\""
+        )),
+        None => Ok(()),
+    }
+}
