@@ -31,6 +31,7 @@ system_test_tools() {
     test_tools
     # DuckDB needs pytz for times with a zone. tests/protocol uses protoc and reflection, and tests/capture packs the server's wheel.
     pip install "$nats" duckdb==2.0.1 pytz 'grpcio-tools>=1.60,<2' 'grpcio-reflection>=1.60,<2' 'hatchling>=1.24,<2'
+    pip install 'psycopg[binary]>=3.2,<4' 'pymysql>=1.1,<2'
     dev/test-servers.sh pgbouncer
     dev/helm.sh tools
 

@@ -1,9 +1,10 @@
-"""A PostgreSQL server with logical decoding on a free loopback port, which can be crashed and restarted."""
+"""A PostgreSQL server with logical decoding on a free loopback port, which can be crashed and replaced by a copy."""
 
 from __future__ import annotations
 
 import os
 import pwd
+import shutil
 import signal
 import subprocess
 from contextlib import contextmanager
@@ -30,6 +31,7 @@ class Database:
         create = ["-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"]
         subprocess.run([program("initdb"), "-D", self._data, *create], check=True, **self._options)
         with open(f"{self._data}/pg_hba.conf", "w") as rules:
+            rules.write("host replication postgres 127.0.0.1/32 trust\n")
             rules.write("host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n")
         self.start()
 
@@ -49,6 +51,20 @@ class Database:
         """Ends all its processes without a checkpoint, so that the next start recovers from the log."""
         self._process.send_signal(signal.SIGQUIT)
         self._process.wait()
+
+    def copy(self) -> None:
+        """Makes a standby that gets no further changes, and has no replication slots."""
+        command = self.client("pg_basebackup", "-D", f"{self._data}.copy", "--checkpoint=fast", "--no-sync")
+        subprocess.run(command, check=True, **self._options)
+        subprocess.run(["touch", f"{self._data}.copy/standby.signal"], check=True, **self._options)
+
+    def fail_over(self) -> None:
+        """Replaces the server with its copy, at the same address. It is read-only until its promotion."""
+        self.crash()
+        shutil.rmtree(self._data)
+        os.rename(f"{self._data}.copy", self._data)
+        self.start()
+        self.query("SELECT pg_promote()")
 
     def client(self, name: str, *arguments: str) -> list[str]:
         """The command line of one of PostgreSQL's programs, as the superuser."""

@@ -62,17 +62,3 @@ class Installation:
         if self._server is not None:
             self._server.kill()
             self._server.wait()
-
-    def connectors(self, name: str, command: str) -> list[int]:
-        """The ids of the server's child processes that run a command of the program `name`."""
-        assert self._server is not None
-        found = []
-        for process in Path("/proc").glob("[0-9]*"):
-            try:
-                parent = int((process / "stat").read_text().rpartition(")")[2].split()[1])
-                arguments = (process / "cmdline").read_text().split("\0") if parent == self._server.pid else [""]
-            except OSError:
-                continue  # It has exited.
-            if Path(arguments[0]).name == name and command in arguments:
-                found.append(int(process.name))
-        return found

@@ -104,6 +104,11 @@ class Server:
 
         self._port = poll("the server to start", http_port)
 
+    @property
+    def pid(self) -> int:
+        assert self._process is not None
+        return self._process.pid
+
     def stop(self) -> None:
         if self._process is not None:
             self._process.terminate()

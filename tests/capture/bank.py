@@ -1,0 +1,134 @@
+"""The application in the source database: transfers between two tables, and its migrations."""
+
+from __future__ import annotations
+
+import itertools
+import random
+import threading
+from contextlib import contextmanager
+from typing import Any, Iterator
+
+import psycopg
+import pymysql
+from database import Database
+from mysql import Mysql
+from oracle import Oracle
+from server import Row
+
+ACCOUNTS = ("checking", "savings")
+OWNERS = 12
+#: The sum of the balances is constant, and `turn` tells the states apart.
+TOTAL = """SELECT 1 AS id, SUM(c.balance + s.balance) AS balance, SUM(c.turn + s.turn) AS turns
+    FROM checking AS c JOIN savings AS s ON c.id = s.id"""
+SCHEMA = [
+    "CREATE TABLE owners (id int PRIMARY KEY, email varchar(40) NOT NULL UNIQUE)",
+    "CREATE TABLE cards (id int PRIMARY KEY, holder int NOT NULL, FOREIGN KEY (holder) REFERENCES owners (id))",
+    "CREATE TABLE documents (id int PRIMARY KEY, turn int, body text)",
+    *(
+        f"""CREATE TABLE {name} (id int PRIMARY KEY, balance int NOT NULL, turn int NOT NULL, points int,
+        note varchar(20), FOREIGN KEY (id) REFERENCES owners (id))"""
+        for name in ACCOUNTS
+    ),
+]
+
+
+def connect(database: Database | Mysql) -> Any:
+    address = {"host": "127.0.0.1", "port": database.port, "autocommit": True}
+    if isinstance(database, Database):
+        return psycopg.connect(**address, user="postgres", dbname="postgres", prepare_threshold=None)
+    connection = pymysql.connect(**address, user="root")
+    connection.query("CREATE DATABASE IF NOT EXISTS bank")
+    connection.select_db("bank")
+    return connection
+
+
+def run(connection: Any, sql: str) -> list[Row]:
+    with connection.cursor() as cursor:
+        cursor.execute(sql)
+        names = [column[0] for column in cursor.description or ()]
+        return [dict(zip(names, row)) for row in cursor.fetchall()] if names else []
+
+
+class Bank:
+    """The only writer of the database. It gives the oracle the state after each of its transactions."""
+
+    def __init__(self, database: Database | Mysql, seed: int) -> None:
+        self.database, self.oracle = database, Oracle()
+        self.is_mysql = isinstance(database, Mysql)
+        self.tables = ["owners", "cards", "documents", *ACCOUNTS]
+        #: Its holder knows that the oracle has every committed state.
+        self.lock = threading.RLock()
+        self._random, self._numbers = random.Random(seed), itertools.count(OWNERS + 1)
+        self._notes = dict.fromkeys(ACCOUNTS, "note")
+        self._connection = connect(database)
+        for statement in SCHEMA:
+            run(self._connection, statement.replace(" text", " longtext") if self.is_mysql else statement)
+        ids = range(1, OWNERS + 1)
+        self._commit(
+            self.tables,
+            *(f"INSERT INTO owners VALUES ({id}, 'owner-{id}')" for id in ids),
+            *(f"INSERT INTO {name} VALUES ({id}, 1000, 0, {id}, 'note {id}')" for name in ACCOUNTS for id in ids),
+            "INSERT INTO cards VALUES (1, 1)",
+            # PostgreSQL stores this value out of line, and leaves it out of later changes.
+            f"INSERT INTO documents VALUES (1, 0, '{self._random.randbytes(3000).hex()}'), (2, 0, '')",
+        )
+
+    def _commit(self, tables: list[str], *statements: str) -> None:
+        with self.lock:
+            for statement in ["BEGIN", *statements, "COMMIT"]:
+                run(self._connection, statement)
+            rows = {name: run(self._connection, f"SELECT * FROM {name}") for name in tables}
+            self.oracle.record({**rows, "total": run(self._connection, TOTAL)})
+
+    @contextmanager
+    def disconnected(self) -> Iterator[None]:
+        with self.lock:
+            self._connection.close()
+            yield
+            self._connection = connect(self.database)
+            self._commit(self.tables)
+
+    def transfer(self) -> None:
+        turn, amount = next(self._numbers), self._random.randint(-50, 50)
+        one, other = (self._random.randint(1, OWNERS) for _ in ACCOUNTS)
+        # A parent precedes its child and outlives it, and a unique value moves to another row.
+        new_card = [
+            "DELETE FROM cards WHERE id > 1",
+            f"DELETE FROM owners WHERE id > {OWNERS}",
+            f"INSERT INTO owners VALUES ({turn}, 'guest')",
+            f"INSERT INTO cards VALUES ({turn}, {turn})",
+        ]
+        edit = [f"UPDATE documents SET turn = {turn} WHERE id = 1"]
+        choices = [([], []), (["owners", "cards"], new_card), (["documents"], edit)]
+        ((tables, statements),) = self._random.choices(choices, [6, 3, 1])
+        self._commit(
+            [*ACCOUNTS, *tables],
+            f"UPDATE checking SET balance = balance - ({amount}), turn = {turn} WHERE id = {one}",
+            *statements,
+            f"UPDATE savings SET balance = balance + ({amount}), turn = {turn} WHERE id = {other}",
+        )
+
+    def add_column(self, table: str) -> None:
+        self._commit([table], f"ALTER TABLE {table} ADD added_{next(self._numbers)} varchar(9) NOT NULL DEFAULT 'EUR'")
+
+    def rename_column(self, table: str) -> None:
+        old, self._notes[table] = self._notes[table], f"note_{next(self._numbers)}"
+        self._commit([table], f"ALTER TABLE {table} RENAME COLUMN {old} TO {self._notes[table]}")
+
+    def replace_column(self, table: str) -> None:
+        self._commit([table], f"ALTER TABLE {table} DROP COLUMN points, ADD points int DEFAULT {next(self._numbers)}")
+
+    def convert_column(self, table: str) -> None:
+        change = "MODIFY points bigint NOT NULL" if self.is_mysql else "ALTER points TYPE bigint USING points * 3"
+        self._commit([table], f"ALTER TABLE {table} {change}")
+
+    def add_table(self) -> None:
+        name = f"branch_{next(self._numbers)}"
+        with self.lock:
+            create = f"CREATE TABLE {name}_draft (id int PRIMARY KEY, city varchar(20))"
+            self._commit([], create, f"INSERT INTO {name}_draft VALUES (1, 'Oslo'), (2, NULL)")
+            self._commit([name], f"ALTER TABLE {name}_draft RENAME TO {name}")
+            self.tables = [*self.tables, name]
+
+    def resize_document(self, characters: int) -> None:
+        self._commit(["documents"], f"UPDATE documents SET body = repeat('x', {characters}) WHERE id = 2")

@@ -1,0 +1,198 @@
+"""Checks that each copy equals a state that the source has had, or says which table is wrong.
+
+A history applies events in a random order while the bank transfers money and every copy is read. After each event,
+all copies must become current and free of warnings. Usage: histories.py postgresql|mysql node|cluster [EVENT...]
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import sys
+import threading
+import time
+from collections import Counter
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack
+from typing import Callable, Sequence
+
+import database
+import mysql
+import server
+from bank import ACCOUNTS, Bank
+from cluster import started_cluster
+from copies import Copies, Reading
+from processes import kill_connectors
+from server import Server, poll
+
+SEED = int(os.environ.get("HSTREAM_TEST_SEED", "1"))
+#: After these events, rows must be right even if the read warns.
+HARMLESS = ["transfers", "kill_source", "kill_sinks", "kill_node", "crash_source", "fail_over_destination"]
+MIGRATIONS = ["add_column", "rename_column", "replace_column", "convert_column"]
+EVENTS = [*HARMLESS, *MIGRATIONS, "add_table", "large_row", "reset", "retention", "fail_over_source"]
+
+
+class History:
+    def __init__(self, bank: Bank, nodes: list[Server], destination: database.Database, seed: int) -> None:
+        self._bank, self._nodes, self._destination = bank, nodes, destination
+        self._random = random.Random(seed)
+        self._copies = Copies(bank, nodes[0], destination, is_superuser=seed % 2 == 0)
+        self._event = "start"
+        #: The state that each copy has shown in the last round of reads, and its warnings.
+        self._shown: dict[str, tuple[int | None, dict[str, str]]] = {}
+        self._rounds = 0
+        self._workers: list[Future[None]] = []
+        self.counts: Counter[str] = Counter()
+
+    def run(self, events: Sequence[str]) -> None:
+        ended = threading.Event()
+
+        def repeat(step: Callable[[], None], pause: float) -> None:
+            while not ended.wait(pause):
+                step()
+
+        with ThreadPoolExecutor(2) as pool:
+            self._workers = [pool.submit(repeat, self._bank.transfer, 0.02), pool.submit(repeat, self._check, 0.02)]
+            try:
+                self._await_copies()
+                for self._event in events:
+                    started = time.monotonic()
+                    if self._event in MIGRATIONS:
+                        getattr(self._bank, self._event)(self._random.choice(ACCOUNTS))
+                    else:
+                        getattr(self, self._event)()
+                    self._await_copies()
+                    print(f"{self._event}: {time.monotonic() - started:.1f} s", flush=True)
+            finally:
+                ended.set()
+        for worker in self._workers:
+            worker.result()
+
+    def _check(self) -> None:
+        event, shown = self._event, {}
+        for reading in self._copies.read(self._nodes[self._rounds % len(self._nodes)]):
+            is_strict = event == self._event and event in HARMLESS
+            shown[reading.copy] = (self._state_of(reading, is_strict), reading.warnings)
+            self.counts["failed" if not reading.rows else "warned" if reading.warnings else "right"] += 1
+        self._shown, self._rounds = shown, self._rounds + 1
+
+    def _state_of(self, reading: Reading, is_strict: bool) -> int | None:
+        # A statement cannot always read the tables of several nodes at one commit. It must warn then.
+        is_strict = is_strict and reading.copy != "join"
+        trusted = {name: rows for name, rows in reading.rows.items() if is_strict or name not in reading.warnings}
+        with self._bank.lock:
+            state = self._bank.oracle.find(trusted)
+        # The sink of a view has its warnings in its status, which cannot be read together with its rows.
+        if state is None and (is_strict or reading.copy != "report"):
+            alone = {name: self._bank.oracle.find({name: rows}) for name, rows in trusted.items()}
+            unknown = {name: trusted[name] for name in trusted if alone[name] is None}
+            raise AssertionError(
+                f"after {self._event}, the {reading.copy} has a state that the source never had. The states of its "
+                f"tables: {alone}. Warnings: {reading.warnings}. Rows: {unknown!s:.3000}"
+            )
+        return state
+
+    def _await_copies(self, wrong: Sequence[str] = (), table: str | None = None) -> None:
+        """Waits until all copies are current. Those in `wrong` must warn about `table`, and no others at all."""
+        newest, rounds = self._bank.oracle.newest, self._rounds
+
+        def pending() -> dict[str, object]:
+            return {
+                copy: (state, warnings)
+                for copy, (state, warnings) in self._shown.items()
+                if state is None or state < newest or list(warnings) != ([table] if copy in wrong else [])
+            }
+
+        def are_current() -> bool | None:
+            for worker in self._workers:
+                if worker.done():
+                    worker.result()
+            return (self._rounds > rounds + 1 and not pending()) or None
+
+        try:
+            poll(f"state {newest} after {self._event}", are_current)
+        except TimeoutError as error:
+            raise AssertionError(f"{pending()}\n{self._nodes[0].request('/v1/connectors')}") from error
+
+    def _await_status(self, connector: str, table: str, state: str) -> None:
+        def is_reported() -> bool | None:
+            tables = self._nodes[0].request(f"/v1/connectors/{connector}")["tables"]
+            return any(one["table"].endswith(table) and one["state"] == state for one in tables) or None
+
+        poll(f"{connector} to report {table} as {state}", is_reported)
+
+    def transfers(self) -> None:
+        """A burst, in which a commit of the log has several transactions."""
+        for _ in range(200):
+            self._bank.transfer()
+
+    def kill_source(self) -> None:
+        kill_connectors([node.pid for node in self._nodes], "hstream-source", "read")
+
+    def kill_sinks(self) -> None:
+        kill_connectors([node.pid for node in self._nodes], "hstream-destination", "write")
+
+    def kill_node(self) -> None:
+        node = self._random.choice(self._nodes)
+        node.kill()
+        node.start()
+
+    def crash_source(self) -> None:
+        with self._bank.disconnected():
+            self._bank.database.crash()
+            self._bank.database.start()
+
+    def fail_over_source(self) -> None:
+        """The new server lacks transactions that the copies have."""
+        with self._bank.disconnected():
+            self._bank.database.copy()
+        self._bank.transfer()
+        self._await_copies()
+        with self._bank.disconnected():
+            self._bank.database.fail_over()
+
+    def fail_over_destination(self) -> None:
+        self._destination.copy()
+        # No later change repairs this row.
+        self._bank.resize_document(self._random.randint(1, 999))
+        self._await_copies()
+        self._destination.fail_over()
+
+    def add_table(self) -> None:
+        self._bank.add_table()
+
+    def large_row(self) -> None:
+        self._bank.resize_document(1_200_000)
+        self._await_copies(["table documents", "mirror"], "documents")
+        for connector in ("bank", "mirror"):
+            self._await_status(connector, "documents", "stale")
+        self._bank.resize_document(self._random.randint(1, 999))
+
+    def reset(self, table: str | None = None) -> None:
+        stream = table or self._random.choice(["owners", *ACCOUNTS])
+        self._nodes[0].request("/v1/connectors/bank/reset", {"stream": stream})
+
+    def retention(self) -> None:
+        """A new table over a stream that has lost its snapshot is incomplete until the next one."""
+        before, name = int(time.time() * 1000), f"late_{len(self._copies.late_tables)}"
+        self._await_copies()
+        self._nodes[0].request("/v1/streams/bank_owners/trim", {"before": str(before), "force": True})
+        self._nodes[0].execute(f"CREATE TABLE {name} FROM bank_owners")
+        self._copies.late_tables = {**self._copies.late_tables, name: "owners"}
+        self._await_copies([f"table {name}"], "owners")
+        self.reset("owners")
+
+
+def check(kind: str, topology: str, events: Sequence[str] = (), seed: int = SEED) -> None:
+    with ExitStack() as stack:
+        source = stack.enter_context(mysql.started() if kind == "mysql" else database.started("fsync=off"))
+        destination = stack.enter_context(database.started("fsync=off"))
+        is_cluster = topology == "cluster"
+        nodes = stack.enter_context(started_cluster()) if is_cluster else [stack.enter_context(server.started())]
+        history = History(Bank(source, seed), nodes, destination, seed)
+        history.run(events or random.Random(seed).sample(EVENTS, len(EVENTS)))
+        print(f"{kind} on a {topology}, seed {seed}, reads: {dict(history.counts)}")
+
+
+if __name__ == "__main__":
+    check(sys.argv[1], sys.argv[2], sys.argv[3:])
