@@ -30,6 +30,8 @@ hserver:
   #  memory-limit: 512MiB
   # Pause the existing queries and views instead of starting them.
   pause-queries: false
+  # Resume a query that was aborted for lack of memory once a node has room for it.
+  auto-resume-queries: false
   # Pause the existing connectors instead of starting them.
   pause-connectors: false
   # Count delayed records towards a subscription's max_unacked_records.

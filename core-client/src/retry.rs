@@ -92,7 +92,7 @@ pub(crate) struct Operation {
     pub effect: Effect,
     /// Overrides the request timeout if that is shorter.
     pub min_timeout: Duration,
-    /// Whether the default timeouts give way while the node responds to probes.
+    /// Whether the statement timeout applies.
     pub grows_with_data: bool,
 }
 

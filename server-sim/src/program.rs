@@ -77,6 +77,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
             log_format,
             memory_limit,
             pauses_queries,
+            resumes_queries,
             pauses_connectors,
             counts_delayed_records,
             reloads_on_hangup,
@@ -97,6 +98,9 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     }
     if pauses_queries {
         query::pause_at_start();
+    }
+    if resumes_queries {
+        query::resume_after_shortages();
     }
     if pauses_connectors {
         hstream_connectors::internal::pause_all_at_start();

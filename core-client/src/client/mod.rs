@@ -294,12 +294,19 @@ impl ClientBuilder {
 
     /// Sets the timeout of one attempt of a call. Default: 5 s; minimum: 1 ms.
     ///
-    /// Unless it is set, a SQL statement whose work grows with the data can take an hour while its node responds.
-    ///
     /// # Errors
     /// `InvalidArgument` if the value is out of range.
     pub fn request_timeout(self, timeout: Duration) -> Result<Self> {
         self.set("request_timeout_ms", millis(timeout))
+    }
+
+    /// Sets how long a SQL statement other than a read or a plain `INSERT` can take while its node responds. By default, and with
+    /// zero, the request and total timeouts apply.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the value is out of range.
+    pub fn statement_timeout(self, timeout: Duration) -> Result<Self> {
+        self.set("statement_timeout_ms", millis(timeout))
     }
 
     /// Sets the timeout of a whole call, including retries and back-off. Default: 30 s; minimum: 1 ms. With the

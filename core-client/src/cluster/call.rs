@@ -489,9 +489,14 @@ impl Cluster {
             Error::new(ErrorKind::Unavailable, operation.name)
                 .with_message(format!("{what} within {limit:?}{}", cause.unwrap_or_default()))
         };
+        let advice = if operation.grows_with_data && self.end().is_none() {
+            "; for a long statement, set statement_timeout_ms, or --timeout in hstream sql"
+        } else {
+            ""
+        };
         let error = match stage {
             Stage::Sent | Stage::Silent => Error::new(ErrorKind::Timeout, operation.name)
-                .with_message(format!("no answer within {limit:?}"))
+                .with_message(format!("no answer within {limit:?}{advice}"))
                 .with_may_have_been_applied(true)
                 .with_retryable(true),
             Stage::Connecting => unavailable("no connection"),

@@ -20,9 +20,6 @@ use crate::{
 };
 use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const STATEMENT_TIMEOUT: Duration = Duration::from_hours(1);
-
 /// Unvalidated client options. `finish` checks their combination.
 #[derive(Clone)]
 pub(crate) struct RawSettings {
@@ -36,8 +33,8 @@ pub(crate) struct RawSettings {
     pub(crate) metadata: Vec<(String, String)>,
     user_agent_lang: String,
     pub(crate) host_mapping: Vec<(String, String)>,
-    /// `None` unless the user has set it.
-    request_timeout: Option<Duration>,
+    request_timeout: Duration,
+    statement_timeout: Duration,
     /// `None` unless the user has set it.
     total_timeout: Option<Duration>,
     connect_timeout: Duration,
@@ -66,7 +63,8 @@ impl Default for RawSettings {
             metadata: Vec::new(),
             user_agent_lang: "rust".into(),
             host_mapping: Vec::new(),
-            request_timeout: None,
+            request_timeout: Duration::from_secs(5),
+            statement_timeout: Duration::ZERO,
             total_timeout: None,
             connect_timeout: Duration::from_secs(5),
             max_outage: Duration::from_secs(60),
@@ -105,7 +103,8 @@ impl RawSettings {
             "metadata" => self.metadata = setting.text_map()?,
             "user_agent_lang" => self.user_agent_lang = setting.text()?,
             "host_mapping" => self.host_mapping = setting.text_map()?,
-            "request_timeout_ms" => self.request_timeout = Some(setting.millis()?),
+            "request_timeout_ms" => self.request_timeout = setting.millis()?,
+            "statement_timeout_ms" => self.statement_timeout = setting.millis()?,
             "total_timeout_ms" => self.total_timeout = Some(setting.millis()?),
             "connect_timeout_ms" => self.connect_timeout = setting.millis()?,
             "max_outage_ms" => self.max_outage = setting.millis()?,
@@ -142,9 +141,8 @@ impl RawSettings {
         Ok(Settings {
             bootstrap,
             host_mapping: HostMapping::new(&self.host_mapping)?,
-            request_timeout: self.request_timeout.unwrap_or(REQUEST_TIMEOUT),
-            statement_timeout: (self.request_timeout.is_none() && !self.silence_timeout.is_zero())
-                .then(|| self.total_timeout.unwrap_or(STATEMENT_TIMEOUT)),
+            request_timeout: self.request_timeout,
+            statement_timeout: Some(self.statement_timeout).filter(|timeout| !timeout.is_zero()),
             total_timeout: TotalTimeout(self.total_timeout),
             connect_timeout: self.connect_timeout,
             max_outage: Some(self.max_outage).filter(|max| !max.is_zero()),
@@ -203,11 +201,12 @@ impl fmt::Debug for RawSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RawSettings")
             .field("urls", &self.urls.len())
-            .field("request_timeout", &self.request_timeout.unwrap_or(REQUEST_TIMEOUT))
+            .field("request_timeout", &self.request_timeout)
             .field("total_timeout", &TotalTimeout(self.total_timeout).of(Duration::ZERO))
             .field("connect_timeout", &self.connect_timeout)
             .field("max_outage", &self.max_outage)
             .field("retry", &self.retry)
+            .field("statement_timeout", &self.statement_timeout)
             .field("silence_timeout", &self.silence_timeout)
             .field("node_check_interval", &self.node_check_interval)
             .field("discovery_interval", &self.discovery_interval)
@@ -239,8 +238,7 @@ pub(crate) struct Settings {
     pub host_mapping: HostMapping,
     /// Timeout of one attempt of a unary call.
     pub request_timeout: Duration,
-    /// Replaces it for a statement whose work grows with the data. `None` if the user has set a request timeout, or has
-    /// turned off the probes that detect a lost node.
+    /// Replaces it for a statement whose work grows with the data.
     pub statement_timeout: Option<Duration>,
     /// Timeout of a unary call, including retries and back-off.
     pub total_timeout: TotalTimeout,

@@ -19,6 +19,8 @@ use prost::Message as _;
 use prost_types::Struct;
 use std::time::Duration;
 
+/// Covers the server's limits for the wait and the evaluation of a change with an outcome.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(120);
 const OPERATION: &str = "execute query";
 const EXECUTE_QUERY: &str = "/hstream.server.HStreamApi/ExecuteQuery";
 
@@ -69,7 +71,8 @@ impl Client {
     /// As [`execute_query`](Self::execute_query).
     #[doc(hidden)]
     pub async fn execute_statement(&self, sql: &str, options: StatementOptions) -> Result<Executed> {
-        let client = self.clone().within(options.timeout);
+        let has_outcome = (options.wait || options.strict) && RowChange::of(sql).is_some();
+        let client = self.clone().within(options.timeout.or(has_outcome.then_some(OUTCOME_TIMEOUT)));
         let response = client.send_statement(sql, &Parameters::default(), options).await?;
         if response.columns.is_empty() {
             return rows(response).map(Executed::Reply);

@@ -174,10 +174,13 @@ async fn reads_outlast_the_request_timeout_and_writes_do_not() {
 }
 
 #[simulated_test]
-async fn by_default_only_a_plain_insert_times_out_on_a_node_that_responds() {
+async fn the_statement_timeout_extends_every_write_but_a_plain_insert() {
     let published = Published::start(1).await;
-    let client = published.client().await;
     published.state().delays.insert("ExecuteQuery".into(), Duration::from_secs(40));
+    let error = published.client().await.execute_query(SQL).await.unwrap_err().to_string();
+    assert!(error.contains("within 5s") && error.contains("statement_timeout_ms"), "{error}");
+    let client = published.builder().statement_timeout(Duration::from_secs(60)).unwrap();
+    let client = client.connect().await.unwrap();
     let kind = async |sql| client.execute_query(sql).await.unwrap_err().kind();
     // The refusal of an upstream server is `Internal`.
     assert_eq!(tokio::join!(kind(SQL), kind("TRUNCATE t")), (ErrorKind::Internal, ErrorKind::Internal));

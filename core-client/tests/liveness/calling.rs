@@ -66,8 +66,8 @@ async fn appends_avoid_a_node_reported_as_unavailable() {
 #[simulated_test]
 async fn a_long_statement_ends_after_the_request_timeout_on_a_silent_node() {
     let world = World::start().await;
-    let client =
-        client_builder().url(format!("hstream://{}", world.members[0].address())).connect().await.unwrap();
+    let builder = client_builder().set("statement_timeout_ms", 3_600_000).unwrap();
+    let client = builder.url(format!("hstream://{}", world.members[0].address())).connect().await.unwrap();
     world.silence();
     let started = tokio::time::Instant::now();
     let error = client.execute_query("TRUNCATE t").await.unwrap_err();

@@ -81,6 +81,7 @@ section! {
         max_connections: u32,
         memory_limit: MemorySize,
         pause_queries: bool,
+        auto_resume_queries: bool,
         pause_connectors: bool,
         count_delayed_records: bool,
         sql_dialect: u32,

@@ -136,6 +136,9 @@ pub struct Arguments {
     /// Pause the existing queries and views instead of starting them; RESUME QUERY continues each
     #[arg(long, env = "HSTREAM_PAUSE_QUERIES", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) pause_queries: Option<bool>,
+    /// Resume a query that was aborted for lack of memory once a node has room for it
+    #[arg(long, env = "HSTREAM_AUTO_RESUME_QUERIES", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    pub(super) auto_resume_queries: Option<bool>,
     /// Pause the existing connectors instead of starting them; RESUME CONNECTOR continues each
     #[arg(long, env = "HSTREAM_PAUSE_CONNECTORS", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) pause_connectors: Option<bool>,

@@ -61,6 +61,7 @@ pub(crate) struct ProcessSettings {
     /// In bytes.
     pub memory_limit: Option<usize>,
     pub pauses_queries: bool,
+    pub resumes_queries: bool,
     pub pauses_connectors: bool,
     pub counts_delayed_records: bool,
     pub reloads_on_hangup: bool,
@@ -128,6 +129,10 @@ impl Arguments {
             log_format,
             memory_limit: self.memory_limit.or(file.hserver.memory_limit).map(|size| size.0),
             pauses_queries: self.pause_queries.or(file.hserver.pause_queries).unwrap_or_default(),
+            resumes_queries: self
+                .auto_resume_queries
+                .or(file.hserver.auto_resume_queries)
+                .unwrap_or_default(),
             pauses_connectors: self.pause_connectors.or(file.hserver.pause_connectors).unwrap_or_default(),
             reloads_on_hangup: self.reload_on_sighup.or(file.hserver.reload_on_sighup).unwrap_or_default(),
             webhooks_without_client_cert: self

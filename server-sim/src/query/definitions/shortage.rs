@@ -44,12 +44,14 @@ impl Full {
     }
 }
 
-/// A query that has stopped for lack of memory, and resumes by itself.
+/// A query that has stopped for lack of memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Shortage {
     /// The memory that a node must have left for it.
     pub needed_bytes: u64,
+    /// Whether it resumes by itself.
+    pub resumes: bool,
     /// The time of the stop, in milliseconds since the Unix epoch.
     at_ms: u64,
     /// The memory limit of the node on which it stopped.
@@ -67,6 +69,7 @@ impl Shortage {
         let insufficient = room.clamp(cost, bound);
         Shortage {
             needed_bytes: insufficient + insufficient / 16 + SPARE_BYTES,
+            resumes: false,
             at_ms: now_ms,
             limit_bytes: memory::limit().bytes,
         }
@@ -75,6 +78,14 @@ impl Shortage {
     /// Whether this node has a higher limit than the query failed with. It then gets an attempt, because its estimate can be too high.
     pub(in crate::query) fn had_lower_limit(self) -> bool {
         self.limit_bytes < memory::limit().bytes
+    }
+
+    pub(in crate::query) fn outlook(self) -> &'static str {
+        if self.resumes {
+            "the query resumes when a node has room"
+        } else {
+            "then run RESUME QUERY, which a server with --auto-resume-queries does by itself"
+        }
     }
 
     pub(in crate::query) fn is_due(self, now_ms: u64) -> bool {

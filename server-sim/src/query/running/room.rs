@@ -20,7 +20,7 @@ const MIN_STAY: Duration = Duration::from_secs(30);
 impl Queries {
     /// Returns the shortage of a query that waits for memory.
     pub(in crate::query) fn shortage_of(&self, query: &Definition) -> Option<Shortage> {
-        self.report_of(&query.id).current_shortage(query.intent)
+        self.report_of(&query.id).current_shortage(query.intent).filter(|shortage| shortage.resumes)
     }
 
     /// Returns the size of each state that this node is restoring, and whether it is a table.
@@ -111,7 +111,7 @@ impl Queries {
     pub(super) fn is_starved(&self, id: &str) -> bool {
         let Some(query) = self.manager.definition(id) else { return false };
         let report = self.report_of(id);
-        if let Some(shortage) = report.current_shortage(query.intent) {
+        if let Some(shortage) = self.shortage_of(&query) {
             return shortage.needed_bytes
                 > self.room_to_resume(MemoryUsage::now(), &query, report.held_bytes);
         }

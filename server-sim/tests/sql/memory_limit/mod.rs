@@ -60,10 +60,13 @@ impl Server {
             Some(url) => command.arg("--store").arg(url),
             None => command.arg("--data-dir").arg(folder.path()),
         };
+        command.env("HSTREAM_AUTO_RESUME_QUERIES", "true");
         let http = Port::keep();
         command.args(["--port", "0", "--http-port", &http.number().to_string()]).args(flags);
         let process = ServerProcess::start_command(command).unwrap_or_else(|error| panic!("{error:#}"));
-        let client = Client::connect(&process.url()).await.unwrap();
+        let client =
+            Client::builder().url(process.url()).statement_timeout(hstream_testkit::HANG_TIMEOUT).unwrap();
+        let client = client.connect().await.unwrap();
         Server { process, client, http }
     }
 
@@ -228,8 +231,10 @@ async fn a_view_that_does_not_fit_can_be_resumed_with_more_memory_and_dropped_wi
     server.wait_for_groups(groups).await;
     server.process.kill().unwrap();
 
-    let server = Server::start(&folder, Cap::Data(256), &[]).await;
+    let server = Server::start(&folder, Cap::Data(256), &["--auto-resume-queries=false"]).await;
     server.wait_for_state("v", TaskState::Aborted).await;
+    let queries = server.http("GET /v1/queries HTTP/1.0\r\n\r\n").await;
+    assert!(queries.contains("then run RESUME QUERY"), "{queries}");
     let error = server.select("SELECT COUNT(*) AS n FROM v").await.unwrap_err().to_string();
     assert!(error.contains(SHORTAGE) && error.contains("256 MiB (from RLIMIT_DATA)"), "{error}");
     server.assert_serves().await;
