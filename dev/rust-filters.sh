@@ -21,13 +21,13 @@ extended_tests=$(any_of \
 system_tests="($(any_of \
     'test(/(^|::)(system|privileged)::/)' \
     'binary(/^(cluster|cluster_end|gossip|jetstream|published|shared_store)$/)' \
-    'binary(=connectors) & test(/^connectors::(capture|cluster|file_sinks|included_cluster|memory|migrations|moving|silent_node|table_sinks)::/)' \
+    'binary(=connectors) & test(/^connectors::(capture|cluster|file_sinks|included_cluster|memory|migrations|mirrors|moving|silent_node|table_sinks)::/)' \
     'binary(=meta_store) - test(/^contract::embedded::/)' \
     'binary(=node) & test(/^http::console_peers::/)' \
     'binary(=sql) & test(/^memory_limit::/)' \
     'package(hstream-cluster) & test(/^gossip::tests::(dissemination|handshake|hostile|isolation_probe|joining)::/)' \
     'package(hstream-connectors) & test(/^process::(tests::portable|portable::tests)::/)' \
-    'package(hstream-destination) & kind(test) & test(/^(databases::(pooler|user_tables)|object_files::(formats|type_changes))::/)' \
+    'package(hstream-destination) & kind(test) & test(/^(databases::(mirrors|pooler|snapshots|user_tables)|object_files::(formats|type_changes))::/)' \
     'package(hstream-jetstream) & test(/^(tests|log::tests|backup::tests::(embedded|restoring))::/)' \
     'package(hstream-source) & kind(test) & test(/^postgres::/)' \
     'package(hstream-testkit) & test(/^nats::tests::/)') - $extended_tests)"

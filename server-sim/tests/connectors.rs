@@ -25,6 +25,7 @@ mod connectors {
     mod lifecycle;
     mod memory;
     mod migrations;
+    mod mirrors;
     mod moving;
     mod notes;
     mod published;

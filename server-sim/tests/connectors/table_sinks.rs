@@ -139,3 +139,18 @@ async fn the_first_row_of_an_empty_view_decides_the_type_of_its_key() {
     node.sql("INSERT INTO sales (shop) VALUES (7);").await;
     until_rows(&postgres, "totals", "shop, n", "7 2").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn settings_protect_existing_and_deleted_rows() {
+    let (postgres, node) = (Postgres::start().expect("a PostgreSQL server"), IoNode::start().await);
+    node.sql("CREATE TABLE items (id BIGINT PRIMARY KEY);").await;
+    node.sql("INSERT INTO items VALUES (1);").await;
+    postgres.query("CREATE TABLE items (id bigint PRIMARY KEY); INSERT INTO items VALUES (0)");
+    sink(&node, &postgres, json!({"view": "items", "replace_rows": false})).await;
+    assert!(node.reaches("out", "FAILED").await.docker_status.contains("has rows"));
+    node.alter("out", &json!({"keep_deleted_rows": true})).await.unwrap();
+    until_rows(&postgres, "items", "id", "0; 1").await;
+    node.sql("DELETE FROM items WHERE id = 1;").await;
+    node.sql("INSERT INTO items VALUES (2);").await;
+    until_rows(&postgres, "items", "id", "0; 1; 2").await;
+}

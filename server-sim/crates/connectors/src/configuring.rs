@@ -102,6 +102,7 @@ impl Connectors {
                     self.context.abandon_feed(&claim, &definition).await;
                     return Err(error.into());
                 }
+                self.keep_config_warnings(&claim, &definition, files.log.warnings()).await;
                 let marked = self.mark(&definition, &claim).await;
                 if marked.is_err()
                     && let Err(error) = self.remove(connector, &definition, &claim).await
@@ -167,7 +168,22 @@ impl Connectors {
         if webhook::is(program) {
             return (webhook::check(&self.context, definition), Members::new());
         }
+        if definition.kind == ConnectorKind::Source
+            && let Err(why) = crate::source::check_pattern(definition)
+        {
+            return (Err(refused(why)), Members::new());
+        }
         log.set_secrets(definition.secret_texts());
+        if !definition.has_tables()
+            && definition.settings().is_ok_and(|all| all.keep_position || all.source.is_some())
+        {
+            let text = "\"source\" and \"keep_position\" need the included postgresql or sqlite sink, or a program that \
+                declares \"tables\"";
+            return (Err(refused(text.to_owned())), Members::new());
+        }
+        if let Some(warning) = definition.eviction_warning() {
+            log.warn("keep_deleted_rows", &warning);
+        }
         let catalog = match definition.kind == ConnectorKind::Sink && definition.extension.check_catalog {
             true => match sink::check_catalog(&self.context, definition).await {
                 Ok(catalog) => Some(catalog.into_bytes()),
@@ -275,6 +291,7 @@ impl Connectors {
         let scratch_dir = self.context.scratch_dir().await.map_err(|error| failed(error.why))?;
         let (mut checked, mut new) =
             self.check(&program, &wanted, &scratch_dir.folder, &scratch_dir.log).await;
+        let warnings = scratch_dir.log.warnings();
         scratch_dir.clear().await;
         if checked.is_ok() {
             checked = self.check_same_log(&program, &before, &wanted).await;
@@ -315,6 +332,7 @@ impl Connectors {
                 Ok(())
             })
             .await?;
+        self.keep_config_warnings(&claim, &definition, warnings).await;
         self.mark(&definition, &claim).await?;
         connector.wind_down(PAUSE_TIMEOUT).await;
         if definition.intent.wanted == DesiredState::Running {

@@ -16,7 +16,7 @@ use hstream_store::{LogStore, MetaMirror, MetaStore, StoreError};
 use hstream_streams::auth::Tokens;
 use hstream_streams::stream::Streams;
 use hstream_streams::stream::holds::Reader;
-use hstream_task::{CheckpointStore, Status};
+use hstream_task::{CheckpointStore, Health, Status};
 use parking_lot::Mutex;
 use std::io;
 use std::ops::Deref;
@@ -124,7 +124,7 @@ impl ConnectorContext {
     pub fn reader(&self, sink: &Definition) -> Reader {
         let settings = sink.settings().unwrap_or_default();
         let streams: Vec<_> =
-            settings.streams.iter().filter_map(|name| Some(self.streams.by_name(name)?.id)).collect();
+            self.input_streams(sink).iter().filter_map(|name| Some(self.streams.by_name(name)?.id)).collect();
         Reader {
             id: sink.reader_id(),
             held: if settings.hold_records { streams.clone() } else { Vec::new() },
@@ -136,8 +136,14 @@ impl ConnectorContext {
     }
 
     /// Writes a status under `claim`.
-    pub async fn write_status(&self, claim: &Claim, name: &str, status: &Status) -> Result<(), StoreError> {
-        let values = vec![(status_key(name), status.encode()?)];
+    pub async fn write_status(
+        &self,
+        claim: &Claim,
+        name: &str,
+        status: &Status,
+        health: &Health,
+    ) -> Result<(), StoreError> {
+        let values = vec![(status_key(name), status.encode_with(health)?)];
         self.ownership.write(claim, &*self.meta, values).await
     }
 

@@ -2,6 +2,7 @@
 
 use super::airbyte::{Description, Extension};
 use super::registry::{self, ConnectorKind};
+use super::releases;
 use super::secrets::{SecretPaths, Secrets};
 use super::settings::{Config, Members, Settings};
 use super::view_feed::feed_name;
@@ -12,6 +13,7 @@ use hstream_streams::stream::holds::{ReaderId, ReaderKind};
 use hstream_task::{Intent, TaskDefinition, decode_definition, new_task, producer};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::borrow::Cow;
 use std::fmt;
 
 /// Prefix of all definitions.
@@ -29,6 +31,20 @@ pub(super) enum PauseReason {
     Copy,
     /// `--pause-connectors`.
     Flag,
+}
+
+/// The source of a mirror, as of the mirror's creation or last reset. The mirror's rights apply to these streams.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MirroredSource {
+    pub prefix: String,
+    /// The source's only stream, in place of the prefix.
+    pub stream: Option<String>,
+}
+
+impl MirroredSource {
+    pub fn writes(&self, stream: &str) -> bool {
+        self.stream.as_ref().map_or_else(|| stream.starts_with(&self.prefix), |only| only == stream)
+    }
 }
 
 /// A connector as it is stored. Only its owner writes it, except that a starting node may pause it.
@@ -66,6 +82,9 @@ pub struct Definition {
     /// Sinks of a table or a view: its declared columns when the connector was created.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) view_columns: Vec<SchemaColumn>,
+    /// Sinks with the setting `source`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) mirrored: Option<MirroredSource>,
     /// The token whose rights the connector runs with. `None` if that token had all rights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) maker: Option<String>,
@@ -117,6 +136,7 @@ impl Definition {
             extension: Extension::default(),
             view_key: None,
             view_columns: Vec::new(),
+            mirrored: None,
             maker: None,
             paused_by: None,
             others: Members::new(),
@@ -143,13 +163,23 @@ impl Definition {
         format!("{DEFINITIONS}{name}")
     }
 
+    /// Returns the name under which a node must publish the program in order to run this connector.
+    pub(super) fn stored_target(&self) -> Cow<'_, str> {
+        match releases::has_new_setting(&self.config, self.is_included()) {
+            true => releases::marked(&self.target).into(),
+            false => self.target.as_str().into(),
+        }
+    }
+
     pub(super) fn encode(&self) -> Result<Bytes, StoreError> {
-        let text = serde_json::to_vec(self);
+        let text =
+            serde_json::to_vec(&Definition { target: self.stored_target().into_owned(), ..self.clone() });
         text.map(Bytes::from).map_err(|error| StoreError::Io(format!("connector {}: {error}", self.name)))
     }
 
     pub(super) fn decode(key: &str, value: &[u8]) -> Result<Definition, StoreError> {
-        decode_definition(key, value, FORMAT, "connector")
+        let stored: Definition = decode_definition(key, value, FORMAT, "connector")?;
+        Ok(Definition { target: releases::unmarked(&stored.target).to_owned(), ..stored })
     }
 
     /// Returns the server's settings for this connector.
@@ -195,6 +225,21 @@ impl Definition {
         self.config.ours.get("view")?.as_str()
     }
 
+    /// Returns the source that this sink mirrors.
+    pub(super) fn source(&self) -> Option<&str> {
+        self.config.ours.get("source")?.as_str()
+    }
+
+    /// Whether the destination has the extension `tables`. Release 0.7 did not store that for the included database sinks.
+    pub(super) fn has_tables(&self) -> bool {
+        self.extension.tables || (self.is_included() && ["postgresql", "sqlite"].contains(&self.type_name()))
+    }
+
+    /// Whether a reset of the sink of a view can begin with a truncate record.
+    pub(super) fn takes_truncation(&self) -> bool {
+        self.extension.changes || self.is_included()
+    }
+
     /// Copies the secret paths, sync modes and extensions from the program's specification.
     pub(super) fn describe(&mut self, Description { spec, extension }: &Description) {
         self.secrets = SecretPaths::of(&spec.schema);
@@ -231,6 +276,16 @@ mod tests {
         definition.config = Config::read(ConnectorKind::Source, config).unwrap();
         definition.secrets = SecretPaths::of(&json!({"properties": {"password": {"airbyte_secret": true}}}));
         definition
+    }
+
+    #[test]
+    fn a_new_setting_changes_only_the_stored_name_of_the_program() {
+        let mut sink = Definition::new("out".to_owned(), ConnectorKind::Sink, "lake".to_owned(), 1);
+        let stored = |sink: &Definition| serde_json::from_slice::<Value>(&sink.encode().unwrap()).unwrap();
+        assert_eq!(stored(&sink)["target"], "lake");
+        sink.config.ours.insert("keep_position".to_owned(), true.into());
+        assert_eq!(stored(&sink)["target"], "lake of release 0.8");
+        assert_eq!(Definition::decode("key", &sink.encode().unwrap()).unwrap(), sink);
     }
 
     #[test]

@@ -33,8 +33,14 @@ impl Config {
         if !is_included {
             return Ok(config);
         }
-        // The programs have no settings of these names, so they are the server's inside `config` too.
-        for key in settings::keys(kind).iter().filter(|key| **key != "config") {
+        // These settings are the server's inside `config` too, except for the name of a database schema.
+        let schema = config.own.get("schema").and_then(Value::as_str);
+        let names_schema =
+            schema.is_some_and(|text| text != "single_column" && !text.trim().starts_with('{'));
+        for key in settings::keys(kind)
+            .iter()
+            .filter(|key| **key != "config" && !(names_schema && **key == "schema"))
+        {
             if let Some(value) = config.own.remove(*key)
                 && config.ours.insert((*key).to_owned(), typed(key, value)).is_some()
             {
@@ -52,7 +58,8 @@ fn typed(key: &str, value: Value) -> Value {
     let is_structure = text.starts_with(['[', '{']);
     let converted = match key {
         "shards" | "replication" => text.parse::<u64>().ok().map(Value::from),
-        "cleanup" | HOLD_RECORDS => text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from),
+        "cleanup" | HOLD_RECORDS | "keep_position" | "replace_rows" | "keep_deleted_rows"
+        | "export_attributes" => text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from),
         "streams" | "primary_key" if !is_structure => {
             Some(text.split(',').map(str::trim).filter(|name| !name.is_empty()).collect())
         }
@@ -84,6 +91,8 @@ mod tests {
         let sink = json!({"view": "v", "primary_key": "a, b", "state_every": "{\"records\": 5}", "rotate_after": "1h"});
         let ours = json!({"view": "v", "primary_key": ["a", "b"], "state_every": {"records": 5}, "rotate_after": "1h"});
         assert_eq!(split(Sink, true, &sink), (json!({}), ours));
+        let named = json!({"schema": "sales"});
+        assert_eq!(split(Sink, true, &named), (named, json!({})));
         for (given, key) in [("", json!([])), ("[\"a,b\"]", json!(["a,b"]))] {
             assert_eq!(split(Sink, true, &json!({"primary_key": given})).1, json!({"primary_key": key}));
         }

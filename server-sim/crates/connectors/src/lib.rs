@@ -17,6 +17,7 @@
 //! | `connector`, `run_loop` | the local state and the run loop of one connector |
 //! | `schedule`, `run_slots` | the delay between runs; concurrency limits |
 //! | `definition`, `status` | the stored definition; the status line |
+//! | `health`, `config_warnings` | the states of tables, with the problems upstream; the warnings of a check |
 //! | `rights`, `transfer` | access control, and the change of the owning token |
 //! | `catalog`, `context` | the in-memory mirror; shared state |
 //! | `specs`, `scratch_dir` | cached specifications; directories for short commands |
@@ -30,6 +31,8 @@
 //! | `run` | the inputs and the outcome of a run |
 //! | `source` | runs a source |
 //! | `sink` | runs a sink |
+//! | `mirrored` | finds the source and the streams of a sink with `source` |
+//! | `releases` | keeps connectors with new settings off the nodes of release 0.7 |
 //! | `sink_readers` | the holds of sinks, and the records that they lose |
 //! | `webhook` | the source that stores HTTP requests |
 //! | `source_schemas` | finds the schema that a source declares for a stream |
@@ -50,6 +53,7 @@
 pub mod airbyte;
 mod catalog;
 mod cleanup;
+mod config_warnings;
 mod configuring;
 mod connector;
 mod context;
@@ -60,15 +64,18 @@ pub mod error_stream;
 mod extension_commands;
 mod fencing;
 mod flat_form;
+mod health;
 mod included;
 mod inspection;
 mod manager;
+mod mirrored;
 mod paused_start;
 mod placement;
 #[doc(hidden)]
 pub mod process;
 mod programs;
 pub mod registry;
+mod releases;
 mod rerunning;
 mod restored;
 mod retention;
@@ -119,6 +126,7 @@ pub use status::ConnectorStatus;
 #[doc(hidden)]
 pub mod internal {
     pub use super::paused_start::{pause_all_at_start, pause_before_start};
+    pub use super::status::problems;
 }
 
 #[doc(hidden)]

@@ -9,12 +9,14 @@ use super::fencing::Fencing;
 use super::placement;
 use super::registry::ConnectorKind;
 use super::restored;
+use super::status::{health_notes, lag_note};
 use super::view_feed::ViewFeeds;
 use super::{sink, source, webhook};
 use async_trait::async_trait;
 use hstream_cluster::NodeId;
 use hstream_cluster::ownership::placement::place;
 use hstream_cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
+use hstream_records::commit_log::SourceLog;
 use hstream_store::{MetaMirror, concurrently, now_ms};
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_streams::stats::Counter;
@@ -34,6 +36,8 @@ const MOVE_GRACE: Duration = Duration::from_secs(15);
 const DELETE_GRACE: Duration = Duration::from_secs(2);
 /// Longest wait of a creation for the target streams of a source with the extension.
 const STREAMS_TIMEOUT: Duration = Duration::from_secs(20);
+/// Longest further wait for the commit log of a capture source, which may itself wait for its database.
+const COMMIT_LOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between checks for these streams.
 const STREAMS_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -156,7 +160,7 @@ impl Connectors {
     /// Returns the lag of a sink in each of its streams, or nothing for a source. Works on any node.
     pub async fn lags(&self, connector: &Definition) -> Vec<sink::SinkLag> {
         match connector.kind {
-            ConnectorKind::Sink => sink::lags(&self.context.start, connector).await,
+            ConnectorKind::Sink => sink::lags(&self.context, connector).await,
             ConnectorKind::Source => Vec::new(),
         }
     }
@@ -179,6 +183,12 @@ impl Connectors {
         Ok(streams)
     }
 
+    /// Returns the streams that a sink reads.
+    #[doc(hidden)]
+    pub fn input_streams(&self, sink: &Definition) -> Vec<String> {
+        self.context.input_streams(sink)
+    }
+
     /// Returns the sink that is this reader of a stream.
     #[doc(hidden)]
     pub fn of_reader(&self, reader: &ReaderId) -> Option<Arc<Definition>> {
@@ -194,7 +204,8 @@ impl Connectors {
         self.show(self.manager.find(name).await?).await
     }
 
-    async fn show(&self, definition: Arc<Definition>) -> Result<ConnectorInfo> {
+    /// Returns the status that users see, without the notes that need the store.
+    pub(super) fn current_status(&self, definition: &Definition) -> Status {
         let name = &definition.name;
         let known = self.manager.known(name);
         let mut status = self.status_of(known.as_deref(), name).under(definition.intent);
@@ -217,13 +228,24 @@ impl Connectors {
         {
             status = status.stranded(why);
         }
+        status
+    }
+
+    async fn show(&self, definition: Arc<Definition>) -> Result<ConnectorInfo> {
+        let (name, mut status) = (&definition.name, self.current_status(&definition));
+        let health = self.health_with_inputs(&definition, status.activity).await;
         let mut warnings = self.retention_notes(&definition, status.activity).await;
         if status.activity == Activity::Completed && definition.intent.wanted == DesiredState::Paused {
             warnings.push("it is paused".to_owned());
         }
         warnings.extend(definition.pause_note().map(str::to_owned));
         warnings.extend(self.context.reader_notes(&definition).await);
-        warnings.extend(self.context.feed_warning(&definition).await);
+        warnings.extend(health_notes(&health));
+        if health.retry.is_some() {
+            // The retry is the actual reason for the wait.
+            status.waits_for = None;
+            warnings.extend(lag_note(self.lags(&definition).await.iter().map(|one| one.lag).sum(), now_ms()));
+        }
         for warning in warnings.into_iter().chain(definition.unapplied_options()) {
             // The status line shows only the last note.
             let earlier = status.notes.pop().map(|note| note + "; ").unwrap_or_default();
@@ -267,6 +289,14 @@ impl Connectors {
             }
         };
         let _ = tokio::time::timeout(STREAMS_TIMEOUT, created).await;
+        let linked = async {
+            while is_starting() && SourceLog::find(&*self.context.meta, &definition.name).await == Ok(None) {
+                tokio::time::sleep(STREAMS_POLL_INTERVAL).await;
+            }
+        };
+        if definition.is_included() && matches!(definition.type_name(), "postgresql" | "mysql") {
+            let _ = tokio::time::timeout(COMMIT_LOG_TIMEOUT, linked).await;
+        }
     }
 
     /// Returns the live status of a connector, or else the stored one.
@@ -437,6 +467,7 @@ impl Connectors {
         self.context.remove_feed(definition).await?;
         let kept = self.context.saved(claim, definition);
         Fencing::close(records.clone(), kept, definition.producer()).await?;
+        source::remove_log(&**meta, &self.context.streams, definition.producer()).await?;
         checkpoint::forget(&**meta, &definition.saved()).await?;
         connector.clear(&definition.task).await;
         self.manager.delete_versions(versions).await
@@ -483,8 +514,8 @@ impl Keeper for Connectors {
     fn fitness(&self, name: &str, node: Candidate) -> Fitness {
         let catalog = self.context.catalog.read();
         let definition = catalog.definition(name);
-        let program = definition.map(|definition| (definition.kind, definition.target.as_str()));
-        catalog.node_programs().fitness(program, node)
+        let program = definition.map(|definition| (definition.kind, definition.stored_target()));
+        catalog.node_programs().fitness(program.as_ref().map(|(kind, target)| (*kind, &**target)), node)
     }
 
     fn is_idle(&self, name: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Starts a run on request, and resets a stream of a source or a sink.
 
 use super::airbyte::Changes;
-use super::connector::{Connector, failed, refused};
+use super::connector::{Connector, failed};
 use super::definition::Definition;
 use super::manager::Connectors;
 use super::registry::ConnectorKind;
@@ -90,7 +90,9 @@ impl Connectors {
         sink: &Definition,
         stream: &str,
     ) -> Result<()> {
-        let mut streams = sink.settings().map_err(refused)?.streams;
+        let (mut streams, tables) = (self.context.input_streams(sink), self.context.mirrored_tables(sink));
+        let of_table = tables.iter().find(|(table, _)| table == stream);
+        let stream = of_table.map_or(stream, |(_, stream)| stream);
         if !stream.is_empty() && sink.view() != Some(stream) {
             if !streams.iter().any(|known| known == stream) {
                 let known = sink.view().map_or_else(|| streams.join(", "), str::to_owned);
@@ -103,6 +105,7 @@ impl Connectors {
         let current = self.context.with_current_view(sink).await?;
         let changed = connector.change(&claim, |definition| {
             (definition.view_key, definition.view_columns) = (current.view_key, current.view_columns);
+            definition.mirrored = current.mirrored;
             // With a new revision, the connector runs again even if this node fails.
             definition.intent.want(definition.intent.wanted);
             Ok(())

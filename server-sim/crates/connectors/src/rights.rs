@@ -86,7 +86,11 @@ impl Definition {
                 )]
             }
             ConnectorKind::Sink => {
-                settings.streams.into_iter().map(|name| (Right::Read, StreamPattern::One(name))).collect()
+                let mirrored = self.mirrored.clone().map(|source| {
+                    source.stream.map_or(StreamPattern::Beginning(source.prefix), StreamPattern::One)
+                });
+                let streams = settings.streams.into_iter().map(StreamPattern::One);
+                streams.chain(mirrored).map(|names| (Right::Read, names)).collect()
             }
         };
         for (right, names) in moved.into_iter().chain(errors) {

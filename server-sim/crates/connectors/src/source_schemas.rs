@@ -8,13 +8,10 @@ use super::source::{declared_key, declared_properties};
 use super::view_feed::ViewFeeds;
 use hstream_records::internal::SchemaKind;
 use hstream_store::StoreError;
+use hstreamdb_proto::change::field::{KEY, UNCHANGED, VALUE};
 use serde_json::{Map, Value};
 use std::sync::Arc;
 
-// The fields of a wrapped record.
-pub(crate) const KEY: &str = "key";
-pub(crate) const VALUE: &str = "value";
-pub(crate) const UNCHANGED: &str = "unchanged";
 /// Describes wrapped records to the user of a destination that lacks `changes`.
 pub(crate) const UNAPPLIED_CHANGES: &str = "change records with \"key\" and \"value\", which this destination does not declare \
     that it applies; to mirror their table, use the included postgresql or sqlite sink, or CREATE TABLE … FROM the stream and \

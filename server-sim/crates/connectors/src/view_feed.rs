@@ -5,14 +5,27 @@ use bytes::Bytes;
 use hstream_records::internal::{Schema, SchemaColumn};
 use hstream_streams::auth::Principal;
 use hstream_streams::error::{Class, Result, ServerError};
+use hstream_task::TableState;
 use std::fmt::Debug;
 
 /// The column of a feed that says `insert`, `update` or `delete`.
-pub const CHANGE_COLUMN: &str = "_hstream_change";
+pub const CHANGE_COLUMN: &str = hstreamdb_proto::change::field::CHANGE;
 
 /// Internal. Appends the form of a stored record that has exactly the declared columns, or says why the record does not fit.
 #[doc(hidden)]
 pub type Conformer = Box<dyn Fn(&Bytes, &mut Vec<u8>) -> Result<(), String> + Send + Sync>;
+
+/// Internal. The problems behind the export of a view.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct ViewHealth {
+    /// Whether the feed gets no changes. [`ViewFeeds::warning`] has the reason.
+    pub is_stopped: bool,
+    /// The reasons why its tables may be wrong. They quote no rows.
+    pub problems: Vec<(TableState, String)>,
+    /// The capture sources of these tables.
+    pub sources: Vec<String>,
+}
 
 /// Creates and removes feeds. A feed is a query and its result stream, which have the same name.
 #[async_trait]
@@ -45,6 +58,12 @@ pub trait ViewFeeds: Debug + Send + Sync {
     #[doc(hidden)]
     async fn create_keyed(&self, caller: &Principal, feed: &str, view: &str, _key: &[String]) -> Result<()> {
         self.create(caller, feed, view).await
+    }
+
+    /// Internal. Returns the problems of a feed and of the tables behind it.
+    #[doc(hidden)]
+    async fn health(&self, _feed: &str, _view: &str) -> ViewHealth {
+        ViewHealth::default()
     }
 
     /// Internal. Whether a feed was created for another key, and so cannot keep one row for each value of this one.

@@ -17,20 +17,35 @@ pub(super) fn not_exported(error: ServerError) -> Failure {
 impl Definition {
     /// Whether this is the sink of a view, and a reset replaces the rows that it has exported.
     pub(super) fn replaces_rows(&self) -> bool {
-        self.extension.changes
+        self.takes_truncation()
             && self
                 .settings()
                 .is_ok_and(|settings| settings.view.is_some() && !settings.primary_key.is_empty())
     }
 
-    /// Rejects a change of the view, or one that leaves its rows without a key.
+    /// Rejects a change of the view or the source, or one that leaves its rows without a key.
     pub(super) fn check_same_view(&self, before: &Definition) -> Result<()> {
-        if self.view() != before.view() {
-            return Err(refused(
-                "\"view\" cannot change; delete the connector and create it again".to_owned(),
-            ));
+        for (name, is_same) in
+            [("view", self.view() == before.view()), ("source", self.source() == before.source())]
+        {
+            if !is_same {
+                return Err(refused(format!(
+                    "{name:?} cannot change; delete the connector and create it again"
+                )));
+            }
         }
         self.check_view_key()
+    }
+
+    /// Warns if the sink deletes the windows that its view evicts, and the user has not chosen that.
+    pub(super) fn eviction_warning(&self) -> Option<String> {
+        let has_windows = self.view_key.as_ref()?.iter().any(|column| column == "window_start");
+        let is_default = !self.has_setting("keep_deleted_rows") && self.has_tables() && self.replaces_rows();
+        let view = self.view().filter(|_| has_windows && is_default)?;
+        Some(format!(
+            "the windows that view {view} evicts after its KEEP time are deleted from the table too; set \
+             \"keep_deleted_rows\" to true to keep them, or to false to accept that"
+        ))
     }
 
     /// Returns the key of the sink's table, if that differs from the key of the view.
@@ -79,9 +94,9 @@ impl ConnectorContext {
         self.view_feeds.get().map(|feeds| &**feeds).ok_or_else(missing)
     }
 
-    /// Checks the view of a sink, if it has one, and enters the view's key and columns in the definition.
+    /// Checks the view or the source of a sink, if it has one, and describes it in the definition.
     pub async fn resolve_view(&self, caller: &Principal, definition: &mut Definition) -> Result<()> {
-        let Some(view) = definition.view() else { return Ok(()) };
+        let Some(view) = definition.view() else { return self.resolve_source(caller, definition).await };
         let (key, columns) = (self.feeds()?.key(caller, view).await?, self.feeds()?.columns(view).await?);
         (definition.view_key, definition.view_columns) = (key, columns);
         definition.check_view_key()

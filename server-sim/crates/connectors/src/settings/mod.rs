@@ -4,10 +4,13 @@
 //! `config` is the upstream form: the whole object is the program's configuration, and its `stream`
 //! field names the stream of a sink. `flat_form` finds further settings in that form for included connectors.
 
+mod sink;
+
 use super::registry::ConnectorKind;
 use super::units::{self, DURATION};
 use hstream_streams::error::Class;
 use hstream_streams::stream::check_name;
+use hstreamdb_proto::change::payload::Input;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -61,6 +64,47 @@ pub struct Settings {
     /// Sinks: whether the streams keep their records until the destination has confirmed them. Default: false.
     #[doc(hidden)]
     pub hold_records: bool,
+    /// Sinks: the capture source whose tables are mirrored, in place of streams.
+    #[doc(hidden)]
+    pub source: Option<String>,
+    /// Sinks: whether the destination stores the position with the rows. Default: only with `source`.
+    #[doc(hidden)]
+    pub keep_position: bool,
+    /// Sinks of a view: whether a new sink may delete the rows that its table has. Default: true.
+    #[doc(hidden)]
+    pub replace_rows: bool,
+    /// Sinks of a view: whether the rows that leave the view stay in the destination. Default: false.
+    #[doc(hidden)]
+    pub keep_deleted_rows: bool,
+    /// Sinks of streams: whether records get a field with their attributes. Default: false.
+    #[doc(hidden)]
+    pub export_attributes: bool,
+    /// Sinks of streams: whether the records are rows or changes.
+    #[doc(hidden)]
+    pub input: Input,
+    /// Capture sources and their sinks: the reaction to a bad row or table. The default depends on the connector.
+    #[doc(hidden)]
+    pub on_table_error: Option<OnTableError>,
+}
+
+/// The reaction to a row or table that cannot be copied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum OnTableError {
+    /// The connector fails.
+    Fail,
+    /// The table is reported, and the connector continues.
+    Continue,
+}
+
+impl OnTableError {
+    /// Returns the value of the setting.
+    pub fn name(self) -> &'static str {
+        match self {
+            OnTableError::Fail => "fail",
+            OnTableError::Continue => "continue",
+        }
+    }
 }
 
 /// The cursor field, whose value increases with every new or changed record of a stream.
@@ -129,12 +173,19 @@ impl Default for Settings {
             state_every: WorkLimit::default(),
             rotate_after: WorkLimit::default(),
             hold_records: false,
+            source: None,
+            keep_position: false,
+            replace_rows: true,
+            keep_deleted_rows: false,
+            export_attributes: false,
+            input: Input::Auto,
+            on_table_error: None,
         }
     }
 }
 
 /// The keys of sources and of sinks, in the order in which errors list them.
-const SOURCE_KEYS: [&str; 12] = [
+const SOURCE_KEYS: [&str; 13] = [
     "config",
     "streams",
     "prefix",
@@ -147,8 +198,9 @@ const SOURCE_KEYS: [&str; 12] = [
     "error_stream",
     "stream",
     "cleanup",
+    "on_table_error",
 ];
-const SINK_KEYS: [&str; 11] = [
+const SINK_KEYS: [&str; 18] = [
     "config",
     "stream",
     "from",
@@ -160,6 +212,13 @@ const SINK_KEYS: [&str; 11] = [
     "streams",
     "view",
     "hold_records",
+    "source",
+    "keep_position",
+    "on_table_error",
+    "replace_rows",
+    "keep_deleted_rows",
+    "export_attributes",
+    "input",
 ];
 
 /// Returns the keys of a configuration in the form with `config`.
@@ -313,10 +372,14 @@ impl Settings {
             ConnectorKind::Source => (stream, streams),
             ConnectorKind::Sink => (None, stream.map(|stream| vec![stream]).or(streams)),
         };
+        let flag =
+            |key, default| read.get(key, "true or false", Value::as_bool).map(|set| set.unwrap_or(default));
+        let source =
+            read.get("source", "the name of a source connector", |value| value.as_str().map(str::to_owned))?;
         let settings = Settings {
             streams: streams.unwrap_or_default(),
             stream,
-            cleanup: read.get("cleanup", "true or false", Value::as_bool)?.unwrap_or(default.cleanup),
+            cleanup: flag("cleanup", default.cleanup)?,
             view: read.get("view", "the name of a view", |value| value.as_str().map(str::to_owned))?,
             prefix: read
                 .get("prefix", "a text", |value| value.as_str().map(str::to_owned))?
@@ -355,7 +418,18 @@ impl Settings {
                 .unwrap_or_default(),
             state_every: read.get("state_every", WORK_LIMIT_SYNTAX, work_limit)?.unwrap_or_default(),
             rotate_after: read.get("rotate_after", WORK_LIMIT_SYNTAX, work_limit)?.unwrap_or_default(),
-            hold_records: read.get("hold_records", "true or false", Value::as_bool)?.unwrap_or_default(),
+            on_table_error: read.get("on_table_error", "\"fail\" or \"continue\"", |value| {
+                [OnTableError::Fail, OnTableError::Continue].into_iter().find(|known| value == known.name())
+            })?,
+            hold_records: flag("hold_records", default.hold_records)?,
+            keep_position: flag("keep_position", source.is_some())?,
+            replace_rows: flag("replace_rows", default.replace_rows)?,
+            keep_deleted_rows: flag("keep_deleted_rows", default.keep_deleted_rows)?,
+            export_attributes: flag("export_attributes", default.export_attributes)?,
+            input: read
+                .get("input", "\"auto\", \"rows\" or \"changes\"", |value| Input::parse(value.as_str()?))?
+                .unwrap_or_default(),
+            source,
         };
         settings.check(kind)?;
         Ok(settings)
@@ -374,27 +448,8 @@ impl Settings {
                 return Err("a source has either \"stream\" or \"prefix\"; remove one of them".to_owned());
             }
         }
-        if let Some(view) = &self.view {
-            is_stream("view", view)?;
-            if !self.streams.is_empty() {
-                return Err("a sink reads either \"view\" or \"stream\"; remove one of them".to_owned());
-            }
-            if self.from == Begin::Latest {
-                return Err("a sink of a view starts with all its rows; remove \"from\"".to_owned());
-            }
-        } else if kind == ConnectorKind::Sink {
-            if self.streams.is_empty() {
-                return Err(
-                    "\"stream\" is missing: name the stream that the sink reads, or set \"view\"; for a registered program, \
-                     \"view\" needs the wrapped form {\"view\": …, \"config\": {…}}, as in `hstream connector create`".to_owned()
-                );
-            }
-            let mut names: Vec<&String> = self.streams.iter().collect();
-            names.iter().try_for_each(|name| is_stream("streams", name))?;
-            names.sort();
-            if names.windows(2).any(|pair| pair.first() == pair.last()) {
-                return Err("\"streams\" names a stream twice".to_owned());
-            }
+        if kind == ConnectorKind::Sink {
+            self.check_sink()?;
         }
         if let Some(stream) = &self.error_stream {
             is_stream("error_stream", stream)?;

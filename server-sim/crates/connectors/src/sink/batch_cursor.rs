@@ -3,6 +3,7 @@
 use super::pending_states::ShardOffset;
 use bytes::Bytes;
 use hstream_records::decoder;
+use hstream_records::internal::is_continued;
 use hstream_store::{Lsn, ShardId, StoredBatch};
 
 /// A decoded batch and the index of its next record.
@@ -13,6 +14,8 @@ pub(super) struct BatchCursor {
     pub time_ms: u64,
     /// The highest append time of the shard up to this batch.
     pub latest_ms: u64,
+    /// Whether the commit of a view goes on in the next batch.
+    pub is_continued: bool,
     batch: decoder::Unpacked,
     next: u32,
 }
@@ -23,9 +26,9 @@ impl BatchCursor {
     /// # Errors
     /// The batch cannot be decoded. The failure is permanent.
     pub async fn open(shard: ShardId, batch: StoredBatch, skip: u32) -> Result<BatchCursor, String> {
-        let (lsn, time_ms) = (batch.lsn, batch.time_ms);
+        let (lsn, time_ms, is_continued) = (batch.lsn, batch.time_ms, is_continued(&batch));
         let batch = decoder::Unpacked::open_aside(batch).await?;
-        Ok(BatchCursor { shard, lsn, time_ms, latest_ms: time_ms, batch, next: skip })
+        Ok(BatchCursor { shard, lsn, time_ms, latest_ms: time_ms, is_continued, batch, next: skip })
     }
 
     /// Returns the next record and its index, without advancing. [`BatchCursor::pass`] advances.

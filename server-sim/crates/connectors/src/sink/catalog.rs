@@ -3,13 +3,18 @@
 use super::change_records::WrappedColumns;
 use super::columns::Columns;
 use super::declared::Declared;
-use super::schema::{ORDER, RECORD_ID, Schema};
+use super::mirror;
+use super::schema::Schema;
 use crate::airbyte::{ConfiguredCatalog, ConfiguredStream, StreamName};
 use crate::context::ConnectorContext;
 use crate::definition::Definition;
 use crate::run::Failure;
+use crate::settings::{OnTableError, Settings};
 use crate::source_schemas::SourceSchemas;
 use hstream_records::internal::SchemaKind;
+use hstreamdb_proto::change::field::{ORDER, RECORD_ID};
+use hstreamdb_proto::change::payload::Input;
+use serde_json::json;
 use std::sync::Arc;
 
 /// The sync mode of destinations that replace records by their primary key.
@@ -25,6 +30,21 @@ pub(super) fn configured(name: StreamName, schema: &Schema, run: u32) -> Result<
     Ok(ConfiguredStream::for_destination(name, &json, key, vec![cursor.to_owned()], run.into()))
 }
 
+/// Adds the field `hstream` to the text of a catalog, if a setting concerns the destination.
+pub(super) fn with_options(mut catalog: String, settings: &Settings) -> String {
+    let is_mirror = settings.source.is_some();
+    if is_mirror || settings.keep_position || settings.input != Input::Auto {
+        let options = json!({
+            "mirror": is_mirror,
+            "keep_position": settings.keep_position,
+            "continue": is_mirror && settings.on_table_error != Some(OnTableError::Fail),
+            "input": settings.input.name(),
+        });
+        catalog.insert_str(1, &format!(r#""hstream":{options},"#));
+    }
+    catalog
+}
+
 /// Returns the catalog for `check`. It has the columns that SQL, a source or the settings declare, and reads no records.
 ///
 /// # Errors
@@ -34,12 +54,16 @@ pub(crate) async fn check_catalog(
     definition: &Definition,
 ) -> Result<String, Failure> {
     let settings = definition.settings().map_err(Failure::lasting)?;
+    if settings.source.is_some() {
+        return Ok(with_options(mirror::check_catalog(context, definition).await?.file(), &settings));
+    }
     let sources = SourceSchemas::new(context, definition);
     let deduplicates = definition.sync_modes.iter().any(|mode| mode == DEDUPLICATES);
     let key = if deduplicates { &settings.primary_key[..] } else { &[] };
     let mut streams = Vec::new();
     for name in &settings.streams {
         let mut schema = Schema::new(&settings.schema, key, Columns::default());
+        schema.configure(&settings);
         if definition.extension.changes {
             schema.accept_change_records(WrappedColumns::default());
         }
@@ -62,5 +86,5 @@ pub(crate) async fn check_catalog(
         }
         streams.push(configured(StreamName::new(settings.view.as_ref().unwrap_or(name)), &schema, 0)?);
     }
-    Ok(ConfiguredCatalog { streams }.file())
+    Ok(with_options(ConfiguredCatalog { streams }.file(), &settings))
 }

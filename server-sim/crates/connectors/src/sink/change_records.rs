@@ -3,65 +3,40 @@
 use super::columns::{Columns, Scope, SourceColumn};
 use super::json_fields::members;
 use super::ordered::Order;
-use crate::source_schemas::{KEY, UNCHANGED, VALUE, declared_parts};
-use crate::view_feed::CHANGE_COLUMN;
+use crate::source_schemas::declared_parts;
 use hstream_records::content::Content;
+use hstreamdb_proto::change::field::{KEY, TRUNCATE, VALUE};
+use hstreamdb_proto::change::payload::{Change, FieldValue, Input, Reader};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// The value of [`CHANGE_COLUMN`] in the record that removes all rows.
-pub(super) const TRUNCATE: &str = r#""truncate""#;
+/// The JSON text of a field, which may be a type label.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Field<'a>(pub &'a str, pub Scope);
 
-/// A record that is not a plain row.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Change<'a> {
-    /// `{"key": {…}, "value": {…}}`. The value is `null` for a deletion.
-    Wrapped {
-        key: &'a str,
-        value: &'a str,
-    },
-    Truncate,
-}
-
-/// Finds the [`Change`] while the fields of a record are read.
-#[derive(Debug, Default)]
-pub(super) struct Detector<'a> {
-    key: Option<&'a str>,
-    value: Option<&'a str>,
-    truncates: bool,
-    has_others: bool,
-}
-
-impl<'a> Detector<'a> {
-    pub fn field(&mut self, name: &str, value: &'a str, scope: Scope) {
-        let is_object = || scope.is_object(value);
-        match name {
-            KEY if is_object() => self.key = Some(value),
-            VALUE if value == "null" || is_object() => self.value = Some(value),
-            UNCHANGED => {}
-            CHANGE_COLUMN if value == TRUNCATE => self.truncates = true,
-            _ => self.has_others = true,
-        }
+impl FieldValue for Field<'_> {
+    fn is_null(self) -> bool {
+        self.0.is_null()
     }
 
-    pub fn change(&self) -> Option<Change<'a>> {
-        match (self.key, self.value, self.truncates) {
-            _ if self.has_others => None,
-            (Some(key), Some(value), false) => Some(Change::Wrapped { key, value }),
-            (None, None, true) => Some(Change::Truncate),
-            _ => None,
-        }
+    fn is_object(self) -> bool {
+        self.1.is_object(self.0)
+    }
+
+    fn is_array(self) -> bool {
+        self.0.is_array()
+    }
+
+    fn is_text(self, text: &str) -> bool {
+        self.0.is_text(text)
     }
 }
 
 /// Returns whether a stored record removes all rows. `scratch` is a buffer.
-pub(super) fn is_truncation(record: &[u8], scratch: &mut Vec<u8>) -> bool {
+pub(super) fn is_truncation(record: &[u8], input: Input, scratch: &mut Vec<u8>) -> bool {
     let Content::Object(text) = Content::read(record, scratch) else { return false };
-    let mut detector = Detector::default();
-    text.contains(TRUNCATE)
-        && members(text, |name, value| detector.field(name, value, Scope::record(true, false))).is_ok()
-        && detector.change() == Some(Change::Truncate)
+    text.contains(TRUNCATE) && matches!(Change::of_json(text, Reader::Sink, input), Ok(Change::Truncate))
 }
 
 /// The columns of one object in wrapped records.

@@ -64,7 +64,7 @@ impl Declared {
 }
 
 /// Returns the JSON Schema for the canonical spelling of a SQL type.
-fn property(sql_type: &str) -> Value {
+pub(super) fn property(sql_type: &str) -> Value {
     if let Some(element) = sql_type.strip_suffix("[]") {
         return json!({"type": ["null", "array"], "items": property(element)});
     }

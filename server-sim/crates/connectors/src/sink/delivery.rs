@@ -4,21 +4,26 @@ use super::batch_cursor::BatchCursor;
 use super::catalog::DEDUPLICATES;
 use super::change_records::WrappedColumns;
 use super::columns::Columns;
+use super::copy::{Greeting, LOST_CHANGES};
 use super::feed::FeedEnd;
 use super::payload::Scratch;
-use super::reader::SinkReader;
+use super::pending_states::Offsets;
+use super::reader::{Shards, SinkReader};
 use super::schema::Schema;
 use super::schema_throttle::{FIRST_SAMPLE_RECORDS, SchemaThrottle};
 use super::session::session;
 use super::stream_context::{StreamContext, columns_key};
+use super::time_order::TimeOrder;
 use super::waits::Wait;
 use crate::run::{Failure, Run};
-use crate::source_schemas::hint_subject;
+use crate::source_schemas::{are_wrapped, hint_subject};
 use crate::task_log::Level;
 use hstream_records::followers::{BULK_READ_LIMITS, SAMPLE_READ_LIMITS, TailEvent, Tailer};
 use hstream_store::{LogStore, ReadLimits};
 use hstream_task::Activity;
+use hstreamdb_proto::change::payload::Input;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -34,6 +39,7 @@ impl StreamContext {
     /// Delivery cannot continue. The offsets confirmed so far are kept.
     pub async fn deliver(&self, log: &Arc<dyn LogStore>) -> Result<(), Failure> {
         let mut schema = Schema::new(&self.run.settings.schema, self.primary_key(), self.columns().await?);
+        schema.configure(&self.run.settings);
         if self.run.settings.view.is_some() {
             schema.expect_changes(self.sources().map_or(&[], |sources| &sources.definition.view_columns));
         }
@@ -43,24 +49,27 @@ impl StreamContext {
         self.update_declaration(&mut schema)?;
         let mut throttle = SchemaThrottle::default();
         let mut is_replaced = false;
+        let mut must_watch = self.watches_destination() && !self.has_confirmed_nothing();
         loop {
             self.suggest_key().await;
             let replacement = if is_replaced { None } else { self.replacement().await? };
-            let mut shards = self.shards(log, BULK_READ_LIMITS)?;
+            self.check_copy().await?;
             // A process takes 100 MB, so start it only when there are records to send, or a table to watch.
-            if replacement.is_none() && !self.mirrors_view() {
+            if !std::mem::take(&mut must_watch) && replacement.is_none() && !self.mirrors_view() {
+                let mut shards = self.shards(log, BULK_READ_LIMITS)?;
                 self.waits(Some(Wait::NoRecords(None)));
                 tokio::select! {
                     ready = shards.ready() => ready.map_err(|error| self.unreadable(error))?,
                     () = self.stop.cancelled() => return Ok(()),
                 }
                 self.waits(None);
+                self.check_copy().await?;
             }
             self.update_declaration(&mut schema)?;
             match replacement {
                 // A new column would restart the process, and so the replacement.
                 Some(replacement) => self.learn_all(&mut schema, replacement.records).await?,
-                None if schema.is_unknown() => self.learn(&mut schema, FIRST_SAMPLE_RECORDS).await?,
+                None if schema.is_unknown() => self.learn(&mut schema, FIRST_SAMPLE_RECORDS, 0).await?,
                 None => {}
             }
             // This follows the sampling, whose records may be newer than the declaration that it began with.
@@ -70,12 +79,14 @@ impl StreamContext {
             if self.stop.is_cancelled() {
                 return Ok(());
             }
-            let blank = schema.blank();
+            let (blank, shards) = (schema.blank(), self.shards(log, BULK_READ_LIMITS)?);
             let end = session(self, blank.as_ref().unwrap_or(&schema), shards, replacement).await?;
             // Such a process ends with its last row, even if the view has none to confirm.
             is_replaced |= end == FeedEnd::Rotated && replacement.is_some_and(|one| one.by_generation);
             match end {
                 FeedEnd::Stopped => return Ok(()),
+                FeedEnd::Unfinished(reached) => self.until_appended(&reached).await?,
+                FeedEnd::Rotated if *self.greeting.borrow() == Greeting::Moved => must_watch = true,
                 FeedEnd::Rotated | FeedEnd::Refused => {
                     let text = format!(
                         "stream {:?}: the input of the program has ended, another one goes on",
@@ -83,11 +94,11 @@ impl StreamContext {
                     );
                     self.run.log.line(Level::INFO, &text);
                 }
-                FeedEnd::Undeclared if schema.is_of_declared_stream() => {
+                FeedEnd::Undeclared(_) if schema.is_of_declared_stream() => {
                     let text = format!("the declared columns of stream {:?} have changed", self.stream.name);
                     self.run.log.line(Level::INFO, &text);
                 }
-                FeedEnd::Undeclared => {
+                FeedEnd::Undeclared(repeated) => {
                     let (pause, sample) = throttle.grow(Instant::now());
                     let text =
                         format!("stream {:?} has new fields or types: the schema grows", self.stream.name);
@@ -96,10 +107,29 @@ impl StreamContext {
                         () = sleep(pause) => {}
                         () = self.stop.cancelled() => return Ok(()),
                     }
-                    self.learn(&mut schema, sample).await?;
+                    self.learn(&mut schema, sample, repeated).await?;
                 }
             }
         }
+    }
+
+    /// Finds out whether the table is the copy of a captured one, and reports it if the stream has lost its start.
+    async fn check_copy(&self) -> Result<(), Failure> {
+        if self.is_copy() || !self.keeps_table() || self.run.settings.input == Input::Rows {
+            return Ok(());
+        }
+        self.is_copy.store(are_wrapped(&self.source_properties().await?), Ordering::Relaxed);
+        if self.is_copy() && self.lacks_start()? { self.mark_stale(LOST_CHANGES).await } else { Ok(()) }
+    }
+
+    /// Waits for a record after those that the last process got.
+    async fn until_appended(&self, reached: &Offsets) -> Result<(), Failure> {
+        let mut shards = self.shards_after(reached, &self.run.records, SAMPLE_READ_LIMITS)?;
+        self.run
+            .progress
+            .waits(Some(("the rest of a snapshot or a transaction has not arrived".to_owned(), None)));
+        let ready = self.stop.run_until_cancelled(shards.ready()).await;
+        ready.unwrap_or(Ok(())).map_err(|error| self.unreadable(error))
     }
 
     /// Returns whether the source now declares other columns for its wrapped records.
@@ -147,9 +177,22 @@ impl StreamContext {
     /// Opens the shards after the confirmed offsets.
     fn shards(&self, log: &Arc<dyn LogStore>, limits: ReadLimits) -> Result<SinkReader, Failure> {
         let offsets = self.confirmed.pending_states().offsets().clone();
+        self.shards_after(&offsets, log, limits)
+    }
+
+    fn shards_after(
+        &self,
+        offsets: &Offsets,
+        log: &Arc<dyn LogStore>,
+        limits: ReadLimits,
+    ) -> Result<SinkReader, Failure> {
         let shards =
             self.stream.shards.iter().map(|shard| (shard.id, offsets.get(&shard.id).map(|at| at.next())));
-        Tailer::open(log.clone(), shards, limits).map(SinkReader::new).map_err(|error| self.unreadable(error))
+        let opened = match self.is_copy() && shards.len() > 1 {
+            true => TimeOrder::open(log.clone(), shards, limits).map(Shards::ByTime),
+            false => Tailer::open(log.clone(), shards, limits).map(Shards::InTurn),
+        };
+        opened.map(SinkReader::new).map_err(|error| self.unreadable(error))
     }
 
     fn wrapped_columns_key(&self) -> String {
@@ -219,15 +262,20 @@ impl StreamContext {
         self.settle(schema).await
     }
 
-    /// Infers the schema from up to `sample` undelivered records. Waits only briefly for new ones.
-    async fn learn(&self, schema: &mut Schema, sample: usize) -> Result<(), Failure> {
+    /// Infers the schema from the `repeated` records that the last process has rolled back, and up to `sample` later ones. Waits
+    /// only briefly for new records.
+    async fn learn(&self, schema: &mut Schema, sample: usize, repeated: usize) -> Result<(), Failure> {
+        let sample = sample.saturating_add(repeated);
         if schema.learned().is_some() {
             schema.prefer(&self.source_properties().await?);
         }
         let mut shards = self.shards(&self.run.records, SAMPLE_READ_LIMITS)?;
         let began = Instant::now();
         let (mut records, reading, mut scratch) = (0, self.reading(), Scratch::default());
-        while records < sample && began.elapsed() < MAX_SAMPLE_TIME && !self.stop.is_cancelled() {
+        while records < sample
+            && (records <= repeated || began.elapsed() < MAX_SAMPLE_TIME)
+            && !self.stop.is_cancelled()
+        {
             let found = match shards.try_next().await.map_err(|error| self.unreadable(error))? {
                 Some(found) => found,
                 None => match timeout_at(began + SAMPLE_LINGER, shards.ready()).await {
@@ -248,6 +296,7 @@ impl StreamContext {
                 batch.pass();
                 records += 1;
             }
+            tokio::task::yield_now().await;
         }
         self.settle(schema).await
     }

@@ -25,6 +25,16 @@ pub(super) struct Generation {
     pub has_gap: bool,
     /// Whether the destination may have changes that a restore has undone.
     pub is_restored: bool,
+    /// Changes when the destination's database may have lost transactions.
+    pub timeline: Option<String>,
+    /// Whether the destination has stored a position of this generation.
+    pub has_position: bool,
+    /// Whether the rows of the table are the sink's own.
+    pub owns_rows: bool,
+    /// Whether the destination has committed a part of a snapshot.
+    pub is_copying: bool,
+    /// The reason why the table may differ from the stream, with the remedy.
+    pub defect: Option<String>,
 }
 
 impl Generation {
@@ -82,7 +92,8 @@ pub(super) async fn begin(
     if !last.is_reset_due {
         return Ok(last);
     }
-    let mut cleared = vec![offsets::key(stream)];
+    let mut cleared =
+        vec![offsets::key(if run.settings.source.is_some() { offsets::ALL_STREAMS } else { stream })];
     if let Some(sources) = sources.filter(|_| run.settings.view.is_some()) {
         sources.context.renew_feed(&sources.definition).await?;
         cleared.extend_from_slice(of_view);

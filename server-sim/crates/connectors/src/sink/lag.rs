@@ -1,8 +1,8 @@
 //! Measures the records that a sink's destination has not confirmed yet, from the stored offsets.
 
-use super::offsets::key;
+use super::offsets::{ALL_STREAMS, key};
 use super::pending_states::Offsets;
-use crate::context::ConnectorsStart;
+use crate::context::ConnectorContext;
 use crate::definition::Definition;
 use futures::future::join_all;
 use hstream_store::{Lag, LogStore, Measured, StoreError};
@@ -25,17 +25,16 @@ pub struct SinkLag {
 }
 
 /// Returns the lag of a sink in each of its streams. Omits streams that are missing or cannot be measured.
-pub(crate) async fn lags(services: &ConnectorsStart, sink: &Definition) -> Vec<SinkLag> {
+pub(crate) async fn lags(services: &ConnectorContext, sink: &Definition) -> Vec<SinkLag> {
     let stored = checkpoint::list(&*services.meta, &sink.saved(), &key("")).await;
-    let (Ok(stored), Ok(settings)) = (stored, sink.settings()) else { return Vec::new() };
-    let stored: &HashMap<_, _> = &stored.into_iter().collect();
-    let lags = settings.streams.into_iter().map(|name| async move {
+    let Ok(stored) = stored else { return Vec::new() };
+    let parsed = stored.into_iter().map(|(key, text)| (key, serde_json::from_slice::<Offsets>(&text).ok()));
+    let (stored, none): (&HashMap<_, _>, _) = (&parsed.collect(), &Offsets::new());
+    let lags = services.input_streams(sink).into_iter().map(|name| async move {
         let stream = services.streams.find(&name).await.ok()??;
-        let offsets = match stored.get(&key(&name)) {
-            Some(text) => serde_json::from_slice(text).ok()?,
-            None => Offsets::new(),
-        };
-        let Measured { lag, is_estimate, .. } = after(&*services.records, &stream, &offsets).await.ok()?;
+        let offsets = stored.get(&key(ALL_STREAMS)).or_else(|| stored.get(&key(&name)));
+        let offsets = offsets.map_or(Some(none), Option::as_ref)?;
+        let Measured { lag, is_estimate, .. } = after(&*services.records, &stream, offsets).await.ok()?;
         Some(SinkLag { connector: sink.name.clone(), stream: name, lag, is_estimate })
     });
     join_all(lags).await.into_iter().flatten().collect()

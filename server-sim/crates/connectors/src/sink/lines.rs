@@ -1,12 +1,12 @@
 //! Encodes a destination's input: records, states and stream statuses, one JSON object per line.
 //!
-//! No other message is sent, because some destinations fail on them.
+//! Only a destination with the extension `tables` gets other messages, because some fail on them.
 
-use super::change_records::TRUNCATE;
+use super::copy::KeptPosition;
 use super::key_types::KeyTypes;
 use super::payload::{Reading, Scratch};
 use super::pending_states::{Offsets, StateId};
-use super::schema::{DATA, DELETED_AT, ENCODING, Form, ORDER, PAYLOAD, RECORD_ID, Schema, Undeclared};
+use super::schema::{ATTRIBUTES, DATA, ENCODING, Form, PAYLOAD, Schema, Undeclared};
 use crate::airbyte::write::{self, Json, put_line};
 use crate::airbyte::{Status, StreamName};
 use crate::view_feed::CHANGE_COLUMN;
@@ -14,8 +14,22 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{DateTime, SecondsFormat};
 use hstream_store::{Lsn, ShardId};
+use hstreamdb_proto::change::Attributes;
+use hstreamdb_proto::change::field::{DELETED_AT, ORDER, RECORD_ID, TRUNCATE};
+use serde_json::json;
 use std::fmt::Write as _;
 use std::io::Write as _;
+
+/// The text after the data of a message.
+const RECORD_END: &[u8] = b"}}\n";
+
+/// A bound of a snapshot.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Bound {
+    /// It replaces the truncate record at this index of the batch.
+    Begin(u32),
+    End,
+}
 
 /// Appends messages about one stream to a buffer.
 #[derive(Debug)]
@@ -42,6 +56,10 @@ pub(super) struct Lines {
     plain: String,
     /// The types in the keys of the appended records.
     pub key_types: KeyTypes,
+    /// Whether the deletions of a view are left out.
+    pub omits_deletions: bool,
+    /// The generation for the position in each state, if the destination keeps it.
+    pub kept_generation: Option<u64>,
 }
 
 impl Lines {
@@ -59,6 +77,8 @@ impl Lines {
             repaired: 0,
             plain: String::new(),
             key_types: KeyTypes::default(),
+            omits_deletions: false,
+            kept_generation: None,
         }
     }
 
@@ -103,6 +123,7 @@ impl Lines {
             repaired,
             plain,
             key_types,
+            omits_deletions,
             ..
         } = self;
         let payload = reading.read(record, scratch);
@@ -113,6 +134,9 @@ impl Lines {
         }
         let form = if payload.is_literal { form } else { schema.without_labels(form, plain) };
         let deleted_ms = schema.is_deletion(&form).then_some(*time_ms);
+        if *omits_deletions && deleted_ms.is_some() {
+            return Ok(());
+        }
         let (envelope, id) = (head.get(..*data).unwrap_or_default(), head.get(*id..).unwrap_or_default());
         if let Form::Object(text, Some(position)) = form {
             out.extend_from_slice(envelope);
@@ -136,14 +160,7 @@ impl Lines {
             put(out, format_args!(",{order}{index:010}\""));
         }
         match form {
-            Form::Object(text, _) => {
-                // Skip the opening brace. An empty object needs no comma.
-                let rest = text.trim_ascii().get(1..).unwrap_or_default().trim_ascii_start();
-                if rest != "}" {
-                    out.push(b',');
-                }
-                put_line(out, rest);
-            }
+            Form::Object(text, _) => put_members(out, text),
             Form::Inside(text) => {
                 put(out, format_args!(r#","{DATA}":"#));
                 put_line(out, text);
@@ -163,16 +180,41 @@ impl Lines {
         Ok(())
     }
 
-    /// Appends a record that removes all rows. Its id and its time precede those of the stream's records.
-    pub fn truncation(&mut self, shard: ShardId, time_ms: u64, out: &mut Vec<u8>) {
+    /// Appends a record that removes all rows, or with `is_deferred` begins a snapshot. Its id and its time precede those of the
+    /// stream's records.
+    pub fn truncation(&mut self, shard: ShardId, time_ms: u64, is_deferred: bool, out: &mut Vec<u8>) {
         self.batch(shard, 0, time_ms, time_ms);
-        out.extend_from_slice(&self.head);
-        out.extend_from_slice(b"0\"");
-        if self.ordered {
-            put(out, format_args!(",{}{:010}\"", self.order, 0));
+        if is_deferred {
+            return self.snapshot(Bound::Begin(0), out);
         }
-        put(out, format_args!(r#","{CHANGE_COLUMN}":{TRUNCATE}}}"#));
+        out.extend_from_slice(self.head.get(..self.data).unwrap_or_default());
+        self.truncation_data(0, out);
         end_record(out, None);
+    }
+
+    fn truncation_data(&self, index: u32, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.head.get(self.data..).unwrap_or_default());
+        put(out, format_args!("{index}\""));
+        if self.ordered {
+            put(out, format_args!(",{}{index:010}\"", self.order));
+        }
+        put(out, format_args!(r#","{CHANGE_COLUMN}":"{TRUNCATE}"}}"#));
+    }
+
+    /// Appends a SNAPSHOT message.
+    pub fn snapshot(&self, bound: Bound, out: &mut Vec<u8>) {
+        put(
+            out,
+            format_args!(r#"{{"type":"SNAPSHOT","snapshot":{{"stream_descriptor":{},"#, json!(self.stream)),
+        );
+        match bound {
+            Bound::Begin(index) => {
+                out.extend_from_slice(br#""bound":"begin","data":"#);
+                self.truncation_data(index, out);
+            }
+            Bound::End => out.extend_from_slice(br#""bound":"end""#),
+        }
+        out.extend_from_slice(RECORD_END);
     }
 
     /// Appends a state that covers every record before it.
@@ -184,7 +226,15 @@ impl Lines {
             // Writing to a `String` cannot fail.
             let _ = write!(text, r#"{comma}"{shard}":"{}""#, reached.record(*shard));
         }
-        text.push_str("}}");
+        text.push('}');
+        if let Some(generation) = self.kept_generation {
+            let _ = write!(
+                text,
+                r#","position":{}"#,
+                json!(KeptPosition { generation, offsets: offsets.clone() })
+            );
+        }
+        text.push('}');
         write::state(out, &self.stream, Json::parse(text.as_bytes()).unwrap_or(Json::EMPTY));
     }
 
@@ -204,16 +254,42 @@ fn end_record(out: &mut Vec<u8>, deleted_ms: Option<u64>) {
             format_args!(r#","{DELETED_AT}":"{}"}}"#, time.to_rfc3339_opts(SecondsFormat::Millis, true)),
         );
     }
-    out.extend_from_slice(b"}}\n");
+    out.extend_from_slice(RECORD_END);
 }
 
-fn put(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
+/// Adds the attributes of a stored record to the record message at the end of `out`.
+pub(super) fn add_attributes(out: &mut Vec<u8>, record: &[u8]) {
+    out.truncate(out.len() - RECORD_END.len());
+    out.truncate(out.trim_ascii_end().len() - 1);
+    put(out, format_args!(r#","{ATTRIBUTES}":{{"#));
+    for (index, (name, value)) in Attributes::all(record).enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
+        json_text(out, &String::from_utf8_lossy(name));
+        out.push(b':');
+        json_text(out, &String::from_utf8_lossy(value));
+    }
+    out.extend_from_slice(b"}}");
+    out.extend_from_slice(RECORD_END);
+}
+
+/// Appends the fields and the closing brace of a JSON object, after another field.
+pub(super) fn put_members(out: &mut Vec<u8>, object: &str) {
+    let rest = object.trim_ascii().get(1..).unwrap_or_default().trim_ascii_start();
+    if rest != "}" {
+        out.push(b',');
+    }
+    put_line(out, rest);
+}
+
+pub(super) fn put(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
     // Writing to a `Vec` cannot fail.
     let _ = out.write_fmt(text);
 }
 
 /// Appends a decimal number without `fmt`, which is too slow to call for every record.
-fn number(out: &mut Vec<u8>, mut number: u32) {
+pub(super) fn number(out: &mut Vec<u8>, mut number: u32) {
     let mut digits = [b'0'; 10];
     let mut from = digits.len();
     while let Some(digit) = from.checked_sub(1).and_then(|position| digits.get_mut(position)) {
@@ -259,6 +335,19 @@ mod tests {
         let (head, data) = line.split_once(r#","data":"#).unwrap();
         assert_eq!(head, r#"{"type":"RECORD","record":{"stream":"a \"b\"","emitted_at":1700000000000"#);
         data.strip_suffix("}}\n").unwrap().to_owned()
+    }
+
+    #[test]
+    fn attributes_become_the_last_field() {
+        use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
+        let header =
+            HStreamRecordHeader { attributes: [("a\"".into(), "b\n".into())].into(), ..Default::default() };
+        let record =
+            prost::Message::encode_to_vec(&HStreamRecord { header: Some(header), ..Default::default() });
+        let mut line = b"{\"record\":{\"data\":{\"n\":1} }}\n".to_vec();
+        add_attributes(&mut line, &record);
+        let expected = json!({"record": {"data": {"n": 1, ATTRIBUTES: {"a\"": "b\n"}}}});
+        assert_eq!(serde_json::from_slice::<serde_json::Value>(&line).unwrap(), expected);
     }
 
     #[test]

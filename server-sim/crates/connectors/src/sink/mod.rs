@@ -7,6 +7,10 @@
 //! | module | job |
 //! | --- | --- |
 //! | `delivery` | delivers one stream: infers its schema and restarts its process |
+//! | `mirror` | delivers all tables of a capture source to one process |
+//! | `reader`, `time_order` | read a stream within a memory budget; merge its shards |
+//! | `bounds` | finds the places at which a database may commit |
+//! | `reports`, `copy` | parse a destination's reports; track whether its table is complete |
 //! | `stream_context` | the state and status reports of one stream |
 //! | `session` | runs one process from start to exit |
 //! | `stream_selection` | validates the configured streams |
@@ -28,9 +32,11 @@
 //! | `waits` | describes why a sink is idle |
 
 mod batch_cursor;
+mod bounds;
 mod catalog;
 mod change_records;
 mod columns;
+mod copy;
 mod declared;
 mod delivered;
 mod delivery;
@@ -41,6 +47,7 @@ mod key_types;
 mod lag;
 mod limits;
 mod lines;
+mod mirror;
 mod offsets;
 mod ordered;
 mod payload;
@@ -49,6 +56,7 @@ mod positions;
 mod reader;
 mod rejected;
 mod replacement;
+mod reports;
 mod schema;
 mod schema_throttle;
 mod session;
@@ -58,6 +66,7 @@ mod stream_context;
 mod stream_selection;
 #[cfg(test)]
 mod tests;
+mod time_order;
 mod waits;
 
 pub(crate) use catalog::check_catalog;
@@ -68,7 +77,6 @@ pub use lag::SinkLag;
 pub(crate) use lag::lags;
 pub use offsets::begin;
 pub(crate) use positions::stored_positions;
-pub(crate) use schema::{DELETED_AT, ORDER};
 pub use stream_selection::{MAX_STREAMS, objection};
 
 use super::run::{End, Failure, Run};
@@ -94,6 +102,9 @@ pub async fn run(run: Run) -> Result<End, Failure> {
 
 /// Like [`run`], but new columns get the date and time types that a stream's source declares.
 pub(crate) async fn run_with_sources(run: Run, sources: Option<SourceSchemas>) -> Result<End, Failure> {
+    if let Some(sources) = sources.as_ref().filter(|_| run.settings.source.is_some()) {
+        return mirror::run(&run, sources).await;
+    }
     let run = Arc::new(run);
     let names = &run.settings.streams;
     if names.len() > MAX_STREAMS {
@@ -112,6 +123,7 @@ pub(crate) async fn run_with_sources(run: Run, sources: Option<SourceSchemas>) -
         opening.push(StreamContext::open(run.clone(), name, stop.clone(), folder, shared.clone()));
     }
     let opened = join_all(opening).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+    run.progress.set_tables(opened.iter().filter_map(StreamContext::table_health).collect());
     let mut log = run.records.clone();
     if let Some(sources) = opened.first().and_then(StreamContext::sources) {
         let from = positions::positions_after(

@@ -13,8 +13,10 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 /// Minimum interval between writes. A destination may confirm a thousand times a second.
-const SAVE_INTERVAL: Duration = Duration::from_millis(100);
-const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
+pub(super) const SAVE_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
+/// Stands for the stream in the key of a mirror's offsets. No stream can have this name.
+pub(super) const ALL_STREAMS: &str = "*";
 
 pub(super) fn key(stream: &str) -> String {
     format!("offsets/{stream}")
@@ -58,10 +60,7 @@ pub async fn begin(
 async fn ends(log: &dyn LogStore, stream: &Stream) -> Result<Offsets, StoreError> {
     let shards: Vec<_> = stream.shards.iter().map(|shard| shard.id).collect();
     log.catch_up(&shards).await?;
-    shards
-        .into_iter()
-        .map(|shard| Ok((shard, ShardOffset { lsn: log.tail(shard)?, index: 0, whole: true, latest_ms: 0 })))
-        .collect()
+    shards.into_iter().map(|shard| Ok((shard, ShardOffset::after(log.tail(shard)?)))).collect()
 }
 
 /// Loads the confirmed offsets of a stream. A shard without an offset starts at its first record.
@@ -93,7 +92,7 @@ pub(super) async fn load(
 }
 
 /// Encodes the offsets of a stream as a checkpoint entry.
-fn change(stream: &str, offsets: &Offsets) -> Vec<(String, Bytes)> {
+pub(super) fn change(stream: &str, offsets: &Offsets) -> Vec<(String, Bytes)> {
     // Serialising a map with numeric keys cannot fail.
     vec![(key(stream), serde_json::to_vec(offsets).unwrap_or_default().into())]
 }

@@ -26,6 +26,11 @@ pub(super) struct ShardOffset {
 }
 
 impl ShardOffset {
+    /// Returns the offset that covers a whole batch.
+    pub fn after(lsn: Lsn) -> ShardOffset {
+        ShardOffset { lsn, index: 0, whole: true, latest_ms: 0 }
+    }
+
     /// Returns the LSN at which reading resumes, and the number of its records to skip.
     pub fn next(self) -> (Lsn, u32) {
         if self.whole { (self.lsn.saturating_add(1), 0) } else { (self.lsn, self.index.saturating_add(1)) }
@@ -131,6 +136,11 @@ impl PendingStates {
         moved.values().for_each(|moved| self.unconfirmed.add(moved.amount));
         self.open.push_back(Sent { state: self.newest, at: Instant::now(), moved });
         StateId { run: self.run, state: self.newest }
+    }
+
+    /// Returns the number that the next state will have.
+    pub fn next_number(&self) -> u64 {
+        self.newest + 1
     }
 
     /// Applies an echo. Returns false if it confirms nothing new.

@@ -2,17 +2,20 @@
 //! stream, so that delivery can continue.
 
 use super::batch_cursor::BatchCursor;
+use super::offsets::ONE_BATCH;
 use super::payload::{Reading, Scratch};
 use super::stream_context::StreamContext;
 use crate::airbyte::Rejected;
-use crate::error_stream::{self, ErrorEntry};
-use crate::run::Failure;
+use crate::error_stream::{self, ErrorEntry, ErrorStream};
+use crate::fencing::Fencing;
+use crate::run::{Failure, Run};
 use crate::task_log::Level;
 use hstream_records::content::Content;
 use hstream_records::labels;
-use hstream_store::ReadLimits;
+use hstream_store::ShardId;
 use hstreamdb_proto::api::RecordId;
 use serde_json::json;
+use std::sync::Arc;
 
 /// Maximum number of buffered rejections. They wait for the next echoed state, because records that
 /// it does not cover are sent again.
@@ -21,7 +24,12 @@ pub(super) const MAX_WAITING: usize = 1000;
 const MAX_BYTES: usize = 1 << 20;
 /// Longer reasons are truncated.
 const MAX_CHARS: usize = 1000;
-const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 1 };
+
+/// Opens the error stream of a run.
+pub(super) fn error_stream_of(run: &Run, fencing: Arc<Fencing>) -> ErrorStream {
+    let stream = run.settings.error_stream.clone();
+    ErrorStream::open(fencing, run.streams.clone(), stream, run.name.as_str(), run.claim.clone())
+}
 
 impl StreamContext {
     /// Writes rejected records to the error stream and returns once they are durable. Call it
@@ -32,7 +40,7 @@ impl StreamContext {
     /// stream.
     pub async fn leave_out(&self, rejected: Vec<Rejected>) -> Result<(), Failure> {
         let Some(first) = rejected.first() else { return Ok(()) };
-        let (text, count) = (self.shown(&first.reason), rejected.len() as u64);
+        let (text, count) = (self.rejections().shown(&first.reason), rejected.len() as u64);
         if !self.keeps_notes() {
             return Err(Failure::lasting(format!("the destination fails: {text}")));
         }
@@ -66,30 +74,65 @@ impl StreamContext {
         Ok(())
     }
 
-    fn shown(&self, reason: &str) -> String {
-        self.run.log.mask(&reason.chars().take(MAX_CHARS).collect::<String>())
+    fn rejections(&self) -> Rejections<'_> {
+        Rejections { run: &self.run, errors: &self.notes, reading: self.reading() }
     }
 
     async fn note_rejected(&self, rejected: Vec<Rejected>) -> Result<(), Failure> {
+        self.rejections()
+            .write(rejected, |shard| self.stream.shard(shard).map(|_| self.stream.name.as_str()))
+            .await?;
+        if self.is_copy() {
+            self.mark_stale(
+                "changes were skipped, and the error stream has them; remove the cause and reset the sink",
+            )
+            .await?;
+        }
+        Ok(())
+    }
+}
+
+/// Writes rejected records to an error stream.
+pub(super) struct Rejections<'a> {
+    pub run: &'a Run,
+    pub errors: &'a ErrorStream,
+    pub reading: Reading,
+}
+
+impl Rejections<'_> {
+    /// Shortens a reason, and masks its secrets.
+    pub fn shown(&self, reason: &str) -> String {
+        self.run.log.mask(&reason.chars().take(MAX_CHARS).collect::<String>())
+    }
+
+    /// Returns once the entries are durable. `stream_of` names the stream of each shard that the sink reads.
+    pub async fn write<'s>(
+        &self,
+        rejected: Vec<Rejected>,
+        stream_of: impl Fn(ShardId) -> Option<&'s str>,
+    ) -> Result<(), Failure> {
         let (mut notes, mut bytes, mut batch) = (Vec::new(), 0, None);
         for Rejected { record, reason: why } in rejected {
-            if self.stream.shard(record.shard_id).is_none() {
+            let Some(stream) = stream_of(record.shard_id) else {
                 return Err(Failure::passing(format!(
                     "the destination rejects the record {record}, which it was never sent"
                 )));
-            }
+            };
             let mut note = ErrorEntry::new();
-            note.insert("stream".to_owned(), json!(self.stream.name));
+            note.insert("stream".to_owned(), json!(stream));
             note.insert("record".to_owned(), json!(record.to_string()));
             note.insert("detail".to_owned(), json!(self.shown(&why)));
             bytes += self.repeat(&record, &mut batch, &mut note).await;
             notes.push(note);
             if bytes >= MAX_BYTES {
-                self.note_all("rejected", std::mem::take(&mut notes)).await?;
+                self.errors
+                    .put_all("rejected", std::mem::take(&mut notes))
+                    .await
+                    .map_err(Failure::passing)?;
                 bytes = 0;
             }
         }
-        self.note_all("rejected", notes).await
+        self.errors.put_all("rejected", notes).await.map_err(Failure::passing)
     }
 
     /// Adds a record's content to its entry, if the log still has it, and returns its size. `batch`
@@ -111,7 +154,7 @@ impl StreamContext {
             };
         }
         let Some(stored) = batch.as_ref().and_then(|batch| batch.get(batch_index)) else { return 0 };
-        let (reading, mut scratch, mut plain) = (self.reading(), Scratch::default(), String::new());
+        let (reading, mut scratch, mut plain) = (self.reading, Scratch::default(), String::new());
         let payload = Reading { repairs_text: false, ..reading }.read(stored, &mut scratch);
         let content = match payload.content {
             // The entry has the values that the destination got.

@@ -7,8 +7,7 @@ use super::generations::Generation;
 use super::stream_context::StreamContext;
 use crate::run::Failure;
 use crate::task_log::Level;
-use hstream_store::{Backoff, FIRST_LSN};
-use serde::Deserialize;
+use hstream_store::Backoff;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -24,23 +23,8 @@ pub(super) struct Replacement {
     pub by_generation: bool,
 }
 
-/// Returns the id in a line that is a `TARGET` message. The inner `None` says that the table does not exist.
-pub(super) fn target_of(line: &[u8]) -> Option<Option<String>> {
-    #[derive(Deserialize)]
-    struct Message {
-        r#type: String,
-        target: Target,
-    }
-    #[derive(Deserialize)]
-    struct Target {
-        id: Option<String>,
-    }
-    let message: Message = serde_json::from_slice(line).ok()?;
-    (message.r#type == "TARGET").then_some(message.target.id)
-}
-
 impl StreamContext {
-    fn has_confirmed_nothing(&self) -> bool {
+    pub fn has_confirmed_nothing(&self) -> bool {
         self.confirmed.pending_states().offsets().is_empty()
     }
 
@@ -61,14 +45,15 @@ impl StreamContext {
         if !self.has_confirmed_nothing() {
             return Ok(None);
         }
-        for shard in &self.stream.shards {
-            if self.run.records.trim_point(shard.id).map_err(|error| self.unreadable(error))? > FIRST_LSN {
-                self.missed_changes().await?;
-            }
+        if self.lacks_start()? {
+            self.missed_changes().await?;
         }
-        let by_generation = !self.extension().changes;
+        let by_generation = !sources.definition.takes_truncation();
         let is_reset = self.generation().resets > 0 && !(by_generation && self.primary_key().is_empty());
-        if !(self.mirrors_view() || is_reset) || self.generation().has_gap {
+        if !(self.mirrors_view() || is_reset)
+            || self.generation().has_gap
+            || self.run.settings.keep_deleted_rows
+        {
             return Ok(None);
         }
         let mut polls = 0;
@@ -97,42 +82,52 @@ impl StreamContext {
         self.change_generation(|generation| generation.has_gap = true).await
     }
 
-    /// Handles the destination's report of its table.
+    /// Checks that a new sink of a view may replace the rows of its table.
     ///
     /// # Errors
-    /// The next run replaces the rows, or the store fails.
-    pub async fn writes_to(&self, target: Option<String>) -> Result<(), Failure> {
-        let known = self.generation().target;
-        if known == target {
+    /// The setting `replace_rows` forbids that, or the store fails.
+    pub async fn take_table(&self, has_rows: bool) -> Result<(), Failure> {
+        let (generation, name) = (self.generation(), self.exported_name().name);
+        if !self.mirrors_view()
+            || self.run.settings.keep_deleted_rows
+            || generation.owns_rows
+            || generation.resets > 0
+        {
             return Ok(());
         }
-        if known.is_some() && !self.has_confirmed_nothing() {
-            if self.mirrors_view() {
-                return Err(self.replace_rows("the table was dropped or replaced").await);
-            }
+        if has_rows && !self.run.settings.replace_rows {
+            return Err(Failure::lasting(format!(
+                "the table for {name:?} has rows, and \"replace_rows\" is false; choose another \"table\", empty this one, or \
+                 reset the sink to replace them"
+            )));
+        }
+        if has_rows && !self.sources().is_some_and(|sources| sources.definition.has_setting("replace_rows")) {
             let text = format!(
-                "the table for {:?} was dropped or replaced, so it may lack earlier records; reset the sink to \
-                 send them again",
-                self.exported_name().name
+                "the table for {name:?} had rows, which those of the view replace; with \"replace_rows\" set to false, a new sink \
+                 refuses that"
             );
             self.run.log.line(Level::WARN, &text);
             self.run.progress.note(text);
         }
-        self.change_generation(|generation| generation.target = target).await
+        self.change_generation(|generation| generation.owns_rows = true).await
     }
 
     /// Requests a reset, and returns the failure that ends this run.
-    async fn replace_rows(&self, why: &str) -> Failure {
+    pub async fn replace_rows(&self, why: &str) -> Failure {
         let requested = self.change_generation(|generation| generation.is_reset_due = true).await;
         requested
             .err()
             .unwrap_or_else(|| Failure::passing(format!("{why}, so the next run exports all rows again")))
     }
 
-    async fn change_generation(&self, change: impl FnOnce(&mut Generation)) -> Result<(), Failure> {
+    /// Stores the generation, if `change` alters it.
+    pub async fn change_generation(&self, change: impl FnOnce(&mut Generation)) -> Result<(), Failure> {
         let _turn = self.generation_turn.lock().await;
         let mut generation = self.generation();
         change(&mut generation);
+        if generation == *self.generation.lock() {
+            return Ok(());
+        }
         generation.save(&self.run.saved, &self.stream.name).await?;
         *self.generation.lock() = generation;
         Ok(())

@@ -1,8 +1,8 @@
 //! The schema that a sink declares to its destination.
 
-use super::change_records::{Change, Detector, WrappedColumns};
+use super::change_records::{Field, WrappedColumns};
 use super::columns::{Columns, MAX_COLUMNS, Scope};
-use super::declared::Declared;
+use super::declared::{Declared, property};
 use super::json_fields::{Malformed, is_portable, members};
 use super::ordered::Order;
 use super::payload::Payload;
@@ -12,23 +12,21 @@ use crate::view_feed::CHANGE_COLUMN;
 use hstream_records::content::Content;
 use hstream_records::internal::SchemaColumn;
 use hstream_records::labels;
+use hstreamdb_proto::change::field::{DELETE, DELETED_AT, ORDER, RECORD_ID};
+use hstreamdb_proto::change::payload::{Change, Detector, Input, Reader};
 use hstreamdb_proto::label::has_label;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 use std::ops::Range;
 
-/// The field that holds the record id in every record. It replaces a field of the same name.
-pub(super) const RECORD_ID: &str = "_hstream_record_id";
-/// The cursor field for deduplication: a string that is greater for a later record.
-pub(crate) const ORDER: &str = "_hstream_order";
+/// The field that holds the attributes of a record, with the setting `export_attributes`.
+pub(super) const ATTRIBUTES: &str = "_hstream_attributes";
 /// The field that holds a payload that is not a JSON object.
 pub(super) const PAYLOAD: &str = "_payload";
 /// The field that is `base64` if the payload is not text.
 pub(super) const ENCODING: &str = "_payload_encoding";
 /// The field that holds the record in single-column mode.
 pub(super) const DATA: &str = "data";
-/// The field by which Airbyte destinations recognise a deleted row: the time of the deletion.
-pub(crate) const DELETED_AT: &str = "_ab_cdc_deleted_at";
 
 /// The schema of one stream.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,6 +46,8 @@ pub(super) struct Schema {
     view_columns: Vec<String>,
     /// The columns inside wrapped records. `None` unless the destination applies change records.
     wrapped: Option<WrappedColumns>,
+    input: Input,
+    has_attributes: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -97,7 +97,14 @@ impl Schema {
             has_changes: false,
             view_columns: Vec::new(),
             wrapped: None,
+            input: Input::Auto,
+            has_attributes: false,
         }
+    }
+
+    /// Applies the settings that affect the fields of records.
+    pub fn configure(&mut self, settings: &settings::Settings) {
+        (self.input, self.has_attributes) = (settings.input, settings.export_attributes);
     }
 
     /// Uses the columns that SQL declares, instead of inferring them.
@@ -122,7 +129,7 @@ impl Schema {
 
     /// Declares that the destination applies change records. `known` has the columns that earlier runs found in them.
     pub fn accept_change_records(&mut self, known: WrappedColumns) {
-        self.wrapped = Some(known);
+        self.wrapped = Some(if self.input == Input::Rows { WrappedColumns::default() } else { known });
     }
 
     /// Returns the columns inside wrapped records, if there are any.
@@ -132,19 +139,20 @@ impl Schema {
 
     /// Returns whether a record is a change that deletes its row.
     pub fn is_deletion(&self, form: &Form<'_>) -> bool {
-        const DELETE: &str = r#""delete""#;
         let Form::Object(text, _) = form else { return false };
-        let mut is_deletion = false;
-        if self.has_changes && text.contains(DELETE) {
-            // The object was validated earlier.
-            let _ = members(text, |name, value| is_deletion |= name == CHANGE_COLUMN && value == DELETE);
-        }
-        is_deletion
+        self.has_changes
+            && text.contains(DELETE)
+            && matches!(
+                Change::of_json(text, Reader::Sink, Input::Changes),
+                Ok(Change::Marked(CHANGE_COLUMN))
+            )
     }
 
     /// Uses the types in the `properties` of the source's schema for new columns.
     pub fn prefer(&mut self, properties: &Map<String, Value>) {
-        if !self.wrapped.as_mut().is_some_and(|wrapped| wrapped.declare(properties)) {
+        if self.input == Input::Rows
+            || !self.wrapped.as_mut().is_some_and(|wrapped| wrapped.declare(properties))
+        {
             self.of_source = Columns::declared(properties);
         }
     }
@@ -209,7 +217,7 @@ impl Schema {
             (self.kind == Kind::Learned && !self.is_of_declared_stream()).then(|| self.columns.lookup(scope));
         let mut covered = true;
         let mut own = None;
-        let mut detector = self.wrapped.as_ref().map(|_| Detector::default());
+        let mut detector = self.wrapped.as_ref().map(|_| Detector::new(Reader::Sink, self.input));
         members(text, |name, value| {
             may_be_unwrapped = may_be_unwrapped && matches!(name, PAYLOAD | ENCODING | RECORD_ID);
             has_payload = has_payload || (may_be_unwrapped && name == PAYLOAD && value.starts_with('"'));
@@ -217,7 +225,7 @@ impl Schema {
                 // Of duplicate fields, parsers take the last.
                 own = Some(range_in(text, value));
             } else if let Some(lookup) = &mut lookup {
-                detector.iter_mut().for_each(|detector| detector.field(name, value, scope));
+                detector.iter_mut().for_each(|detector| _ = detector.field(name, Field(value, scope)));
                 covered = covered
                     && (lookup.covers(name, value) || self.declared().is_some_and(|all| all.has(name)));
             }
@@ -225,9 +233,9 @@ impl Schema {
         if !is_portable(text) || (may_be_unwrapped && has_payload) {
             return Err(Malformed);
         }
-        match (detector.and_then(|detector| detector.change()), &self.wrapped) {
-            (Some(Change::Wrapped { key, value }), Some(wrapped)) => {
-                covered = wrapped.cover(key, value, scope)
+        match (detector.map(|detector| detector.change()), &self.wrapped) {
+            (Some(Change::Wrapped { key, row, .. }), Some(wrapped)) => {
+                covered = wrapped.cover(key.0, row.map_or("null", |row| row.0), scope)
             }
             (Some(Change::Truncate), _) => covered = true,
             _ => {}
@@ -288,15 +296,17 @@ impl Schema {
         let scope = self.scope(payload.is_literal);
         match payload.content {
             Content::Object(text) if self.object(text, payload.is_literal).is_ok() => {
-                let mut detector = Detector::default();
+                let mut detector = Detector::new(Reader::Sink, self.input);
                 // The object was validated earlier.
                 let _ = members(text, |name, value| {
                     if name != RECORD_ID {
-                        detector.field(name, value, scope);
+                        detector.field(name, Field(value, scope));
                     }
                 });
                 match (detector.change(), &mut self.wrapped) {
-                    (Some(Change::Wrapped { key, value }), Some(wrapped)) => wrapped.learn(key, value, scope),
+                    (Change::Wrapped { key, row, .. }, Some(wrapped)) => {
+                        wrapped.learn(key.0, row.map_or("null", |row| row.0), scope)
+                    }
                     _ => self.columns.learn(text, RECORD_ID, &self.of_source, scope),
                 }
             }
@@ -366,6 +376,9 @@ impl Schema {
         properties.insert(RECORD_ID.to_owned(), text());
         if !self.primary_key.is_empty() {
             properties.insert(ORDER.to_owned(), text());
+        }
+        if self.has_attributes {
+            properties.insert(ATTRIBUTES.to_owned(), property("JSON"));
         }
         if self.has_changes {
             properties.insert(CHANGE_COLUMN.to_owned(), text());

@@ -3,7 +3,8 @@
 //! Writing input, reading output and storing offsets run concurrently. To stop the process, the
 //! session closes its input, gives it time to confirm, and only then sends signals.
 
-use super::catalog::configured;
+use super::catalog::{configured, with_options};
+use super::copy::Greeting;
 use super::feed::{Feed, FeedEnd};
 use super::reader::SinkReader;
 use super::replacement::Replacement;
@@ -15,8 +16,8 @@ use super::waits::Wait;
 use crate::airbyte::command::ending;
 use crate::airbyte::rejected::REPORTING;
 use crate::airbyte::{ConfiguredCatalog, ConfiguredStream};
-use crate::process::{Exit, Process};
-use crate::run::Failure;
+use crate::process::{Exit, Group, Process, TaskFolder};
+use crate::run::{Failure, Run};
 use crate::task_log::Level;
 use std::ffi::OsString;
 use std::pin::pin;
@@ -32,6 +33,9 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between SIGTERM and SIGKILL.
 const SIGTERM_GRACE: Duration = Duration::from_secs(10);
 
+/// The end of the input, unless the output ended first, and the failure that the destination has reported.
+type Exchanged = (Option<Result<FeedEnd, Failure>>, Option<Failure>);
+
 /// Starts a destination and feeds it from `shards`. Returns once it has exited and its confirmed
 /// offsets are stored.
 ///
@@ -44,33 +48,21 @@ pub(super) async fn session(
     shards: SinkReader,
     replacement: Option<Replacement>,
 ) -> Result<FeedEnd, Failure> {
+    stream_context.greeting.send_replace(Greeting::Pending);
     let mut process = launch(stream_context, schema, replacement).await?;
     let group = process.group.clone();
     let exchanged = exchange_messages(stream_context, schema, shards, replacement, &mut process).await;
-    let exit = match &exchanged {
-        Ok(_) => timeout(EXIT_TIMEOUT, group.exit()).await.ok(),
-        Err(_) => None,
-    };
-    group.end(SIGTERM_GRACE).await;
     let unconfirmed = {
         let mut pending_states = stream_context.confirmed.pending_states();
         let unconfirmed = pending_states.unconfirmed().records;
         pending_states.forget_open();
         unconfirmed
     };
+    let judged =
+        Outcome::conclude(&stream_context.run, &stream_context.stop, &group, exchanged, unconfirmed).await;
     stream_context.sent_behind_state(0);
     stream_context.waits(None);
-    let judged = exchanged.and_then(|(feed_end, reported_failure)| {
-        Outcome { feed_end, reported_failure, exit, exit_reason: group.last_stderr_line(), unconfirmed }
-            .judge()
-    });
-    match judged {
-        Err(failure) if stream_context.stop.is_cancelled() => {
-            stream_context.run.log.line(Level::WARN, &format!("while it was stopped: {failure}"));
-            Ok(FeedEnd::Stopped)
-        }
-        judged => judged,
-    }
+    judged
 }
 
 async fn launch(
@@ -85,13 +77,23 @@ async fn launch(
         Some(Replacement { by_generation: true, .. }) => ConfiguredCatalog { streams }.replacing_file(),
         _ => ConfiguredCatalog { streams }.file(),
     };
+    start(run, folder, &stream_context.config(), &with_options(catalog, &run.settings)).await
+}
+
+/// Starts the command `write`.
+pub(super) async fn start(
+    run: &Run,
+    folder: &TaskFolder,
+    config: &[u8],
+    catalog: &str,
+) -> Result<Process, Failure> {
     let started = async {
-        let config = folder.write("config.json", &stream_context.config()).await?;
+        let config = folder.write("config.json", config).await?;
         let catalog = folder.write("catalog.json", catalog.as_bytes()).await?;
         let arguments: [OsString; 5] =
             ["write".into(), "--config".into(), config.into(), "--catalog".into(), catalog.into()];
         let mut program = (*run.program).clone();
-        if stream_context.keeps_notes() {
+        if run.settings.error_stream.is_some() {
             let (name, value) = REPORTING;
             program.environment.insert(name.to_owned(), value.to_owned());
         }
@@ -100,15 +102,14 @@ async fn launch(
     started.await.map_err(|error| Failure::passing(format!("the destination cannot be started: {error}")))
 }
 
-/// Writes input, reads output and stores offsets concurrently, until the output ends. The first
-/// result is `None` if the feed had not ended by then.
+/// Writes input, reads output and stores offsets concurrently, until the output ends.
 async fn exchange_messages(
     stream_context: &StreamContext,
     schema: &Schema,
     shards: SinkReader,
     replacement: Option<Replacement>,
     process: &mut Process,
-) -> Result<(Option<Result<FeedEnd, Failure>>, Option<Failure>), Failure> {
+) -> Result<Exchanged, Failure> {
     let Process { input, output, .. } = process;
     let run = &stream_context.run;
     let (stall_timer, output_ended) = (StallTimer::default(), CancellationToken::new());
@@ -142,7 +143,7 @@ async fn exchange_messages(
                 break Err(Failure::passing("the destination did not exit in time after the end of its input"));
             }
             () = stall_timer.stalled(run.program.stall) => {
-                break Err(Failure::passing("the destination has stalled: it reads nothing and sends nothing"));
+                break Err(StallTimer::failure());
             }
         }
     };
@@ -153,7 +154,7 @@ async fn exchange_messages(
 
 /// The observations about a destination that has exited.
 #[derive(Debug)]
-struct Outcome {
+pub(super) struct Outcome {
     /// The reason why the input ended, or `None` if the destination exited first.
     feed_end: Option<Result<FeedEnd, Failure>>,
     /// The failure that the destination reported.
@@ -165,6 +166,32 @@ struct Outcome {
 }
 
 impl Outcome {
+    /// Ends the process, and judges it. A failure after `stop` is only logged.
+    pub async fn conclude(
+        run: &Run,
+        stop: &CancellationToken,
+        group: &Group,
+        exchanged: Result<Exchanged, Failure>,
+        unconfirmed: u64,
+    ) -> Result<FeedEnd, Failure> {
+        let exit = match &exchanged {
+            Ok(_) => timeout(EXIT_TIMEOUT, group.exit()).await.ok(),
+            Err(_) => None,
+        };
+        group.end(SIGTERM_GRACE).await;
+        let judged = exchanged.and_then(|(feed_end, reported_failure)| {
+            Outcome { feed_end, reported_failure, exit, exit_reason: group.last_stderr_line(), unconfirmed }
+                .judge()
+        });
+        match judged {
+            Err(failure) if stop.is_cancelled() => {
+                run.log.line(Level::WARN, &format!("while it was stopped: {failure}"));
+                Ok(FeedEnd::Stopped)
+            }
+            judged => judged,
+        }
+    }
+
     /// Decides whether a new process can continue, or the run has failed.
     fn judge(self) -> Result<FeedEnd, Failure> {
         let Outcome { feed_end, reported_failure, exit, exit_reason, unconfirmed } = self;

@@ -1,5 +1,6 @@
 //! Detects a stalled destination. Only time in which it has work counts.
 
+use crate::run::Failure;
 use parking_lot::{Mutex, MutexGuard};
 use std::future::pending;
 use std::time::Duration;
@@ -38,6 +39,11 @@ impl StallTimer {
             }
             sleep_until(due).await;
         }
+    }
+
+    /// The failure of a run whose timer has expired.
+    pub fn failure() -> Failure {
+        Failure::passing("the destination has stalled: it reads nothing and sends nothing")
     }
 
     fn since(&self) -> MutexGuard<'_, Option<Instant>> {

@@ -2,12 +2,12 @@
 
 use super::pending_states::{NeverSent, StateId};
 use super::rejected::MAX_WAITING;
-use super::replacement::target_of;
+use super::reports::Report;
 use super::stall_timer::StallTimer;
 use super::stream_context::StreamContext;
 use crate::airbyte::{Cause, Message, Scope, State, StreamState, Trace, TraceError};
 use crate::process::{Line, Lines};
-use crate::run::Failure;
+use crate::run::{Failure, Run};
 use crate::task_log::Level;
 use bytes::Bytes;
 use serde::Deserialize;
@@ -15,6 +15,18 @@ use serde::Deserialize;
 /// Converts an error that the destination reported.
 pub(super) fn failure(TraceError { message, cause, .. }: TraceError) -> Failure {
     Failure { why: format!("the destination fails: {message}"), final_: cause == Cause::Config }
+}
+
+pub(super) fn unreadable_output(error: std::io::Error) -> Failure {
+    Failure::passing(format!("the output of the destination cannot be read: {error}"))
+}
+
+/// The failure for the echo of an unknown state.
+pub(super) fn never_sent(run: &Run, state: &State) -> Failure {
+    let text: String = run.log.mask(&String::from_utf8_lossy(&state.text)).chars().take(300).collect();
+    Failure::passing(format!(
+        "the destination confirms a state that it was never sent, so nothing it says can be relied on: {text}"
+    ))
 }
 
 /// Reads a destination's output to the end. Returns the failure that it reported, if any.
@@ -29,10 +41,7 @@ pub(super) async fn listen(
 ) -> Result<Option<Failure>, Failure> {
     let mut reported_failure = None;
     let mut rejected = Vec::new();
-    let broken = |error: std::io::Error| {
-        Failure::passing(format!("the output of the destination cannot be read: {error}"))
-    };
-    while let Some(line) = output.next().await.map_err(broken)? {
+    while let Some(line) = output.next().await.map_err(unreadable_output)? {
         let line = match line {
             Line::Whole(line) => line,
             Line::TooLong { bytes, .. } => {
@@ -43,9 +52,13 @@ pub(super) async fn listen(
         stream_context.run.progress.heard();
         stall_timer.lives();
         if stream_context.extension().is_declared()
-            && let Some(target) = target_of(&line)
+            && let Some(report) = Report::parse(&line)
         {
-            stream_context.writes_to(target).await?;
+            match report {
+                Report::Target { target } => stream_context.writes_to(target).await?,
+                Report::Position { position } => stream_context.resume_from(&position.state).await?,
+                Report::Table { .. } => {}
+            }
             continue;
         }
         match Message::hear(&line, &stream_context.run.log) {
@@ -75,17 +88,11 @@ pub(super) async fn listen(
 }
 
 async fn echo(stream_context: &StreamContext, state: &State) -> Result<(), Failure> {
-    let news = mark(&stream_context.exported_name().name, state)
-        .ok_or(NeverSent)
-        .and_then(|mark| stream_context.confirmed.pending_states().echo(mark));
-    let Ok(news) = news else {
-        let text = stream_context.run.log.mask(&String::from_utf8_lossy(&state.text));
-        let text: String = text.chars().take(300).collect();
-        return Err(Failure::passing(format!(
-            "the destination confirms a state that it was never sent, so nothing it says can be relied on: {text}"
-        )));
-    };
+    let unknown = || never_sent(&stream_context.run, state);
+    let mark = mark(&stream_context.exported_name().name, state).ok_or_else(unknown)?;
+    let news = stream_context.confirmed.pending_states().echo(mark).map_err(|NeverSent| unknown())?;
     if news {
+        stream_context.committed(mark.state).await?;
         stream_context.has_confirmed();
         if let Some(rejected) = state.rejected_records.filter(|rejected| *rejected > 0.0) {
             stream_context.rejected(rejected as u64).await;

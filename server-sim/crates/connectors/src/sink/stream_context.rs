@@ -1,15 +1,17 @@
 //! The state and status reports of one stream of a sink, shared by its successive processes.
 
+use super::copy::{Greeting, Renewal};
 use super::declared::Declared;
 use super::generations::{self, Generation};
 use super::key_types;
 use super::offsets::{self, Confirmed};
 use super::payload::Reading;
 use super::pending_states::PendingStates;
+use super::rejected::error_stream_of;
 use super::stream_selection;
 use super::waits::{Wait, Waits};
 use crate::airbyte::{Extension, StreamName};
-use crate::error_stream::{ErrorEntry, ErrorStream};
+use crate::error_stream::ErrorStream;
 use crate::fencing::Fencing;
 use crate::process::TaskFolder;
 use crate::run::{Failure, Run};
@@ -23,7 +25,8 @@ use hstreamdb_proto::api::RecordId;
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// One stream of a run.
@@ -39,8 +42,12 @@ pub(super) struct StreamContext {
     pub generation: Mutex<Generation>,
     /// Held while the generation is stored.
     pub generation_turn: tokio::sync::Mutex<()>,
+    pub greeting: watch::Sender<Greeting>,
+    pub renewal: Mutex<Renewal>,
+    /// Whether the destination keeps a copy of a table that a source captures.
+    pub is_copy: AtomicBool,
     shared: Arc<SinkContext>,
-    notes: ErrorStream,
+    pub notes: ErrorStream,
     rejected: AtomicU64,
     misfits: AtomicU64,
     /// Records sent since the last state.
@@ -83,13 +90,7 @@ impl StreamContext {
         let generation = generations::begin(&run, shared.sources.as_ref(), name, &of_view).await?;
         let stream = stream_selection::find(&run.streams, name).await?;
         let offsets = offsets::load(&run.saved, &*run.records, &stream).await?;
-        let notes = ErrorStream::open(
-            shared.fencing.clone(),
-            run.streams.clone(),
-            run.settings.error_stream.clone(),
-            run.name.as_str(),
-            run.claim.clone(),
-        );
+        let notes = error_stream_of(&run, shared.fencing.clone());
         let confirmed = Confirmed::new(PendingStates::new(run.number, offsets));
         Ok(StreamContext {
             run,
@@ -99,6 +100,9 @@ impl StreamContext {
             confirmed,
             generation: Mutex::new(generation),
             generation_turn: tokio::sync::Mutex::default(),
+            greeting: watch::Sender::default(),
+            renewal: Mutex::default(),
+            is_copy: AtomicBool::new(false),
             shared,
             notes,
             rejected: AtomicU64::new(0),
@@ -122,6 +126,15 @@ impl StreamContext {
     /// Whether the destination applies changes to a table, instead of passing them on.
     pub fn keeps_table(&self) -> bool {
         self.extension().changes && self.run.sync_modes.iter().any(|mode| mode == "overwrite")
+    }
+
+    /// Whether the destination has the extension `tables`.
+    pub fn has_tables(&self) -> bool {
+        self.sources().is_some_and(|sources| sources.definition.has_tables())
+    }
+
+    pub fn is_copy(&self) -> bool {
+        self.is_copy.load(Ordering::Relaxed)
     }
 
     /// Returns how records are read. A program of the plain protocol gets the values of type labels in any record.
@@ -165,14 +178,6 @@ impl StreamContext {
     /// Returns whether an error stream is configured.
     pub fn keeps_notes(&self) -> bool {
         self.notes.are_kept()
-    }
-
-    /// Writes entries to the error stream and returns once they are durable.
-    ///
-    /// # Errors
-    /// The error stream cannot be written.
-    pub async fn note_all(&self, reason: &str, notes: Vec<ErrorEntry>) -> Result<(), Failure> {
-        self.notes.put_all(reason, notes).await.map_err(Failure::passing)
     }
 
     /// Returns the `properties` that a source declares for this stream. Empty if no source writes it.
@@ -225,13 +230,7 @@ impl StreamContext {
 
     /// Converts an error from reading the stream.
     pub fn unreadable(&self, error: StoreError) -> Failure {
-        let name = &self.stream.name;
-        match error {
-            StoreError::ShardNotFound(_) => {
-                Failure::passing(format!("stream {name:?} was deleted; create it again"))
-            }
-            error => Failure::passing(format!("stream {name:?} cannot be read: {error}")),
-        }
+        unreadable(&self.stream.name, error)
     }
 
     /// Reports that the destination rejected some of the records that it has just confirmed.
@@ -298,6 +297,16 @@ impl StreamContext {
             self.run.log.line(Level::WARN, &why);
             self.run.progress.note(why);
         }
+    }
+}
+
+/// Converts an error from reading a stream.
+pub(super) fn unreadable(name: &str, error: StoreError) -> Failure {
+    match error {
+        StoreError::ShardNotFound(_) => {
+            Failure::passing(format!("stream {name:?} was deleted; create it again"))
+        }
+        error => Failure::passing(format!("stream {name:?} cannot be read: {error}")),
     }
 }
 

@@ -1,6 +1,7 @@
 //! End-to-end tests of sink runs, with a log on disk and the test destination as the program.
 
 mod delivery;
+mod readers;
 mod schemas;
 mod termination;
 

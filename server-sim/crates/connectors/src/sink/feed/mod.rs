@@ -1,27 +1,26 @@
 //! Writes a destination's input: records, periodic states and a final stream status.
 
+mod filling;
+
 use super::batch_cursor::BatchCursor;
-use super::change_records::is_truncation;
-use super::declared::Declared;
+use super::bounds::Bounds;
+use super::copy::Greeting;
 use super::key_types::KeyTypes;
 use super::limits::Limits;
-use super::lines::Lines;
+use super::lines::{Bound, Lines};
 use super::pending_states::{Amount, Offsets, ShardOffset, ShardProgress, StreamProgress, add};
 use super::reader::SinkReader;
-use super::rejected::MAX_WAITING;
 use super::replacement::Replacement;
 use super::schema::Schema;
 use super::stall_timer::StallTimer;
 use super::stream_context::StreamContext;
 use super::waits::{Next, Wait};
-use crate::airbyte::{Rejected, Status};
+use crate::airbyte::Status;
 use crate::process::Input;
 use crate::run::Failure;
 use crate::task_log::Level;
-use hstream_records::followers::TailEvent;
 use hstream_store::memory::scaled;
-use hstream_store::{ShardId, StoredBatch, now_ms};
-use hstreamdb_proto::api::RecordId;
+use hstream_store::{ShardId, now_ms};
 use std::pin::pin;
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep_until};
@@ -36,15 +35,21 @@ const SLOW_WRITE: Duration = Duration::from_millis(100);
 /// reads.
 const PIPE_BYTES: usize = 64 * 1024;
 
+/// A transaction whose rest does not arrive for this long is rolled back, because it holds locks in the database.
+const MAX_UNFINISHED_WAIT: Duration = Duration::from_secs(60);
+
 /// The reason why a destination's input ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum FeedEnd {
     /// The run was told to stop.
     Stopped,
     /// The process reached its rotation limit, and a new one takes over.
     Rotated,
-    /// The next record has a field or type that the schema does not declare, or the stream's declaration has changed.
-    Undeclared,
+    /// The next record has a field or type that the schema does not declare, or the stream's declaration has changed. Has the
+    /// number of records before it that are rolled back.
+    Undeclared(usize),
+    /// The stream ends at these offsets, inside a snapshot or a commit, which is rolled back.
+    Unfinished(Offsets),
     /// The destination stopped reading, or this node lost the claim.
     Refused,
 }
@@ -86,6 +91,7 @@ pub(super) struct Feed<'a> {
     replacement: Option<Replacement>,
     /// Whether the source's declaration was read again for the next record, which is a truncation.
     is_declaration_checked: bool,
+    bounds: Bounds,
 }
 
 /// An amount of sent records, and the time of the first.
@@ -111,6 +117,9 @@ impl<'a> Feed<'a> {
         stall_timer: &'a StallTimer,
     ) -> Feed<'a> {
         let settings = &stream_context.run.settings;
+        let mut lines = Lines::new(stream_context.exported_name(), schema, stream_context.reading());
+        lines.omits_deletions = settings.keep_deleted_rows;
+        lines.kept_generation = settings.keep_position.then(|| stream_context.generation().id());
         Feed {
             stream_context,
             schema,
@@ -121,7 +130,7 @@ impl<'a> Feed<'a> {
                 &settings.state_every,
             ),
             shards,
-            lines: Lines::new(stream_context.exported_name(), schema, stream_context.reading()),
+            lines,
             batch: None,
             buffer: Vec::new(),
             converted: Vec::new(),
@@ -134,6 +143,7 @@ impl<'a> Feed<'a> {
             idle_since: None,
             replacement,
             is_declaration_checked: false,
+            bounds: Bounds::default(),
         }
     }
 
@@ -148,7 +158,7 @@ impl<'a> Feed<'a> {
         if fed == Ok(FeedEnd::Refused) {
             return fed;
         }
-        let is_whole = self.replacement.is_none();
+        let is_whole = self.may_commit();
         if is_whole {
             self.state();
         }
@@ -163,6 +173,14 @@ impl<'a> Feed<'a> {
 
     async fn records(&mut self, input: &mut Input) -> Result<FeedEnd, Failure> {
         let run = &self.stream_context.run;
+        let has_tables = self.stream_context.has_tables();
+        if has_tables && (run.settings.keep_position || !run.settings.replace_rows) {
+            match self.greeting().await {
+                Some(Greeting::Complete) => {}
+                Some(_) => return Ok(FeedEnd::Rotated),
+                None => return Ok(FeedEnd::Stopped),
+            }
+        }
         if run.settings.view.is_some() {
             self.lines.key_types = KeyTypes::load(&run.saved, self.schema.primary_key()).await?;
         }
@@ -170,7 +188,7 @@ impl<'a> Feed<'a> {
         if let (Some(Replacement { by_generation: false, .. }), Some(shard)) =
             (self.replacement, stream.shards.first())
         {
-            self.lines.truncation(shard.id, stream.created_ms, &mut self.buffer);
+            self.lines.truncation(shard.id, stream.created_ms, has_tables, &mut self.buffer);
         }
         loop {
             let had_repairs = self.lines.repaired > 0;
@@ -185,7 +203,12 @@ impl<'a> Feed<'a> {
             if let Some(replacement) = self.replacement.take_if(|replacement| replacement.records == 0) {
                 // An empty view needs a state too.
                 self.since_state.add(Amount::default());
-                self.state();
+                if has_tables {
+                    self.lines.snapshot(Bound::End, &mut self.buffer);
+                }
+                if self.may_commit() {
+                    self.state();
+                }
                 if replacement.by_generation {
                     return Ok(FeedEnd::Rotated);
                 }
@@ -207,132 +230,18 @@ impl<'a> Feed<'a> {
             }
             match filled {
                 Filled::Full => {}
+                Filled::CaughtUp if self.rollback_due().is_some_and(|due| due <= Instant::now()) => {
+                    return Ok(FeedEnd::Unfinished(self.reached.clone()));
+                }
                 Filled::CaughtUp => self.wait().await?,
-                Filled::Undeclared => return Ok(FeedEnd::Undeclared),
-            }
-        }
-    }
-
-    /// Writes lines into the buffer until it is full or a state is due.
-    async fn fill(&mut self) -> Result<Filled, Failure> {
-        while self.buffer.len() < self.at_once && self.replacement.is_none_or(|rest| rest.records > 0) {
-            let Some(batch) = &mut self.batch else {
-                match self.shards.try_next().await.map_err(|error| self.stream_context.unreadable(error))? {
-                    None => return Ok(Filled::CaughtUp),
-                    Some(TailEvent::Missing { shard, gap }) => {
-                        self.stream_context.missing(shard, gap).await;
-                        self.missed().await?;
-                    }
-                    Some(TailEvent::Batch { shard, batch, skip }) => self.open(shard, batch, skip).await?,
+                Filled::Undeclared if self.may_commit() => return Ok(FeedEnd::Undeclared(0)),
+                Filled::Undeclared => {
+                    return Ok(FeedEnd::Undeclared(
+                        self.since_state.amount.records.try_into().unwrap_or(usize::MAX),
+                    ));
                 }
-                continue;
-            };
-            let declaration = self.schema.declared().and_then(Declared::of_stream);
-            if declaration.is_some_and(|used| Some(used) != self.stream_context.declaration().as_ref()) {
-                return Ok(Filled::Undeclared);
-            }
-            let mut misfits = Vec::new();
-            let room = match self.replacement {
-                Some(rest) => rest.records,
-                None => self.limits.room(self.since_state.amount, self.all.amount),
-            };
-            // Each shard has its own truncate record, and a table would lose the later rows of the shards that are ahead.
-            let refuses_truncation =
-                self.stream_context.keeps_table() && self.stream_context.stream.shards.len() > 1;
-            let finds_truncation = refuses_truncation
-                || self.schema.wrapped().is_some()
-                || (declaration.is_some() && self.stream_context.extension().changes);
-            let (mut is_refused, mut needs_check) = (false, false);
-            let (start, mut records, mut declared) = (self.buffer.len(), 0, true);
-            while records < room && self.buffer.len() < self.at_once && misfits.len() < MAX_WAITING {
-                let Some((index, record)) = batch.next() else { break };
-                let truncates = finds_truncation && is_truncation(record, &mut self.converted);
-                is_refused = truncates && refuses_truncation;
-                // The snapshot after a truncation may have other columns or another key.
-                needs_check = truncates && !std::mem::take(&mut self.is_declaration_checked);
-                if is_refused || needs_check {
-                    break;
-                }
-                match self
-                    .schema
-                    .declared()
-                    .filter(|_| !truncates)
-                    .map_or(Ok(&record[..]), |all| all.conform(record, &mut self.converted))
-                {
-                    Ok(record) => {
-                        declared = self.lines.record(index, record, self.schema, &mut self.buffer).is_ok()
-                    }
-                    Err(reason) => {
-                        let record =
-                            RecordId { shard_id: batch.shard, batch_id: batch.lsn, batch_index: index };
-                        misfits.push(Rejected { record, reason });
-                    }
-                }
-                // Without an error stream, delivery ends before a record that does not fit.
-                if !declared || !(misfits.is_empty() || self.stream_context.keeps_notes()) {
-                    break;
-                }
-                batch.pass();
-                records += 1;
-            }
-            let (shard, reached, ends) = (batch.shard, batch.reached(), batch.next().is_none());
-            if ends {
-                self.batch = None;
-            }
-            let amount = Amount { records, bytes: (self.buffer.len() - start) as u64 };
-            // No state may cover a skipped record before the error stream has it.
-            let noted = self.stream_context.leave_out_misfits(misfits).await;
-            if records > 0 && (noted.is_ok() || !self.stream_context.keeps_notes()) {
-                self.sent(shard, reached, amount);
-            }
-            noted?;
-            if is_refused {
-                return Err(Failure::lasting(format!(
-                    "stream {:?} has several shards and a record that removes all rows, which a table cannot apply in \
-                     order; use a stream with one shard, or CREATE TABLE … FROM this stream and export it with \"view\"",
-                    self.stream_context.stream.name
-                )));
-            }
-            if !declared || (needs_check && self.stream_context.is_redeclared(self.schema).await?) {
-                return Ok(Filled::Undeclared);
-            }
-            self.is_declaration_checked |= needs_check;
-            if records == room {
-                break;
             }
         }
-        Ok(Filled::Full)
-    }
-
-    /// Handles records that cannot be delivered.
-    async fn missed(&self) -> Result<(), Failure> {
-        if self.stream_context.run.settings.view.is_some() {
-            self.stream_context.missed_changes().await?;
-        }
-        match self.replacement {
-            Some(_) => Err(Failure::passing("rows of the view are missing, so the old rows stay")),
-            None => Ok(()),
-        }
-    }
-
-    async fn open(&mut self, shard: ShardId, batch: StoredBatch, skip: u32) -> Result<(), Failure> {
-        let (lsn, records) = (batch.lsn, batch.records);
-        let latest_ms = self.reached.get(&shard).map_or(0, |reached| reached.latest_ms);
-        match BatchCursor::open(shard, batch, skip).await {
-            Ok(mut batch) => {
-                batch.latest_ms = latest_ms.max(batch.time_ms);
-                self.lines.batch(shard, lsn, batch.time_ms, batch.latest_ms);
-                self.batch = Some(batch);
-            }
-            Err(why) => {
-                self.stream_context.damaged(shard, lsn, records, &why).await;
-                self.missed().await?;
-                let to = ShardOffset { lsn, index: records.saturating_sub(1), whole: true, latest_ms };
-                self.reached.insert(shard, to);
-                add(&mut self.moved, shard, ShardProgress { to, amount: Amount::default() });
-            }
-        }
-        Ok(())
     }
 
     fn sent(&mut self, shard: ShardId, to: ShardOffset, amount: Amount) {
@@ -347,9 +256,27 @@ impl<'a> Feed<'a> {
         self.idle_since = None;
     }
 
+    /// Waits for the destination's first reports. Returns `None` if the run stops.
+    async fn greeting(&self) -> Option<Greeting> {
+        let mut greeting = self.stream_context.greeting.subscribe();
+        let greeted = async { greeting.wait_for(|now| *now != Greeting::Pending).await.ok().map(|now| *now) };
+        self.stall_timer.begins();
+        let greeted = self.stream_context.stop.run_until_cancelled(greeted).await;
+        self.stall_timer.ends();
+        greeted.flatten()
+    }
+
+    fn may_commit(&self) -> bool {
+        self.replacement.is_none() && !self.bounds.is_inside()
+    }
+
+    fn rollback_due(&self) -> Option<Instant> {
+        self.idle_since.filter(|_| self.bounds.is_inside()).map(|since| since + MAX_UNFINISHED_WAIT)
+    }
+
     fn state_due(&self) -> Option<Instant> {
         let Sent { amount, began } = self.since_state;
-        let began = began.filter(|_| self.replacement.is_none())?;
+        let began = began.filter(|_| self.may_commit())?;
         Some(match self.idle_since {
             Some(_) => self.limits.state_due_when_idle(amount, began),
             None => self.limits.state_due(amount, began),
@@ -360,7 +287,7 @@ impl<'a> Feed<'a> {
         let Sent { amount, began } = self.all;
         Some(self.limits.end_due(
             amount,
-            began.filter(|_| self.replacement.is_none())?,
+            began.filter(|_| self.may_commit())?,
             self.idle_since,
             &self.stream_context.confirmed.pending_states(),
         ))
@@ -419,7 +346,7 @@ impl<'a> Feed<'a> {
         self.in_a_row = 0;
         let now = Instant::now();
         let (state, end) = (self.state_due(), self.end_due());
-        let due = [state, end].into_iter().flatten().min();
+        let due = [state, end, self.rollback_due()].into_iter().flatten().min();
         let next = state.map(|due| (due, Next::State)).or_else(|| Some((end?, Next::End)));
         let next = next.map(|(due, next)| (SystemTime::now() + due.saturating_duration_since(now), next));
         let is_confirming = state.is_none() && self.stream_context.extension().is_declared();

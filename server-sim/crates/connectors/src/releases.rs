@@ -1,0 +1,49 @@
+//! Keeps a connector off the nodes of release 0.7 if they would ignore one of its settings (decision 0096).
+//!
+//! Such a connector is stored with a suffix on its program's name. Only later nodes publish their programs under that name too.
+
+use super::settings::Config;
+
+/// Release 0.7 shows it in the status of a connector that no node can run.
+const SUFFIX: &str = " of release 0.8";
+/// The server's settings that release 0.7 lacks.
+const SERVER_SETTINGS: &[&str] = &[
+    "source",
+    "keep_position",
+    "on_table_error",
+    "input",
+    "replace_rows",
+    "keep_deleted_rows",
+    "export_attributes",
+];
+/// The same for the included programs.
+const PROGRAM_SETTINGS: &[&str] = &[
+    "table_pattern",
+    "exclude_tables",
+    "omit_columns",
+    "on_schema_change",
+    "old_rows",
+    "failover_slot",
+    "split_arrays",
+    "verify_token",
+    "refusal_status",
+    "fixed_types",
+    "schema_folders",
+    "checksums",
+];
+
+/// Returns the name under which only nodes of release 0.8 or later publish a program.
+pub(super) fn marked(target: &str) -> String {
+    format!("{target}{SUFFIX}")
+}
+
+/// Reverses [`marked`].
+pub(super) fn unmarked(target: &str) -> &str {
+    target.strip_suffix(SUFFIX).unwrap_or(target)
+}
+
+/// Returns whether a configuration has a setting that release 0.7 lacks.
+pub(super) fn has_new_setting(config: &Config, is_included: bool) -> bool {
+    SERVER_SETTINGS.iter().any(|name| config.ours.contains_key(*name))
+        || (is_included && PROGRAM_SETTINGS.iter().any(|name| config.own.contains_key(*name)))
+}
