@@ -1,34 +1,43 @@
 //! Parses the configured catalog, which lists the streams to write.
 
 use crate::{
+    declaration::Declaration,
     json,
     schema::{ColumnKind, is_captured, is_document},
 };
 use hstream_airbyte::failure::{Failure, Result};
-use serde::Deserialize;
+use hstreamdb_proto::change::payload::Input;
+use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::{Value, value::RawValue};
 use std::fmt;
 
-/// The field that identifies a record of an HStream stream: `shard-batch-index`.
-pub const RECORD_ID: &str = "_hstream_record_id";
-
-/// The cursor that HStream adds to records with a primary key.
-pub const ORDER: &str = "_hstream_order";
-
-/// The field by which Airbyte sources mark a deleted row.
-pub const DELETED_AT: &str = "_ab_cdc_deleted_at";
-
-/// The field that says how a row of an HStream view has changed.
-pub const CHANGE: &str = "_hstream_change";
-/// The value of [`CHANGE`] that removes the row with the record's key.
-pub const DELETE: &str = "delete";
-/// The value of [`CHANGE`] that removes all rows.
-pub const TRUNCATE: &str = "truncate";
+pub use hstreamdb_proto::change::field::{CHANGE, DELETED_AT, ORDER, RECORD_ID};
 
 /// The streams of a run.
 #[derive(Debug)]
 pub struct Catalog {
     pub streams: Vec<Stream>,
+    pub extension: Extension,
+}
+
+/// The field `hstream` of the catalog, with the settings of an HStream runtime.
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[serde(default)]
+pub struct Extension {
+    /// Whether the streams are the tables of one source.
+    pub mirror: bool,
+    pub keep_position: bool,
+    /// Whether a mirror goes on after a bad row or table.
+    #[serde(rename = "continue")]
+    pub continues: bool,
+    #[serde(deserialize_with = "input")]
+    pub input: Input,
+}
+
+fn input<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Input, D::Error> {
+    let name = Option::<String>::deserialize(deserializer)?;
+    let input = name.map_or(Some(Input::Auto), |name| Input::parse(&name));
+    input.ok_or_else(|| D::Error::custom("\"input\" must be auto, rows or changes"))
 }
 
 /// A stream and its write mode.
@@ -45,6 +54,7 @@ pub struct Stream {
     pub documents: Vec<String>,
     /// The fields for which [`is_captured`] holds.
     pub captured: Vec<String>,
+    pub declaration: Declaration,
     pub mode: Mode,
     pub older: EarlierRecords,
     /// The `generation_id`, or 0.
@@ -74,6 +84,8 @@ pub enum EarlierRecords {
 #[derive(Deserialize)]
 struct ConfiguredCatalog {
     streams: Vec<ConfiguredStream>,
+    #[serde(default)]
+    hstream: Extension,
 }
 
 #[derive(Deserialize)]
@@ -108,21 +120,34 @@ impl Catalog {
     /// # Errors
     /// The catalog is malformed or empty, has a duplicate stream, or requests an unknown mode.
     pub fn parse(text: &str) -> Result<Catalog> {
+        Catalog::read(text, false)
+    }
+
+    /// Parses the content of a CATALOG message.
+    pub fn of_mirror(text: &str) -> Result<Catalog> {
+        Catalog::read(text, true)
+    }
+
+    fn read(text: &str, is_mirror: bool) -> Result<Catalog> {
         let catalog: ConfiguredCatalog = serde_json::from_str(text).map_err(|error| {
             Failure::system(format!("the --catalog file is not a valid configured catalog: {error}"))
         })?;
+        let is_mirror = is_mirror || catalog.hstream.mirror;
         let mut streams: Vec<Stream> = Vec::new();
         for configured in catalog.streams {
-            let stream = Stream::of(configured)?;
+            let mut stream = Stream::of(configured)?;
+            if is_mirror {
+                stream.take_source_order();
+            }
             if streams.iter().any(|known| known.is(stream.namespace.as_deref(), &stream.name)) {
                 return Err(Failure::system(format!("the catalog has the stream {stream} twice")));
             }
             streams.push(stream);
         }
-        if streams.is_empty() {
+        if streams.is_empty() && !is_mirror {
             return Err(Failure::system("the catalog has no streams, so there is nothing to write"));
         }
-        Ok(Catalog { streams })
+        Ok(Catalog { streams, extension: catalog.hstream })
     }
 
     /// Returns the index of a stream. A null namespace equals a missing one.
@@ -142,13 +167,26 @@ impl Stream {
             value_fields: Vec::new(),
             documents: Vec::new(),
             captured: Vec::new(),
+            declaration: Declaration::default(),
             mode: Mode::Append,
             older: EarlierRecords::Stay,
             generation: 0,
         }
     }
 
-    fn is(&self, namespace: Option<&str>, name: &str) -> bool {
+    pub fn descriptor(&self) -> Value {
+        serde_json::json!({"name": self.name, "namespace": self.namespace})
+    }
+
+    fn take_source_order(&mut self) {
+        for fields in [&mut self.key_fields, &mut self.value_fields] {
+            fields.sort_by_cached_key(|(name, _)| {
+                self.declaration.columns.iter().position(|column| column.name == *name)
+            });
+        }
+    }
+
+    pub fn is(&self, namespace: Option<&str>, name: &str) -> bool {
         self.name == name && self.namespace.as_deref() == namespace
     }
 
@@ -215,6 +253,7 @@ impl Stream {
             value_fields,
             documents: having(is_document),
             captured: having(is_captured),
+            declaration: Declaration::of(&serde_json::from_str(schema).unwrap_or_default()),
             mode,
             older,
             generation,
@@ -287,6 +326,7 @@ mod tests {
             value_fields: Vec::new(),
             documents: Vec::new(),
             captured: Vec::new(),
+            declaration: Declaration::default(),
             mode: Mode::Append,
             older: EarlierRecords::Stay,
             generation: 1,

@@ -1,12 +1,13 @@
 //! Maps the fields of records to table columns.
 
 use crate::{
-    catalog::{CHANGE, DELETE, DELETED_AT, RECORD_ID, TRUNCATE},
+    catalog::{CHANGE, RECORD_ID},
     json,
-    key_value::{Unwrapping, Wrapper},
+    key_value::Unwrapping,
     schema::ColumnKind,
     standalone::label::KeyLabel,
 };
+use hstreamdb_proto::change::payload::{self, Detector, Input, Reader};
 use std::{borrow::Cow, collections::HashMap};
 
 /// A field that is not mapped yet.
@@ -79,6 +80,8 @@ pub struct Current {
     pub key: Option<Cell>,
     /// A field that has a value and is [`Absence::Refused`].
     pub refused: Option<String>,
+    /// Whether the record leaves a column unchanged.
+    pub is_partial: bool,
     id: Option<Cell>,
 }
 
@@ -91,6 +94,7 @@ pub struct Columns {
     cells: Vec<Cell>,
     current: Current,
     unwrapping: Unwrapping,
+    input: Input,
     /// Declared fields whose column is created with the first record that has them.
     later: Vec<(String, ColumnKind)>,
     /// Whether a number's type label stands for the number.
@@ -100,8 +104,13 @@ pub struct Columns {
 }
 
 impl Columns {
-    pub fn new(unwrapping: Unwrapping, later: Vec<(String, ColumnKind)>, reads_labels: bool) -> Columns {
-        Columns { unwrapping, later, reads_labels, ..Columns::default() }
+    pub fn new(
+        unwrapping: Unwrapping,
+        input: Input,
+        later: Vec<(String, ColumnKind)>,
+        reads_labels: bool,
+    ) -> Columns {
+        Columns { unwrapping, input, later, reads_labels, ..Columns::default() }
     }
 
     /// Maps a field to a column and returns its index. Two fields never share a column.
@@ -159,48 +168,45 @@ impl Columns {
         self.cells.clear();
         self.cells.resize(self.names.len(), Cell::Missing);
         self.current = Current::default();
-        let (mut unknown, mut wrapper) = (Vec::new(), Wrapper::default());
+        let (mut unknown, mut has_change) = (Vec::new(), false);
+        let mut detector = Detector::new(Reader::Destination, self.input);
         json::members(record, |field, value| {
-            if !wrapper.member(&field, value) {
-                self.note(record, &field, value);
+            if !detector.field(field.as_bytes(), value) {
+                has_change |= field == CHANGE;
+                if field == RECORD_ID && value != "null" {
+                    self.current.id = Some(Cell::of(record, value.trim_matches('"')));
+                }
                 self.take(record, &field, value, &mut unknown);
             }
         })?;
-        let Some(wrapped) = wrapper.wrapped(self.unwrapping) else {
-            wrapper.members().for_each(|(field, value)| self.take(record, field, value, &mut unknown));
+        let change = self.unwrapping.change(&detector, has_change);
+        self.current.change = match (change, detector.unwrapped()) {
+            (payload::Change::Truncate, _) => Change::Truncate,
+            (payload::Change::Wrapped { row: None, .. }, _) => Change::Delete,
+            (_, payload::Change::Marked(field)) => Change::Marked(field),
+            _ => Change::Upsert,
+        };
+        let payload::Change::Wrapped { key, row, unchanged } = change else {
+            detector
+                .wrapper_fields()
+                .for_each(|(field, value)| self.take(record, field, value, &mut unknown));
             return Ok(unknown);
         };
-        self.current.key = Some(Cell::of(record, wrapped.key));
-        if wrapped.row.is_none() {
-            self.current.change = Change::Delete;
-        }
-        for object in [wrapped.key].into_iter().chain(wrapped.row) {
+        self.current.key = Some(Cell::of(record, key));
+        // The key comes first for the order of new columns. With `Input::Changes`, it also overrides the row.
+        for object in [Some(key), row, (self.input == Input::Changes).then_some(key)].into_iter().flatten() {
             json::members(object, |field, value| self.take(record, &field, value, &mut unknown))?;
         }
-        for name in wrapped.unchanged.map(json::elements).transpose()?.unwrap_or_default() {
+        for name in unchanged.map(json::elements).transpose()?.unwrap_or_default() {
             let column = self.of_field(&json::text(name, &mut 0));
             if let Some(cell @ (Cell::Missing | Cell::Null)) =
                 column.and_then(|column| self.cells.get_mut(column))
             {
                 *cell = Cell::Unchanged;
+                self.current.is_partial = true;
             }
         }
         Ok(unknown)
-    }
-
-    /// Notes a top-level field that describes the record.
-    fn note(&mut self, record: &str, field: &str, value: &str) {
-        let text = value.trim_matches('"');
-        match field {
-            _ if value == "null" => {}
-            RECORD_ID => self.current.id = Some(Cell::of(record, text)),
-            CHANGE if text == DELETE => self.current.change = Change::Marked(CHANGE),
-            CHANGE if text == TRUNCATE => self.current.change = Change::Truncate,
-            DELETED_AT if !text.is_empty() && self.current.change == Change::Upsert => {
-                self.current.change = Change::Marked(DELETED_AT);
-            }
-            _ => {}
-        }
     }
 
     fn take(&mut self, record: &str, field: &str, value: &str, unknown: &mut Vec<Field>) {
@@ -279,7 +285,7 @@ mod tests {
 
     #[test]
     fn key_value_record_is_unwrapped_into_columns() {
-        let mut columns = Columns::new(Unwrapping::IfKeyIsRepeated, Vec::new(), true);
+        let mut columns = Columns::new(Unwrapping::IfKeyIsRepeated, Input::Auto, Vec::new(), true);
         let record = r#"{"_hstream_record_id":"1-1-0","key":{"a":{"$numberLong":"7"}},"value":{"a":{"$numberLong":"7"},"b":null}}"#;
         let unknown: Vec<String> =
             columns.read(record).unwrap().into_iter().map(|field| field.name).collect();

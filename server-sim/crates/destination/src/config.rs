@@ -4,6 +4,7 @@ use crate::{
     catalog::Catalog,
     destination::Destination,
     input::TimedStdin,
+    mirror,
     policy::{EXTRA_FIELDS, Options},
     postgres, spec, sqlite,
     standalone::json_lines::{self, JsonLines},
@@ -49,19 +50,32 @@ impl Config {
     fn included(place: Target, settings: &Settings) -> Result<Config> {
         let (table, extra_fields) =
             (settings.text("table")?, settings.choice("extra_fields", &EXTRA_FIELDS)?);
+        let has_fixed_types = settings.boolean("fixed_types")? == Some(true);
         Ok(Config {
             place,
-            options: Options { table, is_included: true, extra_fields, ..Options::default() },
+            options: Options {
+                table,
+                is_included: true,
+                extra_fields,
+                has_fixed_types,
+                ..Options::default()
+            },
         })
     }
 
     /// Returns the options, unless `table` would apply to several streams.
-    fn options(&self, catalog: Option<&Catalog>) -> Result<&Options> {
+    fn options(&self, catalog: Option<&Catalog>) -> Result<Options> {
+        let runtime = catalog.map(|catalog| catalog.extension).unwrap_or_default();
+        if runtime.mirror && self.options.table.is_some() {
+            return Err(Failure::config(
+                "\"table\" names one table, but a sink with \"source\" writes all; leave it out",
+            ));
+        }
         match catalog.map_or(0, |catalog| catalog.streams.len()) {
             streams @ 2.. if self.options.table.is_some() => Err(Failure::config(format!(
                 "\"table\" names one table, but there are {streams} streams; leave it out"
             ))),
-            _ => Ok(&self.options),
+            _ => Ok(Options { runtime, ..self.options.clone() }),
         }
     }
 }
@@ -89,7 +103,7 @@ impl Destination for Config {
     }
 
     fn check(&self, catalog: Option<&Catalog>) -> Result<()> {
-        let options = self.options(catalog)?;
+        let options = &self.options(catalog)?;
         match &self.place {
             Target::Postgres(server) => postgres::check(server, options, catalog),
             Target::Sqlite(path) => sqlite::check(path, options, catalog),
@@ -98,7 +112,7 @@ impl Destination for Config {
     }
 
     fn write(&self, catalog: &Catalog) -> Result<()> {
-        let options = self.options(Some(catalog))?;
+        let options = &self.options(Some(catalog))?;
         let run = |store: &mut dyn Store| {
             if options.is_included {
                 return write::run(catalog, store, TimedStdin::start(), &mut output::send);
@@ -107,6 +121,12 @@ impl Destination for Config {
             write::run(catalog, store, input, &mut output::send)
         };
         match &self.place {
+            Target::Postgres(server) if options.runtime.mirror => {
+                mirror::run(postgres::Mirror::connect(server, options)?, catalog)
+            }
+            Target::Sqlite(path) if options.runtime.mirror => {
+                mirror::run(sqlite::Mirror::new(&sqlite::connect(path)?, path, options)?, catalog)
+            }
             Target::Postgres(server) => run(&mut postgres::Database::open(server, options, catalog)?),
             Target::Sqlite(path) => {
                 let connection = sqlite::connect(path)?;

@@ -1,4 +1,4 @@
-//! Recognises wrapped records: `{"key": {"id": 1}, "value": {"id": 1, "name": "x"}}`.
+//! Decides whether a table takes the rows out of wrapped records: `{"key": {"id": 1}, "value": {"id": 1, "name": "x"}}`.
 //!
 //! Change capture and producers for the upstream sinks write this form. `value` is the row, or null for a deletion.
 //! `key` has the fields that identify the row, and `unchanged` lists columns whose values were left out.
@@ -9,11 +9,11 @@ use crate::{
     policy::Policy,
     schema::ColumnKind,
 };
+use hstreamdb_proto::change::{
+    field::{KEY, UNCHANGED, VALUE},
+    payload::{Change, Detector, Input},
+};
 use serde_json::Value;
-
-const KEY: &str = "key";
-const VALUE: &str = "value";
-const UNCHANGED: &str = "unchanged";
 
 /// The records that count as wrapped.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -41,7 +41,12 @@ impl Unwrapping {
             Mode::Append => false,
             Mode::Latest { key, cursor } => key.iter().chain(cursor).any(|name| is_wrapper(name)),
         };
-        if needed || existing.filter(|name| is_wrapper(name)).count() >= 2 {
+        if policy.is_mirror || policy.input == Input::Changes {
+            Unwrapping::All
+        } else if policy.input == Input::Rows
+            || needed
+            || existing.filter(|name| is_wrapper(name)).count() >= 2
+        {
             Unwrapping::None
         } else if policy.follows_catalog_only {
             Unwrapping::WholeRows
@@ -50,6 +55,22 @@ impl Unwrapping {
         } else {
             Unwrapping::All
         }
+    }
+
+    /// Returns the effect of a record whose fields `detector` has seen. `has_change` says whether [`CHANGE`] is one.
+    pub fn change<'a>(self, detector: &Detector<&'a str>, has_change: bool) -> Change<&'a str> {
+        let change = detector.change();
+        let Change::Wrapped { key, row, .. } = change else { return change };
+        let is_wrapped = match self {
+            Unwrapping::None => false,
+            Unwrapping::IfKeyIsRepeated => is_repeated(key, row.unwrap_or(key)),
+            Unwrapping::WholeRows => {
+                let is_partial = detector.wrapper_fields().any(|(name, _)| name == UNCHANGED);
+                !is_partial && !has_change && row.is_some_and(|row| is_repeated(key, row))
+            }
+            Unwrapping::All => true,
+        };
+        if is_wrapped { change } else { detector.unwrapped() }
     }
 }
 
@@ -97,65 +118,6 @@ impl Declared {
     }
 }
 
-/// Collects the wrapper while the fields of a record are read. The values are JSON text.
-#[derive(Debug, Default)]
-pub struct Wrapper<'a> {
-    key: Option<&'a str>,
-    value: Option<&'a str>,
-    unchanged: Option<&'a str>,
-    has_other_fields: bool,
-    has_change: bool,
-}
-
-/// The parts of a wrapped record, as JSON text.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Wrapped<'a> {
-    pub key: &'a str,
-    /// `None` for a deletion.
-    pub row: Option<&'a str>,
-    pub unchanged: Option<&'a str>,
-}
-
-impl<'a> Wrapper<'a> {
-    /// Returns whether the field belongs to the wrapper.
-    pub fn member(&mut self, name: &str, text: &'a str) -> bool {
-        match name {
-            KEY => self.key = Some(text),
-            VALUE => self.value = Some(text),
-            UNCHANGED => self.unchanged = Some(text),
-            CHANGE => self.has_change = true,
-            _ => self.has_other_fields |= !is_beside_wrapper(name),
-        }
-        is_wrapper(name)
-    }
-
-    /// Returns the collected fields, for a record that is not wrapped.
-    pub fn members(&self) -> impl Iterator<Item = (&'static str, &'a str)> {
-        let members = [(KEY, self.key), (VALUE, self.value), (UNCHANGED, self.unchanged)];
-        members.into_iter().filter_map(|(name, text)| Some((name, text?)))
-    }
-
-    pub fn wrapped(&self, unwrapping: Unwrapping) -> Option<Wrapped<'a>> {
-        let (Some(key), Some(value), false) = (self.key, self.value, self.has_other_fields) else {
-            return None;
-        };
-        let row = Some(value).filter(|value| *value != "null");
-        let unchanged = self.unchanged.filter(|names| *names != "null");
-        let has_form = key.starts_with('{')
-            && row.is_none_or(|row| row.starts_with('{'))
-            && unchanged.is_none_or(|names| names.starts_with('['));
-        let is_wrapped = match unwrapping {
-            Unwrapping::None => false,
-            Unwrapping::IfKeyIsRepeated => has_form && is_repeated(key, row.unwrap_or(key)),
-            Unwrapping::WholeRows => {
-                self.unchanged.is_none() && !self.has_change && row.is_some_and(|row| is_repeated(key, row))
-            }
-            Unwrapping::All => has_form,
-        };
-        is_wrapped.then_some(Wrapped { key, row, unchanged })
-    }
-}
-
 /// Whether `key` has fields, and `row` has all of them with the same values.
 fn is_repeated(key: &str, row: &str) -> bool {
     let parsed = |text: &str| serde_json::from_str::<Value>(text).ok();
@@ -174,11 +136,14 @@ fn is_repeated(key: &str, row: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hstreamdb_proto::change::payload::Reader;
 
-    fn wrapped(record: &str, unwrapping: Unwrapping) -> Option<Wrapped<'_>> {
-        let mut wrapper = Wrapper::default();
-        json::members(record, |name, text| _ = wrapper.member(&name, text)).unwrap();
-        wrapper.wrapped(unwrapping)
+    /// Returns the row of a record that counts as wrapped.
+    fn wrapped(record: &str, unwrapping: Unwrapping) -> Option<Option<&str>> {
+        let mut detector = Detector::new(Reader::Destination, Input::Auto);
+        json::members(record, |name, text| _ = detector.field(name.as_bytes(), text)).unwrap();
+        let Change::Wrapped { row, .. } = unwrapping.change(&detector, false) else { return None };
+        Some(row)
     }
 
     #[test]
@@ -197,19 +162,14 @@ mod tests {
             (r#"{"key":{"a":1},"value":{"a":1},"at":5}"#, None),
             (r#"{"a":1}"#, None),
         ] {
-            assert_eq!(
-                wrapped(record, Unwrapping::IfKeyIsRepeated).map(|found| found.row),
-                inside.map(Some),
-                "{record}"
-            );
+            assert_eq!(wrapped(record, Unwrapping::IfKeyIsRepeated), inside.map(Some), "{record}");
         }
     }
 
     #[test]
     fn a_null_value_is_a_deletion() {
         for unwrapping in [Unwrapping::IfKeyIsRepeated, Unwrapping::All] {
-            let deletion = Wrapped { key: r#"{"a":1}"#, row: None, unchanged: None };
-            assert_eq!(wrapped(r#"{"key":{"a":1},"value":null}"#, unwrapping), Some(deletion));
+            assert_eq!(wrapped(r#"{"key":{"a":1},"value":null}"#, unwrapping), Some(None));
             assert_eq!(wrapped(r#"{"key":{"a":1}}"#, unwrapping), None);
         }
     }

@@ -8,9 +8,11 @@
 #![forbid(unsafe_code)]
 
 mod blackhole;
+mod bookkeeping;
 mod catalog;
 mod columns;
 mod config;
+mod declaration;
 mod destination;
 mod file_id;
 mod files;
@@ -19,6 +21,7 @@ mod input;
 mod json;
 mod key_value;
 mod message;
+mod mirror;
 mod name;
 mod notices;
 mod plan;
@@ -26,6 +29,8 @@ mod policy;
 mod postgres;
 mod rejected;
 mod schema;
+mod skipped;
+mod snapshot;
 mod spec;
 mod sqlite;
 mod standalone;

@@ -1,5 +1,7 @@
 //! Parses the Airbyte messages on stdin, one JSON object per line.
 
+use crate::snapshot::Bound;
+use hstreamdb_proto::change::TableState;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -13,8 +15,40 @@ pub enum Message<'a> {
     State(String),
     /// The final status of a stream. The flag is true if the stream is complete.
     Ended(Stream<'a>, bool),
+    Control(Control<'a>),
     /// Any other message, which destinations ignore.
     Other,
+}
+
+/// A message that an HStream runtime sends to a destination that declares `tables`.
+#[derive(Debug)]
+pub enum Control<'a> {
+    Snapshot(Snapshot<'a>),
+    /// A configured catalog with new or changed streams.
+    Catalog(&'a RawValue),
+    Table(Table<'a>),
+    /// Asks to try a failed table again.
+    Resume(Stream<'a>),
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Snapshot<'a> {
+    #[serde(borrow)]
+    pub stream_descriptor: Stream<'a>,
+    pub bound: Bound,
+    /// The truncate record that the beginning stands for.
+    #[serde(borrow, default)]
+    pub data: Option<&'a RawValue>,
+}
+
+/// The condition of a table before it reaches this program.
+#[derive(Debug, Deserialize)]
+pub struct Table<'a> {
+    #[serde(borrow)]
+    pub stream_descriptor: Stream<'a>,
+    pub state: TableState,
+    #[serde(default)]
+    pub reason: Option<String>,
 }
 
 /// A record; its data is the text of a JSON object.
@@ -49,6 +83,14 @@ struct Line<'a> {
     state: Option<&'a RawValue>,
     #[serde(borrow, default)]
     trace: Option<&'a RawValue>,
+    #[serde(borrow, default)]
+    snapshot: Option<&'a RawValue>,
+    #[serde(borrow, default)]
+    catalog: Option<&'a RawValue>,
+    #[serde(borrow, default)]
+    table: Option<&'a RawValue>,
+    #[serde(borrow, default)]
+    resume: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
@@ -77,13 +119,23 @@ struct StreamStatus<'a> {
     status: Cow<'a, str>,
 }
 
+/// Returns the text of the `state` object in the line of a [`Message::State`].
+pub fn state_of(line: &str) -> &str {
+    serde_json::from_str::<Line<'_>>(line).ok().and_then(|line| line.state).map_or("null", RawValue::get)
+}
+
+fn content<'a, T: Deserialize<'a>>(text: Option<&'a RawValue>) -> serde_json::Result<T> {
+    serde_json::from_str(text.map_or("null", RawValue::get))
+}
+
 impl Message<'_> {
     /// Parses a line of input.
     ///
     /// # Errors
     /// The line is not a valid message. Skipping it could lose a record.
     pub fn parse(line: &str) -> serde_json::Result<Message<'_>> {
-        let Line { kind, record, state, trace } = serde_json::from_str(line)?;
+        let Line { kind, record, state, trace, snapshot, catalog, table, resume } =
+            serde_json::from_str(line)?;
         Ok(match (&*kind, record, state, trace) {
             ("RECORD", Some(record), ..) => Message::Record(serde_json::from_str(record.get())?),
             ("STATE", _, Some(state), _) => {
@@ -103,6 +155,12 @@ impl Message<'_> {
                 },
                 Err(_) => Message::Other,
             },
+            ("SNAPSHOT", ..) => Message::Control(Control::Snapshot(content(snapshot)?)),
+            ("CATALOG", ..) => Message::Control(Control::Catalog(content(catalog)?)),
+            ("TABLE", ..) => Message::Control(Control::Table(content(table)?)),
+            ("RESUME", ..) => {
+                Message::Control(Control::Resume(content::<StreamState<'_>>(resume)?.stream_descriptor))
+            }
             ("RECORD" | "STATE", ..) => return Err(serde::de::Error::custom("its content is missing")),
             _ => Message::Other,
         })

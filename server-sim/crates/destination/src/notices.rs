@@ -1,15 +1,29 @@
 //! Tells the runtime which table a stream goes to, and which values were not stored as they came.
 
-use crate::catalog::Stream;
-use hstream_airbyte::{failure::Result, output};
+use crate::{catalog::Stream, policy::Options};
+use hstream_airbyte::{
+    failure::{FailureKind, Result},
+    output,
+};
 use serde_json::json;
 
 /// Sends a TARGET message. `id` changes when the table is dropped and created again. It is `None` if there is no table.
-pub fn send_target(stream: &Stream, id: Option<&str>, is_empty: bool) -> Result<()> {
-    let descriptor = json!({"name": stream.name, "namespace": stream.namespace});
-    output::send_json(
-        &json!({"type": "TARGET", "target": {"stream_descriptor": descriptor, "id": id, "is_empty": is_empty}}),
-    )
+/// It is empty if nothing identifies the table. `timeline` changes when the database may have lost commits.
+pub fn send_target(stream: &Stream, id: Option<&str>, is_empty: bool, timeline: Option<&str>) -> Result<()> {
+    let target = json!({"stream_descriptor": stream.descriptor(), "id": id, "is_empty": is_empty, "timeline": timeline});
+    output::send_json(&json!({"type": "TARGET", "target": target}))
+}
+
+/// Returns the result of checking one table. If the other tables would go on without it, a failure is only a warning.
+pub fn tolerate(options: &Options, stream: &Stream, checked: Result<()>) -> Result<()> {
+    match checked {
+        Err(failure)
+            if options.runtime.mirror && options.runtime.continues && failure.kind == FailureKind::Config =>
+        {
+            output::warn(&format!("table {stream}"), &failure.message)
+        }
+        other => other,
+    }
 }
 
 /// Counts of one transaction.

@@ -1,6 +1,7 @@
 //! Decides which changes this program may make to the definition of a table.
 
-use crate::catalog::RECORD_ID;
+use crate::catalog::{Extension, RECORD_ID};
+use hstreamdb_proto::change::payload::Input;
 
 /// The start of the comment by which the program recognises a table that it has created under `--type`.
 pub const CREATED: &str = "Created by hstream-destination";
@@ -28,6 +29,8 @@ pub struct Options {
     pub extra_fields: Option<ExtraFields>,
     /// Whether the setting `infer_changes` is false.
     pub follows_catalog_only: bool,
+    pub has_fixed_types: bool,
+    pub runtime: Extension,
 }
 
 /// The creator of a table.
@@ -70,21 +73,37 @@ pub struct Policy {
     pub extra_fields: ExtraFields,
     /// Whether rows are replaced and deleted only by the catalog's key, and deleted only for `_hstream_change`.
     pub follows_catalog_only: bool,
+    /// Whether no value widens its column.
+    pub has_fixed_types: bool,
+    /// Whether only the source's declaration decides the columns and the key.
+    pub is_mirror: bool,
+    pub input: Input,
 }
 
 impl Policy {
     /// `is_owner` says whether the database lets the user change the table.
     pub fn new(options: &Options, origin: Origin, is_owner: bool) -> Policy {
-        let is_standalone = origin == Origin::Standalone || (origin == Origin::User && !options.is_included);
+        let Extension { mirror: is_mirror, input, .. } = options.runtime;
+        let is_standalone =
+            (origin == Origin::Standalone && !is_mirror) || (origin == Origin::User && !options.is_included);
         let may_alter = is_owner && (is_standalone || origin == Origin::Included);
         let extra_fields = match options.extra_fields {
             Some(ExtraFields::Add) if !is_owner => ExtraFields::Fail,
             Some(chosen) => chosen,
-            None if may_alter => ExtraFields::Add,
+            None if may_alter || (is_mirror && is_owner) => ExtraFields::Add,
             None => ExtraFields::Fail,
         };
-        let Options { is_included, follows_catalog_only, .. } = *options;
-        Policy { is_included, is_standalone, may_alter, extra_fields, follows_catalog_only }
+        let Options { is_included, follows_catalog_only, has_fixed_types, .. } = *options;
+        Policy {
+            is_included,
+            is_standalone,
+            may_alter,
+            extra_fields,
+            follows_catalog_only,
+            has_fixed_types,
+            is_mirror,
+            input,
+        }
     }
 }
 

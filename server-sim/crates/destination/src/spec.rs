@@ -75,6 +75,10 @@ fn property(name: &str) -> Value {
             json!({"title": "Infer changes", "type": "boolean", "default": true,
             "description": "Databases: upsert by the table's primary key, and apply deletions and truncations. If false, only append_dedup replaces or deletes rows."})
         }
+        "fixed_types" => {
+            json!({"title": "Fixed types", "type": "boolean", "default": false,
+            "description": "If true, a value never changes the type of its column, and its record does not fit instead."})
+        }
         _ => with(
             text(
                 "Extra fields",
@@ -103,9 +107,9 @@ fn spec(title: &str, settings: &[&[&str]]) -> Value {
 }
 
 fn of_one_database(title: &str, settings: &[&str], required: &[&str]) -> Value {
-    let mut spec = spec(title, &[settings, &["extra_fields"]]);
+    let mut spec = spec(title, &[settings, &["extra_fields", "fixed_types"]]);
     spec["connectionSpecification"]["required"] = json!(required);
-    spec["hstream"] = json!({"changes": true, "check_catalog": true, "state_every": "1s"});
+    spec["hstream"] = json!({"changes": true, "tables": true, "check_catalog": true, "state_every": "1s"});
     spec
 }
 

@@ -2,19 +2,30 @@
 
 use crate::{
     catalog::{Catalog, EarlierRecords},
-    message::Message,
+    input::{Event, read_messages},
+    message::{Control, Message, Snapshot, state_of},
+    snapshot::Bound,
 };
 use hstream_airbyte::failure::{Failure, Result};
-use std::io::{BufRead, ErrorKind, Read as _};
-
-/// Maximum size of an input line. PostgreSQL limits a row to 1 GiB.
-const MAX_LINE: u64 = 256 << 20;
+use hstreamdb_proto::change::field::TRUNCATE_RECORD;
+use std::io::BufRead;
 
 /// A transactional target for records.
 pub trait Store {
     /// Adds a record, as JSON text, to the stream with this index in the catalog. It is not visible
     /// before the commit.
     fn write(&mut self, stream: usize, record: &str) -> Result<()>;
+
+    /// Begins or ends a snapshot, whose beginning stands for the record `truncation`.
+    fn snapshot(&mut self, stream: usize, bound: Bound, truncation: &str) -> Result<()> {
+        if bound == Bound::Begin { self.write(stream, truncation) } else { Ok(()) }
+    }
+
+    /// Prepares a commit, which includes the runtime's `state` if the store keeps its position. Returns false if the
+    /// commit must wait for the end of a snapshot.
+    fn prepare(&mut self, _state: Option<&str>) -> Result<bool> {
+        Ok(true)
+    }
 
     /// Atomically makes all writes since the last commit durable.
     fn commit(&mut self) -> Result<()>;
@@ -45,7 +56,7 @@ struct Run<'a> {
     /// Streams with records since the last commit.
     written: Vec<bool>,
     /// States that wait for the commit: the newest of each stream, with the stream's name.
-    held: Vec<(String, Vec<u8>)>,
+    held: Vec<(String, String)>,
 }
 
 /// Processes messages until the end of input. Passes each state unchanged to `echo`, once the store
@@ -53,7 +64,7 @@ struct Run<'a> {
 pub fn run(
     catalog: &Catalog,
     store: &mut dyn Store,
-    mut input: impl BufRead,
+    input: impl BufRead,
     echo: &mut dyn FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
     let streams = catalog.streams.len();
@@ -65,60 +76,36 @@ pub fn run(
         written: vec![false; streams],
         held: Vec::new(),
     };
-    let mut line = Vec::new();
-    for number in 1_u64.. {
-        line.clear();
-        while let Err(error) = input.by_ref().take(MAX_LINE - line.len() as u64).read_until(b'\n', &mut line)
-        {
-            if error.kind() != ErrorKind::TimedOut {
-                return Err(Failure::system(format!("cannot read the records: {error}")));
-            }
-            run.store.idle()?;
-        }
-        if line.len() as u64 == MAX_LINE {
-            let limit = MAX_LINE >> 20;
-            return Err(Failure::config(format!(
-                "line {number} of the input is longer than {limit} MiB; leave this record out"
-            )));
-        }
-        let text = line.trim_ascii();
-        if !text.is_empty() {
-            run.take(number, text)?;
-        }
-        if !line.ends_with(b"\n") {
-            break;
-        }
-    }
+    read_messages(input, |event| match event {
+        Event::Message { message, line, number } => run.take(message, line, number),
+        Event::Idle => run.store.idle(),
+    })?;
     run.finish()
 }
 
 impl Run<'_> {
-    fn take(&mut self, number: u64, line: &[u8]) -> Result<()> {
-        // Do not quote the line, which may hold sensitive data.
-        let broken = |why: String| {
-            Failure::system(format!(
-                "line {number} of the input is not a message of the Airbyte protocol: {why}"
-            ))
+    fn take(&mut self, message: Message<'_>, line: &str, number: u64) -> Result<()> {
+        let find = |namespace: Option<&str>, name: &str| {
+            self.catalog.find(namespace, name).ok_or_else(|| {
+                Failure::system(format!(
+                    "line {number} of the input is a record of the stream {name:?}, which the catalog does not have"
+                ))
+            })
         };
-        let text = std::str::from_utf8(line).map_err(|error| broken(error.to_string()))?;
-        let message = Message::parse(text).map_err(|error| {
-            broken(format!(
-                "{} at column {}",
-                if error.is_eof() { "it is cut off" } else { "it cannot be read" },
-                error.column()
-            ))
-        })?;
         match message {
             Message::Record(record) => {
-                let stream = self.catalog.find(record.namespace.as_deref(), &record.stream).ok_or_else(|| {
-                    Failure::system(format!("line {number} of the input is a record of the stream {:?}, which the catalog does not have", record.stream))
-                })?;
+                let stream = find(record.namespace.as_deref(), &record.stream)?;
                 self.store.write(stream, record.data.get())?;
+                self.written[stream] = true;
+            }
+            Message::Control(Control::Snapshot(Snapshot { stream_descriptor, bound, data })) => {
+                let stream = find(stream_descriptor.namespace.as_deref(), &stream_descriptor.name)?;
+                self.store.snapshot(stream, bound, data.map_or(TRUNCATE_RECORD, |data| data.get()))?;
                 self.written[stream] = true;
             }
             Message::State(stream) => {
                 self.held.retain(|(other, _)| *other != stream);
-                self.held.push((stream, line.to_vec()));
+                self.held.push((stream, line.to_owned()));
                 if self.replacing().next().is_none() {
                     self.commit()?;
                 }
@@ -128,7 +115,7 @@ impl Run<'_> {
                     self.progress[stream] = if complete { Progress::Complete } else { Progress::Incomplete };
                 }
             }
-            Message::Other => {}
+            Message::Control(_) | Message::Other => {}
         }
         Ok(())
     }
@@ -141,10 +128,13 @@ impl Run<'_> {
     }
 
     fn commit(&mut self) -> Result<()> {
+        if !self.store.prepare(self.held.last().map(|(_, line)| state_of(line)))? {
+            return Ok(());
+        }
         self.store.commit()?;
         self.written.fill(false);
         for (_, state) in self.held.drain(..) {
-            (self.echo)(&state)?;
+            (self.echo)(state.as_bytes())?;
         }
         Ok(())
     }
@@ -171,7 +161,8 @@ impl Run<'_> {
         let wanted = written
             .map(|stream| self.progress[stream] != Progress::Incomplete)
             .reduce(|one, other| one || other);
-        if wanted == Some(false) {
+        // A stored position would not cover those of any stream.
+        if wanted == Some(false) || self.catalog.extension.keep_position {
             return Ok(());
         }
         self.commit()

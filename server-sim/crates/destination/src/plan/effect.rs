@@ -1,12 +1,14 @@
 //! Decides what a record does to the table.
 
-use super::{key::KeyChange, mapping::Plan};
+use super::{fields::is_metadata, key::KeyChange, mapping::Plan};
 use crate::{
     catalog::{CHANGE, DELETED_AT, Stream},
-    columns::{Cell, Change, Field},
+    columns::{Absence, Cell, Change, Field},
     json,
+    skipped::Rejections,
 };
 use hstream_airbyte::failure::{Failure, Result};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The next action for a record.
 #[derive(Debug)]
@@ -25,11 +27,11 @@ pub enum Step {
 }
 
 impl Plan {
-    /// Reads a record into [`Plan::columns`].
+    /// Reads a record into [`Plan::columns`], and notes it in `rejections`.
     ///
     /// # Errors
     /// The record is not a JSON object.
-    pub fn read(&mut self, record: &str) -> Result<Step> {
+    pub fn read(&mut self, record: &str, rejections: &Rejections) -> Result<Step> {
         let unknown = self.columns.read(record);
         let unknown = unknown.map_err(|_| {
             Failure::system(format!("a record for the table {} is not a JSON object", self.table))
@@ -39,10 +41,11 @@ impl Plan {
         let is_data = self.policy.follows_catalog_only && change != Change::Marked(CHANGE);
         let change = if is_data { Change::Upsert } else { change };
         if change == Change::Truncate && !self.is_change_log() {
-            self.requested_key = None;
             return Ok(Step::Truncate);
         }
-        if !unknown.is_empty() {
+        if self.policy.is_mirror {
+            self.note_mirrored(record, &unknown, rejections);
+        } else if !unknown.is_empty() {
             return Ok(Step::Grow(unknown));
         }
         self.is_wrapped |= key.is_some();
@@ -87,8 +90,24 @@ impl Plan {
         })
     }
 
+    /// Notes the key of the current record, and leaves out the fields that the source has not declared.
+    fn note_mirrored(&mut self, record: &str, undeclared: &[Field], rejections: &Rejections) {
+        for Field { name, is_null, .. } in undeclared {
+            if is_metadata(name) {
+                self.columns.leave_out(name, Absence::Skipped);
+            } else if !is_null {
+                rejections.note_lasting(|| {
+                    format!("records have the field {name:?}, which the source has not declared")
+                });
+            }
+        }
+        let values = self.identity.columns().iter().filter_map(|column| self.columns.value(record, *column));
+        let key = values.fold(0, |hash, value| xxh3_64_with_seed(value.as_bytes(), hash));
+        rejections.note(self.columns.id(record), key, !self.columns.current().is_partial);
+    }
+
     /// Whether changes are stored as rows, and not applied.
-    fn is_change_log(&self) -> bool {
+    pub fn is_change_log(&self) -> bool {
         let keeps_marks =
             !self.policy.is_included || (self.has_changes && self.columns.of_field(CHANGE).is_some());
         keeps_marks && !self.identity.is_key() && !self.is_wrapped

@@ -1,9 +1,26 @@
 //! Messages for records that do not fit the table.
 
 use super::mapping::Plan;
-use hstream_airbyte::failure::Failure;
+use crate::skipped::Rejections;
+use hstream_airbyte::{
+    failure::{Failure, Result},
+    output,
+};
 
 impl Plan {
+    /// Reports that an unfinished snapshot cannot find the rows that it lacks.
+    pub fn note_lost_candidates(&self, rejections: &Rejections) -> Result<()> {
+        let reason = format!(
+            "the key of the table {} has changed during a snapshot, so deleted rows may remain",
+            self.table
+        );
+        if rejections.is_tracking() {
+            rejections.note_lasting(|| reason);
+            return Ok(());
+        }
+        output::warn(&format!("snapshot of {}", self.table), &format!("{reason} until the next one"))
+    }
+
     pub(super) fn lacks_column(&self, field: &str) -> Failure {
         let setting = if self.policy.is_included {
             ", or set \"extra_fields\" to \"ignore\" or, as the table's owner, to \"add\""

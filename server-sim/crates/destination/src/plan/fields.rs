@@ -9,9 +9,10 @@ use crate::{
     schema::ColumnKind,
 };
 use hstream_airbyte::failure::{Failure, Result};
+use hstreamdb_proto::change::payload::Input;
 
 /// Whether a field describes the record or its delivery, and not the row.
-fn is_metadata(field: &str) -> bool {
+pub(super) fn is_metadata(field: &str) -> bool {
     matches!(field, RECORD_ID | ORDER | CHANGE) || field.starts_with("_ab_cdc_")
 }
 
@@ -50,8 +51,9 @@ impl Plan {
         if !policy.is_standalone {
             fields.sort_by_key(|field| is_metadata(&field.name));
         }
-        let has_changes = stream.fields.iter().any(|(name, _)| name == CHANGE);
-        let (columns, identity) = (Columns::new(unwrapping, later, !policy.is_included), Identity::None);
+        let has_changes = policy.input != Input::Rows && stream.fields.iter().any(|(name, _)| name == CHANGE);
+        let (columns, identity) =
+            (Columns::new(unwrapping, policy.input, later, !policy.is_included), Identity::None);
         (
             Plan {
                 columns,
@@ -61,7 +63,7 @@ impl Plan {
                 table,
                 declared_key: key.clone(),
                 key,
-                records_name_key: stream.mode == Mode::Append && !policy.is_standalone,
+                records_name_key: stream.mode == Mode::Append && !policy.is_standalone && !policy.is_mirror,
                 requested_key: None,
                 awaits_key: false,
                 documents: stream.documents.clone(),
@@ -78,10 +80,14 @@ impl Plan {
     /// Returns whether a field without a column gets one. If not, notes what happens to its values.
     pub fn adds_column(&mut self, field: &Field) -> bool {
         let name = &*field.name;
+        // In a stream of rows, the marks of changes are data. So is any column of a mirrored table.
+        let is_data = (self.policy.input == Input::Rows && matches!(name, CHANGE | DELETED_AT))
+            || (self.policy.is_mirror && self.captured.iter().any(|field| field == name));
+        let is_metadata = is_metadata(name) && !is_data;
         let absence = match self.policy.extra_fields {
             _ if field.is_null => Absence::UntilValue,
-            _ if is_metadata(name) && self.stores_metadata(name) => return true,
-            _ if is_metadata(name) => Absence::Skipped,
+            _ if is_metadata && self.stores_metadata(name) => return true,
+            _ if is_metadata => Absence::Skipped,
             ExtraFields::Add => return true,
             ExtraFields::Ignore => Absence::Skipped,
             ExtraFields::Fail => Absence::Refused,
@@ -119,11 +125,14 @@ impl Plan {
         self.knows_fields
     }
 
+    /// Fails if a declared field lacks a column.
+    pub fn check_columns(&self) -> Result<()> {
+        self.columns.first_refused().map_or(Ok(()), |field| Err(self.lacks_column(field)))
+    }
+
     /// Fails if records with the declared fields could not be stored.
     pub fn check(&self) -> Result<()> {
-        if let Some(field) = self.columns.first_refused() {
-            return Err(self.lacks_column(field));
-        }
+        self.check_columns()?;
         if !self.knows_fields {
             return Ok(());
         }

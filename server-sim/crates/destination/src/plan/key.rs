@@ -51,7 +51,7 @@ impl Plan {
     }
 
     /// The names of the identity's columns.
-    fn key_names(&self) -> Vec<String> {
+    pub fn key_names(&self) -> Vec<String> {
         self.identity.columns().iter().map(|column| self.columns.names()[*column].clone()).collect()
     }
 
@@ -59,13 +59,29 @@ impl Plan {
         self.constraints.unique.iter().any(|key| is_same(key, names))
     }
 
-    fn may_replace_key(&self) -> bool {
+    /// Whether an empty table can take another key.
+    pub fn may_replace_key(&self) -> bool {
         self.is_own() && !self.constraints.primary.is_empty()
     }
 
     /// Whether the table still has another primary key than the stream.
     pub fn awaits_key(&self) -> bool {
         self.awaits_key
+    }
+
+    /// Whether the identity has exactly these columns.
+    pub fn has_key(&self, names: &[String]) -> bool {
+        is_same(names, &self.key_names())
+    }
+
+    /// Whether each row of a snapshot replaces its earlier version. With a cursor, the earlier one could win.
+    pub fn can_replace_by_key(&self) -> bool {
+        self.identity.is_key() && self.identity.cursor().is_none() && !self.awaits_key
+    }
+
+    /// Lets the next record ask for its key again, because all rows are being replaced.
+    pub fn forget_requested_key(&mut self) {
+        self.requested_key = None;
     }
 
     /// Notes the key that a record asks for. Returns `None` if the identity stays as it is.
@@ -148,6 +164,6 @@ impl Plan {
 }
 
 /// Whether two keys have the same names, in any order.
-fn is_same(one: &[String], other: &[String]) -> bool {
+pub fn is_same(one: &[String], other: &[String]) -> bool {
     one.len() == other.len() && one.iter().all(|name| other.contains(name))
 }

@@ -7,4 +7,5 @@ mod key;
 mod mapping;
 
 pub use effect::Step;
+pub use key::is_same;
 pub use mapping::{Constraints, Identity, Plan};

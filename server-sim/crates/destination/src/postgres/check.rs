@@ -1,8 +1,11 @@
 //! The `check` command for PostgreSQL. It changes nothing, and takes no lock that would block a running sink.
 
-use super::{batch::Batch, connection::Connection, layout::Layout};
+use super::{batch::Batch, connection::Connection, hazards, layout::Layout, location::Location};
 use crate::{
+    bookkeeping::POSITIONS,
     catalog::{Catalog, Stream},
+    mirror::TABLES,
+    notices::tolerate,
     plan::Identity,
     policy::Options,
 };
@@ -29,6 +32,9 @@ const DENIED_SEQUENCES: &str = "SELECT attname::text, s.oid::regclass::text FROM
 /// The server is unreachable or rejects the user, or a table cannot take the records.
 pub fn check(server: &Server, options: &Options, catalog: Option<&Catalog>) -> Result<()> {
     let mut connection = Connection::open(server)?;
+    if options.runtime.mirror {
+        connection.serve_mirror()?;
+    }
     connection.begin()?;
     let read_only = "SELECT pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on'";
     if connection.value(read_only, &[], DOING)? == Some(true) {
@@ -36,16 +42,55 @@ pub fn check(server: &Server, options: &Options, catalog: Option<&Catalog>) -> R
             "this PostgreSQL server takes no changes: it is a standby or set to read-only; name the primary",
         ));
     }
+    let mut existing = Vec::new();
     for stream in catalog.map_or(&[Stream::unknown()][..], |catalog| &catalog.streams) {
-        let layout = Layout::read(&mut connection, options, stream)?;
-        if layout.is_new {
-            may_create(&mut connection, &layout.location.schema)?;
-        } else {
-            may_write(&mut connection, &layout, stream)?;
-        }
-        layout.plan.check()?;
+        let checked = connection.atomically(|connection| check_table(connection, options, stream));
+        tolerate(options, stream, checked.map(|layout| existing.extend((!layout.is_new).then_some(layout))))?;
+    }
+    if options.runtime.mirror {
+        [POSITIONS, TABLES].into_iter().try_for_each(|name| may_keep(&mut connection, name))?;
+        hazards::warn_of_mirrored(&mut connection, &existing)?;
+    } else {
+        let mut captured = existing.iter().filter(|layout| layout.is_captured);
+        captured.try_for_each(|layout| hazards::warn_of_parents(&mut connection, layout))?;
     }
     connection.execute("ROLLBACK", "end the transaction")
+}
+
+fn check_table(connection: &mut Connection, options: &Options, stream: &Stream) -> Result<Layout> {
+    let layout = Layout::read(connection, options, stream)?;
+    if !layout.is_new {
+        may_write(connection, &layout, stream)?;
+    }
+    // A mirror also creates a table for each snapshot that replaces rows.
+    if layout.is_new || options.runtime.mirror {
+        may_create(connection, &layout.location.schema)?;
+    } else if options.runtime.keep_position {
+        connection.beside(&layout.location, |connection| may_keep(connection, POSITIONS))?;
+    }
+    layout.plan.check().map(|()| layout)
+}
+
+/// Checks the rights to a table with the sink's own state.
+fn may_keep(connection: &mut Connection, name: &str) -> Result<()> {
+    let (location, exists) = Location::of_own_table(connection, name)?;
+    let table = location.sql();
+    let explained = |failure: Failure| Failure {
+        message: format!("the sink keeps its state in {table}, but {failure}"),
+        ..failure
+    };
+    if !exists {
+        return may_create(connection, &location.schema).map_err(explained);
+    }
+    let oid: String =
+        connection.value("SELECT $1::regclass::oid::text", &[&table], DOING)?.unwrap_or_default();
+    let missing: Option<String> =
+        connection.value(MISSING_RIGHTS, &[&oid, "SELECT INSERT UPDATE DELETE"], DOING)?;
+    missing.map_or(Ok(()), |missing| {
+        Err(explained(Failure::config(format!(
+            "the user may not write it; GRANT {missing} ON TABLE {table} allows it"
+        ))))
+    })
 }
 
 fn may_create(connection: &mut Connection, schema: &str) -> Result<()> {

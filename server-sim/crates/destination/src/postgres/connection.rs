@@ -1,12 +1,16 @@
 //! A connection to PostgreSQL that keeps no state between transactions, so that it works through a pooler.
 
-use super::watchdog::{Call, ORDINARY, WHOLE_TABLE};
+use super::{
+    location::Location,
+    watchdog::{Call, ORDINARY, WHOLE_TABLE},
+};
+use crate::{bookkeeping::Bookkeeping, name::quoted};
 use hstream_airbyte::{
-    failure::Result,
+    failure::{Failure, Result},
     postgres::{Server, error::ErrorContext as _},
 };
 use postgres::{
-    Client, Row,
+    Client, Error, Row,
     types::{FromSqlOwned, ToSql, Type},
 };
 
@@ -26,11 +30,25 @@ const SETTINGS: &str = "SELECT string_agg(format('SET LOCAL %I = %L', name, valu
         ('tcp_user_timeout', '120000')
     ) AS wanted (name, value) USING (name) WHERE name <> 'synchronous_commit' OR setting = 'off'";
 
+/// Takes an advisory lock whose number is "hstream" in ASCII.
+pub const CREATION_LOCK: &str = "SELECT pg_advisory_xact_lock(x'6873747265616d'::bigint)";
+
+/// Identifies the cluster and its timeline, which a promotion or a recovery to an earlier time changes.
+const TIMELINE: &str = "SELECT system_identifier || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) FROM pg_control_system()";
+
+/// Switches ordinary triggers off, including those of foreign keys.
+const AS_REPLICA: &str = "SET LOCAL session_replication_role = replica";
+
 const APPLICATION: &str = "hstream-destination";
 
 pub struct Connection {
     pub client: Client,
     pub server: Server,
+    /// The value of `server_version_num`.
+    pub version: i32,
+    pub is_replica: bool,
+    /// The timeline that every transaction must find.
+    pub timeline: Option<String>,
     /// The statements that start a transaction.
     begin: String,
 }
@@ -41,20 +59,118 @@ impl Connection {
     pub fn open(server: &Server) -> Result<Connection> {
         let _call = Call::within(ORDINARY);
         let client = hstream_airbyte::postgres::connect(server, APPLICATION)?;
-        let mut connection = Connection { client, server: server.clone(), begin: String::new() };
+        let mut connection = Connection {
+            client,
+            server: server.clone(),
+            version: 0,
+            is_replica: false,
+            timeline: None,
+            begin: String::new(),
+        };
+        let version = "SELECT current_setting('server_version_num')::int4";
+        connection.version =
+            connection.value(version, &[], "read the version of the server")?.unwrap_or_default();
         let settings: Option<String> = connection.value(SETTINGS, &[], "read the settings of the server")?;
         connection.begin = format!("BEGIN; {}", settings.unwrap_or_default());
         Ok(connection)
     }
 
+    /// Writes as a replica if the user may. Otherwise each statement checks its constraints, so that a bad row cannot
+    /// fail the commit of all tables.
+    pub fn serve_mirror(&mut self) -> Result<()> {
+        const DOING: &str = "ask for the rights of the user";
+        self.begin()?;
+        let may_set = self.in_savepoint(|client| client.batch_execute(AS_REPLICA))?.is_ok();
+        // An administrator may have made it the role's default.
+        let is_set = "SELECT current_setting('session_replication_role') = 'replica'";
+        self.is_replica = self.value(is_set, &[], DOING)? == Some(true);
+        self.begin += &format!("; {}", if may_set { AS_REPLICA } else { "SET CONSTRAINTS ALL IMMEDIATE" });
+        self.execute("ROLLBACK", DOING)
+    }
+
+    /// Makes later transactions fail on another timeline, if the server tells it.
+    pub fn watch_timeline(&mut self) -> Result<()> {
+        const DOING: &str = "read the timeline";
+        if self.value("SELECT pg_is_in_recovery()", &[], DOING)? == Some(true) {
+            return Err(Failure::transient(
+                "this PostgreSQL server is a read-only standby; promote it, or name the primary",
+            ));
+        }
+        self.timeline = self.value(TIMELINE, &[], DOING).ok().flatten();
+        Ok(())
+    }
+
     /// Starts a transaction. Connects again if the server or a pooler has closed the idle connection.
     pub fn begin(&mut self) -> Result<()> {
         let _call = Call::within(ORDINARY);
-        if self.client.batch_execute(&self.begin).is_ok() {
-            return Ok(());
+        if self.client.batch_execute(&self.begin).is_err() {
+            self.client = hstream_airbyte::postgres::connect(&self.server, APPLICATION)?;
+            // The statements may not suit this server, and the next run builds them again.
+            let begun = self.client.batch_execute(&self.begin).reason("begin a transaction");
+            begun.map_err(|failure| Failure::transient(failure.message))?;
         }
-        *self = Connection::open(&self.server)?;
-        self.client.batch_execute(&self.begin).reason("begin a transaction")
+        if self.timeline.is_some() && self.value(TIMELINE, &[], "read the timeline")? != self.timeline {
+            return Err(Failure::transient(
+                "PostgreSQL has failed over or was restored, so it may have lost commits",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Runs statements that may take long. If they fail, the transaction continues without their effects.
+    pub fn in_savepoint<T>(
+        &mut self,
+        statements: impl FnOnce(&mut Client) -> std::result::Result<T, Error>,
+    ) -> Result<std::result::Result<T, Error>> {
+        self.execute("SAVEPOINT hstream", "set a savepoint")?;
+        let _call = Call::within(WHOLE_TABLE);
+        let result = statements(&mut self.client);
+        self.leave_savepoint(result)
+    }
+
+    /// Undoes all steps if one fails.
+    pub fn atomically<T>(&mut self, steps: impl FnOnce(&mut Connection) -> Result<T>) -> Result<T> {
+        self.execute("SAVEPOINT hstream", "set a savepoint")?;
+        let result = steps(self);
+        self.leave_savepoint(result)?
+    }
+
+    fn leave_savepoint<T, E>(
+        &mut self,
+        result: std::result::Result<T, E>,
+    ) -> Result<std::result::Result<T, E>> {
+        if result.is_ok() {
+            self.execute("RELEASE hstream", "release a savepoint")?;
+        } else if let Err(failure) = self.execute("ROLLBACK TO hstream; RELEASE hstream", "undo a statement")
+            // The first error says why the connection has ended.
+            && !self.client.is_closed()
+        {
+            return Err(failure);
+        }
+        Ok(result)
+    }
+
+    /// Returns the statement that creates a schema, unless it exists. `IF NOT EXISTS` alone would need the CREATE
+    /// privilege even then.
+    pub fn schema_creation(&mut self, schema: &str) -> Result<Option<String>> {
+        let found =
+            self.rows("SELECT FROM pg_namespace WHERE nspname = $1::name", &[schema], "look for the schema")?;
+        Ok(found.is_empty().then(|| format!("CREATE SCHEMA IF NOT EXISTS {}", quoted(schema))))
+    }
+
+    /// Runs steps for which the sink's own tables are in the schema of `table`.
+    pub fn beside<T>(&mut self, table: &Location, steps: impl FnOnce(&mut Connection) -> T) -> T {
+        let configured = self.server.schema.replace(table.schema.clone());
+        let result = steps(self);
+        self.server.schema = configured;
+        result
+    }
+
+    /// Creates a table and its schema, which other sinks may be creating too.
+    pub fn create_table(&mut self, location: &Location, columns: &str) -> Result<()> {
+        let (table, schema) = (location.sql(), self.schema_creation(&location.schema)?.unwrap_or_default());
+        let sql = format!("{CREATION_LOCK}; {schema}; CREATE TABLE IF NOT EXISTS {table} ({columns})");
+        self.execute(&sql, &format!("create the table {table}"))
     }
 
     pub fn execute(&mut self, sql: &str, doing: &str) -> Result<()> {
@@ -62,10 +178,10 @@ impl Connection {
         self.client.batch_execute(sql).reason(doing)
     }
 
-    /// Like [`Connection::execute`], for statements whose duration grows with the table or the transaction.
+    /// Like [`Connection::execute`], for statements whose duration grows with the table or the transaction. The
+    /// transaction can continue if they fail.
     pub fn execute_long(&mut self, sql: &str, doing: &str) -> Result<()> {
-        let _call = Call::within(WHOLE_TABLE);
-        self.client.batch_execute(sql).reason(doing)
+        self.in_savepoint(|client| client.batch_execute(sql))?.reason(doing)
     }
 
     /// Runs a query with text parameters, as an unnamed statement.
@@ -78,5 +194,20 @@ impl Connection {
     /// Returns the first value of a query's result, or `None` if it is NULL or there is no row.
     pub fn value<T: FromSqlOwned>(&mut self, sql: &str, texts: &[&str], doing: &str) -> Result<Option<T>> {
         self.rows(sql, texts, doing)?.first().map_or(Ok(None), |row| row.try_get(0).reason(doing))
+    }
+}
+
+impl Bookkeeping for Connection {
+    fn own_table(&mut self, name: &str, columns: &str) -> Result<String> {
+        let (location, exists) = Location::of_own_table(self, name)?;
+        if !exists {
+            self.create_table(&location, columns)?;
+        }
+        Ok(location.sql())
+    }
+
+    fn texts(&mut self, sql: &str, parameters: &[&str], doing: &str) -> Result<Vec<Vec<String>>> {
+        let texts = |row: &Row| (0..row.len()).map(|column| row.try_get(column).reason(doing)).collect();
+        self.rows(sql, parameters, doing)?.iter().map(texts).collect()
     }
 }

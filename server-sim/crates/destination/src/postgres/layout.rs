@@ -5,6 +5,7 @@ use super::{
     column::{Column, ColumnDefault},
     connection::Connection,
     location::{Location, MAX_NAME},
+    references::ForeignKey,
     relation::Relation,
     route::Route,
     rows::{ColumnType, ConversionError, distant_date},
@@ -12,11 +13,11 @@ use super::{
 use crate::{
     catalog::{RECORD_ID, Stream},
     columns::{Absence, Field},
-    name::{fit_to_limit, quoted, with_checksum},
+    name::{fit_to_limit, quoted, quoted_list, with_checksum},
     plan::Plan,
     policy::{CREATED, Options, Origin, Policy},
-    rejected::RejectionPolicy,
     schema::ColumnKind,
+    skipped::Rejections,
     standalone::label,
 };
 use hstream_airbyte::{
@@ -27,24 +28,34 @@ use hstream_airbyte::{
 /// Columns that every table has.
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 
+/// Returns the name of a new column for a field.
+pub fn new_column_name(field: &str) -> String {
+    if SYSTEM_COLUMNS.contains(&field) {
+        with_checksum(field, MAX_NAME)
+    } else {
+        fit_to_limit(field, MAX_NAME).into_owned()
+    }
+}
+
 /// A column that a field maps to.
-struct Mapped {
-    column: Column,
+pub(super) struct Mapped {
+    pub column: Column,
     encoding: ColumnType,
     /// The declared kind of the field.
-    kind: ColumnKind,
-    is_document: bool,
+    pub kind: ColumnKind,
+    pub is_document: bool,
 }
 
 impl Mapped {
-    fn new(column: Column, kind: ColumnKind, is_document: bool) -> Mapped {
+    /// With `is_exact`, a value does not fit if the column would round it.
+    pub fn new(column: Column, kind: ColumnKind, is_document: bool, is_exact: bool) -> Mapped {
         let of_values = if column.is_array { ColumnKind::Bytes } else { kind };
         let encoding = match &*column.base_type {
             _ if !column.is_built_in => ColumnType::Other,
             "text" | "character varying" if is_document && !column.is_array => ColumnType::Json,
             base_type => ColumnType::of(base_type, of_values),
         };
-        let encoding = if column.is_added() { encoding } else { encoding.rounding() };
+        let encoding = if is_exact { encoding } else { encoding.rounding() };
         Mapped { column, encoding, kind, is_document }
     }
 }
@@ -57,10 +68,22 @@ pub struct Layout {
     pub relation: Relation,
     pub is_new: bool,
     pub plan: Plan,
-    pub rejection_policy: RejectionPolicy,
+    pub rejections: Rejections,
+    /// Whether the stream is that of a captured table.
+    pub is_captured: bool,
+    /// The enforced foreign keys that refer to the table.
+    pub children: Vec<ForeignKey>,
+    /// Whether the table is in a mirror, and has enforced foreign keys in either direction.
+    pub is_linked: bool,
+    /// The failure of the whole table at a row without its parent, while the parent's table is behind.
+    pub orphaned: Option<Failure>,
+    /// Whether a snapshot tells its rows from the earlier ones by their new versions.
+    pub rewrites_rows: bool,
+    /// The fields of a mirror that are `NOT NULL` in the source.
+    not_null: Vec<String>,
     /// The stream's name, for messages.
-    stream: String,
-    mapped: Vec<Mapped>,
+    pub(super) stream: String,
+    pub(super) mapped: Vec<Mapped>,
     /// Changes of the definition that have not run yet, each with its description.
     pending: Vec<(String, String)>,
 }
@@ -85,13 +108,21 @@ impl Layout {
         );
         let (plan, fields) =
             Plan::new(stream, sql.clone(), policy, names(), std::mem::take(&mut relation.constraints));
+        let not_null =
+            stream.declaration.columns.iter().filter(|column| policy.is_mirror && column.is_not_null());
         let mut layout = Layout {
             location,
             sql,
             relation,
             is_new,
             plan,
-            rejection_policy: RejectionPolicy::from_env(),
+            rejections: Rejections::untracked(),
+            is_captured: !stream.captured.is_empty(),
+            children: Vec::new(),
+            is_linked: false,
+            orphaned: None,
+            rewrites_rows: false,
+            not_null: not_null.map(|column| column.name.clone()).collect(),
             stream: stream.to_string(),
             mapped: Vec::new(),
             pending: Vec::new(),
@@ -117,11 +148,7 @@ impl Layout {
     fn create(&mut self, connection: &mut Connection, origin: Origin) -> Result<()> {
         let (schema, sql) = (&self.location.schema, &self.sql);
         let doing = format!("create the schema {schema:?}");
-        // `IF NOT EXISTS` alone would need the CREATE privilege even for an existing schema.
-        if connection.rows("SELECT FROM pg_namespace WHERE nspname = $1::name", &[schema], &doing)?.is_empty()
-        {
-            self.pending.push((format!("CREATE SCHEMA IF NOT EXISTS {}", quoted(schema)), doing));
-        }
+        self.pending.extend(connection.schema_creation(schema)?.map(|sql| (sql, doing)));
         let mark = if origin == Origin::Included {
             format!("COMMENT ON TABLE {sql} IS '{CREATED}'")
         } else {
@@ -153,7 +180,7 @@ impl Layout {
                 continue;
             }
             let name = self.column_name(&field.name, fields);
-            let column = match self.relation.columns.get(&name) {
+            let mut column = match self.relation.columns.get(&name) {
                 Some(column) if column.default == ColumnDefault::Generated => {
                     self.plan.columns.leave_out(&field.name, Absence::Skipped);
                     let note = format!(
@@ -182,7 +209,10 @@ impl Layout {
                 }
                 None => continue,
             };
-            self.mapped.push(Mapped::new(column, field.kind, self.plan.is_document(&field.name)));
+            let is_document = self.plan.is_document(&field.name);
+            column.is_not_null |= is_document && self.not_null.contains(&field.name);
+            let is_exact = column.is_added() || self.plan.policy.is_mirror;
+            self.mapped.push(Mapped::new(column, field.kind, is_document, is_exact));
             self.plan.columns.add(&field.name, name);
         }
         let table = &self.sql;
@@ -194,7 +224,7 @@ impl Layout {
         }
         if let Some(key) = self.plan.identify()? {
             let doing = format!("make {} unique in the table {table}", key.join(", "));
-            let names = key.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ");
+            let names = quoted_list(&key);
             let sql = if is_blank && self.plan.identity.is_key() {
                 self.plan.constraints.primary = key;
                 format!("ALTER TABLE {table} ADD PRIMARY KEY ({names})")
@@ -209,9 +239,9 @@ impl Layout {
     /// Chooses the column of a field: the one with its exact name, or else a column of the user that differs only in
     /// letter case and is not the exact match of another field.
     fn column_name(&self, field: &str, fields: &[Field]) -> String {
-        let name = fit_to_limit(field, MAX_NAME).into_owned();
+        let name = new_column_name(field);
         let is_taken = |name: &str| self.plan.columns.of_name(name).is_some();
-        if SYSTEM_COLUMNS.contains(&&*name) || is_taken(&name) {
+        if is_taken(&name) {
             return with_checksum(field, MAX_NAME);
         }
         if self.relation.columns.contains_key(&name) {
@@ -260,6 +290,14 @@ impl Layout {
         )))
     }
 
+    /// A table that the user may not read counts as filled.
+    pub fn is_empty(&self, connection: &mut Connection) -> Result<bool> {
+        let (sql, doing) =
+            (format!("SELECT FROM {} LIMIT 1", self.sql), format!("look at the table {}", self.sql));
+        Ok(self.relation.may_read
+            && connection.atomically(|connection| connection.rows(&sql, &[], &doing))?.is_empty())
+    }
+
     pub fn width(&self) -> usize {
         self.mapped.len()
     }
@@ -304,10 +342,9 @@ impl Layout {
     pub fn replace_key(&mut self, connection: &mut Connection) -> Result<()> {
         let table = &self.sql;
         let doing = format!("change the primary key of the table {table}");
-        let is_empty = connection.rows(&format!("SELECT FROM {table} LIMIT 1"), &[], &doing)?.is_empty();
+        let is_empty = self.is_empty(connection)?;
         let Some(previous) = self.plan.replace_key(is_empty)? else { return Ok(()) };
-        let find = "SELECT conname::text FROM pg_constraint WHERE conrelid = $1::oid AND contype = 'p'";
-        let constraint: Option<String> = connection.value(find, &[&self.relation.oid], &doing)?;
+        let constraint = self.relation.primary_key_name(connection)?;
         let mut sql =
             format!("ALTER TABLE {table} DROP CONSTRAINT {};", quoted(&constraint.unwrap_or_default()));
         for name in &previous {
@@ -316,43 +353,9 @@ impl Layout {
                 self.mapped[column].column.is_not_null = false;
             }
         }
-        let names: Vec<String> = self.plan.constraints.primary.iter().map(|name| quoted(name)).collect();
-        let names = names.join(", ");
+        let names = quoted_list(&self.plan.constraints.primary);
         connection.execute_long(&format!("{sql} ALTER TABLE {table} ADD PRIMARY KEY ({names})"), &doing)?;
         output::log("INFO", &format!("the primary key of {table} is now ({names})"))
-    }
-
-    /// Gives the copies of captured columns their declared types. The table must be empty.
-    pub fn follow_source_types(&mut self, connection: &mut Connection) -> Result<()> {
-        let table = &self.sql;
-        for (index, mapped) in self.mapped.iter_mut().enumerate() {
-            if !mapped.column.differs_from(mapped.kind) || !self.plan.follows_source(index) {
-                continue;
-            }
-            let (name, mut column) = (&self.plan.columns.names()[index], Column::new(mapped.kind));
-            (column.is_not_null, column.default) = (mapped.column.is_not_null, mapped.column.default.clone());
-            let doing = format!(
-                "make the column {name:?} of the table {table} {}, as in the source",
-                column.sql_type
-            );
-            let change = format!(
-                "ALTER TABLE {table} ALTER COLUMN {} TYPE {} USING NULL; {}",
-                quoted(name),
-                column.sql_type,
-                column.comment(table, name)
-            );
-            connection.execute("SAVEPOINT hstream_type", &doing)?;
-            match connection.execute_long(&change, &doing) {
-                Ok(()) => *mapped = Mapped::new(column, mapped.kind, mapped.is_document),
-                // A view may use the column, and the values may still fit.
-                Err(failure) => {
-                    connection.execute("ROLLBACK TO SAVEPOINT hstream_type", &doing)?;
-                    output::log("WARN", &failure.message)?;
-                }
-            }
-            connection.execute("RELEASE SAVEPOINT hstream_type", &doing)?;
-        }
-        Ok(())
     }
 
     pub fn route<'a>(&'a self, batch: &'a Batch) -> Route<'a> {
@@ -363,6 +366,7 @@ impl Layout {
             names: self.plan.columns.names(),
             columns,
             batch,
+            rewrites_rows: self.rewrites_rows,
         }
     }
 
@@ -375,73 +379,5 @@ impl Layout {
         !self.relation.has_hooks
             && !self.relation.is_referenced
             && self.relation.columns.iter().all(is_restored)
-    }
-
-    /// Returns whether a value that does not fit makes its column `text`. The catalog must allow strings in the field,
-    /// and a user who has an error stream gets the record there instead. A captured column needs only one of the two.
-    pub fn may_become_text(&self, column: usize) -> bool {
-        let (identity, mapped) = (&self.plan.identity, &self.mapped[column]);
-        let allows_strings = mapped.kind == ColumnKind::Text || mapped.is_document;
-        let would_fail = self.rejection_policy == RejectionPolicy::EndsTheRun;
-        let is_wanted = if self.plan.follows_source(column) {
-            allows_strings || would_fail
-        } else {
-            allows_strings && would_fail
-        };
-        // Text has another order, so a cursor keeps its type.
-        is_wanted
-            && identity.cursor() != Some(column)
-            && mapped.column.may_become_text(identity.is_key() && identity.columns().contains(&column))
-    }
-
-    /// Changes the type of a column. Rows that were converted for the previous type still fit.
-    pub fn widen(&mut self, connection: &mut Connection, column: usize, to: &str) -> Result<()> {
-        let (table, name, mapped) = (&self.sql, &self.plan.columns.names()[column], &mut self.mapped[column]);
-        let from = mapped.column.sql_type.clone();
-        if from != to {
-            mapped.column.widen(connection, table, name, to)?;
-            if to == "text" {
-                output::log(
-                    "WARN",
-                    &format!(
-                        "a value does not fit the column {name:?} of {table}, so it changes from {from} to text"
-                    ),
-                )?;
-            }
-        }
-        *mapped = Mapped::new(mapped.column.clone(), mapped.kind, mapped.is_document);
-        Ok(())
-    }
-
-    /// Names the record but not the value, because a user who may see the connector's status may
-    /// lack the right to read the stream.
-    pub fn conversion_error(&self, column: usize, id: Option<&str>, wider: &str) -> Failure {
-        let (table, field, name) =
-            (&self.sql, self.plan.columns.field(column), &self.plan.columns.names()[column]);
-        let record = id.map_or_else(|| "a record".to_owned(), |id| format!("the record {id}"));
-        let change =
-            format!("change the column: ALTER TABLE {table} ALTER COLUMN {} TYPE {wider}", quoted(name));
-        // Records with an id come from HStream, where they cannot be corrected.
-        let remedy = match (id, self.rejection_policy) {
-            (None, _) => format!("correct the records, or {change}"),
-            (Some(_), RejectionPolicy::EndsTheRun) => {
-                format!(
-                    "set \"error_stream\" for the connector, so that such records are left out, or {change}"
-                )
-            }
-            (Some(_), RejectionPolicy::IsReported) => format!("to keep such records, {change}"),
-        };
-        Failure::config(format!(
-            "the field {field:?} of {record} in the stream {} does not fit its column in {table}, which is {}; {remedy}",
-            self.stream, self.mapped[column].column.sql_type,
-        ))
-    }
-
-    /// Describes a value that the server refuses for no single column. Its own message would reveal the value.
-    pub fn data_error(&self, code: &str) -> Failure {
-        Failure::config(format!(
-            "cannot write to the table {}: a value of the stream {} does not fit (SQLSTATE {code}); the log of PostgreSQL names it",
-            self.sql, self.stream
-        ))
     }
 }

@@ -57,6 +57,16 @@ impl Location {
         Ok(Location::new(schemas.first().map_or("public", String::as_str), name))
     }
 
+    /// Returns the place of a table with the sink's own state, and whether it exists.
+    pub fn of_own_table(connection: &mut Connection, name: &str) -> Result<(Location, bool)> {
+        let options = Options { table: Some(name.to_owned()), is_included: true, ..Options::default() };
+        let location = Location::find(connection, &options, &Stream::unknown())?;
+        let schema = connection.value(SCHEMA, &[&location.schema], DOING)?.unwrap_or(location.schema);
+        let location = Location { schema, ..location };
+        let exists = location.existing(connection, &options)?.is_some();
+        Ok((location, exists))
+    }
+
     fn new(schema: &str, name: &str) -> Location {
         Location {
             schema: fit_to_limit(schema, MAX_NAME).into_owned(),

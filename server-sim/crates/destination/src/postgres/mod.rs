@@ -6,39 +6,68 @@
 //! | `watchdog` | limits the wait for an answer |
 //! | `location` | finds a stream's table |
 //! | `relation`, `column` | read its definition, and decide which columns may be widened |
-//! | `layout` | maps fields to columns, and extends the table |
+//! | `layout`, `retyping` | map fields to columns, and extend the table |
 //! | `rows` | converts values |
 //! | `table`, `batch` | convert records to rows, and buffer them |
 //! | `route` | builds the statements |
 //! | `sender` | runs them, and isolates refused rows |
+//! | `waiting`, `cycles` | resolve rows that other rows block |
+//! | `references` | reads foreign keys |
+//! | `replacement`, `candidates` | replace all rows, at a truncation or with a snapshot |
+//! | `mirror` | writes many tables in an order that their foreign keys allow |
+//! | `migration`, `source_type` | create and alter the tables of a mirror |
 //! | `generations` | replaces the records of earlier runs |
-//! | `check` | finds what would fail |
+//! | `check`, `hazards` | find what would fail |
 //!
 //! Large batches of new rows are loaded with COPY. Other batches are one DELETE and one upsert from arrays.
 
 mod batch;
+mod candidates;
 mod check;
 mod column;
 mod connection;
+mod cycles;
 mod generations;
+mod hazards;
 mod layout;
 mod location;
+mod migration;
+mod mirror;
+mod references;
 mod relation;
+mod replacement;
+mod retyping;
 mod route;
 mod rows;
 mod sender;
+mod source_type;
 mod table;
+mod waiting;
 mod watchdog;
 
 pub use check::check;
+pub use mirror::Mirror;
 
-use crate::{catalog::Catalog, policy::Options, write::Store};
+use crate::{
+    bookkeeping::{Position, send_position},
+    catalog::Catalog,
+    policy::Options,
+    rejected::RejectionPolicy,
+    snapshot::Bound,
+    write::Store,
+};
 use connection::Connection;
-use hstream_airbyte::{failure::Result, postgres::Server};
+use hstream_airbyte::{failure::Result, output, postgres::Server};
+use std::time::{Duration, Instant};
 use table::Table;
 
 /// Limit for the buffered rows, over all streams.
 const MAX_BUFFERED_BYTES: usize = 4 << 20;
+/// How long a captured row waits for the sink of another table to satisfy its foreign key, and the pause between tries.
+const REFERENCE_WAIT: Duration = Duration::from_secs(10);
+const REFERENCE_PAUSE: Duration = Duration::from_millis(200);
+/// Fewer tries are usual, because the other sink commits once a second.
+const REPORTED_ATTEMPT: u32 = 10;
 
 /// A connection that writes the streams of a catalog.
 pub struct Database<'a> {
@@ -48,6 +77,7 @@ pub struct Database<'a> {
     tables: Vec<Table>,
     /// Per stream, the SQL that deletes older records at the start of the next transaction.
     replacing: Vec<Option<String>>,
+    position: Option<Position>,
     in_transaction: bool,
 }
 
@@ -61,13 +91,26 @@ impl<'a> Database<'a> {
             watchdog::start();
         }
         let mut connection = Connection::open(server)?;
+        if options.is_included {
+            connection.watch_timeline()?;
+        }
         let (mut tables, mut replacing) = (Vec::new(), Vec::new());
         for stream in &catalog.streams {
             let table = Table::open(&mut connection, options, stream, None)?;
             replacing.push(generations::replacement(&mut connection, &table.layout.location, stream.older)?);
             tables.push(table);
         }
-        Ok(Database { connection, options, catalog, tables, replacing, in_transaction: false })
+        let mut position = None;
+        if let Some((table, stream)) =
+            tables.first().zip(catalog.streams.first()).filter(|_| options.runtime.keep_position)
+        {
+            connection.begin()?;
+            let read = connection
+                .beside(&table.layout.location, |connection| Position::read(connection, &stream.name))?;
+            connection.execute("COMMIT", "read the position")?;
+            send_position(position.insert(read).state())?;
+        }
+        Ok(Database { connection, options, catalog, tables, replacing, position, in_transaction: false })
     }
 
     /// Starts a transaction, after opening the tables again that were dropped or altered.
@@ -96,7 +139,35 @@ impl<'a> Database<'a> {
     }
 
     fn flush(&mut self, is_last: bool) -> Result<()> {
-        self.tables.iter_mut().try_for_each(|table| table.flush(&mut self.connection, is_last))
+        for table in &mut self.tables {
+            table.send(&mut self.connection)?;
+            if is_last || table.has_too_many_waiting() {
+                await_references(&mut self.connection, table)?;
+                table.sender(&mut self.connection).give_up()?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Repeats the rows that a foreign key refuses, if they would otherwise fail the run.
+fn await_references(connection: &mut Connection, table: &mut Table) -> Result<()> {
+    let (start, mut attempts) = (Instant::now(), 0);
+    while let Some(conflict) = table.conflicts.iter().find(|conflict| conflict.is_of_reference) {
+        if table.layout.rejections.policy == RejectionPolicy::IsReported || start.elapsed() > REFERENCE_WAIT {
+            return Ok(());
+        }
+        attempts += 1;
+        if attempts == REPORTED_ATTEMPT {
+            output::retrying(attempts, &conflict.failure.message)?;
+        }
+        std::thread::sleep(REFERENCE_PAUSE);
+        table.send(connection)?;
+    }
+    if attempts < REPORTED_ATTEMPT {
+        Ok(())
+    } else {
+        output::recovered("the foreign key has accepted the rows")
     }
 }
 
@@ -108,6 +179,27 @@ impl Store for Database<'_> {
         }
         let buffered: usize = self.tables.iter().map(Table::buffered_bytes).sum();
         if buffered > MAX_BUFFERED_BYTES { self.flush(false) } else { Ok(()) }
+    }
+
+    fn snapshot(&mut self, stream: usize, bound: Bound, truncation: &str) -> Result<()> {
+        self.begin()?;
+        self.tables
+            .get_mut(stream)
+            .map_or(Ok(()), |table| table.snapshot(&mut self.connection, bound, truncation))
+    }
+
+    fn prepare(&mut self, state: Option<&str>) -> Result<bool> {
+        if self.position.is_some() {
+            self.begin()?;
+        }
+        if self.in_transaction {
+            self.flush(false)?;
+        }
+        if self.tables.iter().any(Table::awaits_snapshot) {
+            return Ok(false);
+        }
+        let stored = self.position.as_mut().zip(state);
+        stored.map_or(Ok(()), |(position, state)| position.store(&mut self.connection, state)).map(|()| true)
     }
 
     fn commit(&mut self) -> Result<()> {
@@ -133,6 +225,10 @@ impl Store for Database<'_> {
             return Ok(());
         }
         self.begin_with_current_tables()?;
-        self.connection.execute("ROLLBACK", "end the transaction")
+        self.position.iter().try_for_each(|position| position.verify(&mut self.connection))?;
+        // Only sweeps are left to do.
+        self.flush(true)?;
+        self.connection.execute("COMMIT", "commit")?;
+        self.tables.iter_mut().try_for_each(Table::committed)
     }
 }

@@ -32,9 +32,10 @@ const KEYS: &str = "SELECT indisprimary, ARRAY(SELECT attname::text FROM pg_attr
             WHERE attrelid = indrelid AND attnum = ANY((indkey::int2[])[0:indnkeyatts - 1]) ORDER BY attnum)
     FROM pg_index WHERE indrelid = $1::oid AND indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL";
 
-/// Changes with the table, its columns and its indexes.
+/// Changes with the table, its columns, its indexes, its triggers and its foreign keys.
 const VERSION: &str = "SELECT concat(c.oid, '/', (SELECT string_agg(xmin::text, ',' ORDER BY attnum) FROM pg_attribute WHERE attrelid = c.oid),
-        '/', (SELECT string_agg(indexrelid::text, ',' ORDER BY indexrelid) FROM pg_index WHERE indrelid = c.oid))
+        '/', (SELECT string_agg(indexrelid::text, ',' ORDER BY indexrelid) FROM pg_index WHERE indrelid = c.oid),
+        '/', (SELECT string_agg(concat(oid, tgenabled), ',' ORDER BY oid) FROM pg_trigger WHERE tgrelid = c.oid))
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1::name AND relname = $2::name";
 
 /// An existing table, view or other relation.
@@ -114,6 +115,12 @@ impl Relation {
             columns: HashMap::new(),
             constraints: Constraints { partition: row.try_get(9)?, ..Constraints::default() },
         })
+    }
+
+    /// Returns the name of the constraint.
+    pub fn primary_key_name(&self, connection: &mut Connection) -> Result<Option<String>> {
+        let sql = "SELECT conname::text FROM pg_constraint WHERE conrelid = $1::oid AND contype = 'p'";
+        connection.value(sql, &[&self.oid], "look for the primary key")
     }
 
     /// Returns a text that changes with the definition of a table, or `None` if there is no such table.

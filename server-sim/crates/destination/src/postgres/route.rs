@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{columns::Cell, name::quoted, plan::Identity};
 use postgres::{
-    Client, Error,
+    Client, Error, Row,
     types::{ToSql, Type},
 };
 
@@ -34,11 +34,19 @@ impl Statement<'_> {
 
     /// Returns the number of rows that the statement has changed or selected.
     pub fn run(&self, client: &mut Client) -> Result<u64, Error> {
+        client.execute_typed(&self.sql, &self.parameters())
+    }
+
+    pub fn rows(&self, client: &mut Client) -> Result<Vec<Row>, Error> {
+        client.query_typed(&self.sql, &self.parameters())
+    }
+
+    fn parameters(&self) -> Vec<(&(dyn ToSql + Sync), Type)> {
         let parameters = self.arrays.iter().map(|(_, array)| match array {
             Array::Text(values) => (values as &(dyn ToSql + Sync), Type::TEXT_ARRAY),
             Array::Flags(flags) => (flags as &(dyn ToSql + Sync), Type::BOOL_ARRAY),
         });
-        client.execute_typed(&self.sql, &parameters.collect::<Vec<_>>())
+        parameters.collect()
     }
 }
 
@@ -50,6 +58,8 @@ pub struct Route<'a> {
     pub names: &'a [String],
     pub columns: Vec<&'a Column>,
     pub batch: &'a Batch,
+    /// Whether an upsert creates a new row version even if nothing differs.
+    pub rewrites_rows: bool,
 }
 
 impl<'a> Route<'a> {
@@ -133,6 +143,98 @@ impl<'a> Route<'a> {
         let (sent, matches) = (statement.sent(), self.matches("kept", columns));
         statement.sql = format!("DELETE FROM {} AS kept USING {sent} WHERE {matches}{not_older}", self.table);
         statement
+    }
+
+    /// Returns the route to another table with the same key columns.
+    pub fn in_table(&self, table: &'a str) -> Route<'a> {
+        Route { table, columns: self.columns.clone(), ..*self }
+    }
+
+    /// Adds the keys of `rows` to a table that has no other columns.
+    pub fn insert_keys(&self, rows: &[usize]) -> Statement<'a> {
+        let key = || self.identity.columns().iter().copied();
+        let mut statement = self.with_values(rows, key());
+        let (names, values) =
+            (list(key().map(|column| self.name(column))), list(key().map(|column| self.typed(column))));
+        statement.sql = format!(
+            "INSERT INTO {} ({names}) SELECT {values} FROM {} ON CONFLICT DO NOTHING",
+            self.table,
+            statement.sent()
+        );
+        statement
+    }
+
+    /// Selects for each row whether `condition` holds for its stored version `kept`, or NULL unless this or a later
+    /// row deletes its key. The second column says whether the last row of its key does.
+    pub fn fates(&self, rows: &[usize], condition: &str) -> Statement<'a> {
+        let key = self.identity.columns();
+        let mut statement = self.with_values(rows, key.iter().copied());
+        let gone = rows.iter().map(|row| self.batch.is_deletion(*row)).collect();
+        statement.arrays.push(("gone".to_owned(), Array::Flags(gone)));
+        // `OFFSET 0` keeps the planner from evaluating the condition for the whole table.
+        statement.sql = format!(
+            "SELECT CASE WHEN bool_or(sent.gone) OVER later
+                 THEN EXISTS (SELECT FROM {1} AS kept WHERE {2} AND ({condition}) OFFSET 0) END,
+                 first_value(sent.gone) OVER later
+             FROM {3} WINDOW later AS (PARTITION BY {0} ORDER BY sent.n DESC) ORDER BY sent.n",
+            list(key.iter().map(|column| self.typed(*column))),
+            self.table,
+            self.matches("kept", key),
+            statement.sent()
+        );
+        statement
+    }
+
+    /// Selects the table and the place of the stored versions `kept` of `rows` that meet `condition`, as one text.
+    pub fn places(&self, rows: &[usize], condition: &str) -> Statement<'a> {
+        let key = self.identity.columns();
+        let mut statement = self.with_values(rows, key.iter().copied());
+        statement.sql = format!(
+            "SELECT concat(kept.tableoid, kept.ctid) FROM {} AS kept, {} WHERE {} AND ({condition})",
+            self.table,
+            statement.sent(),
+            self.matches("kept", key)
+        );
+        statement
+    }
+
+    /// Deletes the stored rows `kept` that meet `condition` and conflict with one of `rows` in an index.
+    pub fn delete_rivals(
+        &self,
+        rows: &[usize],
+        [values, conflicts, predicate]: [&str; 3],
+        condition: &str,
+    ) -> Statement<'a> {
+        let mut statement = self.with_values(rows, 0..self.columns.len());
+        let named = list(
+            (0..self.columns.len()).map(|column| format!("{} AS {}", self.typed(column), self.name(column))),
+        );
+        statement.sql = format!(
+            "DELETE FROM {} AS kept WHERE {condition} AND ({predicate}) AND EXISTS (SELECT FROM
+                 (SELECT {values} FROM (SELECT {named} FROM {}) AS named WHERE {predicate}) AS wanted WHERE {conflicts})",
+            self.table,
+            statement.sent()
+        );
+        statement
+    }
+
+    /// An assignment that changes no value of the row `kept`.
+    fn idle_assignment(&self) -> Option<String> {
+        let column = self.columns.iter().rposition(|column| column.is_updatable)?;
+        Some(format!("{0} = kept.{0}", self.name(column)))
+    }
+
+    /// Gives the stored versions of `rows` new versions with the same values.
+    pub fn touch(&self, rows: &[usize]) -> Option<Statement<'a>> {
+        let key = self.identity.columns();
+        let mut statement = self.with_values(rows, key.iter().copied());
+        let (set, sent) = (self.idle_assignment()?, statement.sent());
+        statement.sql = format!(
+            "UPDATE {} AS kept SET {set} FROM {sent} WHERE {}",
+            self.table,
+            self.matches("kept", key)
+        );
+        Some(statement)
     }
 
     /// Selects those of `rows` that have unchanged columns and no stored version. `None` if no column is unchanged.
@@ -238,6 +340,9 @@ impl<'a> Route<'a> {
                 .filter(|column| !key.contains(column) && self.columns[*column].is_updatable)
         };
         let set = list(changing().map(|column| format!("{0} = excluded.{0}", self.name(column))));
+        if let Some(idle) = self.idle_assignment().filter(|_| self.rewrites_rows) {
+            return format!("{target} DO UPDATE SET {}", if set.is_empty() { idle } else { set });
+        }
         if set.is_empty() {
             return format!("{target} DO NOTHING");
         }

@@ -5,12 +5,13 @@
 
 use super::{
     batch::Batch,
+    candidates::Candidates,
     connection::Connection,
     layout::Layout,
     route::Route,
     watchdog::{Call, ORDINARY},
 };
-use crate::{columns::Cell, notices::Notices, plan::Identity};
+use crate::{notices::Notices, plan::Identity};
 use hstream_airbyte::{
     failure::{Failure, Result},
     postgres::error::of_call,
@@ -23,14 +24,29 @@ use std::{
 
 /// Smaller batches do not repay the extra round trips of COPY.
 const MIN_COPIED_ROWS: usize = 500;
-/// Limits for the rows that wait for a later batch of their transaction to resolve a conflict.
-const MAX_POSTPONED_ROWS: usize = 1000;
-const MAX_POSTPONED_BYTES: usize = 1 << 20;
+
+/// A row that other changes may let through.
+pub struct Conflict {
+    pub row: usize,
+    pub failure: Failure,
+    /// Whether a foreign key refuses it, and not a unique value.
+    pub is_of_reference: bool,
+}
+
+/// The rows that were not applied.
+#[derive(Default)]
+pub(super) struct Refused {
+    pub conflicts: Vec<Conflict>,
+    rejected: HashSet<usize>,
+}
 
 pub struct Sender<'a> {
     pub connection: &'a mut Connection,
     pub layout: &'a mut Layout,
     pub batch: &'a mut Batch,
+    /// The reasons why rows are still in the batch after it was sent.
+    pub conflicts: &'a mut Vec<Conflict>,
+    pub candidates: &'a mut Option<Candidates>,
     pub notices: &'a mut Notices,
     /// Whether the keys of the next rows are probably not in the table, so that COPY is worth trying.
     pub expects_new_rows: &'a mut bool,
@@ -42,41 +58,50 @@ fn code(error: &Error) -> &str {
 
 /// Whether the rows are the cause: a key that occurs twice, data errors, constraint violations, check options of
 /// views, and keys too long for an index.
-fn is_of_a_row(error: &Error) -> bool {
+pub(super) fn is_of_a_row(error: &Error) -> bool {
     ["21000", "22", "23", "44", "54000"].iter().any(|class| code(error).starts_with(class))
 }
 
 impl Sender<'_> {
-    /// Applies and removes the rows of the batch. Unless `is_last`, rows that conflict with others may stay in it.
-    pub fn send(&mut self, is_last: bool) -> Result<()> {
-        self.batch.inherit_unchanged(self.layout.plan.identity.columns());
-        let mut rows: Vec<usize> = (0..self.batch.len()).collect();
-        let mut conflicts = Vec::new();
-        if self.copy(&rows)? {
-            rows.clear();
+    /// Applies and removes the rows of the batch, except those that conflict with other rows.
+    pub fn send(&mut self) -> Result<()> {
+        if self.batch.len() == 0 {
+            return Ok(());
         }
+        self.batch.inherit_unchanged(self.layout.plan.identity.columns());
+        let (mut waiting, mut rows): (Vec<usize>, Vec<usize>) =
+            (0..self.batch.len()).partition(|row| self.is_held_back(*row));
+        if waiting.is_empty() && self.copy(&rows)? {
+            self.keep(&std::mem::take(&mut rows))?;
+        }
+        self.conflicts.clear();
         while !rows.is_empty() {
-            conflicts = self.apply(&rows)?;
-            if conflicts.len() == rows.len() {
-                break;
+            let Refused { conflicts, rejected: mut refused } = self.apply(&rows)?;
+            let is_stuck = conflicts.len() == rows.len();
+            if self.candidates.is_some() {
+                refused.extend(conflicts.iter().map(|conflict| conflict.row));
+                rows.retain(|row| !refused.contains(row));
+                self.keep(&rows)?;
             }
             // If each row takes a unique value from its successor, the opposite order succeeds at once.
-            rows = conflicts.iter().rev().map(|(row, _)| *row).collect();
-        }
-        rows.sort_unstable();
-        if !is_last && !rows.is_empty() && rows.len() <= MAX_POSTPONED_ROWS {
-            let postponed = self.batch.subset(&rows);
-            if postponed.bytes() <= MAX_POSTPONED_BYTES {
-                *self.batch = postponed;
-                return Ok(());
+            rows = conflicts.iter().rev().map(|conflict| conflict.row).collect();
+            *self.conflicts = conflicts;
+            if !self.evict(&rows)? && is_stuck {
+                break;
             }
         }
-        if !self.reinsert(&rows)? {
-            for (row, failure) in conflicts {
-                self.layout.rejection_policy.reject(self.batch.id(row), failure)?;
-            }
+        self.keep(&rows)?;
+        waiting.extend(rows);
+        if waiting.is_empty() {
+            self.batch.clear();
+            return Ok(());
         }
-        self.batch.clear();
+        waiting.sort_unstable();
+        *self.batch = self.batch.subset(&waiting);
+        self.conflicts.sort_by_key(|conflict| conflict.row);
+        for conflict in self.conflicts.iter_mut() {
+            conflict.row = waiting.partition_point(|row| *row < conflict.row);
+        }
         Ok(())
     }
 
@@ -84,29 +109,35 @@ impl Sender<'_> {
     pub fn delete_where(&mut self, columns: &[usize]) -> Result<()> {
         if let Err(error) = self.attempt(|client, route| route.delete(&[0], columns, None).run(client))? {
             let failure = self.explain(&error, 0)?;
-            self.layout.rejection_policy.reject(self.batch.id(0), failure)?;
+            self.layout.rejections.reject(self.batch.id(0), failure)?;
         }
         self.batch.clear();
         Ok(())
     }
 
     /// Runs statements in a savepoint. If the rows cause an error, the transaction continues without their effects.
-    fn attempt<T>(
+    pub(super) fn attempt<T>(
         &mut self,
         statements: impl FnOnce(&mut Client, &Route<'_>) -> std::result::Result<T, Error>,
     ) -> Result<std::result::Result<T, Error>> {
-        let doing = format!("write to the table {}", self.layout.sql);
-        self.connection.execute("SAVEPOINT hstream_rows", &doing)?;
-        let _call = Call::within(ORDINARY);
-        let result = statements(&mut self.connection.client, &self.layout.route(self.batch));
-        let end = match &result {
-            Ok(_) => "RELEASE SAVEPOINT hstream_rows",
-            Err(error) if is_of_a_row(error) => {
-                "ROLLBACK TO SAVEPOINT hstream_rows; RELEASE SAVEPOINT hstream_rows"
+        let result = self.connection.in_savepoint(|client| {
+            let _call = Call::within(ORDINARY);
+            statements(client, &self.layout.route(self.batch))
+        })?;
+        match result {
+            Err(error) if !is_of_a_row(&error) => {
+                Err(of_call(&error, &format!("write to the table {}", self.layout.sql)))
             }
-            Err(error) => return Err(of_call(error, &doing)),
-        };
-        self.connection.execute(end, &doing).map(|()| result)
+            result => Ok(result),
+        }
+    }
+
+    /// Like [`Sender::attempt`], for statements that use only the keys of rows, and must succeed.
+    pub(super) fn require<T>(
+        &mut self,
+        statements: impl FnOnce(&mut Client, &Route<'_>) -> std::result::Result<T, Error>,
+    ) -> Result<T> {
+        self.attempt(statements)?.map_err(|error| self.layout.data_error(code(&error)))
     }
 
     /// Tries to load all rows with COPY, and returns whether that has worked.
@@ -142,7 +173,7 @@ impl Sender<'_> {
 
     /// Applies rows and rejects those that do not fit. Returns the rows that conflict with another row, except those
     /// that a later change of their key supersedes.
-    fn apply(&mut self, rows: &[usize]) -> Result<Vec<(usize, Failure)>> {
+    pub(super) fn apply(&mut self, rows: &[usize]) -> Result<Refused> {
         let (mut parts, mut conflicts, mut rejected) = (vec![rows], Vec::new(), HashSet::new());
         while let Some(part) = parts.pop() {
             let error = match self.attempt(|client, route| change(client, route, part))? {
@@ -156,14 +187,22 @@ impl Sender<'_> {
                 }
                 Err(error) => error,
             };
+            let is_of_reference = matches!(code(&error), "23503" | "23001");
+            if let Some(failure) =
+                self.layout.orphaned.as_ref().filter(|_| is_of_reference && !self.batch.is_deletion(part[0]))
+            {
+                return Err(failure.clone());
+            }
             if code(&error).starts_with("22") && self.widen(part)? {
                 parts.push(part);
             } else if let [row] = *part {
                 let failure = self.explain(&error, row)?;
-                if matches!(code(&error), "23505" | "23P01") && self.layout.plan.identity.is_key() {
-                    conflicts.push((row, failure));
+                let may_pass_later =
+                    matches!(code(&error), "23505" | "23P01") || (is_of_reference && self.layout.is_captured);
+                if may_pass_later && self.layout.plan.identity.is_key() {
+                    conflicts.push(Conflict { row, failure, is_of_reference });
                 } else {
-                    self.layout.rejection_policy.reject(self.batch.id(row), failure)?;
+                    self.layout.rejections.reject(self.batch.id(row), failure)?;
                     rejected.insert(row);
                 }
             } else {
@@ -187,33 +226,11 @@ impl Sender<'_> {
                     .is_none_or(|cursor| batch.value(later, cursor) == batch.value(row, cursor));
                 later > row && (is_tie || batch.is_deletion(later))
             };
-            conflicts.retain(|(row, _)| {
+            conflicts.retain(|Conflict { row, .. }| {
                 !key(*row).and_then(|key| last.get(&key)).is_some_and(|later| supersedes(*later, *row))
             });
         }
-        Ok(conflicts)
-    }
-
-    /// Tries to delete and insert rows that exchange unique values, which no order of updates can do.
-    fn reinsert(&mut self, rows: &[usize]) -> Result<bool> {
-        let is_complete = |row: &usize| {
-            (0..self.layout.width()).all(|column| self.batch.cell(*row, column) != Cell::Unchanged)
-        };
-        if rows.len() < 2 || !self.layout.may_reinsert() || !rows.iter().all(is_complete) {
-            return Ok(false);
-        }
-        let result = self.attempt(|client, route| {
-            // Without the right to delete, the conflict is the more useful error.
-            let may_delete = client.query_typed_one(
-                "SELECT has_table_privilege($1, 'DELETE')",
-                &[(&route.table, postgres::types::Type::TEXT)],
-            )?;
-            if may_delete.try_get(0)? {
-                route.delete(rows, route.identity.columns(), None).run(client)?;
-            }
-            route.upsert(rows).run(client)
-        })?;
-        Ok(result.is_ok())
+        Ok(Refused { conflicts, rejected })
     }
 
     fn fits(&mut self, rows: &[usize], column: usize) -> Result<bool> {
@@ -247,13 +264,17 @@ impl Sender<'_> {
 }
 
 #[derive(Default)]
-struct Counts {
+pub(super) struct Counts {
     written: u64,
     without_row: u64,
 }
 
 /// Runs the statements for some rows. Every deletion applies, so a later row of its key starts from the defaults.
-fn change(client: &mut Client, route: &Route<'_>, mut rows: &[usize]) -> std::result::Result<Counts, Error> {
+pub(super) fn change(
+    client: &mut Client,
+    route: &Route<'_>,
+    mut rows: &[usize],
+) -> std::result::Result<Counts, Error> {
     let mut counts = Counts::default();
     while !rows.is_empty() {
         let (run, rest) = rows.split_at(route.run_length(rows));

@@ -1,8 +1,15 @@
 //! The PostgreSQL table of one stream: converts its records to rows, and buffers them.
 
 use super::{
-    batch::Batch, column::TIMESTAMP, connection::Connection, layout::Layout, relation::Relation,
-    rows::ConversionError, sender::Sender,
+    batch::Batch,
+    candidates::Candidates,
+    column::TIMESTAMP,
+    connection::{CREATION_LOCK, Connection},
+    layout::Layout,
+    references::ForeignKey,
+    relation::Relation,
+    rows::ConversionError,
+    sender::{Conflict, Sender},
 };
 use crate::{
     catalog::Stream,
@@ -10,21 +17,26 @@ use crate::{
     notices::{Notices, send_target},
     plan::Step,
     policy::Options,
+    snapshot::{Phase, Sweeps},
 };
 use hstream_airbyte::failure::Result;
 use std::borrow::Cow;
 
-/// Takes an advisory lock whose number is "hstream" in ASCII.
-const CREATION_LOCK: &str = "SELECT pg_advisory_xact_lock(x'6873747265616d'::bigint)";
+/// Limits for the rows that wait for a later batch of their transaction to resolve a conflict.
+const MAX_POSTPONED_ROWS: usize = 1000;
+const MAX_POSTPONED_BYTES: usize = 1 << 20;
 
 pub struct Table {
     pub layout: Layout,
     /// The version of the definition that `layout` describes.
     version: Option<String>,
-    /// The identifier that the runtime was told.
-    id: String,
-    batch: Batch,
-    expects_new_rows: bool,
+    pub(super) batch: Batch,
+    pub(super) conflicts: Vec<Conflict>,
+    pub(super) expects_new_rows: bool,
+    pub(super) candidates: Option<Candidates>,
+    pub(super) sweeps: Sweeps,
+    /// Whether the transaction must last until the end of the snapshot.
+    pub(super) defers_commit: bool,
     notices: Notices,
 }
 
@@ -45,26 +57,43 @@ impl Table {
             connection.execute(CREATION_LOCK, &doing)?;
             layout = Layout::read(connection, options, stream)?;
         }
+        let mut table = Table::new(connection, layout)?;
+        if table.layout.relation.is_referenced {
+            table.layout.children = ForeignKey::of_table(connection, &table.layout.relation.oid)?.0;
+        }
+        connection.execute("COMMIT", "create the tables")?;
+        let id = &table.layout.relation.id;
+        if options.is_included && previous.is_none_or(|previous| previous.layout.relation.id != *id) {
+            send_target(stream, Some(id), table.expects_new_rows, connection.timeline.as_deref())?;
+        }
+        table.sweeps = previous.map(|previous| previous.sweeps).unwrap_or_default();
+        Ok(table)
+    }
+
+    /// Applies the pending changes of `layout`, within the caller's transaction.
+    pub fn new(connection: &mut Connection, mut layout: Layout) -> Result<Table> {
         layout.apply(connection)?;
         layout.match_keys(connection)?;
-        if layout.is_new {
+        if std::mem::take(&mut layout.is_new) {
             layout.relation = Relation::read(connection, &layout.location)?.unwrap_or_default();
         }
-        let is_empty = layout.relation.may_read
-            && connection.rows(&format!("SELECT FROM {} LIMIT 1", layout.sql), &[], &doing)?.is_empty();
-        let version = Relation::version(connection, &layout.location)?;
-        connection.execute("COMMIT", "create the tables")?;
-        layout.is_new = false;
-        let id = layout.relation.id.clone();
-        if options.is_included && previous.is_none_or(|previous| previous.id != id) {
-            send_target(stream, Some(&id), is_empty)?;
+        let is_empty = layout.is_empty(connection)?;
+        let mut candidates = Candidates::find(connection, &layout)?;
+        if let Some(useless) = candidates.take_if(|found| is_empty || !layout.plan.has_key(&found.key)) {
+            useless.discard(connection, &layout)?;
+            if !is_empty {
+                layout.plan.note_lost_candidates(&layout.rejections)?;
+            }
         }
         Ok(Table {
+            version: Relation::version(connection, &layout.location)?,
             layout,
-            version,
-            id,
             batch: Batch::default(),
+            conflicts: Vec::new(),
             expects_new_rows: is_empty,
+            candidates,
+            sweeps: Sweeps::default(),
+            defers_commit: false,
             notices: Notices::default(),
         })
     }
@@ -79,10 +108,10 @@ impl Table {
         self.batch.bytes()
     }
 
-    /// Buffers or applies a record, within the caller's transaction.
-    pub fn write(&mut self, connection: &mut Connection, record: &str) -> Result<()> {
+    /// Buffers or applies a record, within the caller's transaction. Returns whether it was a truncation.
+    pub fn write(&mut self, connection: &mut Connection, record: &str) -> Result<bool> {
         loop {
-            let step = self.layout.plan.read(record)?;
+            let step = self.layout.plan.read(record, &self.layout.rejections)?;
             if matches!(step, Step::Delete | Step::DeleteWhere(_) | Step::Truncate) {
                 self.layout.check_deletions()?;
             }
@@ -90,34 +119,38 @@ impl Table {
                 Step::Grow(fields) => {
                     self.flush(connection, true)?;
                     self.layout.grow(&fields)?;
+                    if self
+                        .candidates
+                        .as_ref()
+                        .is_some_and(|candidates| !self.layout.plan.has_key(&candidates.key))
+                    {
+                        self.abandon_candidates(connection)?;
+                    }
                     self.layout.apply(connection)?;
+                    continue;
                 }
-                Step::Upsert => return self.buffer(connection, record, None).map(drop),
-                Step::Delete => return self.delete(connection, record),
+                Step::Upsert => _ = self.buffer(connection, record, None)?,
+                Step::Delete => self.delete(connection, record)?,
                 Step::DeleteWhere(columns) => {
                     self.flush(connection, true)?;
-                    let is_buffered = self.buffer(connection, record, Some(&columns))?;
-                    return if is_buffered { self.sender(connection).delete_where(&columns) } else { Ok(()) };
+                    if self.buffer(connection, record, Some(&columns))? {
+                        self.sender(connection).delete_where(&columns)?;
+                    }
                 }
-                Step::Truncate => {
-                    self.batch.clear();
-                    self.expects_new_rows = true;
-                    // DELETE instead of TRUNCATE, so that readers see the earlier rows until the commit.
-                    let table = &self.layout.sql;
-                    connection.execute_long(
-                        &format!("DELETE FROM {table}"),
-                        &format!("delete all rows of the table {table}"),
-                    )?;
-                    return self.layout.follow_source_types(connection);
-                }
+                Step::Truncate => return self.truncate(connection).map(|()| true),
                 Step::Rekey => {
                     self.flush(connection, true)?;
+                    if self.layout.plan.may_replace_key() {
+                        self.abandon_candidates(connection)?;
+                    }
                     self.layout.replace_key(connection)?;
+                    continue;
                 }
                 Step::Reject(failure) => {
-                    return self.layout.rejection_policy.reject(self.layout.plan.columns.id(record), failure);
+                    self.layout.rejections.reject(self.layout.plan.columns.id(record), failure)?
                 }
             }
+            return Ok(false);
         }
     }
 
@@ -148,11 +181,11 @@ impl Table {
                 ConversionError::HasTime => (TIMESTAMP, stored.may_become_timestamp()),
                 ConversionError::Type => ("text", self.layout.may_become_text(column)),
             };
-            if !may_widen {
+            if !may_widen || !self.layout.may_widen() {
                 let id = self.layout.plan.columns.id(record);
                 return self
                     .layout
-                    .rejection_policy
+                    .rejections
                     .reject(id, self.layout.conversion_error(column, id, wider))
                     .map(|()| false);
             }
@@ -192,18 +225,42 @@ impl Table {
         })
     }
 
-    fn sender<'a>(&'a mut self, connection: &'a mut Connection) -> Sender<'a> {
-        let Table { layout, batch, expects_new_rows, notices, .. } = self;
-        Sender { connection, layout, batch, notices, expects_new_rows }
+    pub(super) fn sender<'a>(&'a mut self, connection: &'a mut Connection) -> Sender<'a> {
+        let Table { layout, batch, conflicts, candidates, expects_new_rows, notices, .. } = self;
+        Sender { connection, layout, batch, conflicts, candidates, notices, expects_new_rows }
     }
 
-    /// Sends the buffered rows, which become visible at the commit. See [`Sender::send`] for `is_last`.
-    pub fn flush(&mut self, connection: &mut Connection, is_last: bool) -> Result<()> {
-        self.sender(connection).send(is_last)
+    /// Sends the buffered rows, which become visible at the commit. Unless `is_last`, some that conflict may stay.
+    fn flush(&mut self, connection: &mut Connection, is_last: bool) -> Result<()> {
+        self.send(connection)?;
+        if is_last || self.has_too_many_waiting() { self.sender(connection).give_up() } else { Ok(()) }
+    }
+
+    /// Sends the buffered rows and sweeps. All rows that conflict stay.
+    pub fn send(&mut self, connection: &mut Connection) -> Result<()> {
+        self.sender(connection).send_deletions()?;
+        self.sender(connection).send()?;
+        let is_due = self.is_sweep_due();
+        while is_due && self.sweep(connection)? {
+            self.sender(connection).send()?;
+        }
+        Ok(())
+    }
+
+    /// Whether the rows that stay after they were sent exceed the limits.
+    pub fn has_too_many_waiting(&self) -> bool {
+        self.batch.len() > MAX_POSTPONED_ROWS || self.batch.bytes() > MAX_POSTPONED_BYTES
+    }
+
+    /// Whether a commit after a flush must wait for more of a snapshot.
+    pub fn awaits_snapshot(&self) -> bool {
+        self.defers_commit || (self.phase() == Some(Phase::Copying) && !self.conflicts.is_empty())
     }
 
     /// Logs the warnings of the transaction that was committed.
     pub fn committed(&mut self) -> Result<()> {
+        let has_leftovers = self.phase() == Some(Phase::Sweeping) && !self.layout.plan.policy.is_mirror;
+        self.sweeps.report(&self.layout.sql, has_leftovers)?;
         self.notices.send("PostgreSQL", &self.layout.sql)
     }
 }

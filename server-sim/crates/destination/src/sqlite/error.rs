@@ -15,6 +15,14 @@ impl<T> ErrorContext<T> for rusqlite::Result<T> {
     }
 }
 
+/// Whether the values of a row are the cause.
+pub(super) fn is_of_a_row(error: &Error) -> bool {
+    matches!(
+        error.sqlite_error_code(),
+        Some(ErrorCode::ConstraintViolation | ErrorCode::TypeMismatch | ErrorCode::TooBig)
+    )
+}
+
 pub(super) fn reason(error: &Error, doing: &str) -> Failure {
     let message = match error {
         Error::SqliteFailure(_, Some(message)) => message.clone(),

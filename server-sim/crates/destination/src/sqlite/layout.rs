@@ -1,7 +1,7 @@
 //! The columns and the key of one stream's table: maps fields to columns, and changes the definition where allowed.
 
 use super::{
-    error::ErrorContext as _,
+    error::{ErrorContext as _, is_of_a_row},
     recreate::recreate,
     relation::{Column, Relation},
     values::Affinity,
@@ -9,7 +9,7 @@ use super::{
 use crate::{
     catalog::Stream,
     columns::{Absence, Field},
-    name::{fit_to_limit, quoted, with_checksum},
+    name::{fit_to_limit, quoted, quoted_list, with_checksum},
     plan::Plan,
     policy::{CREATED, Options, Origin, Policy},
     schema::ColumnKind,
@@ -21,7 +21,7 @@ use hstream_airbyte::{
 use rusqlite::{Connection, OptionalExtension as _, types::Value};
 
 /// SQLite does not limit names. This limit keeps statements short.
-const MAX_NAME: usize = 255;
+pub const MAX_NAME: usize = 255;
 /// SQLite's case-insensitive aliases for the row id. `CREATE TABLE` accepts a column with such a
 /// name, but `ALTER TABLE` cannot add, rename or drop one.
 const ROW_NUMBERS: [&str; 3] = ["rowid", "oid", "_rowid_"];
@@ -52,18 +52,7 @@ pub struct Layout<'a> {
 impl<'a> Layout<'a> {
     /// Reads the table of a stream, and maps the declared fields. It changes nothing before [`Layout::apply`].
     pub fn read(connection: &'a Connection, options: &Options, stream: &Stream) -> Result<Layout<'a>> {
-        let name = match (&options.table, &stream.namespace) {
-            (Some(table), _) => table.clone(),
-            (None, Some(namespace)) => format!("{namespace}_{}", stream.name),
-            (None, None) => stream.name.clone(),
-        };
-        // SQLite reserves names with this prefix.
-        let reserved = name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("sqlite_"));
-        let name = if reserved {
-            with_checksum(&format!("_{name}"), MAX_NAME)
-        } else {
-            fit_to_limit(&name, MAX_NAME).into_owned()
-        };
+        let name = table_name(options, stream);
         let Relation { other_kind, mark, columns: existing, constraints } =
             Relation::read(connection, &name)?;
         if let Some(kind) = other_kind.filter(|_| options.is_included) {
@@ -180,8 +169,7 @@ impl<'a> Layout<'a> {
         }
         let alike = self.existing.iter().find(|existing| existing.name.eq_ignore_ascii_case(&name));
         match alike {
-            None if is_row_number(&name) => own,
-            None => name.into_owned(),
+            None => new_column_name(field),
             Some(Column { name: alike, .. }) => {
                 let taken = there(&own)
                     || self.plan.columns.names().contains(alike)
@@ -225,6 +213,34 @@ impl<'a> Layout<'a> {
 
     /// Gives the copies of captured columns their declared types. The table must be empty.
     pub fn follow_source_types(&mut self) -> Result<()> {
+        let changes = self.type_changes();
+        if changes.is_empty() { Ok(()) } else { self.redefine(&changes, None) }
+    }
+
+    /// Gives a table that this program has created the declared key and types. Returns whether all rows have fitted.
+    pub fn follow_source_with_rows(&mut self) -> Result<bool> {
+        let (changes, key) = (self.type_changes(), self.key_names());
+        if changes.is_empty() && !self.plan.awaits_key() {
+            return Ok(true);
+        }
+        let (connection, table) = (self.connection, quoted(&self.name));
+        let stored = self.existing.iter().filter(|column| !column.is_generated);
+        let names = quoted_list(&stored.map(|column| column.name.clone()).collect::<Vec<_>>());
+        let doing = format!("copy the rows of the table {table}");
+        connection
+            .execute_batch(&format!("CREATE TABLE _hstream_rows AS SELECT {names} FROM {table}"))
+            .reason(&doing)?;
+        self.redefine(&changes, self.plan.awaits_key().then_some(&key))?;
+        let back = format!("DELETE FROM {table}; INSERT INTO {table} ({names}) SELECT * FROM _hstream_rows");
+        let have_fitted = match connection.execute_batch(&back) {
+            Err(error) if is_of_a_row(&error) && !connection.is_autocommit() => false,
+            result => result.reason(&doing).map(|()| true)?,
+        };
+        connection.execute_batch("DROP TABLE _hstream_rows").reason(&doing).map(|()| have_fitted)
+    }
+
+    /// Returns the current and the declared definition of the captured columns in which they differ.
+    pub fn type_changes(&self) -> Vec<(String, String)> {
         let change = |index: usize| {
             let (column, wanted) = (self.column(index)?, declared(self.mapped[index].kind));
             // An untyped column stores every value unchanged.
@@ -232,8 +248,7 @@ impl<'a> Layout<'a> {
             let typed = |declared: &str| format!("{} {declared}", quoted(&column.name));
             (differs && self.plan.follows_source(index)).then(|| (typed(&column.declared), typed(wanted)))
         };
-        let changes: Vec<_> = (0..self.mapped.len()).filter_map(change).collect();
-        if changes.is_empty() { Ok(()) } else { self.redefine(&changes, None) }
+        (0..self.mapped.len()).filter_map(change).collect()
     }
 
     /// Calls [`recreate`], and reads the resulting definition.
@@ -257,8 +272,7 @@ impl<'a> Layout<'a> {
 
     /// Returns the quoted names of the unique key, as a list.
     pub fn key_names(&self) -> String {
-        let columns = self.plan.identity.columns().iter();
-        columns.map(|column| quoted(&self.plan.columns.names()[*column])).collect::<Vec<_>>().join(", ")
+        quoted_list(&self.plan.key_names())
     }
 
     /// Returns the name that this program gives to the unique index.
@@ -274,7 +288,7 @@ impl<'a> Layout<'a> {
     /// definition, so this program recognises its own: a quoted name and a type, without constraints.
     pub fn may_untype(&self, column: usize) -> Result<bool> {
         let name = &self.plan.columns.names()[column];
-        if self.plan.constraints.primary.contains(name) {
+        if self.plan.constraints.primary.contains(name) || self.plan.policy.has_fixed_types {
             return Ok(false);
         }
         let sql = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = ?1 COLLATE NOCASE";
@@ -331,6 +345,30 @@ impl<'a> Layout<'a> {
         self.existing.retain(|existing| existing.name != name);
         self.existing.push(Column { name, ..Column::default() });
         if is_unique { self.connection.execute_batch(&self.unique_index()).reason(&doing) } else { Ok(()) }
+    }
+}
+
+pub fn table_name(options: &Options, stream: &Stream) -> String {
+    let name = match (&options.table, &stream.namespace) {
+        (Some(table), _) => table.clone(),
+        (None, Some(namespace)) => format!("{namespace}_{}", stream.name),
+        (None, None) => stream.name.clone(),
+    };
+    // SQLite reserves names with this prefix.
+    let reserved = name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("sqlite_"));
+    if reserved {
+        with_checksum(&format!("_{name}"), MAX_NAME)
+    } else {
+        fit_to_limit(&name, MAX_NAME).into_owned()
+    }
+}
+
+/// Returns the name of a new column for a field.
+pub fn new_column_name(field: &str) -> String {
+    if is_row_number(field) {
+        with_checksum(field, MAX_NAME)
+    } else {
+        fit_to_limit(field, MAX_NAME).into_owned()
     }
 }
 

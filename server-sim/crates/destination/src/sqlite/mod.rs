@@ -3,44 +3,47 @@
 //! | module | job |
 //! | --- | --- |
 //! | `error` | converts errors to failures |
+//! | `file` | opens the database, and runs transactions |
 //! | `relation` | reads the definition of a table |
 //! | `layout` | maps fields to columns, and extends the table |
 //! | `recreate` | gives an empty table another key or other types |
 //! | `statement` | builds the statements |
 //! | `table` | applies the records of a stream |
+//! | `replacement` | replaces all rows, at a truncation or with a snapshot |
+//! | `mirror` | writes and migrates the tables of a source |
 //! | `values` | converts JSON values without loss |
 
 mod error;
+mod file;
 mod layout;
+mod mirror;
 mod recreate;
 mod relation;
+mod replacement;
 mod statement;
 mod table;
 mod values;
 
+pub use file::connect;
+pub use mirror::Mirror;
+
 use crate::{
+    bookkeeping::{Position, send_position},
     catalog::{Catalog, EarlierRecords, Stream},
-    file_id::FileId,
     name::quoted,
-    notices::send_target,
+    notices::{send_target, tolerate},
     policy::Options,
+    skipped::Rejections,
+    snapshot::{Bound, Phase},
     write::Store,
 };
 use error::ErrorContext as _;
+use file::{File, LOCK_TIMEOUT, schema_version, while_busy};
 use hstream_airbyte::failure::{Failure, Result};
 use layout::Layout;
-use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension as _};
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
+use std::path::Path;
 use table::Table;
-
-/// Time to wait for another program to unlock the database.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval between attempts to lock it. SQLite's own back-off grows to 100 ms, and would miss the gaps between the
-/// transactions of another busy writer.
-const LOCK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Limit for the records that wait in memory for their state, so that the database is not locked while input is awaited.
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
@@ -51,63 +54,21 @@ const GENERATIONS: &str = "_hstream_generations";
 
 /// A database file that the streams of a catalog are written to.
 pub struct Database<'a> {
-    connection: &'a Connection,
-    path: &'a Path,
-    file: FileId,
+    file: File<'a>,
     options: &'a Options,
     catalog: &'a Catalog,
     tables: Vec<Table<'a>>,
     /// The version of the database's schema that `tables` describes.
     version: i64,
     /// Per stream, the identifier of the table that the runtime was told.
-    targets: Vec<String>,
+    targets: Vec<Option<String>>,
     /// The text of the buffered records, and the stream and end of each.
     buffer: String,
     buffered: Vec<(usize, usize)>,
     /// Per stream, the SQL that deletes older records at the start of the next transaction.
     replacing: Vec<Option<String>>,
+    position: Option<Position>,
     in_transaction: bool,
-}
-
-/// Opens the file, or creates it.
-pub fn connect(path: &Path) -> Result<Connection> {
-    if let Some(folder) = path.parent() {
-        let doing = || format!("create the folder {}", folder.display());
-        std::fs::create_dir_all(folder).map_err(|error| Failure::file(&doing(), &error))?;
-    }
-    let doing = format!("open the SQLite database {}", path.display());
-    let flags =
-        OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let connection = Connection::open_with_flags(path, flags).reason(&doing)?;
-    connection.busy_timeout(LOCK_TIMEOUT).reason(&doing)?;
-    // With a write-ahead log, the writer never blocks readers. FULL makes every commit durable.
-    while_busy(&connection, || connection.pragma_update(None, "journal_mode", "WAL")).reason(&doing)?;
-    connection.pragma_update(None, "synchronous", "FULL").reason(&doing)?;
-    // A negative size is in KiB. Every insert reads the index of record ids.
-    connection.pragma_update(None, "cache_size", -16 * 1024).reason(&doing)?;
-    Ok(connection)
-}
-
-/// Repeats an operation until it finds the database unlocked, or for [`LOCK_TIMEOUT`].
-fn while_busy(connection: &Connection, operation: impl Fn() -> rusqlite::Result<()>) -> rusqlite::Result<()> {
-    let deadline = Instant::now() + LOCK_TIMEOUT;
-    connection.busy_timeout(Duration::ZERO)?;
-    loop {
-        match operation() {
-            Err(error)
-                if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy)
-                    && Instant::now() < deadline =>
-            {
-                std::thread::sleep(LOCK_INTERVAL);
-            }
-            result => return connection.busy_timeout(LOCK_TIMEOUT).and(result),
-        }
-    }
-}
-
-/// Begins a transaction that writes.
-fn lock(connection: &Connection) -> Result<()> {
-    while_busy(connection, || connection.execute_batch("BEGIN IMMEDIATE")).reason("begin a transaction")
 }
 
 impl<'a> Database<'a> {
@@ -118,40 +79,39 @@ impl<'a> Database<'a> {
         options: &'a Options,
         catalog: &'a Catalog,
     ) -> Result<Database<'a>> {
-        let file = std::fs::metadata(path).map_err(|error| unreadable(path, &error))?;
         let mut database = Database {
-            connection,
-            path,
-            file: FileId::of(&file),
+            file: File::new(connection, path)?,
             options,
             catalog,
             tables: Vec::new(),
             version: 0,
-            targets: vec![String::new(); catalog.streams.len()],
+            targets: vec![None; catalog.streams.len()],
             buffer: String::new(),
             buffered: Vec::new(),
             replacing: Vec::new(),
+            position: None,
             in_transaction: false,
         };
-        lock(connection)?;
+        database.file.begin()?;
         database.open_tables()?;
         for (table, stream) in database.tables.iter().zip(&catalog.streams) {
             database.replacing.push(replace(table, stream.older)?);
         }
-        database.end("create the tables")?;
+        if let Some(stream) = catalog.streams.first().filter(|_| options.runtime.keep_position) {
+            database.position = Some(Position::read(&mut database.file, &stream.name)?);
+        }
+        database.end()?;
+        database.position.iter().try_for_each(|position| send_position(position.state()))?;
         Ok(database)
-    }
-
-    fn schema_version(&self) -> Result<i64> {
-        self.connection
-            .query_row("PRAGMA schema_version", (), |row| row.get(0))
-            .reason("look for changes of the tables")
     }
 
     /// Creates or extends the tables as far as allowed, within the caller's transaction.
     fn open_tables(&mut self) -> Result<()> {
-        let open = |stream| Table::open(self.connection, self.options, stream);
-        self.tables = self.catalog.streams.iter().map(open).collect::<Result<_>>()?;
+        let open = |stream| Table::open(self.file.connection, self.options, stream, Rejections::untracked());
+        let opened = self.catalog.streams.iter().map(open).collect::<Result<_>>()?;
+        for (previous, table) in std::mem::replace(&mut self.tables, opened).iter().zip(&mut self.tables) {
+            table.sweeps = previous.sweeps;
+        }
         for ((table, stream), known) in self.tables.iter().zip(&self.catalog.streams).zip(&mut self.targets) {
             let is_empty = table.is_empty()?;
             // A table of the user has nothing that identifies it, so an empty one counts as new.
@@ -160,19 +120,19 @@ impl<'a> Database<'a> {
                 None if is_empty => format!("empty-{:016x}", rand::random::<u64>()),
                 None => String::new(),
             };
-            if self.options.is_included && !id.is_empty() && *known != id {
-                send_target(stream, table.layout.exists().then_some(&id), is_empty)?;
-                *known = id;
+            if self.options.is_included && known.as_ref().is_none_or(|known| !id.is_empty() && *known != id) {
+                send_target(stream, table.layout.exists().then_some(&id), is_empty, None)?;
+                *known = Some(id);
             }
         }
         Ok(())
     }
 
     /// Commits the transaction.
-    fn end(&mut self, doing: &str) -> Result<()> {
-        self.version = self.schema_version()?;
-        self.connection.execute_batch("COMMIT").reason(doing)?;
-        self.empty_log()
+    fn end(&mut self) -> Result<()> {
+        self.version = schema_version(self.file.connection)?;
+        self.file.commit()?;
+        self.tables.iter_mut().try_for_each(Table::committed)
     }
 
     /// Applies the buffered records, which locks the database until the commit.
@@ -189,39 +149,17 @@ impl<'a> Database<'a> {
         Ok(())
     }
 
-    /// Fails if another program has moved, deleted or emptied the file. SQLite would keep writing to the open one.
-    fn check_in_place(&self) -> Result<()> {
-        match self.file.length_at(self.path).map_err(|error| unreadable(self.path, &error))? {
-            Some(1..) => Ok(()),
-            _ => Err(Failure::transient(format!(
-                "another program moved, deleted or emptied the SQLite database {}; the next attempt resumes \
-                 from the last commit in the file at that path",
-                self.path.display()
-            ))),
-        }
-    }
-
-    /// Copies the write-ahead log into the database file, so that this file alone has every confirmed row.
-    fn empty_log(&self) -> Result<()> {
-        const OPERATION: &str = "set the lock timeout of the SQLite database";
-        self.connection.busy_timeout(Duration::ZERO).reason(OPERATION)?;
-        // The rows are durable in the log. If a reader or a full disk prevents the copy, a later commit repeats it.
-        let _ = self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", (), |_| Ok(()));
-        self.connection.busy_timeout(LOCK_TIMEOUT).reason(OPERATION)
-    }
-
     fn begin(&mut self) -> Result<()> {
         if self.in_transaction {
             return Ok(());
         }
-        self.check_in_place()?;
-        lock(self.connection)?;
+        self.file.begin()?;
         self.in_transaction = true;
-        if self.schema_version()? != self.version {
+        if schema_version(self.file.connection)? != self.version {
             self.open_tables()?;
         }
         for replace in self.replacing.iter().flatten() {
-            self.connection.execute_batch(replace).reason("replace the older records")?;
+            self.file.connection.execute_batch(replace).reason("replace the older records")?;
         }
         Ok(())
     }
@@ -238,20 +176,37 @@ impl Store for Database<'_> {
         }
     }
 
+    fn snapshot(&mut self, stream: usize, bound: Bound, truncation: &str) -> Result<()> {
+        self.flush()?;
+        self.tables.get_mut(stream).map_or(Ok(()), |table| table.snapshot(bound, truncation))
+    }
+
+    fn prepare(&mut self, state: Option<&str>) -> Result<bool> {
+        if !self.buffered.is_empty() || self.position.is_some() {
+            self.flush()?;
+        }
+        for table in self.tables.iter_mut().filter(|_| self.in_transaction) {
+            if (table.retry()? && table.phase() == Some(Phase::Copying)) || table.defers_commit {
+                return Ok(false);
+            }
+        }
+        if let Some((position, state)) = self.position.as_mut().zip(state) {
+            position.store(&mut self.file, state)?;
+        }
+        Ok(true)
+    }
+
     fn commit(&mut self) -> Result<()> {
-        if !self.buffered.is_empty() || self.replacing.iter().any(Option::is_some) {
+        if self.replacing.iter().any(Option::is_some) {
             self.flush()?;
         }
         if !self.in_transaction {
             return Ok(());
         }
-        self.tables.iter_mut().try_for_each(Table::settle_conflicts)?;
-        self.check_in_place()?;
-        self.end("commit to the SQLite database")?;
-        self.check_in_place()?;
+        self.tables.iter_mut().try_for_each(Table::give_up)?;
         self.in_transaction = false;
         self.replacing.fill(None);
-        self.tables.iter_mut().try_for_each(Table::committed)
+        self.end()
     }
 
     fn replaces(&self, stream: usize) -> bool {
@@ -259,18 +214,22 @@ impl Store for Database<'_> {
     }
 
     fn idle(&mut self) -> Result<()> {
-        self.check_in_place()?;
-        if self.in_transaction || self.schema_version()? == self.version {
+        self.file.check_in_place()?;
+        if self.in_transaction {
             return Ok(());
         }
-        lock(self.connection)?;
-        self.open_tables()?;
-        self.end("create the tables")
+        self.position.iter().try_for_each(|position| position.verify(&mut self.file))?;
+        let is_altered = schema_version(self.file.connection)? != self.version;
+        if !is_altered && !self.tables.iter().any(Table::is_sweep_due) {
+            return Ok(());
+        }
+        self.file.begin()?;
+        if schema_version(self.file.connection)? != self.version {
+            self.open_tables()?;
+        }
+        self.tables.iter_mut().try_for_each(Table::sweep)?;
+        self.end()
     }
-}
-
-fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::file(&format!("look at the SQLite database {}", path.display()), error)
 }
 
 /// Returns the SQL that deletes older records, if any must be deleted.
@@ -322,5 +281,11 @@ pub fn check(path: &Path, options: &Options, catalog: Option<&Catalog>) -> Resul
     connection.execute_batch("PRAGMA user_version = 0; ROLLBACK").reason(&doing)?;
     let unknown = [Stream::unknown()];
     let streams = catalog.map_or(&unknown[..], |catalog| &catalog.streams);
-    streams.iter().try_for_each(|stream| Layout::read(&connection, options, stream)?.plan.check())
+    streams.iter().try_for_each(|stream| {
+        tolerate(
+            options,
+            stream,
+            Layout::read(&connection, options, stream).and_then(|layout| layout.plan.check()),
+        )
+    })
 }

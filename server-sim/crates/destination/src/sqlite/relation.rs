@@ -1,7 +1,7 @@
 //! Reads the definition of a SQLite table.
 
-use super::error::ErrorContext as _;
-use crate::{plan::Constraints, policy::CREATED};
+use super::{error::ErrorContext as _, layout::MAX_NAME};
+use crate::{name::with_checksum, plan::Constraints, policy::CREATED};
 use hstream_airbyte::failure::Result;
 use rusqlite::{Connection, OptionalExtension as _};
 
@@ -31,6 +31,12 @@ pub struct Relation {
 impl Relation {
     pub fn read(connection: &Connection, table: &str) -> Result<Relation> {
         Relation::query(connection, table).reason(&format!("look at the table {table:?}"))
+    }
+
+    /// Returns the name of the column that has a field.
+    pub fn column_of(&self, field: &str) -> Option<String> {
+        let find = |name: &str| self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
+        find(&with_checksum(field, MAX_NAME)).or_else(|| find(field)).map(|column| column.name.clone())
     }
 
     fn query(connection: &Connection, table: &str) -> rusqlite::Result<Relation> {

@@ -1,7 +1,7 @@
 //! Builds the statements for one row of a SQLite table. The parameter `?N` is the value of the Nth mapped column.
 
 use super::layout::Layout;
-use crate::name::quoted;
+use crate::{name::quoted, snapshot::Phase};
 
 /// The source of a column's value in an upsert.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -17,6 +17,10 @@ pub enum Shape {
     Upsert(Vec<Source>),
     /// Deletes the rows that match in these columns, unless they have a higher cursor.
     Delete(Vec<usize>),
+    /// Takes the row's key off the candidates of a snapshot.
+    Keep(Phase),
+    /// Tries to insert the row, and returns the key of a row that has one of its unique values.
+    Rival(Vec<Source>),
 }
 
 fn name(layout: &Layout<'_>, column: usize) -> String {
@@ -33,7 +37,16 @@ pub fn matching(layout: &Layout<'_>, columns: &[usize]) -> String {
 impl Shape {
     pub fn sql(&self, layout: &Layout<'_>) -> String {
         match (self, layout.plan.identity.cursor()) {
-            (Shape::Upsert(sources), _) => upsert(layout, sources),
+            (Shape::Upsert(sources), _) => upsert(layout, sources, false),
+            (Shape::Rival(sources), _) => upsert(layout, sources, true),
+            (Shape::Keep(phase), _) => {
+                // The stored key may have another spelling than the record's.
+                let (key, stored) = (layout.key_names(), matching(layout, layout.plan.identity.columns()));
+                format!(
+                    "DELETE FROM {} WHERE ({key}) = (SELECT {key} {stored})",
+                    phase.table_for(&layout.name)
+                )
+            }
             (Shape::Delete(columns), None) => format!("DELETE {}", matching(layout, columns)),
             (Shape::Delete(columns), Some(cursor)) => {
                 format!(
@@ -48,7 +61,7 @@ impl Shape {
 }
 
 /// An existing row is updated only if it differs.
-fn upsert(layout: &Layout<'_>, sources: &[Source]) -> String {
+fn upsert(layout: &Layout<'_>, sources: &[Source], finds_rival: bool) -> String {
     let (table, key) = (quoted(&layout.name), layout.plan.identity.columns());
     let (mut names, mut values, mut set, mut differs) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (column, source) in sources.iter().enumerate() {
@@ -72,6 +85,13 @@ fn upsert(layout: &Layout<'_>, sources: &[Source]) -> String {
     let insert = format!("INSERT INTO {table} AS kept ({}) VALUES ({})", names.join(", "), values.join(", "));
     if key.is_empty() {
         return insert;
+    }
+    if finds_rival {
+        return format!(
+            "{insert} ON CONFLICT DO UPDATE SET {0} = kept.{0} RETURNING {1}",
+            name(layout, key[0]),
+            layout.key_names()
+        );
     }
     if set.is_empty() {
         return format!("{insert} ON CONFLICT ({}) DO NOTHING", layout.key_names());

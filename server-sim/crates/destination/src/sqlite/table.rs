@@ -1,17 +1,25 @@
 //! The SQLite table of one stream: applies its records, one statement each.
 
 use super::{
-    error::{ErrorContext as _, reason},
+    error::{ErrorContext as _, is_of_a_row, reason},
+    file::schema_version,
     layout::Layout,
+    replacement::Candidates,
     statement::{Shape, Source, matching},
     values::Affinity,
 };
 use crate::{
-    catalog::Stream, columns::Cell, name::quoted, notices::Notices, plan::Step, policy::Options,
-    rejected::RejectionPolicy,
+    catalog::Stream,
+    columns::Cell,
+    name::quoted,
+    notices::Notices,
+    plan::Step,
+    policy::Options,
+    skipped::Rejections,
+    snapshot::{Phase, Sweeps},
 };
 use hstream_airbyte::failure::{Failure, Result};
-use rusqlite::{Connection, Error, ErrorCode, Statement, ffi, types::Value};
+use rusqlite::{Connection, Error, Statement, ffi, types::Value};
 use std::collections::HashMap;
 
 const MAX_PREPARED_STATEMENTS: usize = 64;
@@ -20,7 +28,7 @@ const MAX_CONFLICTS: usize = 1000;
 const MAX_CONFLICT_BYTES: usize = 1 << 20;
 
 /// A record that takes a unique value which another row still has.
-struct Conflict {
+pub(super) struct Conflict {
     key: Vec<Value>,
     record: String,
     id: Option<String>,
@@ -29,30 +37,46 @@ struct Conflict {
 
 pub struct Table<'a> {
     pub layout: Layout<'a>,
-    statements: HashMap<Shape, Statement<'a>>,
+    /// The version of the database's schema at which the table was opened.
+    pub schema_version: i64,
+    pub(super) statements: HashMap<Shape, Statement<'a>>,
     /// The values of the current record. The allocation is reused, as is that of `sources`.
-    values: Vec<Value>,
+    pub(super) values: Vec<Value>,
     sources: Vec<Source>,
-    conflicts: Vec<Conflict>,
+    pub(super) conflicts: Vec<Conflict>,
     notices: Notices,
-    rejection_policy: RejectionPolicy,
+    pub(super) rejections: Rejections,
+    pub(super) candidates: Option<Candidates>,
+    pub(super) sweeps: Sweeps,
+    /// Whether the transaction must last until the end of the snapshot.
+    pub(super) defers_commit: bool,
 }
 
 impl<'a> Table<'a> {
     /// Creates or extends the table as far as allowed, within the caller's transaction.
-    pub fn open(connection: &'a Connection, options: &Options, stream: &Stream) -> Result<Table<'a>> {
+    pub fn open(
+        connection: &'a Connection,
+        options: &Options,
+        stream: &Stream,
+        rejections: Rejections,
+    ) -> Result<Table<'a>> {
         let mut layout = Layout::read(connection, options, stream)?;
         layout.apply()?;
         layout.match_keys()?;
-        Ok(Table {
+        let mut table = Table {
             layout,
+            schema_version: schema_version(connection)?,
             statements: HashMap::new(),
             values: Vec::new(),
             sources: Vec::new(),
             conflicts: Vec::new(),
             notices: Notices::default(),
-            rejection_policy: RejectionPolicy::from_env(),
-        })
+            rejections,
+            candidates: None,
+            sweeps: Sweeps::default(),
+            defers_commit: false,
+        };
+        table.find_candidates().map(|()| table)
     }
 
     pub fn is_empty(&self) -> Result<bool> {
@@ -63,34 +87,43 @@ impl<'a> Table<'a> {
         connection.query_row(&sql, (), |row| row.get(0)).reason(&format!("look at the table {name:?}"))
     }
 
-    /// Applies a record, within the caller's transaction.
-    pub fn write(&mut self, record: &str) -> Result<()> {
+    /// Applies a record, within the caller's transaction. Returns whether it was a truncation.
+    pub fn write(&mut self, record: &str) -> Result<bool> {
         loop {
-            let deleted_by = match self.layout.plan.read(record)? {
+            let deleted_by = match self.layout.plan.read(record, &self.rejections)? {
                 Step::Grow(fields) => {
                     // SQLite cannot alter a table that a statement is using.
                     self.statements.clear();
                     self.layout.grow(&fields)?;
+                    if self.has_other_candidates() {
+                        self.abandon_candidates()?;
+                    }
                     self.layout.apply()?;
                     continue;
                 }
-                Step::Truncate => return self.truncate(),
+                Step::Truncate => {
+                    self.defers_commit = false;
+                    return self.delete_all().map(|()| true);
+                }
                 Step::Rekey => {
                     self.statements.clear();
+                    if self.layout.plan.may_replace_key() {
+                        self.abandon_candidates()?;
+                    }
                     let is_empty = self.is_empty()?;
                     self.layout.replace_key(is_empty)?;
                     continue;
                 }
-                Step::Reject(failure) => return self.reject(record, failure),
+                Step::Reject(failure) => return self.reject(record, failure).map(|()| false),
                 Step::Upsert => None,
                 Step::Delete => Some(self.layout.plan.identity.columns().to_vec()),
                 Step::DeleteWhere(columns) => Some(columns),
             };
             match (self.convert(record, deleted_by.as_deref()), deleted_by) {
-                (Ok(()), None) => return self.upsert(record),
+                (Ok(()), None) => return self.upsert(record).map(|()| false),
                 (Ok(()), Some(columns)) => {
                     let result = self.run(&Shape::Delete(columns));
-                    return self.conclude(record, result);
+                    return self.conclude(record, result).map(|()| false);
                 }
                 (Err(column), _) if self.layout.may_untype(column)? => {
                     self.statements.clear();
@@ -98,28 +131,14 @@ impl<'a> Table<'a> {
                 }
                 (Err(column), _) => {
                     let failure = self.layout.conversion_error(column, self.layout.plan.columns.id(record));
-                    return self.reject(record, failure);
+                    return self.reject(record, failure).map(|()| false);
                 }
             }
         }
     }
 
-    fn truncate(&mut self) -> Result<()> {
-        self.conflicts.clear();
-        if !self.layout.exists() {
-            return Ok(());
-        }
-        let table = quoted(&self.layout.name);
-        self.layout
-            .connection
-            .execute_batch(&format!("DELETE FROM {table}"))
-            .reason(&format!("delete all rows of the table {table}"))?;
-        self.statements.clear();
-        self.layout.follow_source_types()
-    }
-
     fn reject(&self, record: &str, failure: Failure) -> Result<()> {
-        self.rejection_policy.reject(self.layout.plan.columns.id(record), failure)
+        self.rejections.reject(self.layout.plan.columns.id(record), failure)
     }
 
     /// Fills `values`, for a deletion only with the cursor and the columns `deleted_by`. Returns the first column that
@@ -164,11 +183,19 @@ impl<'a> Table<'a> {
             }
         }
         let shape = Shape::Upsert(sources);
-        let result = self.run(&shape);
+        let mut result = self.run(&shape);
+        while let (Err(error), Shape::Upsert(sources)) = (&result, &shape)
+            && is_conflict(error)
+            && !self.layout.connection.is_autocommit()
+            && self.evict(sources)?
+        {
+            result = self.run(&shape);
+        }
         if let Shape::Upsert(sources) = shape {
             self.sources = sources;
         }
-        self.conclude(record, result)
+        self.conclude(record, result)?;
+        self.keep()
     }
 
     fn key(&self) -> Vec<Value> {
@@ -184,7 +211,7 @@ impl<'a> Table<'a> {
         found.reason(&format!("look at the table {:?}", self.layout.name))
     }
 
-    fn run(&mut self, shape: &Shape) -> rusqlite::Result<()> {
+    pub(super) fn run(&mut self, shape: &Shape) -> rusqlite::Result<()> {
         let execute = |statement: &mut Statement<'_>| {
             let used = statement.parameter_count();
             statement.execute(rusqlite::params_from_iter(self.values.iter().take(used))).map(drop)
@@ -209,14 +236,10 @@ impl<'a> Table<'a> {
             return Ok(());
         };
         let failure = reason(&error, &format!("write to the table {:?}", self.layout.name));
-        let is_conflict = matches!(&error, Error::SqliteFailure(cause, _) if cause.extended_code.get() == ffi::SQLITE_CONSTRAINT_UNIQUE);
-        let of_rows = [ErrorCode::ConstraintViolation, ErrorCode::TypeMismatch, ErrorCode::TooBig];
         // A constraint with ON CONFLICT ROLLBACK ends the transaction.
-        if self.layout.connection.is_autocommit()
-            || !error.sqlite_error_code().is_some_and(|code| of_rows.contains(&code))
-        {
+        if self.layout.connection.is_autocommit() || !is_of_a_row(&error) {
             Err(failure)
-        } else if is_conflict && self.layout.plan.identity.is_key() {
+        } else if is_conflict(&error) && self.layout.plan.identity.is_key() {
             self.postpone(record, failure)
         } else {
             self.reject(record, failure)
@@ -233,23 +256,34 @@ impl<'a> Table<'a> {
         Ok(())
     }
 
-    /// Applies the postponed records for as long as one succeeds, and rejects the rest.
-    pub fn settle_conflicts(&mut self) -> Result<()> {
+    /// Sweeps, and applies the postponed records for as long as one succeeds. Returns whether some still wait.
+    pub fn retry(&mut self) -> Result<bool> {
+        self.sweep()?;
         loop {
             let waiting = std::mem::take(&mut self.conflicts);
-            waiting.iter().try_for_each(|conflict| self.write(&conflict.record))?;
+            waiting.iter().try_for_each(|conflict| self.write(&conflict.record).map(drop))?;
             if self.conflicts.len() == waiting.len() {
-                let policy = self.rejection_policy;
-                return self
-                    .conflicts
-                    .drain(..)
-                    .try_for_each(|conflict| policy.reject(conflict.id.as_deref(), conflict.failure));
+                return Ok(!waiting.is_empty());
             }
         }
     }
 
+    /// Rejects the postponed records.
+    pub fn give_up(&mut self) -> Result<()> {
+        self.conflicts
+            .drain(..)
+            .try_for_each(|conflict| self.rejections.reject(conflict.id.as_deref(), conflict.failure))
+    }
+
     /// Logs the warnings of the transaction that was committed.
     pub fn committed(&mut self) -> Result<()> {
-        self.notices.send("SQLite", &format!("the table {:?}", self.layout.name))
+        let table = format!("the table {:?}", self.layout.name);
+        self.sweeps.report(&table, self.phase() == Some(Phase::Sweeping))?;
+        self.notices.send("SQLite", &table)
     }
+}
+
+/// Whether another row has one of the row's unique values.
+fn is_conflict(error: &Error) -> bool {
+    matches!(error, Error::SqliteFailure(cause, _) if cause.extended_code.get() == ffi::SQLITE_CONSTRAINT_UNIQUE)
 }

@@ -38,7 +38,7 @@ fn sqlite_check_finds_what_cannot_work_and_creates_nothing() {
 #[test]
 fn the_configuration_cannot_switch_the_type() {
     let message = Setup::of_type("sqlite", json!({"type": "jsonl", "path": "a"})).check().unwrap();
-    assert_eq!(message, r#"there is no setting "type"; there are extra_fields, path, table"#);
+    assert_eq!(message, r#"there is no setting "type"; there are extra_fields, fixed_types, path, table"#);
     let message = Setup::new(json!({"type": "blackhole"})).check().unwrap();
     assert_eq!(message, r#""type" must be postgresql, sqlite or jsonl"#);
 }

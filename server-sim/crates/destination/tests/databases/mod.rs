@@ -3,8 +3,11 @@
 mod captured;
 mod changes;
 mod checks;
+mod mirrors;
 mod pooler;
+mod script;
 mod sharing;
+mod snapshots;
 mod user_tables;
 
 use crate::support::{Outcome, Setup, catalog, record, sqlite, state};

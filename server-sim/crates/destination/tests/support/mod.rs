@@ -108,6 +108,11 @@ impl Setup {
         outcome
     }
 
+    pub fn run_check(&self, catalog: Option<&Value>) -> Outcome {
+        let (child, _, output) = start(self.command("check", catalog));
+        finish(child, output)
+    }
+
     /// Runs `check` and returns its failure message, if any.
     pub fn check(&self) -> Option<String> {
         self.check_with(None)
@@ -115,9 +120,7 @@ impl Setup {
 
     /// Like [`Setup::check`], with an optional catalog.
     pub fn check_with(&self, catalog: Option<&Value>) -> Option<String> {
-        let mut child = self.command("check", catalog).spawn().unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
-        let outcome = finish(child, output);
+        let outcome = self.run_check(catalog);
         assert_eq!(outcome.code, Some(0), "{}", outcome.text);
         let status = &outcome.messages.last().unwrap()["connectionStatus"];
         match status["status"].as_str().unwrap() {

@@ -1,0 +1,133 @@
+//! The table `_hstream_tables`, which has the state of each mirrored table. It is committed together with the rows.
+
+use crate::{
+    bookkeeping::{Bookkeeping, connector_id, connector_name},
+    declaration::Declaration,
+    skipped::Defects,
+    snapshot::STILL_REFERENCED,
+};
+use hstream_airbyte::failure::{Failure, Result};
+use hstreamdb_proto::change::TableState;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+pub const TABLES: &str = "_hstream_tables";
+const COLUMNS: &str =
+    "connector text NOT NULL, table_name text NOT NULL, state text NOT NULL, reason text NOT NULL,
+    connector_id text NOT NULL, details text NOT NULL, PRIMARY KEY (connector, table_name)";
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Condition {
+    pub state: TableState,
+    pub reason: String,
+}
+
+impl Condition {
+    pub fn new(state: TableState, reason: &str) -> Condition {
+        Condition { state, reason: reason.to_owned() }
+    }
+}
+
+/// The failure of a table whose records are discarded.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Outage {
+    pub reason: String,
+    /// The JSON text of the last state up to which the table has all records.
+    pub since: Option<String>,
+}
+
+/// The stored knowledge about a table: the column `details`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Entry {
+    /// The condition that the runtime has sent.
+    pub upstream: Option<Condition>,
+    pub outage: Option<Outage>,
+    pub defects: Defects,
+    /// The declaration that the columns have followed last.
+    pub declaration: Declaration,
+    /// Identifies the table in the database, from the first state that it has committed.
+    pub table_id: Option<String>,
+    pub is_copying: bool,
+    /// Whether foreign keys block the deletion of rows.
+    pub has_leftovers: bool,
+}
+
+impl Entry {
+    /// The condition that this program has found, apart from an outage.
+    pub fn condition_of_rows(&self) -> Condition {
+        let reason =
+            self.defects.reason().or_else(|| self.has_leftovers.then(|| STILL_REFERENCED.to_owned()));
+        reason.map_or_else(Condition::default, |reason| Condition { state: TableState::Stale, reason })
+    }
+
+    /// The condition that says whether the table has received all its records.
+    pub fn condition_of_input(&self) -> Condition {
+        match (&self.outage, &self.upstream) {
+            (Some(outage), _) => Condition::new(TableState::Failed, &outage.reason),
+            (_, Some(upstream)) if upstream.state != TableState::InSync || !self.is_copying => {
+                upstream.clone()
+            }
+            _ => Condition::new(TableState::Copying, "the table is being copied"),
+        }
+    }
+}
+
+/// The entries of one connector, by the names of their tables.
+pub struct Ledger {
+    table: String,
+    entries: BTreeMap<String, Entry>,
+    stored: BTreeMap<String, Entry>,
+}
+
+impl Ledger {
+    /// Also removes the rows of an earlier connector with the same name.
+    pub fn read(database: &mut dyn Bookkeeping) -> Result<Ledger> {
+        let (table, name) = (database.own_table(TABLES, COLUMNS)?, connector_name());
+        let doing = format!("read the table {table}");
+        let earlier = format!("DELETE FROM {table} WHERE connector = $1 AND connector_id <> $2");
+        database.texts(&earlier, &[&name, &connector_id()], &doing)?;
+        let mut entries = BTreeMap::new();
+        for row in database.texts(
+            &format!("SELECT table_name, details FROM {table} WHERE connector = $1"),
+            &[&name],
+            &doing,
+        )? {
+            let [name, details] = &row[..] else { continue };
+            let entry: Entry = serde_json::from_str(details).map_err(|error| {
+                Failure::config(format!(
+                    "cannot {doing}: the details of {name:?} are damaged ({error}); delete that row and reset the sink"
+                ))
+            })?;
+            entries.insert(name.clone(), entry);
+        }
+        Ok(Ledger { table, stored: entries.clone(), entries })
+    }
+
+    pub fn entry(&mut self, table: &str) -> &mut Entry {
+        self.entries.entry(table.to_owned()).or_default()
+    }
+
+    /// Writes the entries that have changed.
+    pub fn store(&mut self, database: &mut dyn Bookkeeping) -> Result<()> {
+        for (name, entry) in &self.entries {
+            if self.stored.get(name) == Some(entry) {
+                continue;
+            }
+            let Condition { state, reason } =
+                std::cmp::max_by_key(entry.condition_of_rows(), entry.condition_of_input(), |one| one.state);
+            let details = serde_json::to_string(entry).map_err(|error| Failure::system(error.to_string()))?;
+            let sql = format!(
+                "INSERT INTO {} (connector, table_name, state, reason, connector_id, details) VALUES ($1, $2, $3, $4, $5, $6)
+                 ON CONFLICT (connector, table_name) DO UPDATE SET state = excluded.state, reason = excluded.reason,
+                     connector_id = excluded.connector_id, details = excluded.details",
+                self.table
+            );
+            let reason = reason.replace('\0', "\u{fffd}");
+            let row: [&str; 6] = [&connector_name(), name, state.name(), &reason, &connector_id(), &details];
+            database.texts(&sql, &row, &format!("write to the table {}", self.table))?;
+            self.stored.insert(name.clone(), entry.clone());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,317 @@
+//! The `write` command of a mirror.
+
+use super::{
+    engine::{Engine, Member, Opened},
+    ledger::{Condition, Ledger, Outage},
+    migration::Migration,
+};
+use crate::{
+    bookkeeping::{Position, send_position},
+    catalog::{Catalog, Stream},
+    input::{Event, TimedStdin, read_messages},
+    message::{self, Control, Message, state_of},
+    notices::send_target,
+    snapshot::Bound,
+};
+use hstream_airbyte::{
+    failure::{Failure, Result},
+    output,
+};
+use hstreamdb_proto::change::TableState;
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// The size of the records between two flushes.
+const MAX_BUFFERED_BYTES: usize = 4 << 20;
+/// How long a commit is put off for rows that need a later part of a snapshot.
+const MAX_HOLD: Duration = Duration::from_secs(30);
+/// The interval at which tables without records are compared with their definitions.
+const INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
+
+struct Session<E: Engine> {
+    engine: E,
+    members: Vec<Member<E::Table>>,
+    ledger: Ledger,
+    position: Position,
+    continues: bool,
+    in_transaction: bool,
+    /// Whether messages have followed the last state, so that a commit could split a transaction of the source.
+    is_past_state: bool,
+    is_linked: bool,
+    buffered_bytes: usize,
+    /// The line of the newest state that is not committed, and the time of the oldest.
+    held: Option<(String, Instant)>,
+    inspected: Instant,
+}
+
+/// Processes the messages on stdin. Those after the last state are rolled back.
+pub fn run<E: Engine>(mut engine: E, catalog: &Catalog) -> Result<()> {
+    engine.begin()?;
+    let position = Position::read(engine.bookkeeping(), "")?;
+    let ledger = Ledger::read(engine.bookkeeping())?;
+    let mut session = Session {
+        engine,
+        members: Vec::new(),
+        ledger,
+        position,
+        continues: catalog.extension.continues,
+        in_transaction: true,
+        is_past_state: false,
+        is_linked: false,
+        buffered_bytes: 0,
+        held: None,
+        inspected: Instant::now(),
+    };
+    for stream in &catalog.streams {
+        // No state covers a migration at the start, so the table may be ahead of its rows.
+        let entry = session.ledger.entry(&table_name(stream.namespace.as_deref(), &stream.name));
+        if entry.declaration != stream.declaration {
+            entry.upstream.take_if(|upstream| upstream.state == TableState::InSync);
+        }
+        session.declare(stream.clone())?;
+    }
+    session.commit()?;
+    send_position(if catalog.extension.keep_position { session.position.state() } else { "null" })?;
+    read_messages(TimedStdin::start(), |event| match event {
+        Event::Message { message, line, .. } => session.take(message, line),
+        Event::Idle if session.is_past_state => Ok(()),
+        Event::Idle => session.commit(),
+    })
+}
+
+fn table_name(namespace: Option<&str>, name: &str) -> String {
+    namespace.map_or_else(|| name.to_owned(), |namespace| format!("{namespace}.{name}"))
+}
+
+impl<E: Engine> Session<E> {
+    fn take(&mut self, message: Message<'_>, line: &str) -> Result<()> {
+        self.is_past_state |= matches!(message, Message::Record(_) | Message::Control(_));
+        match message {
+            Message::Record(record) => {
+                let index =
+                    self.find(&message::Stream { name: record.stream, namespace: record.namespace })?;
+                self.write(index, record.data.get())
+            }
+            Message::State(_) => {
+                let since = self.held.take().map_or_else(Instant::now, |(_, since)| since);
+                (self.held, self.is_past_state) = (Some((line.to_owned(), since)), false);
+                self.commit()
+            }
+            Message::Control(Control::Snapshot(snapshot)) => {
+                self.snapshot(self.find(&snapshot.stream_descriptor)?, snapshot.bound)
+            }
+            Message::Control(Control::Catalog(catalog)) => Catalog::of_mirror(catalog.get())?
+                .streams
+                .into_iter()
+                .try_for_each(|stream| self.declare(stream)),
+            Message::Control(Control::Table(message::Table { stream_descriptor: stream, state, reason })) => {
+                self.ledger.entry(&table_name(stream.namespace.as_deref(), &stream.name)).upstream =
+                    Some(Condition { state, reason: reason.unwrap_or_default() });
+                Ok(())
+            }
+            Message::Control(Control::Resume(stream)) => self.resume(self.find(&stream)?),
+            Message::Ended(..) | Message::Other => Ok(()),
+        }
+    }
+
+    fn find(&self, message::Stream { namespace, name }: &message::Stream<'_>) -> Result<usize> {
+        self.members.iter().position(|member| member.stream.is(namespace.as_deref(), name)).ok_or_else(|| {
+            Failure::system(format!(
+                "the input has a message for the stream {name:?}, which the catalog does not have"
+            ))
+        })
+    }
+
+    fn begin(&mut self) -> Result<()> {
+        if std::mem::replace(&mut self.in_transaction, true) { Ok(()) } else { self.engine.begin() }
+    }
+
+    /// Adds a table, or lets it follow a new declaration.
+    fn declare(&mut self, stream: Stream) -> Result<()> {
+        let name = table_name(stream.namespace.as_deref(), &stream.name);
+        let Some(index) = self.members.iter().position(|member| member.name == name) else {
+            let has_failed = self.ledger.entry(&name).outage.is_some();
+            self.members.push(Member::new(stream, name, self.continues));
+            let index = self.members.len() - 1;
+            return if has_failed { self.report(index) } else { self.resume(index) };
+        };
+        if self.members[index].stream == stream {
+            return Ok(());
+        }
+        self.flush()?;
+        let member = &mut self.members[index];
+        member.attempt(|table| self.engine.give_up(table))?;
+        member.stream = stream;
+        if member.table.is_some() { self.open(index) } else { Ok(()) }
+    }
+
+    fn open(&mut self, index: usize) -> Result<()> {
+        self.begin()?;
+        let member = &mut self.members[index];
+        let entry = self.ledger.entry(&member.name);
+        (member.table, member.is_current, self.is_linked) = (None, true, false);
+        let migration = Migration::between(&entry.declaration, &member.stream.declaration);
+        let Opened { table, id, is_empty } =
+            match self.engine.open(&member.stream, &migration, &member.rejections) {
+                Ok(opened) => opened,
+                Err(failure) => return member.fail(failure),
+            };
+        if let Some(column) = migration.guessed.filter(|_| !is_empty) {
+            member
+                .rejections
+                .note_lasting(|| format!("the column {column:?} has the values of the one that it replaces"));
+        }
+        if member.id.as_ref() != Some(&id) {
+            send_target(&member.stream, Some(&id), is_empty, self.engine.timeline())?;
+        }
+        entry.declaration.clone_from(&member.stream.declaration);
+        // A restored dump has other ids too, but it has the rows.
+        if entry.table_id.take_if(|known| *known != id && is_empty).is_some() {
+            let reason =
+                "the table was dropped in the destination, so it needs all its records again".to_owned();
+            (entry.outage, member.reported) = (Some(Outage { reason, since: None }), None);
+        } else {
+            (member.table, member.id) = (Some(table), Some(id));
+        }
+        Ok(())
+    }
+
+    /// Opens a table unless it is open, and reports its condition.
+    fn resume(&mut self, index: usize) -> Result<()> {
+        if self.members[index].table.is_none() {
+            self.note_failures();
+            self.open(index)?;
+            self.note_failures();
+        }
+        self.members[index].reported = None;
+        self.report(index)
+    }
+
+    /// Opens a table again if the user has altered it. It looks once in each transaction.
+    fn inspect(&mut self, index: usize) -> Result<()> {
+        if std::mem::replace(&mut self.members[index].is_current, true) {
+            return Ok(());
+        }
+        self.begin()?;
+        if self.members[index].attempt(|table| self.engine.is_outdated(table))? {
+            self.open(index)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn link(&mut self) -> Result<()> {
+        if std::mem::replace(&mut self.is_linked, true) {
+            Ok(())
+        } else {
+            self.engine.link(&mut self.members)
+        }
+    }
+
+    fn write(&mut self, index: usize, record: &str) -> Result<()> {
+        self.inspect(index)?;
+        self.link()?;
+        let member = &mut self.members[index];
+        if member.attempt(|table| self.engine.write(table, record))? {
+            self.ledger.entry(&member.name).is_copying = false;
+        }
+        self.buffered_bytes += record.len();
+        if self.buffered_bytes > MAX_BUFFERED_BYTES { self.flush().map(drop) } else { Ok(()) }
+    }
+
+    fn snapshot(&mut self, index: usize, bound: Bound) -> Result<()> {
+        self.inspect(index)?;
+        // Buffered rows of other tables may need those of this one.
+        self.flush()?;
+        let member = &mut self.members[index];
+        if member.attempt(|table| self.engine.snapshot(table, bound).map(|()| true))? {
+            self.ledger.entry(&member.name).is_copying = bound == Bound::Begin;
+        }
+        Ok(())
+    }
+
+    /// Returns whether rows still wait.
+    fn flush(&mut self) -> Result<bool> {
+        self.begin()?;
+        self.link()?;
+        for member in &mut self.members {
+            let entry = self.ledger.entry(&member.name);
+            member.input = match (&member.table, &entry.outage) {
+                (None, _) => TableState::Failed,
+                (Some(_), Some(_)) => TableState::CatchingUp,
+                (Some(_), None) => entry.condition_of_input().state,
+            };
+        }
+        self.buffered_bytes = 0;
+        self.engine.flush(&mut self.members)
+    }
+
+    /// Moves new failures into the ledger.
+    fn note_failures(&mut self) {
+        for member in &mut self.members {
+            let Some(failure) = member.failure.take() else { continue };
+            let entry = self.ledger.entry(&member.name);
+            let last_commit = || entry.table_id.as_ref().map(|_| self.position.state().to_owned());
+            let since = entry.outage.take().map_or_else(last_commit, |earlier| earlier.since);
+            entry.outage = Some(Outage { reason: failure.message, since });
+            member.rejections.discard();
+        }
+    }
+
+    /// Commits and echoes the held state, unless rows wait for a snapshot. Without one, it commits only the ledger,
+    /// definitions and sweeps.
+    fn commit(&mut self) -> Result<()> {
+        if self.inspected.elapsed() > INSPECTION_INTERVAL {
+            (0..self.members.len()).try_for_each(|index| self.inspect(index))?;
+            self.inspected = Instant::now();
+        }
+        if self.flush()? {
+            let is_copying = self.members.iter().any(|member| member.input == TableState::Copying);
+            if is_copying && self.held.as_ref().is_some_and(|(_, since)| since.elapsed() < MAX_HOLD) {
+                return Ok(());
+            }
+            self.members
+                .iter_mut()
+                .try_for_each(|member| member.attempt(|table| self.engine.give_up(table)))?;
+        }
+        self.note_failures();
+        let state = self.held.take().map(|(line, _)| line);
+        for member in &mut self.members {
+            let entry = self.ledger.entry(&member.name);
+            member.rejections.conclude(&mut entry.defects);
+            member.is_current = false;
+            let Some(table) = &member.table else { continue };
+            entry.has_leftovers = E::has_leftovers(table);
+            if state.is_some() {
+                (entry.outage, entry.table_id) = (None, member.id.clone());
+            }
+        }
+        match &state {
+            Some(line) => self.position.store(self.engine.bookkeeping(), state_of(line))?,
+            None => self.position.verify(self.engine.bookkeeping())?,
+        }
+        self.ledger.store(self.engine.bookkeeping())?;
+        self.engine.commit(&mut self.members)?;
+        self.in_transaction = false;
+        (0..self.members.len()).try_for_each(|index| self.report(index))?;
+        state.map_or(Ok(()), |line| output::send(line.as_bytes()))
+    }
+
+    /// Sends a TABLE message if the table's own condition has changed.
+    fn report(&mut self, index: usize) -> Result<()> {
+        let member = &mut self.members[index];
+        let entry = self.ledger.entry(&member.name);
+        let outage = entry.outage.as_ref().filter(|_| member.table.is_none());
+        let condition = if outage.is_some() { entry.condition_of_input() } else { entry.condition_of_rows() };
+        if member.reported.as_ref() == Some(&condition) {
+            return Ok(());
+        }
+        let since =
+            outage.and_then(|outage| serde_json::from_str::<serde_json::Value>(outage.since.as_ref()?).ok());
+        let Condition { state, reason } = member.reported.insert(condition);
+        let descriptor = member.stream.descriptor();
+        let table =
+            json!({"stream_descriptor": descriptor, "state": state, "reason": reason, "since": since});
+        output::send_json(&json!({"type": "TABLE", "table": table}))
+    }
+}

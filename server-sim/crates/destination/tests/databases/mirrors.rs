@@ -1,0 +1,192 @@
+//! Tests of the sink of a whole source. Each step is a new process, so it also shows that the state is durable.
+
+use super::{
+    Database,
+    script::{commit, delete, put, snapshot, table, text, truncate},
+};
+use crate::support::{Outcome, Setup};
+use serde_json::{Value, json};
+
+struct Mirror<'a> {
+    database: &'a Database,
+    setup: Setup,
+    catalog: Value,
+}
+
+impl<'a> Mirror<'a> {
+    fn new(database: &'a Database, is_superuser: bool, tables: &[(&str, &str)]) -> Mirror<'a> {
+        let mut setup = if is_superuser { database.sink("") } else { database.writer("", true) };
+        setup.config.as_object_mut().unwrap().remove("table");
+        setup.environment =
+            ["NAME", "ID"].map(|part| (format!("HSTREAM_CONNECTOR_{part}"), tables[0].0.to_owned())).into();
+        let streams: Vec<Value> = tables.iter().map(|(name, columns)| table(name, columns)).collect();
+        let catalog =
+            json!({"streams": streams, "hstream": {"mirror": true, "keep_position": true, "continue": true}});
+        let mirror = Mirror { database, setup, catalog };
+        let in_sync = |name| json!({"type": "TABLE", "table": {"stream_descriptor": {"name": name}, "state": "in_sync"}});
+        mirror.apply(&tables.iter().map(|(name, _)| in_sync(name)).collect::<Vec<_>>());
+        mirror
+    }
+
+    #[track_caller]
+    fn apply(&self, messages: &[Value]) -> Outcome {
+        let outcome = self.setup.write_all(&self.catalog, &[text(messages), text(&[commit(0)])].concat());
+        assert_eq!(outcome.states().last(), Some(&&*commit(0).to_string()));
+        outcome
+    }
+
+    /// Changes the columns of the first table.
+    fn migrate(&mut self, name: &str, columns: &str) {
+        self.apply(&[json!({"type": "CATALOG", "catalog": {"streams": [table(name, columns)]}})]);
+        self.catalog["streams"][0] = table(name, columns);
+    }
+
+    /// `condition` is the start of the state and the reason.
+    #[track_caller]
+    fn expect(&self, table: &str, condition: &str, rows: &[&str]) {
+        let found = self
+            .database
+            .rows(&format!("SELECT state, reason FROM _hstream_tables WHERE table_name = '{table}'"));
+        assert!(found[0].starts_with(condition), "{found:?}");
+        assert_eq!(self.database.rows(&format!("SELECT * FROM {table} ORDER BY 1")), rows);
+    }
+}
+
+fn resume(table: &str) -> Value {
+    json!({"type": "RESUME", "resume": {"stream_descriptor": {"name": table}}})
+}
+
+fn failed_since(outcome: &Outcome) -> &Value {
+    &outcome.messages.iter().rfind(|message| message["table"]["state"] == "failed").unwrap()["table"]["since"]
+}
+
+fn foreign_keys_hold_and_never_cascade(database: &Database, is_superuser: bool) {
+    database.run(
+        "CREATE TABLE a (id int PRIMARY KEY, email text UNIQUE);
+         CREATE TABLE b (id int PRIMARY KEY, a int REFERENCES a ON DELETE CASCADE);
+         CREATE TABLE c (id int PRIMARY KEY, b int REFERENCES b ON DELETE CASCADE)",
+    );
+    let tables =
+        [("c", "!id:integer b:integer"), ("b", "!id:integer a:integer"), ("a", "!id:integer email:text")];
+    let mirror = Mirror::new(database, is_superuser, &tables);
+    mirror.apply(&[put("a", 1, "email", "x"), put("b", 1, "a", 1), put("c", 1, "b", 1)]);
+    // The source has changed a key with ON UPDATE CASCADE.
+    mirror.apply(&[delete("a", 1), put("a", 2, "email", "y"), put("b", 1, "a", 2)]);
+    mirror.expect("a", "in_sync", &["2 y"]);
+    mirror.expect("c", "in_sync", &["1 1"]);
+    // The new parent needs the value of the old one, whose children only later snapshots remove.
+    let copy = |row: Value| {
+        let name = row["record"]["stream"].as_str().unwrap().to_owned();
+        [row, snapshot(&name, "end"), commit(1)]
+    };
+    mirror.apply(&["a", "b", "c"].map(|name| snapshot(name, "begin")));
+    mirror.apply(&[put("a", 3, "email", "y"), put("b", 3, "a", 3), put("c", 3, "b", 3)].map(copy).concat());
+    mirror.expect("a", "in_sync", &["3 y"]);
+    mirror.expect("c", "in_sync", &["3 3"]);
+    mirror.apply(&["a", "b", "c"].map(truncate));
+    mirror.expect("a", "in_sync", &[]);
+}
+
+fn a_snapshot_survives_restarts_and_moves_unique_values(database: &Database, is_superuser: bool) {
+    database.run(
+        "CREATE TABLE s (id int PRIMARY KEY, email text); CREATE UNIQUE INDEX s_email ON s (lower(email));
+         INSERT INTO s VALUES (1, 'a'), (2, 'b'), (3, 'c'), (4, 'd')",
+    );
+    let mirror = Mirror::new(database, is_superuser, &[("s", "!id:integer email:text")]);
+    mirror.apply(&[snapshot("s", "begin"), put("s", 1, "email", "B"), put("s", 4, "email", "d")]);
+    mirror.expect("s", "copying", &["1 B", "3 c", "4 d"]);
+    mirror.apply(&[put("s", 2, "email", "a"), snapshot("s", "end")]);
+    mirror.expect("s", "in_sync", &["1 B", "2 a", "4 d"]);
+}
+
+fn a_bad_row_is_reported_until_it_is_repaired(database: &Database) {
+    database.run("CREATE TABLE r (id int PRIMARY KEY, n int CHECK (n > 0))");
+    let mut mirror = Mirror::new(database, true, &[("r", "!id:integer n:integer")]);
+    mirror.apply(&[put("r", 1, "n", 1), put("r", 1, "n", 0), put("r", 2, "n", 0), put("r", 3, "n", 3)]);
+    mirror.expect("r", "stale 2 rows were skipped", &["1 1", "3 3"]);
+    mirror.apply(&[delete("r", 1), put("r", 2, "n", 2)]);
+    mirror.expect("r", "in_sync", &["2 2", "3 3"]);
+    mirror.catalog["hstream"]["continue"] = json!(false);
+    let outcome = mirror.setup.write(&mirror.catalog, &text(&[put("r", 4, "n", 0), commit(1)]));
+    assert!(outcome.failure().0.contains("on_table_error"));
+}
+
+fn a_created_table_follows_migrations(database: &Database) {
+    let mut mirror = Mirror::new(database, true, &[("m", "!id:integer total:text old:uuid")]);
+    mirror.apply(&[put("m", 1, "total", "5")]);
+    mirror.migrate("m", "!id:bigint amount:integer -");
+    mirror.expect("m", "in_sync", &["1 5"]);
+    mirror.migrate("m", "- !amount:integer - tags:integer[]");
+    assert_eq!(database.rows("SELECT amount + 1 FROM m WHERE tags IS NULL"), ["6"]);
+    database.run("DROP TABLE m");
+    assert_eq!(*failed_since(&mirror.apply(&[])), Value::Null);
+    mirror.expect("m", "failed the table was dropped", &[]);
+}
+
+fn a_failed_table_waits_while_others_continue(database: &Database) {
+    let mut mirror = Mirror::new(database, true, &[("f", "!id:integer n:integer"), ("g", "!id:integer")]);
+    database.run("CREATE VIEW v AS SELECT n FROM f");
+    mirror.migrate("f", "!id:integer");
+    let outcome = mirror.apply(&[put("g", 1, "id", 1), commit(1), resume("f"), put("f", 1, "id", 1)]);
+    assert_eq!(*failed_since(&outcome), commit(0)["state"]);
+    mirror.expect("f", "failed cannot follow the source with ALTER TABLE", &[]);
+    mirror.expect("g", "in_sync", &["1"]);
+    database.run("DROP VIEW v");
+    let caught_up =
+        json!({"type": "TABLE", "table": {"stream_descriptor": {"name": "f"}, "state": "in_sync"}});
+    mirror.apply(&[resume("f"), put("f", 1, "id", 1), caught_up]);
+    mirror.expect("f", "in_sync", &["1"]);
+}
+
+fn as_a_replica(database: &Database) {
+    foreign_keys_hold_and_never_cascade(database, true);
+    a_snapshot_survives_restarts_and_moves_unique_values(database, true);
+    a_bad_row_is_reported_until_it_is_repaired(database);
+    a_created_table_follows_migrations(database);
+    a_failed_table_waits_while_others_continue(database);
+}
+
+#[test]
+fn in_postgresql() {
+    let database = Database::postgres();
+    as_a_replica(&database);
+    let types = "SELECT atttypid::regtype::text FROM pg_attribute WHERE attrelid = 'm'::regclass AND attnum > 0 ORDER BY attnum";
+    assert_eq!(database.rows(types), ["integer", "integer[]"]);
+}
+
+#[test]
+fn in_sqlite() {
+    as_a_replica(&Database::sqlite());
+}
+
+#[test]
+fn in_postgresql_with_enforced_foreign_keys() {
+    let database = Database::postgres();
+    database.run("GRANT CREATE ON SCHEMA public TO writer");
+    foreign_keys_hold_and_never_cascade(&database, false);
+    a_snapshot_survives_restarts_and_moves_unique_values(&database, false);
+
+    database.run(
+        "CREATE TABLE x (id int PRIMARY KEY, y int NOT NULL); CREATE TABLE y (id int PRIMARY KEY, x int NOT NULL REFERENCES x ON DELETE CASCADE);
+         ALTER TABLE x ADD FOREIGN KEY (y) REFERENCES y INITIALLY DEFERRED;
+         CREATE TABLE z (id int PRIMARY KEY, x int REFERENCES x);
+         CREATE TRIGGER quiet BEFORE UPDATE ON z FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()",
+    );
+    let mut mirror = Mirror::new(
+        &database,
+        false,
+        &[("x", "!id:integer y:integer"), ("y", "!id:integer x:integer"), ("z", "!id:integer x:integer")],
+    );
+    let checked = mirror.setup.run_check(Some(&mirror.catalog)).text;
+    assert!(checked.contains("form a cycle") && checked.contains("x_y_fkey"), "{checked}");
+    mirror.apply(&[put("x", 1, "y", 1), put("y", 1, "x", 1), put("x", 9, "y", 9), put("y", 9, "x", 9)]);
+    mirror.apply(&[delete("x", 9), delete("y", 9)]);
+    mirror.expect("y", "in_sync", &["1 1"]);
+    assert!(mirror.apply(&[delete("y", 1)]).text.contains("quiet on"));
+    mirror.expect("y", "stale rows that the source no longer has", &["1 1"]);
+    // Only an owner may add the column.
+    mirror.migrate("x", "!id:integer y:integer z:text");
+    mirror.apply(&[put("x", 2, "y", 1), put("y", 2, "x", 2), put("z", 2, "x", 2)]);
+    mirror.expect("y", "stale 1 row was skipped", &["1 1"]);
+    mirror.expect("z", "failed its rows refer to rows that the table \"x\"", &[]);
+}
