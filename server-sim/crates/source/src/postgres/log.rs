@@ -27,6 +27,8 @@ use std::{
 const STATE_INTERVAL: Duration = Duration::from_millis(500);
 /// The same if only other tables have changed.
 const QUIET_STATE_INTERVAL: Duration = Duration::from_secs(3);
+/// The same with very many tables.
+const LONGEST_STATE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a read waits before the timers are checked.
 const TICK: Duration = Duration::from_millis(250);
 /// The least time between two rounds over all tables.
@@ -208,6 +210,7 @@ impl Follower<'_> {
         }
         let is_changed = self.context.has_unsaved_progress;
         let interval = if self.has_commits || is_changed { STATE_INTERVAL } else { QUIET_STATE_INTERVAL };
+        let interval = (interval * self.roster.state_spacing()).min(LONGEST_STATE_INTERVAL);
         if (is_changed || self.position > self.stated.lsn.0) && self.last_state.elapsed() >= interval {
             self.emit_state()?;
         }

@@ -15,6 +15,9 @@ use pg_walstream::Lsn;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// See [`Roster::state_spacing`].
+const TABLES_PER_SPACING: usize = 32;
+
 pub struct Roster {
     /// In the order of the settings.
     tables: Vec<Captured>,
@@ -47,6 +50,11 @@ impl Roster {
     /// Returns the tables that need a snapshot.
     pub fn due(&self, context: &Context<'_>) -> impl Iterator<Item = &Captured> {
         self.tables.iter().filter(|captured| captured.needs_snapshot(context))
+    }
+
+    /// Returns the factor by which states are spaced out. Each has all tables, so its cost grows with their number.
+    pub fn state_spacing(&self) -> u32 {
+        1 + (self.tables.len() / TABLES_PER_SPACING) as u32
     }
 
     /// Emits the state.

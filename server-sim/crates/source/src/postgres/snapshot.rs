@@ -24,6 +24,9 @@ use pg_walstream::Lsn;
 use postgres_protocol::escape::escape_identifier;
 use std::collections::HashMap;
 
+/// A table with this many rows is always followed by a state. Among many tables, smaller ones share a state.
+const LARGE_ROWS: u64 = 10_000;
+
 /// A table as it was before the snapshot's slot was created.
 #[derive(Debug, Clone)]
 pub struct Request {
@@ -59,7 +62,7 @@ impl Snapshot {
         Ok(Snapshot { position, requests, signatures })
     }
 
-    /// Emits the tables, each followed by a state with `saved`, and ends the transaction.
+    /// Emits the tables and states with the position `saved`, and ends the transaction.
     pub fn emit(
         self,
         connection: &mut Connection,
@@ -74,14 +77,17 @@ impl Snapshot {
             context.emitter.condition(&captured.stream, Condition::Copying, "")?;
         }
         roster.save(saved, context)?;
-        for table in tables {
+        for (remaining, table) in (0..tables.len() as u32).rev().zip(tables) {
             let Some(captured) = roster.get(table.oid) else { continue };
             match copy(connection, &table, context) {
                 Ok(rows) => {
                     context.emitter.end_snapshot(&captured.stream, self.position.0)?;
                     let message = format!("the snapshot of {} has {rows} rows", table.sql_name);
                     captured.restart(table, self.position);
-                    roster.save(saved, context)?;
+                    context.has_unsaved_progress = true;
+                    if rows >= LARGE_ROWS || remaining % roster.state_spacing() == 0 {
+                        roster.save(saved, context)?;
+                    }
                     output::log("INFO", &message)?;
                 }
                 Err(failure) if failure.kind != FailureKind::Config => return Err(failure),
@@ -107,6 +113,7 @@ impl Snapshot {
             let is_unchanged = |table: &Table| {
                 self.signatures.contains(&table.signature)
                     && table.row_source() == request.row_source
+                    && table.stream() == captured.stream
                     && TableIdentity::of(table, &context.publication) == request.identity
             };
             match described.remove(&request.oid).filter(is_unchanged) {
