@@ -5,17 +5,19 @@ use super::{
     fields::{self, Fields},
     names,
     options::{Format, Options},
-    parquet::{Added, Layout, ORDER},
+    parquet::{Added, ColumnHistory, Layout},
     partition::Partition,
     positions::{Positions, RecordId},
     spool::{Encoder, SpoolFile},
+    warnings::Warnings,
 };
-use crate::catalog::{EarlierRecords, RECORD_ID, Stream};
-use hstream_airbyte::{
-    failure::{Failure, Result},
-    output,
+use crate::catalog::{EarlierRecords, Stream};
+use hstream_airbyte::failure::{Failure, Result};
+use hstreamdb_proto::change::{
+    field::{ORDER, RECORD_ID},
+    payload::Input,
 };
-use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use std::collections::{BTreeMap, btree_map::Entry};
 
 /// Memory for the records of all partitions that are not in their spool files yet.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
@@ -41,7 +43,7 @@ pub struct Export<'a> {
     stream: &'a Stream,
     options: &'a Options,
     committer: Committer,
-    may_have_changes: bool,
+    input: Input,
     /// The columns, if the format is Parquet.
     layout: Option<Layout>,
     /// The positions including the unfinished files.
@@ -50,8 +52,7 @@ pub struct Export<'a> {
     usage: Usage,
     /// The current record in the form that `SpoolFile` buffers.
     row: Vec<u8>,
-    /// The fields with the name of a partition folder that this run has warned of.
-    hidden: BTreeSet<String>,
+    warnings: Warnings<'a>,
 }
 
 /// The resources that the unfinished files take.
@@ -74,42 +75,38 @@ impl<'a> Export<'a> {
         Ok(())
     }
 
-    pub fn new(stream: &'a Stream, options: &'a Options, committer: Committer) -> Result<Export<'a>> {
-        let flat = fields::change_columns(stream);
-        let declared = flat.as_ref().unwrap_or(&stream.fields);
-        let layout = (options.format == Format::Parquet)
-            .then(|| Layout::new(stream, declared, options, committer.column_types().clone()));
-        let mut export = Export {
+    /// Sends the warnings that the declared columns cause.
+    pub fn warn(stream: &Stream, input: Input, options: &Options) -> Result<()> {
+        Warnings::new(stream, options)
+            .about_names(layout(stream, input, options, &ColumnHistory::default()).as_ref())
+    }
+
+    pub fn new(
+        stream: &'a Stream,
+        input: Input,
+        options: &'a Options,
+        mut committer: Committer,
+    ) -> Result<Export<'a>> {
+        let layout = layout(stream, input, options, committer.history());
+        let mut warnings = Warnings::new(stream, options);
+        warnings.about_names(layout.as_ref())?;
+        warnings.about_folder(committer.history())?;
+        Ok(Export {
             stream,
             options,
             positions: committer.positions().clone(),
             committer,
-            may_have_changes: fields::may_have_changes(stream),
+            input: if input == Input::Auto && !fields::may_have_changes(stream) {
+                Input::Rows
+            } else {
+                input
+            },
             layout,
             files: BTreeMap::new(),
             usage: Usage::default(),
             row: Vec::new(),
-            hidden: BTreeSet::new(),
-        };
-        export.warn_of_hidden_fields()?;
-        Ok(export)
-    }
-
-    fn warn_of_hidden_fields(&mut self) -> Result<()> {
-        let stream = self.stream;
-        for (name, kind) in self.layout.as_ref().map_or(&stream.fields[..], Layout::columns) {
-            if self.options.partitioning.hides(name, *kind) && self.hidden.insert(name.clone()) {
-                let effect = match &self.layout {
-                    Some(layout) => format!("its column is {:?}", layout.other_name(name)),
-                    None => "readers show it only with Hive partitioning turned off".to_owned(),
-                };
-                let warning = format!(
-                    "the field {name:?} of stream {stream} has the name of the partition folders, so {effect}; to avoid this, set \"partition_prefix\" and a new \"path\""
-                );
-                output::log("WARN", &warning)?;
-            }
-        }
-        Ok(())
+            warnings,
+        })
     }
 
     /// Adds a record to the file of its partition. `fields` are the fields of `text`.
@@ -118,8 +115,8 @@ impl<'a> Export<'a> {
         let id = id_text.and_then(RecordId::parse);
         let order = id.filter(|_| fields.get(ORDER).is_none());
         let added = Added { append_ms, order: order.map(|id| (self.positions.latest_ms(id, append_ms), id)) };
-        if self.may_have_changes && (self.layout.is_some() || self.options.partitioning.field.is_some()) {
-            fields.flatten();
+        if self.input != Input::Rows && (self.layout.is_some() || self.options.partitioning.field.is_some()) {
+            fields.flatten(self.input);
         }
         // A redelivered record is checked too, because the runtime forgets rejections that no state has followed.
         let partition = match self.encode(text, fields, added)? {
@@ -135,7 +132,7 @@ impl<'a> Export<'a> {
             if self.positions.covers(id, append_ms) {
                 return Ok(Outcome::Redelivered);
             }
-            let is_written = self.positions.covers_partially(id, append_ms, || self.folder(partition));
+            let is_written = self.positions.covers_partially(id, append_ms, || self.folder("", partition));
             self.positions.advance(id, append_ms);
             if is_written {
                 return Ok(Outcome::Redelivered);
@@ -167,7 +164,7 @@ impl<'a> Export<'a> {
             };
             self.commit()?;
             self.layout = Some(wider);
-            self.warn_of_hidden_fields()?;
+            self.warnings.about_names(self.layout.as_ref())?;
         }
         self.row.extend_from_slice(text.as_bytes());
         self.row.push(b'\n');
@@ -201,8 +198,12 @@ impl<'a> Export<'a> {
     }
 
     /// Returns the folder of a partition below the sink's `path`, followed by a slash.
-    fn folder(&self, partition: Partition) -> String {
-        format!("{}/{}", names::stream_folder(self.stream), self.options.partitioning.folder(partition))
+    fn folder(&self, schema_folder: &str, partition: Partition) -> String {
+        format!(
+            "{}/{schema_folder}{}",
+            names::stream_folder(self.stream),
+            self.options.partitioning.folder(partition)
+        )
     }
 
     /// Returns whether the files must be committed before the next record.
@@ -219,16 +220,27 @@ impl<'a> Export<'a> {
         if self.files.is_empty() {
             return Ok(());
         }
-        let mut finished = Vec::new();
+        if self.layout.is_some() && self.files.contains_key(&None) && self.options.schema_folders.is_none() {
+            self.warnings.about_missing_time()?;
+        }
+        let history = self.committer.history();
+        let change = self.layout.as_ref().and_then(|layout| history.record(layout, self.options));
+        let (schema_folder, mut finished) = (history.folder(self.options), Vec::new());
         for (partition, file) in std::mem::take(&mut self.files) {
-            finished.push((file.finish()?, self.folder(partition)));
+            finished.push((file.finish()?, self.folder(&schema_folder, partition)));
         }
         self.usage = Usage::default();
-        if let Some(layout) = &self.layout {
-            self.committer.set_column_types(layout.types().clone());
-        }
-        self.committer.commit(finished, self.options.format.extension(), &self.positions)
+        self.committer.commit(finished, self.options.format.extension(), &self.positions)?;
+        let Some(layout) = &self.layout else { return Ok(()) };
+        self.warnings.about_commit(layout, self.committer.history(), change)
     }
+}
+
+/// Returns the first columns of a run, if the format is Parquet.
+fn layout(stream: &Stream, input: Input, options: &Options, history: &ColumnHistory) -> Option<Layout> {
+    let flat = fields::change_columns(stream).filter(|_| input != Input::Rows);
+    let declared = flat.as_ref().unwrap_or(&stream.fields);
+    (options.format == Format::Parquet).then(|| Layout::new(stream, declared, options, &history.columns))
 }
 
 impl Usage {

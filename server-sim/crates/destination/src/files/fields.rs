@@ -1,19 +1,14 @@
 //! Splits a record into its fields, and flattens change records.
 
-use crate::{
-    catalog::{CHANGE, Stream},
-    json,
-    schema::ColumnKind,
+use crate::{catalog::Stream, json, schema::ColumnKind};
+use hstreamdb_proto::change::{
+    field::{ADDED_PREFIX, CHANGE, KEY, UNCHANGED, VALUE},
+    payload::{Change, Detector, Input, Reader},
 };
 use std::borrow::Cow;
 
-const KEY: &str = "key";
-const VALUE: &str = "value";
-const UNCHANGED: &str = "unchanged";
 /// The column that lists the columns which an update has left out.
 pub const UNCHANGED_COLUMN: &str = "_hstream_unchanged";
-/// The start of the names of the fields that HStream adds.
-const ADDED: &str = "_hstream_";
 
 /// The names and JSON texts of a record's fields. One value serves many records, to reuse its memory.
 #[derive(Debug, Default)]
@@ -34,7 +29,7 @@ impl<'a> Fields<'a> {
 
     /// Returns the text of a field. Of fields with the same name, the last counts.
     pub fn get(&self, name: &str) -> Option<&'a str> {
-        last(&self.list, name)
+        self.list.iter().rfind(|(known, _)| known == name).map(|(_, value)| *value)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, &'a str)> {
@@ -42,26 +37,26 @@ impl<'a> Fields<'a> {
     }
 
     /// Replaces `key` and `value` of a change record with the row's fields and the kind of change.
-    /// Any other record stays as it is.
-    pub fn flatten(&mut self) {
-        let (Some(key), Some(value)) = (self.get(KEY), self.get(VALUE)) else { return };
+    /// Any other record stays as it is. So does one whose row contradicts its key, unless all records are changes.
+    pub fn flatten(&mut self, input: Input) {
         let Fields { list, flat } = self;
+        let mut detector = Detector::new(Reader::Destination, input);
+        list.iter().for_each(|(name, value)| _ = detector.field(name.as_bytes(), *value));
+        let Change::Wrapped { key, row, .. } = detector.change() else { return };
         flat.clear();
-        let is_deletion = value == "null";
-        if !list.iter().all(|(name, _)| is_envelope(name))
-            || !(is_deletion || json::members(value, |name, value| flat.push((name, value))).is_ok())
-        {
+        if row.is_some_and(|row| json::members(row, |name, value| flat.push((name, value))).is_err()) {
             return;
         }
         let mut agrees = true;
-        let read = json::members(key, |name, value| match last(flat, &name) {
-            Some(in_row) => agrees &= in_row == value,
-            None => flat.push((name, value)),
-        });
-        if read.is_err() || !agrees {
+        let read =
+            json::members(key, |name, value| match flat.iter_mut().rfind(|(known, _)| *known == name) {
+                Some((_, in_row)) => agrees &= std::mem::replace(in_row, value) == value,
+                None => flat.push((name, value)),
+            });
+        if read.is_err() || !(agrees || input == Input::Changes) {
             return;
         }
-        flat.push((CHANGE.into(), if is_deletion { "\"delete\"" } else { "\"upsert\"" }));
+        flat.push((CHANGE.into(), if row.is_none() { "\"delete\"" } else { "\"upsert\"" }));
         flat.extend(list.drain(..).filter_map(|(name, value)| match &*name {
             KEY | VALUE => None,
             UNCHANGED => Some((UNCHANGED_COLUMN.into(), value)),
@@ -71,12 +66,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn last<'a>(fields: &[(Cow<'a, str>, &'a str)], name: &str) -> Option<&'a str> {
-    fields.iter().rfind(|(known, _)| known == name).map(|(_, value)| *value)
-}
-
 fn is_envelope(name: &str) -> bool {
-    matches!(name, KEY | VALUE | UNCHANGED) || name.starts_with(ADDED)
+    matches!(name, KEY | VALUE | UNCHANGED) || name.starts_with(ADDED_PREFIX)
 }
 
 /// Returns whether records in the form of a change are flattened. A `schema` of the user may describe only their rows.
@@ -91,7 +82,7 @@ pub fn change_columns(stream: &Stream) -> Option<Vec<(String, ColumnKind)>> {
         && matches!(kind(VALUE), None | Some(ColumnKind::Json))
         && stream.fields.iter().all(|(name, _)| is_envelope(name));
     let row = stream.value_fields.iter().chain(&stream.key_fields);
-    let added = stream.fields.iter().filter(|(name, _)| name.starts_with(ADDED));
+    let added = stream.fields.iter().filter(|(name, _)| name.starts_with(ADDED_PREFIX));
     let change = [(CHANGE.to_owned(), ColumnKind::Text), (UNCHANGED_COLUMN.to_owned(), ColumnKind::Json)];
     has_changes.then(|| row.chain(added).cloned().chain(change).collect())
 }
@@ -119,7 +110,7 @@ mod tests {
         ] {
             let mut fields = Fields::default();
             fields.read(record).unwrap();
-            fields.flatten();
+            fields.flatten(Input::Auto);
             let found: Vec<String> = fields.iter().map(|(name, value)| format!("{name}={value}")).collect();
             assert_eq!(found.join(" "), flat);
         }

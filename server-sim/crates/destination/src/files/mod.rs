@@ -9,6 +9,7 @@
 //! | `partition`, `names` | name the folders and the files |
 //! | `time` | parses dates and timestamps |
 //! | `spool`, `parquet` | buffer and encode the unfinished files |
+//! | `warnings` | reports folders that readers cannot open |
 //! | `commit` | publishes a set of files exactly once |
 //! | `storage` | the operations that a commit needs from a directory and from S3 |
 
@@ -25,6 +26,7 @@ mod run;
 mod spool;
 mod storage;
 mod time;
+mod warnings;
 
 use crate::{catalog::Catalog, destination::Destination};
 use export::Export;
@@ -59,7 +61,7 @@ impl Destination for Files {
     }
 
     fn check(&self, catalog: Option<&Catalog>) -> Result<()> {
-        check_streams(catalog)?;
+        check_streams(catalog, &self.options)?;
         directory::check(&self.permissions.file("", true)?, &self.root)
     }
 
@@ -86,7 +88,7 @@ impl Destination for S3 {
     }
 
     fn check(&self, catalog: Option<&Catalog>) -> Result<()> {
-        check_streams(catalog)?;
+        check_streams(catalog, &self.options)?;
         Bucket::new(&self.address, &names::check_folder())?.check()
     }
 
@@ -95,7 +97,11 @@ impl Destination for S3 {
     }
 }
 
-fn check_streams(catalog: Option<&Catalog>) -> Result<()> {
-    let mut streams = catalog.into_iter().flat_map(|catalog| &catalog.streams);
-    streams.try_for_each(Export::check)
+fn check_streams(catalog: Option<&Catalog>, options: &Options) -> Result<()> {
+    let Some(catalog) = catalog else { return Ok(()) };
+    for stream in &catalog.streams {
+        Export::check(stream)?;
+        Export::warn(stream, catalog.extension.input, options)?;
+    }
+    Ok(())
 }

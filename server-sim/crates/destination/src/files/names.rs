@@ -13,6 +13,17 @@ pub fn stream_folder(stream: &Stream) -> String {
     safe(&full_name(stream))
 }
 
+/// Returns the folder for one set of Parquet columns, followed by a slash. It lies in the folder of the stream.
+pub fn schema_folder(number: u32, checksum: u32) -> String {
+    format!("v{number:03}-{checksum:08x}/")
+}
+
+/// Returns the folders of a file's stream and partition, without its schema folder.
+pub fn partition_of(file: &str) -> String {
+    let folders = file.split_inclusive('/').filter(|part| part.ends_with('/')).enumerate();
+    folders.filter(|(depth, folder)| *depth == 0 || folder.contains('=')).map(|(_, folder)| folder).collect()
+}
+
 /// Returns the folder in which one connector keeps the manifest of one stream.
 pub fn state_folder(stream: &Stream, connector: &str) -> String {
     // The checksum separates names that a file system without letter case would merge.
@@ -76,6 +87,14 @@ mod tests {
         for folder in folders {
             assert!(folder.starts_with(char::is_alphanumeric) && folder.chars().all(is_plain), "{folder}");
             assert!(folder.len() < 255);
+        }
+    }
+
+    #[test]
+    fn a_partition_is_the_same_in_every_schema_folder() {
+        for schema in [String::new(), schema_folder(2, 7)] {
+            assert_eq!(partition_of(&format!("s/{schema}date=1/hour=2/f")), "s/date=1/hour=2/");
+            assert_eq!(partition_of(&format!("s/{schema}f")), "s/");
         }
     }
 

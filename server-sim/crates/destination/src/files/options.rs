@@ -41,6 +41,10 @@ pub struct Options {
     pub partitioning: Partitioning,
     /// The Parquet type of numbers without a declared precision: `Number`, `Decimal` or `Text`.
     pub numbers: ColumnKind,
+    /// Whether a value that does not fit its Parquet column is rejected, instead of widening it.
+    pub fixed_types: bool,
+    /// Whether each set of Parquet columns has its own folder. `None` if the user has not chosen.
+    pub schema_folders: Option<bool>,
 }
 
 impl Options {
@@ -56,12 +60,16 @@ impl Options {
             return Err(Failure::config("\"file_age\" must be above zero and at most 24h"));
         }
         let periods = [("date", Some(Period::Date)), ("hour", Some(Period::Hour)), ("none", None)];
+        let fixed_types = settings.boolean("fixed_types")?.unwrap_or_default();
+        let schema_folders = settings.boolean("schema_folders")?;
+        let is_uniform = fixed_types || schema_folders == Some(true);
         let partitioning = Partitioning {
             period: settings.choice("partition_by", &periods)?.unwrap_or(Some(Period::Date)),
             field: settings.text("partition_field")?,
             prefix: settings.text("partition_prefix")?.unwrap_or_default(),
+            suits_all_readers: is_uniform,
         };
-        let Partitioning { period, field, prefix } = &partitioning;
+        let Partitioning { period, field, prefix, .. } = &partitioning;
         if period.is_none() && field.is_some() {
             return Err(Failure::config("\"partition_field\" needs \"partition_by\" to be date or hour"));
         }
@@ -77,7 +85,14 @@ impl Options {
             })?,
         };
         let format = settings.choice("format", &formats)?.unwrap_or(Format::Parquet);
-        Ok(Options { format, file_size, file_age, partitioning, numbers })
+        if format != Format::Parquet && is_uniform {
+            return Err(Failure::config("\"fixed_types\" and \"schema_folders\" need the format parquet"));
+        }
+        Ok(Options { format, file_size, file_age, partitioning, numbers, fixed_types, schema_folders })
+    }
+
+    pub fn has_schema_folders(&self) -> bool {
+        self.schema_folders == Some(true)
     }
 }
 
@@ -107,6 +122,10 @@ pub fn spec(title: &str, place: Value, required: &[&str]) -> Value {
             "description": "Text before date= and hour=, for records that have fields of these names."},
         "numbers": {"type": "string", "default": "double",
             "description": "Parquet type of numbers without a declared precision: double, text or decimal(P,S)."},
+        "fixed_types": {"type": "boolean", "default": false,
+            "description": "Keeps the Parquet columns of the first file. A value that does not fit is rejected."},
+        "schema_folders": {"type": "boolean",
+            "description": "Starts a new folder whenever the Parquet columns change, so that any reader can open each folder."},
     });
     if let (Some(properties), Value::Object(place)) = (properties.as_object_mut(), place) {
         properties.extend(place);

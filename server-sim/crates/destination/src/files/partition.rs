@@ -21,6 +21,8 @@ pub struct Partitioning {
     pub field: Option<String>,
     /// The text before `date=` and `hour=`.
     pub prefix: String,
+    /// Avoids what pyarrow or pandas refuse: a column with the name of the date folder, and the folder for NULL.
+    pub suits_all_readers: bool,
 }
 
 /// A date and an hour in UTC, or `None` for records without a time.
@@ -36,6 +38,7 @@ impl Partitioning {
         let from_ms = |ms| DateTime::from_timestamp_millis(ms).map(|time| time.naive_utc());
         let time = match self.field.as_ref().map(|name| fields.get(name)) {
             None => from_ms(append_ms),
+            Some(None | Some("null")) if self.suits_all_readers => from_ms(0),
             Some(None | Some("null")) => return Ok(None),
             Some(Some(value)) if value.starts_with('"') => time::utc(&json::text(value, &mut 0)),
             // As in SQL, a smaller number is more likely to count seconds.
@@ -64,11 +67,17 @@ impl Partitioning {
         }
     }
 
-    /// Returns whether a folder has the name of this column, so that readers would show the folder's value instead.
-    pub fn hides(&self, name: &str, kind: ColumnKind) -> bool {
+    /// Returns whether a folder has the name of this column.
+    pub fn has_folder(&self, name: &str) -> bool {
         let is = |folder: &str| name.eq_ignore_ascii_case(&format!("{}{folder}", self.prefix));
-        let is_same_value = kind == ColumnKind::Date && self.field.as_deref() == Some(name);
-        (self.period.is_some() && is("date") && !is_same_value)
-            || (self.period == Some(Period::Hour) && is("hour"))
+        (self.period.is_some() && is("date")) || (self.period == Some(Period::Hour) && is("hour"))
+    }
+
+    /// Returns whether this column needs another name, because readers would show a folder's value instead.
+    pub fn hides(&self, name: &str, kind: ColumnKind) -> bool {
+        let is_same_value = kind == ColumnKind::Date
+            && self.field.as_deref() == Some(name)
+            && name.to_ascii_lowercase().ends_with("date");
+        self.has_folder(name) && (self.suits_all_readers || !is_same_value)
     }
 }

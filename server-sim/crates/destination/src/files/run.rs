@@ -43,7 +43,7 @@ pub fn run(
         Export::check(stream)?;
         let committer =
             Committer::take_over(open(&names::state_folder(stream, &connector))?, stream.generation)?;
-        exports.push(Export::new(stream, options, committer)?);
+        exports.push(Export::new(stream, catalog.extension.input, options, committer)?);
     }
     let policy = RejectionPolicy::from_env();
     let mut run = Run { catalog, exports, policy, held: Vec::new(), deadline: None, options, lines: 0 };

@@ -192,7 +192,7 @@ mod extended {
     #[ignore = "needs MinIO; run by make test-all"]
     fn a_file_of_several_parts_is_uploaded_over_tls() {
         let minio = Minio::start(true);
-        let mut setup = sink(&minio, json!({"path": "/big/", "format": "jsonl"}));
+        let mut setup = sink(&minio, json!({"path": "/big/", "format": "jsonl", "checksums": true}));
         let record =
             |n: u64| appended(&format!("1-1-{n}"), MORNING_MS, &format!(r#""n":{n},"text":"{n:010000}""#));
         setup.write_all(&catalog(json!({}), json!({})), &(0..1200).map(record).collect::<Vec<_>>());

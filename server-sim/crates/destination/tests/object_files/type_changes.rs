@@ -2,10 +2,10 @@
 
 use super::{
     duckdb::query,
-    lake::{MORNING_MS, appended, files_below},
+    lake::{MORNING_MS, appended, files_below, numbers_catalog},
 };
 use crate::support::{Setup, catalog};
-use serde_json::json;
+use serde_json::{Value, json};
 
 const ALL: &str = "read_parquet('**/*.parquet', union_by_name = true)";
 
@@ -107,4 +107,60 @@ fn objects_that_look_like_type_labels_stay() {
         query(&setup.file(""), [&format!("SELECT a, b FROM {ALL}")]),
         [[r#"{"$numberLong":"5"}|{"$numberLong":"5"}"#]]
     );
+}
+
+/// Writes three records in two runs. The second run declares other columns. Returns its rejections and warnings.
+fn write_changing_columns(settings: Value) -> (Setup, usize, String) {
+    let mut setup = Setup::of_type("files", settings);
+    setup.notes_rejected = true;
+    let before = json!({"price": {"type": "integer"}, "old": {"type": "boolean"}});
+    setup.write_all(&catalog(before, json!({})), &[record(0, r#""price":10,"old":true"#)]);
+    let after = json!({"new": {"type": "integer"}, "price": {"type": "number"}});
+    let lines = [record(1, r#""price":10.5"#), record(2, r#""new":1,"price":11"#)];
+    let output = setup.write_all(&catalog(after, json!({})), &lines);
+    (setup, output.rejected().len(), status_warnings(&output.text))
+}
+
+fn status_warnings(output: &str) -> String {
+    output.lines().filter(|line| line.contains(r#""hstream":{"warning""#)).collect()
+}
+
+#[test]
+fn every_run_warns_of_a_folder_with_mixed_columns_unless_that_was_chosen() {
+    let (setup, _, warnings) = write_changing_columns(json!({}));
+    assert!(warnings.contains("from BIGINT to DOUBLE"), "{warnings}");
+    assert_eq!(status_warnings(&setup.write_all(&numbers_catalog(), &[]).text), warnings);
+    assert_eq!(write_changing_columns(json!({"schema_folders": false})).2, "");
+}
+
+#[test]
+fn fixed_types_keep_the_columns_of_the_first_file() {
+    let (setup, rejected, warnings) = write_changing_columns(json!({"fixed_types": true}));
+    assert!(
+        rejected == 1 && warnings.contains("_hstream_extra") && !warnings.contains("differ"),
+        "{warnings}"
+    );
+    let sql = "SELECT price, old, _hstream_extra FROM 'users/**/*.parquet' ORDER BY price";
+    assert_eq!(query(&setup.file(""), [sql]), [["10|true|NULL", r#"11|NULL|{"new":1}"#]]);
+}
+
+#[test]
+fn each_set_of_columns_gets_its_own_schema_folder() {
+    let (setup, rejected, warnings) = write_changing_columns(json!({"schema_folders": true}));
+    assert!(rejected == 0 && warnings.contains("users/v002-"), "{warnings}");
+    setup
+        .write_all(&catalog(json!({"price": {"type": "integer"}}), json!({})), &[record(3, r#""price":12"#)]);
+    let sql = |number| format!("SELECT price, old FROM 'users/v00{number}-*/**/*.parquet' ORDER BY price");
+    let [first, second] = query(&setup.file(""), [&sql(1), &sql(2)]);
+    assert_eq!(first, ["10|true"]);
+    assert_eq!(second, ["10.5|NULL", "11.0|NULL", "12.0|NULL"]);
+}
+
+#[test]
+fn fixed_types_avoid_the_partitions_that_pandas_refuses() {
+    let setup = Setup::of_type("files", json!({"fixed_types": true, "partition_field": "date"}));
+    let catalog = catalog(json!({"date": {"type": "string", "format": "date"}}), json!({}));
+    setup.write_all(&catalog, &[record(0, r#""date":null"#), record(1, r#""date":"2026-01-05""#)]);
+    let sql = "SELECT date, _hstream_field_date FROM 'users/**/*.parquet' ORDER BY date";
+    assert_eq!(query(&setup.file(""), [sql]), [["1970-01-01|NULL", "2026-01-05|2026-01-05"]]);
 }

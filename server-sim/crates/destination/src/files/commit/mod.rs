@@ -15,7 +15,7 @@ mod tests;
 
 use super::{
     names,
-    parquet::ColumnTypes,
+    parquet::ColumnHistory,
     positions::Positions,
     storage::{Publication, StagedFile, Storage},
 };
@@ -46,8 +46,8 @@ struct Manifest {
     /// The positions of the finished commits.
     shards: Positions,
     /// The types in the Parquet files. A reset keeps them, because it keeps the files.
-    #[serde(default)]
-    columns: ColumnTypes,
+    #[serde(flatten)]
+    history: ColumnHistory,
     commit: Option<Commit>,
 }
 
@@ -121,13 +121,9 @@ impl Committer {
         &self.manifest.shards
     }
 
-    pub fn column_types(&self) -> &ColumnTypes {
-        &self.manifest.columns
-    }
-
-    /// Sets the types that the next commit records.
-    pub fn set_column_types(&mut self, types: ColumnTypes) {
-        self.manifest.columns = types;
+    /// Returns the columns of the files. The next commit stores any change.
+    pub fn history(&mut self) -> &mut ColumnHistory {
+        &mut self.manifest.history
     }
 
     /// Returns an unused path for an unfinished file.
@@ -203,7 +199,7 @@ impl Committer {
                 )?;
                 lost.push(file);
             } else {
-                folders.insert(file.target.trim_end_matches(|character| character != '/').to_owned());
+                folders.insert(names::partition_of(&file.target));
             }
         }
         if lost.is_empty() {

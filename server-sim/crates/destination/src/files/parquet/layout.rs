@@ -1,8 +1,11 @@
 //! The columns of a file, and the conversion of a record into a row.
 
-use super::{types::ColumnTypes, value};
+use super::{
+    types::{ColumnTypes, type_name},
+    value,
+};
 use crate::{
-    catalog::{CHANGE, Mode, RECORD_ID, Stream},
+    catalog::{Mode, Stream},
     files::{
         fields::{Fields, UNCHANGED_COLUMN},
         options::{MAX_PRECISION, Options},
@@ -11,10 +14,11 @@ use crate::{
     },
     schema::ColumnKind,
 };
+use hstreamdb_proto::change::field::{CHANGE, ORDER, RECORD_ID};
 use std::{borrow::Cow, collections::HashMap, io::Write as _, ops::Range};
 
-/// The column whose text is greater for a later change.
-pub const ORDER: &str = "_hstream_order";
+/// The column with a JSON object of the fields that have no column, if the columns are fixed.
+pub const EXTRA: &str = "_hstream_extra";
 /// The column with the append time.
 const TIME: &str = "_hstream_time";
 /// The length that marks a cell as NULL.
@@ -44,6 +48,13 @@ pub struct Layout {
     partitioning: Partitioning,
     time: usize,
     order: Option<usize>,
+    fixed_types: bool,
+    /// The position of [`EXTRA`], if no columns are added.
+    extra: Option<usize>,
+    /// Whether any file has rows.
+    has_rows: bool,
+    /// The first field that went into [`EXTRA`].
+    first_extra: Option<String>,
     /// The values of the current record in the order of its fields, and the value of each column.
     values: Vec<u8>,
     cells: Vec<Option<Range<usize>>>,
@@ -55,7 +66,7 @@ impl Layout {
         stream: &Stream,
         declared: &[(String, ColumnKind)],
         options: &Options,
-        earlier: ColumnTypes,
+        earlier: &ColumnTypes,
     ) -> Layout {
         let mut key: Vec<String> = stream.key_fields.iter().map(|(name, _)| name.clone()).collect();
         if let Mode::Latest { key: primary_key, .. } = &stream.mode {
@@ -66,18 +77,33 @@ impl Layout {
             positions: HashMap::new(),
             numbers: options.numbers,
             key,
-            types: earlier,
+            types: earlier.clone(),
             partitioning: options.partitioning.clone(),
             time: 0,
             order: None,
+            fixed_types: options.fixed_types,
+            extra: None,
+            has_rows: !earlier.is_empty(),
+            first_extra: None,
             values: Vec::new(),
             cells: Vec::new(),
         };
-        let has = |wanted: &str| declared.iter().any(|(name, _)| name == wanted);
-        for (name, kind) in declared.iter().filter(|(name, _)| ![RECORD_ID, ORDER, TIME].contains(&&**name)) {
-            layout.add(name, *kind);
+        let is_fixed = options.fixed_types && !options.has_schema_folders();
+        let declared = declared.iter().map(|(name, kind)| (name.as_str(), *kind));
+        let declared =
+            declared.filter(|(name, _)| !is_fixed || earlier.is_empty() || earlier.get(name).is_some());
+        // A column that is no longer declared stays, because some readers need it in every file.
+        let kept = earlier.iter().filter(|_| options.fixed_types || options.has_schema_folders());
+        let mut has_order = false;
+        for (name, kind) in declared.chain(kept) {
+            has_order |= name == CHANGE || name == ORDER;
+            let is_own = [RECORD_ID, ORDER, TIME].contains(&name) || (is_fixed && name == EXTRA);
+            if !is_own {
+                layout.add(name, kind);
+            }
         }
-        layout.order = (has(CHANGE) || has(ORDER)).then(|| layout.add(ORDER, ColumnKind::Text));
+        layout.extra = is_fixed.then(|| layout.add(EXTRA, ColumnKind::Json));
+        layout.order = has_order.then(|| layout.add(ORDER, ColumnKind::Text));
         layout.add(RECORD_ID, ColumnKind::Text);
         layout.time = layout.add(TIME, ColumnKind::Timestamp);
         layout
@@ -85,6 +111,10 @@ impl Layout {
 
     pub fn columns(&self) -> &[(String, ColumnKind)] {
         &self.columns
+    }
+
+    pub fn first_extra(&self) -> Option<&str> {
+        self.first_extra.as_deref()
     }
 
     pub fn types(&self) -> &ColumnTypes {
@@ -110,6 +140,9 @@ impl Layout {
 
     /// Returns the type of the column for a field whose values are of this kind.
     fn choose(&mut self, name: &str, kind: ColumnKind) -> ColumnKind {
+        if let Some(fixed) = self.types.get(name).filter(|_| self.fixed_types) {
+            return fixed;
+        }
         let is_key = self.key.iter().any(|key| key == name);
         let wanted = match kind {
             // If a double became text later, readers would take 1.0 and 1 for different keys.
@@ -135,14 +168,18 @@ impl Layout {
     /// Returns a layout that holds all values of a record. New fields that are not `declared` are text.
     ///
     /// # Errors
-    /// The reason why a field cannot get a column.
+    /// The reason why a field cannot get a column, or does not fit its fixed type.
     pub fn widened(&self, fields: &Fields<'_>, declared: &[(String, ColumnKind)]) -> Result<Layout, String> {
         let mut wider = self.clone();
-        if !self.positions.contains_key(CHANGE) && fields.get(CHANGE).is_some() {
+        let is_added = |name: &str| self.extra.is_none() || (name == CHANGE && !self.has_rows);
+        if !self.positions.contains_key(CHANGE) && fields.get(CHANGE).is_some() && is_added(CHANGE) {
             wider.add(UNCHANGED_COLUMN, ColumnKind::Json);
             wider.order = Some(wider.add(ORDER, ColumnKind::Text));
         }
         for (name, json) in fields.iter().filter(|(name, json)| *json != "null" && *name != TIME) {
+            if !is_added(name) && !wider.positions.contains_key(name) {
+                continue;
+            }
             let kind =
                 declared.iter().find(|(known, _)| known == name).map_or(ColumnKind::Text, |(_, kind)| *kind);
             let position = wider.add(name, kind);
@@ -153,6 +190,12 @@ impl Layout {
             }
             let fits = |kind| value::encode(kind, json, &mut Vec::new()).is_some();
             let mut kind = wider.columns[position].1;
+            if self.fixed_types && !fits(kind) {
+                return Err(format!(
+                    "the column {name:?} has the fixed type {}, which cannot hold its value; \"error_stream\" skips such records, and a \"schema\" with a new \"path\" changes the type",
+                    type_name(kind)
+                ));
+            }
             if kind == ColumnKind::Integer && !fits(kind) {
                 kind = wider.choose(name, ColumnKind::Number);
             }
@@ -173,14 +216,19 @@ impl Layout {
         values.clear();
         cells.clear();
         cells.resize(columns.len(), None);
-        let mut next = 0;
+        let (mut next, mut has_extra) = (0, false);
         for (name, json) in fields.iter() {
             // Most records have their fields in the order of the columns.
             let is_next = columns.get(next).is_some_and(|(column, _)| column == name);
             let position = match if is_next { Some(next) } else { positions.get(name).copied() } {
-                Some(position) => position,
-                None if json == "null" => continue,
-                None => return false,
+                Some(position) if Some(position) != self.extra => position,
+                _ if json == "null" => continue,
+                // The first record decides whether fixed columns describe changes.
+                _ if self.extra.is_none() || (name == CHANGE && !self.has_rows) => return false,
+                _ => {
+                    has_extra = true;
+                    continue;
+                }
             };
             next = position + 1;
             let (start, kind) = (values.len(), columns[position].1);
@@ -191,6 +239,20 @@ impl Layout {
                 _ => return false,
             };
         }
+        if let Some(position) = self.extra.filter(|_| has_extra) {
+            let start = values.len();
+            let is_extra = |name| name == EXTRA || !positions.contains_key(name);
+            for (name, json) in fields.iter().filter(|(name, json)| *json != "null" && is_extra(*name)) {
+                self.first_extra.get_or_insert_with(|| name.to_owned());
+                values.push(if values.len() == start { b'{' } else { b',' });
+                // Writing to a `Vec` cannot fail.
+                let _ = serde_json::to_writer(&mut *values, name);
+                let _ = write!(values, ":{json}");
+            }
+            values.push(b'}');
+            cells[position] = Some(start..values.len());
+        }
+        self.has_rows = true;
         let start = values.len();
         values.extend_from_slice(&added.append_ms.saturating_mul(1000).to_le_bytes());
         cells[self.time] = Some(start..values.len());

@@ -4,10 +4,11 @@
 //! followed by that many bytes, or [`layout::NULL`] alone. A batch of rows then becomes a row group.
 
 mod file;
+mod history;
 mod layout;
 mod types;
 mod value;
 
 pub use file::ParquetFile;
-pub use layout::{Added, Layout, ORDER};
-pub use types::ColumnTypes;
+pub use history::ColumnHistory;
+pub use layout::{Added, EXTRA, Layout};

@@ -2,7 +2,7 @@
 
 use crate::{files::options::MAX_PRECISION, schema::ColumnKind};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The type that each field has in the newest file with a column for it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -30,12 +30,62 @@ enum StoredKind {
 }
 
 impl ColumnTypes {
+    pub fn get(&self, field: &str) -> Option<ColumnKind> {
+        self.0.get(field).map(|Stored(kind)| *kind)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&str, ColumnKind)> {
+        self.0.iter().map(|(field, Stored(kind))| (field.as_str(), *kind))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Describes one of these columns that has another type in the earlier files.
+    pub fn type_change(&self, columns: &[(String, ColumnKind)]) -> Option<String> {
+        columns.iter().find_map(|(field, kind)| {
+            let (before, now) = (type_name(self.get(field)?), type_name(*kind));
+            (before != now).then(|| format!("the column {field:?} has changed from {before} to {now}"))
+        })
+    }
+
+    /// Describes a column that only these columns or only the earlier files have, if there are any files.
+    pub fn column_change(&self, columns: &[(String, ColumnKind)]) -> Option<String> {
+        let added = columns.iter().find(|(field, _)| !self.is_empty() && self.get(field).is_none());
+        added.map(|(field, _)| format!("the column {field:?} was added")).or_else(|| {
+            let kept: BTreeSet<&String> = columns.iter().map(|(field, _)| field).collect();
+            self.0
+                .keys()
+                .find(|field| !kept.contains(field))
+                .map(|field| format!("the column {field:?} was removed"))
+        })
+    }
+
     /// Records and returns the type of a field in the next files, which holds the values of `wanted`.
     pub fn choose(&mut self, field: &str, wanted: ColumnKind) -> ColumnKind {
         let kind = self.0.get(field).map_or(wanted, |Stored(earlier)| successor(*earlier, wanted));
         self.0.insert(field.to_owned(), Stored(kind));
         kind
     }
+}
+
+/// Returns the Parquet type as DuckDB shows it.
+pub fn type_name(kind: ColumnKind) -> String {
+    let name = match kind {
+        ColumnKind::Decimal(precision, scale) => return format!("DECIMAL({precision},{scale})"),
+        ColumnKind::Text | ColumnKind::Interval => "VARCHAR",
+        ColumnKind::Boolean => "BOOLEAN",
+        ColumnKind::Integer => "BIGINT",
+        ColumnKind::Number | ColumnKind::Float => "DOUBLE",
+        ColumnKind::Timestamp => "TIMESTAMPTZ",
+        ColumnKind::LocalTimestamp => "TIMESTAMP",
+        ColumnKind::Date => "DATE",
+        ColumnKind::Time => "TIME",
+        ColumnKind::Bytes => "BLOB",
+        ColumnKind::Json => "JSON",
+    };
+    name.to_owned()
 }
 
 fn successor(earlier: ColumnKind, wanted: ColumnKind) -> ColumnKind {
@@ -49,6 +99,8 @@ fn successor(earlier: ColumnKind, wanted: ColumnKind) -> ColumnKind {
         _ if earlier == wanted => wanted,
         // JSON holds any value, and readers parse a text column as JSON if another file has that type.
         (Json, _) => Json,
+        // The declaration stays an integer after a value has widened the column.
+        (Number, Integer) => Number,
         (Integer | Decimal(..), Integer | Decimal(..)) => {
             let ((whole, scale), (other_whole, other_scale)) = (digits(earlier), digits(wanted));
             let scale = scale.max(other_scale);

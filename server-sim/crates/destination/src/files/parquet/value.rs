@@ -6,6 +6,8 @@ use std::borrow::Cow;
 
 /// The highest precision of a decimal that is stored as a 64-bit integer.
 pub const MAX_SHORT_PRECISION: u8 = 18;
+/// No double has more significant digits.
+const MAX_PRINTED_DIGITS: usize = 767;
 
 /// Appends the bytes of a value that is not null. Returns `None` if the column cannot hold the value.
 ///
@@ -18,7 +20,10 @@ pub fn encode(kind: ColumnKind, json: &str, out: &mut Vec<u8>) -> Option<()> {
         ColumnKind::Bytes => put(&json::bytes(json)?),
         ColumnKind::Boolean => put(&[u8::from(json.parse::<bool>().ok()?)]),
         ColumnKind::Integer => put(&i64::try_from(scaled(json, 0)?).ok()?.to_le_bytes()),
-        ColumnKind::Number => put(&not_finite(json).or_else(|| json::exact_double(json))?.to_le_bytes()),
+        ColumnKind::Number => put(&not_finite(json)
+            .or_else(|| json::exact_double(json))
+            .or_else(|| printed_double(json))?
+            .to_le_bytes()),
         ColumnKind::Float => {
             let finite = || json.parse::<f64>().ok().filter(|double| double.is_finite());
             put(&not_finite(json).or_else(finite)?.to_le_bytes());
@@ -50,6 +55,18 @@ pub fn encode(kind: ColumnKind, json: &str, out: &mut Vec<u8>) -> Option<()> {
 fn string(json: &str) -> Option<Cow<'_, str>> {
     let inner = json.strip_prefix('"')?.strip_suffix('"')?;
     if inner.contains('\\') { serde_json::from_str(json).ok().map(Cow::Owned) } else { Some(inner.into()) }
+}
+
+/// Converts a fraction that is a double printed with more digits than it needs, as by `%.17g`.
+fn printed_double(number: &str) -> Option<f64> {
+    let digits = |number: &str| -> String {
+        let mantissa = number.chars().take_while(|character| !matches!(character, 'e' | 'E'));
+        mantissa.filter(char::is_ascii_digit).skip_while(|digit| *digit == '0').collect()
+    };
+    let double = number.parse::<f64>().ok().filter(|double| double.is_normal() && number.contains('.'))?;
+    let given = digits(number);
+    let places = given.len().checked_sub(1).filter(|places| *places < MAX_PRINTED_DIGITS)?;
+    (digits(&format!("{double:.places$e}")) == given).then_some(double)
 }
 
 fn not_finite(json: &str) -> Option<f64> {
@@ -116,6 +133,19 @@ mod tests {
             ("[]", 0, None),
         ] {
             assert_eq!(scaled(number, scale), expected, "{number}");
+        }
+    }
+
+    #[test]
+    fn a_double_with_surplus_digits_stays_a_double() {
+        for (number, double) in [
+            ("9.1999999999999993", Some(9.2)),
+            ("-1.000000000000000056e-01", Some(-0.1)),
+            ("9.1999999999999994", None),
+            ("9007199254740993.0", None),
+            ("0.1234567890123456789", None),
+        ] {
+            assert_eq!(printed_double(number), double, "{number}");
         }
     }
 

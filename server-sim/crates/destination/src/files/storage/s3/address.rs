@@ -8,7 +8,7 @@ use hstream_airbyte::{
 };
 use object_store::{
     ClientOptions, RetryConfig, StaticCredentialProvider,
-    aws::{AmazonS3, AmazonS3Builder, AwsCredential, S3ConditionalPut},
+    aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum, S3ConditionalPut},
     client::{HttpClient, HttpConnector},
     path::Path,
 };
@@ -30,6 +30,8 @@ pub struct Address {
     /// The server that gets all requests. Unless `path_style` is set, its name starts with the bucket.
     url: Url,
     path_style: bool,
+    /// Whether uploads have a checksum header, which Object Lock requires and some compatible servers refuse.
+    checksums: bool,
     access_key_id: Secret,
     secret_access_key: Secret,
     session_token: Option<Secret>,
@@ -49,6 +51,8 @@ impl Address {
             "endpoint": text("URL of a compatible server, such as https://minio.example.com:9000. Defaults to AWS."),
             "path_style": {"type": "boolean", "description":
                 "Puts the bucket into the path of the URL instead of the host name. Defaults to true with an endpoint."},
+            "checksums": {"type": "boolean", "description":
+                "Sends a SHA-256 checksum with each upload, which Object Lock requires. Defaults to true for AWS."},
             "access_key_id": secret("Id of the access key."),
             "secret_access_key": secret("Secret of the access key."),
             "session_token": secret("Token of temporary credentials."),
@@ -84,12 +88,14 @@ impl Address {
             )
         })?;
         let required = |key: &str, meaning: &str| credential(key, settings.required(key, meaning)?);
+        let is_aws = host(&url).trim_end_matches(".cn").ends_with(".amazonaws.com");
         Ok(Address {
             bucket,
             path,
             region,
             url,
             path_style,
+            checksums: settings.boolean("checksums")?.unwrap_or(is_aws),
             access_key_id: required(
                 "access_key_id",
                 "the access key; the server's own credentials are never used",
@@ -130,7 +136,10 @@ impl Address {
             secret_key: self.secret_access_key.0.clone(),
             token: self.session_token.clone().map(|token| token.0),
         };
-        AmazonS3Builder::new()
+        let builder = AmazonS3Builder::new();
+        let builder =
+            if self.checksums { builder.with_checksum_algorithm(Checksum::SHA256) } else { builder };
+        builder
             .with_bucket_name(&self.bucket)
             .with_region(&self.region)
             .with_endpoint(self.server())

@@ -68,6 +68,9 @@ fn refusal(text: &str, region: &str) -> Failure {
                 "the server redirects to another address, which is never followed; correct \"region\" or \"endpoint\"",
             )
         }
+        ("InvalidRequest" | "MissingContentMD5", _) if text.to_ascii_lowercase().contains("content-md5") => {
+            Failure::config("the bucket requires a checksum, as Object Lock does; set \"checksums\" to true")
+        }
         ("NotImplemented", _) => {
             Failure::config("the server lacks conditional writes or multipart uploads, which this sink needs")
         }
