@@ -8,6 +8,7 @@ import type {
   ClusterDescription,
   ClusterRates,
   ClusterStats,
+  ConnectorHealth,
   ConnectorInfo,
   ConnectorTest,
   ConsumerInfo,
@@ -721,6 +722,24 @@ export abstract class Calls extends Emitter<ClientEvents> {
    */
   getConnector(name: string, options?: CallOptions): Promise<ConnectorInfo> {
     return this.call('get_connector', { name }, options)
+  }
+
+  /**
+   * Returns the state of each table of a connector, its warnings and its retries.
+   *
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`.
+   */
+  connectorHealth(name: string, options?: CallOptions): Promise<ConnectorHealth> {
+    return this.call('connector_health', { name }, options)
+  }
+
+  /**
+   * Returns the health of all connectors that the token may see.
+   *
+   * Rejects with `UnimplementedError`.
+   */
+  checkConnectors(options?: CallOptions): Promise<ConnectorHealth[]> {
+    return this.call('check_connectors', {}, options)
   }
 
   /**

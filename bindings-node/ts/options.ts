@@ -43,8 +43,10 @@ export interface ClientOptions {
   metadata?: Record<string, string> | undefined
   /** Maps the addresses that the cluster advertises to the addresses to connect to, for NAT and containers. Keys and values are host:port, or just a host. */
   hostMapping?: Record<string, string> | undefined
-  /** Timeout of one attempt of a call. A SQL statement that only reads gets at least 25 s, because the server may wait for a view. Unless it is set, other statements except a plain INSERT can take an hour while their node responds. Unit: milliseconds. Default: 5000. */
+  /** Timeout of one attempt of a call. A SQL statement that only reads gets at least 25 s, because the server may wait for a view. Unit: milliseconds. Default: 5000. */
   requestTimeoutMs?: number | undefined
+  /** How long a SQL statement other than a read or a plain INSERT can take while its node responds. 0: the request and total timeouts apply. Unit: milliseconds. Default: 0. */
+  statementTimeoutMs?: number | undefined
   /** Timeout of a whole call, including retries and back-off. Unless it is set, calls that wait for a connector program time out after an hour. Unit: milliseconds. Default: 30000. */
   totalTimeoutMs?: number | undefined
   /** Timeout for opening a connection, and for finding the first node that responds. Unit: milliseconds. Default: 5000. */

@@ -462,6 +462,42 @@ export interface SourceStream {
   hasPosition: boolean
 }
 
+/** The state of a captured or exported table. */
+export interface TableHealth {
+  /** The name in the source, or that of the exported view. */
+  table: string
+  /** The stream that has its changes. */
+  stream: string
+  /** "in_sync", "copying", "catching_up", "stale" or "failed". */
+  state: string
+  /** What is wrong, and what to do. It can be empty. */
+  reason: string
+}
+
+/** A request that the program of a connector keeps repeating. */
+export interface ConnectorRetry {
+  /** The number of failed attempts. */
+  attempts: number
+  /** The time of the first failure, in milliseconds since the Unix epoch. */
+  sinceMs: number
+  /** The last failure. */
+  reason: string
+}
+
+/** The problems of a connector that do not end its run. */
+export interface ConnectorHealth {
+  /** The name of the connector. */
+  name: string
+  /** The captured or exported tables, by name. For a sink, this includes the problems of its input. */
+  tables: TableHealth[]
+  /** Problems other than those of the tables and the retry. */
+  warnings: string[]
+  /** Set while the program repeats a failed request. */
+  retry?: ConnectorRetry
+  /** The warnings about the configuration, from the time when it was created or last changed. */
+  configWarnings: string[]
+}
+
 /** A node of the cluster. */
 export interface Node {
   /** Node id, unique in the cluster. */

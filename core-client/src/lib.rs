@@ -36,14 +36,14 @@ mod value;
 
 pub use admin::{
     AdminAnswer, AlterStreamOptions, AlterSubscriptionOptions, BlockingRecord, ClusterDescription,
-    ClusterRates, ClusterStats, Column, ConnectorInfo, ConnectorKind, ConnectorState, ConnectorTest,
-    ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, HoldNotice, NodeFailure, NodeStats,
-    ParsedSql, ProducerName, QueryInfo, QueryKind, QueueInfo, QueueOptions, ReaderLoss, ResourceKind,
-    RetentionReport, Row, Schema, SeekOptions, ShardInfo, ShardLag, SourceColumn, SourceStream, StartFrom,
-    Stat, StatRefusal, StatSubject, StatUnit, StatValues, StreamHolder, StreamInfo, StreamOptions,
-    StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionDetails, SubscriptionInfo,
-    SubscriptionLag, SubscriptionOptions, SubscriptionPolicy, SubscriptionSettings, SubscriptionStatus,
-    TaskState, TrimOptions, ViewInfo,
+    ClusterRates, ClusterStats, Column, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorRetry,
+    ConnectorState, ConnectorTest, ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, HoldNotice,
+    NodeFailure, NodeStats, ParsedSql, ProducerName, QueryInfo, QueryKind, QueueInfo, QueueOptions,
+    ReaderLoss, ResourceKind, RetentionReport, Row, Schema, SeekOptions, ShardInfo, ShardLag, SourceColumn,
+    SourceStream, StartFrom, Stat, StatRefusal, StatSubject, StatUnit, StatValues, StreamHolder, StreamInfo,
+    StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionDetails,
+    SubscriptionInfo, SubscriptionLag, SubscriptionOptions, SubscriptionPolicy, SubscriptionSettings,
+    SubscriptionStatus, TableHealth, TaskState, TrimOptions, ViewInfo,
 };
 pub use bytes::Bytes;
 pub use client::{Client, ClientBuilder};

@@ -25,6 +25,7 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
         "hstream/management/stream.proto",
         "hstream/management/subscription.proto",
         "hstream/management/queue.proto",
+        "hstream/management/connector.proto",
     ];
     ours().compile_fds(protox::compile(management, ["."])?)?;
     // The stubs are hidden, because each new RPC would break implementations of the server trait.

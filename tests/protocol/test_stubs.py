@@ -29,6 +29,7 @@ from hstream.extension import (
 )
 from hstream.extension import service_pb2 as service
 from hstream.extension.service_pb2_grpc import ExtensionsStub
+from hstream.management import connector_pb2 as health
 from hstream.management import queue_pb2 as queues
 from hstream.management import stream_pb2 as streams
 from hstream.management import subscription_pb2 as subscriptions
@@ -151,6 +152,7 @@ class Stubs(unittest.TestCase):
         for call, request in [
             (self.stub.TestConnector, connector_pb2.InspectConnectorRequest(name="lake")),
             (self.stub.ListSourceStreams, connector_pb2.InspectConnectorRequest(name="lake")),
+            (self.stub.GetConnectorHealth, health.GetConnectorHealthRequest(name="lake")),
             (self.stub.RunConnector, connector_pb2.RunConnectorRequest(name="lake")),
             (self.stub.ResetConnectorStream, connector_pb2.ResetConnectorStreamRequest(name="lake", stream="a")),
         ]:
@@ -215,6 +217,7 @@ class Stubs(unittest.TestCase):
         self.assertEqual(list(self.stub.RaiseReplicas(streams.RaiseReplicasRequest()).streams), [])
         self.assertEqual(list(self.stub.LowerReplicas(streams.LowerReplicasRequest(stream_name="s")).streams), [])
         self.assertEqual(list(self.stub.CheckStreams(streams.CheckStreamsRequest()).notices), [])
+        self.assertEqual(list(self.stub.CheckConnectors(health.CheckConnectorsRequest()).connectors), [])
         self.assertEqual(list(self.stub.CheckRetention(streams.CheckRetentionRequest()).holds), [])
         self.assertEqual(list(self.stub.GetDueTimes(streams.GetDueTimesRequest(shard_id=self.shard)).batches), [])
 

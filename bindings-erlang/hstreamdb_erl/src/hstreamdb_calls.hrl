@@ -118,6 +118,10 @@
     list_connectors/2,
     get_connector/2,
     get_connector/3,
+    connector_health/2,
+    connector_health/3,
+    check_connectors/1,
+    check_connectors/2,
     connector_spec/3,
     connector_spec/4,
     connector_logs/4,
@@ -171,7 +175,9 @@
     cluster_rates/0,
     cluster_stats/0,
     column/0,
+    connector_health/0,
     connector_info/0,
+    connector_retry/0,
     connector_test/0,
     consumer_info/0,
     hold_notice/0,
@@ -200,6 +206,7 @@
     subscription_policy/0,
     subscription_settings/0,
     subscription_status/0,
+    table_health/0,
     view_info/0
 ]).
 
@@ -277,6 +284,23 @@
 %% <li>`hidden': Whether `SELECT *' omits the column.</li>
 %% </ul>
 
+-type connector_health() :: #{
+    name := binary(),
+    tables := [table_health()],
+    warnings := [binary()],
+    retry := connector_retry() | undefined,
+    config_warnings := [binary()]
+}.
+%% The problems of a connector that do not end its run.
+%% <ul>
+%% <li>`name': The name of the connector.</li>
+%% <li>`tables': The captured or exported tables, by name. For a sink, this includes the problems of its input.</li>
+%% <li>`warnings': Problems other than those of the tables and the retry.</li>
+%% <li>`retry': Set while the program repeats a failed request.</li>
+%% <li>`config_warnings': The warnings about the configuration, from the time when it was created or last
+%% changed.</li>
+%% </ul>
+
 -type connector_info() :: #{
     name := binary(),
     kind := binary(),
@@ -303,6 +327,18 @@
 %% <li>`node': The node that runs the connector, as the server reports it.</li>
 %% <li>`docker_status': State of the connector's container.</li>
 %% <li>`image': Image of the connector's container.</li>
+%% </ul>
+
+-type connector_retry() :: #{
+    attempts := integer(),
+    since_ms := integer(),
+    reason := binary()
+}.
+%% A request that the program of a connector keeps repeating.
+%% <ul>
+%% <li>`attempts': The number of failed attempts.</li>
+%% <li>`since_ms': The time of the first failure, in milliseconds since the Unix epoch.</li>
+%% <li>`reason': The last failure.</li>
 %% </ul>
 
 -type connector_test() :: #{
@@ -787,6 +823,20 @@
 %% <li>`is_removed_unread_lower_bound': Whether more records than that may have been removed.</li>
 %% <li>`scheduled_records': Number of scheduled records that are not due yet. The lag does not include them.</li>
 %% <li>`next_scheduled_ms': When the first of them is due, in milliseconds since the Unix epoch.</li>
+%% </ul>
+
+-type table_health() :: #{
+    table := binary(),
+    stream := binary(),
+    state := binary(),
+    reason := binary()
+}.
+%% The state of a captured or exported table.
+%% <ul>
+%% <li>`table': The name in the source, or that of the exported view.</li>
+%% <li>`stream': The stream that has its changes.</li>
+%% <li>`state': "in_sync", "copying", "catching_up", "stale" or "failed".</li>
+%% <li>`reason': What is wrong, and what to do. It can be empty.</li>
 %% </ul>
 
 -type view_info() :: #{
@@ -1703,6 +1753,28 @@ get_connector(Client, Name) -> get_connector(Client, Name, #{}).
 -spec get_connector(client(), text(), options()) -> {ok, connector_info()} | {error, error()}.
 get_connector(Client, Name, Options) ->
     manage(Client, get_connector, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv connector_health(Client, Name, #{})
+-spec connector_health(client(), text()) -> {ok, connector_health()} | {error, error()}.
+connector_health(Client, Name) -> connector_health(Client, Name, #{}).
+
+%% @doc Returns the state of each table of a connector, its warnings and its retries.
+%%
+%% Errors: `not_found'; `invalid_argument'; `unimplemented'.
+-spec connector_health(client(), text(), options()) -> {ok, connector_health()} | {error, error()}.
+connector_health(Client, Name, Options) ->
+    manage(Client, connector_health, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv check_connectors(Client, #{})
+-spec check_connectors(client()) -> {ok, [connector_health()]} | {error, error()}.
+check_connectors(Client) -> check_connectors(Client, #{}).
+
+%% @doc Returns the health of all connectors that the token may see.
+%%
+%% Errors: `unimplemented'.
+-spec check_connectors(client(), options()) -> {ok, [connector_health()]} | {error, error()}.
+check_connectors(Client, Options) ->
+    manage(Client, check_connectors, [], named, Options).
 
 %% @equiv connector_spec(Client, Kind, Target, #{})
 -spec connector_spec(client(), text(), text()) -> {ok, binary()} | {error, error()}.

@@ -852,6 +852,24 @@ class ClientCalls:
         `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
+    def connector_health(self, name: str, *, timeout: Optional[Seconds] = None) -> Future[resources.ConnectorHealth]:
+        """Returns the state of each table of a connector, its warnings and its retries.
+
+        Result: `ConnectorHealth`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def check_connectors(self, *, timeout: Optional[Seconds] = None) -> Future[List[resources.ConnectorHealth]]:
+        """Returns the health of all connectors that the token may see.
+
+        Result: `List[ConnectorHealth]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
     def connector_spec(
         self,
         kind: Literal["source", "sink", "SOURCE", "SINK"],
@@ -1945,6 +1963,24 @@ class SyncClientCalls:
 
         Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
         `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def connector_health(self, name: str, *, timeout: Optional[Seconds] = None) -> resources.ConnectorHealth:
+        """Returns the state of each table of a connector, its warnings and its retries.
+
+        Result: `ConnectorHealth`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def check_connectors(self, *, timeout: Optional[Seconds] = None) -> List[resources.ConnectorHealth]:
+        """Returns the health of all connectors that the token may see.
+
+        Result: `List[ConnectorHealth]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
         """
 
     def connector_spec(

@@ -30,6 +30,7 @@ class ClientOptions(TypedDict, total=False):
     user_agent_lang: Union[str, None]
     host_mapping: Union[Mapping[str, str], None]
     request_timeout_ms: Union[int, timedelta, None]
+    statement_timeout_ms: Union[int, timedelta, None]
     total_timeout_ms: Union[int, timedelta, None]
     connect_timeout_ms: Union[int, timedelta, None]
     max_outage_ms: Union[int, timedelta, None]

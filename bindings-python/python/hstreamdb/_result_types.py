@@ -577,6 +577,45 @@ class SourceStream(NamedTuple):
     has_position: bool
 
 
+class TableHealth(NamedTuple):
+    """The state of a captured or exported table."""
+
+    #: The name in the source, or that of the exported view.
+    table: str
+    #: The stream that has its changes.
+    stream: str
+    #: "in_sync", "copying", "catching_up", "stale" or "failed".
+    state: str
+    #: What is wrong, and what to do. It can be empty.
+    reason: str
+
+
+class ConnectorRetry(NamedTuple):
+    """A request that the program of a connector keeps repeating."""
+
+    #: The number of failed attempts.
+    attempts: int
+    #: The time of the first failure, in milliseconds since the Unix epoch.
+    since_ms: int
+    #: The last failure.
+    reason: str
+
+
+class ConnectorHealth(NamedTuple):
+    """The problems of a connector that do not end its run."""
+
+    #: The name of the connector.
+    name: str
+    #: The captured or exported tables, by name. For a sink, this includes the problems of its input.
+    tables: List[TableHealth]
+    #: Problems other than those of the tables and the retry.
+    warnings: List[str]
+    #: Set while the program repeats a failed request.
+    retry: Optional[ConnectorRetry]
+    #: The warnings about the configuration, from the time when it was created or last changed.
+    config_warnings: List[str]
+
+
 class Node(NamedTuple):
     """A node of the cluster."""
 
@@ -670,6 +709,8 @@ __all__ = [
     "ClusterStats",
     "Column",
     "Connector",
+    "ConnectorHealth",
+    "ConnectorRetry",
     "ConnectorTest",
     "ConsumerInfo",
     "HoldNotice",
@@ -694,6 +735,7 @@ __all__ = [
     "SubscriptionPolicy",
     "SubscriptionSettings",
     "SubscriptionStatus",
+    "TableHealth",
     "View",
 ]
 

@@ -9,6 +9,8 @@ from ._result_types import (
     ClusterStats,
     Column,
     Connector,
+    ConnectorHealth,
+    ConnectorRetry,
     ConnectorTest,
     ConsumerInfo,
     HoldNotice,
@@ -33,6 +35,7 @@ from ._result_types import (
     SubscriptionPolicy,
     SubscriptionSettings,
     SubscriptionStatus,
+    TableHealth,
     View,
 )
 from .errors import HStreamError
@@ -45,6 +48,8 @@ __all__ = [
     "ClusterStats",
     "Column",
     "Connector",
+    "ConnectorHealth",
+    "ConnectorRetry",
     "ConnectorTest",
     "ConsumerInfo",
     "HoldNotice",
@@ -73,6 +78,7 @@ __all__ = [
     "SubscriptionPolicy",
     "SubscriptionSettings",
     "SubscriptionStatus",
+    "TableHealth",
     "View",
 ]
 

@@ -1137,6 +1137,37 @@ impl ClientBase {
         self.call(py, "get_connector", timeout, named_values![name])
     }
 
+    /// Returns the state of each table of a connector, its warnings and its retries.
+    ///
+    /// Result: `ConnectorHealth`.
+    ///
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (name, *, timeout = None))]
+    fn connector_health<'py>(
+        &self,
+        py: Python<'py>,
+        name: String,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "connector_health", timeout, named_values![name])
+    }
+
+    /// Returns the health of all connectors that the token may see.
+    ///
+    /// Result: `List[ConnectorHealth]`.
+    ///
+    /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
+    #[pyo3(signature = (*, timeout = None))]
+    fn check_connectors<'py>(
+        &self,
+        py: Python<'py>,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "check_connectors", timeout, named_values![])
+    }
+
     /// Returns the JSON schema of the configuration for a target system, as text. The same time limits
     /// apply as for `create_connector`.
     ///

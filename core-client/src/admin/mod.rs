@@ -3,6 +3,7 @@
 mod answer;
 mod backlog;
 mod cluster;
+mod connector_health;
 mod connector_inspection;
 mod connectors;
 pub(crate) mod due_times;
@@ -35,6 +36,7 @@ mod warning;
 pub use answer::AdminAnswer;
 pub use backlog::{ShardLag, SubscriptionLag};
 pub use cluster::ClusterDescription;
+pub use connector_health::{ConnectorHealth, ConnectorRetry, TableHealth};
 pub use connector_inspection::{ConnectorTest, SourceColumn, SourceStream};
 pub(crate) use connectors::CONNECTOR_CALL_TIMEOUT;
 pub use connectors::{ConnectorInfo, ConnectorKind, ConnectorState};

@@ -16,11 +16,11 @@ pub use argument::ArgumentKind;
 use crate::{
     admin::{
         AlterStreamOptions, AlterSubscriptionOptions, ClusterDescription, ClusterRates, ClusterStats,
-        ConnectorInfo, ConnectorKind, ConnectorTest, ConsumerInfo, DeleteStreamOptions, NodeStats, ParsedSql,
-        ProducerName, QueryInfo, QueueInfo, QueueOptions, ResourceKind, RetentionReport, Row, Schema,
-        ShardInfo, SourceStream, StartFrom, Stat, StreamInfo, StreamOptions, StreamRate, StreamReplicas,
-        StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions, SubscriptionSettings,
-        SubscriptionStatus, TrimOptions, ViewInfo,
+        ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorTest, ConsumerInfo, DeleteStreamOptions,
+        NodeStats, ParsedSql, ProducerName, QueryInfo, QueueInfo, QueueOptions, ResourceKind,
+        RetentionReport, Row, Schema, ShardInfo, SourceStream, StartFrom, Stat, StreamInfo, StreamOptions,
+        StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions,
+        SubscriptionSettings, SubscriptionStatus, TrimOptions, ViewInfo,
         subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
     },
     client::Client,
@@ -703,6 +703,16 @@ calls! {
         get_connector(name: String) -> ConnectorInfo,
         [NotFound, InvalidArgument, Unimplemented],
         |client| client.get_connector(&name);
+
+        /// Returns the state of each table of a connector, its warnings and its retries.
+        connector_health(name: String) -> ConnectorHealth,
+        [NotFound, InvalidArgument, Unimplemented],
+        |client| client.connector_health(&name);
+
+        /// Returns the health of all connectors that the token may see.
+        check_connectors() -> Vec<ConnectorHealth>,
+        [Unimplemented],
+        |client| client.check_connectors();
 
         /// Returns the JSON schema of the configuration for a target system, as text. The same time limits apply as
         /// for `create_connector`.

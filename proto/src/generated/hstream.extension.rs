@@ -782,6 +782,62 @@ pub mod extensions_client {
                 .insert(GrpcMethod::new("hstream.extension.Extensions", "RunConnector"));
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
+        /// Returns the state of each table of a connector, its warnings and its retries. Since 0.8.
+        pub async fn get_connector_health(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::management::GetConnectorHealthRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ConnectorHealth>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/GetConnectorHealth",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "GetConnectorHealth"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Returns the same for all connectors that the caller may see. Since 0.8.
+        pub async fn check_connectors(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::CheckConnectorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::CheckConnectorsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/CheckConnectors",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "CheckConnectors"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
         /// Returns the number and the age of the records that a subscription has not acknowledged.
         pub async fn get_subscription_lag(
             &mut self,
@@ -1430,6 +1486,22 @@ pub mod extensions_server {
             request: tonic::Request<super::RunConnectorRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RunConnectorResponse>,
+            tonic::Status,
+        >;
+        /// Returns the state of each table of a connector, its warnings and its retries. Since 0.8.
+        async fn get_connector_health(
+            &self,
+            request: tonic::Request<crate::management::GetConnectorHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ConnectorHealth>,
+            tonic::Status,
+        >;
+        /// Returns the same for all connectors that the caller may see. Since 0.8.
+        async fn check_connectors(
+            &self,
+            request: tonic::Request<crate::management::CheckConnectorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::CheckConnectorsResponse>,
             tonic::Status,
         >;
         /// Returns the number and the age of the records that a subscription has not acknowledged.
@@ -2191,6 +2263,103 @@ pub mod extensions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RunConnectorSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/GetConnectorHealth" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetConnectorHealthSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::GetConnectorHealthRequest,
+                    > for GetConnectorHealthSvc<T> {
+                        type Response = crate::management::ConnectorHealth;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::GetConnectorHealthRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::get_connector_health(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetConnectorHealthSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/CheckConnectors" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckConnectorsSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::CheckConnectorsRequest,
+                    > for CheckConnectorsSvc<T> {
+                        type Response = crate::management::CheckConnectorsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::CheckConnectorsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::check_connectors(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckConnectorsSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

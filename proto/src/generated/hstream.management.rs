@@ -613,3 +613,61 @@ pub struct DeleteQueueRequest {
     #[prost(bool, tag = "2")]
     pub force: bool,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetConnectorHealthRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckConnectorsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckConnectorsResponse {
+    /// The connectors that the caller may see, in name order.
+    #[prost(message, repeated, tag = "1")]
+    pub connectors: ::prost::alloc::vec::Vec<ConnectorHealth>,
+}
+/// The problems of a connector that do not end its run.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConnectorHealth {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The captured or exported tables, in name order. For a sink, this includes the problems of its input.
+    #[prost(message, repeated, tag = "2")]
+    pub tables: ::prost::alloc::vec::Vec<TableHealth>,
+    /// Sentences about problems other than those in `tables` and `retry`.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set while the program repeats a failed request.
+    #[prost(message, optional, tag = "4")]
+    pub retry: ::core::option::Option<ConnectorRetry>,
+    /// The warnings about the configuration, from the time when it was created or last changed.
+    #[prost(string, repeated, tag = "5")]
+    pub config_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TableHealth {
+    /// The name in the source, or that of the exported view or stream.
+    #[prost(string, tag = "1")]
+    pub table: ::prost::alloc::string::String,
+    /// The stream that has its changes.
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    /// `in_sync`, `copying`, `catching_up`, `stale` or `failed`.
+    #[prost(string, tag = "3")]
+    pub state: ::prost::alloc::string::String,
+    /// What is wrong, and what to do. It can be empty.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConnectorRetry {
+    /// The number of failed attempts.
+    #[prost(uint32, tag = "1")]
+    pub attempts: u32,
+    /// The time of the first failure, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
+    /// The last failure.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+}

@@ -169,6 +169,8 @@ calls_without_command! {
     GetDueTimes(GetDueTimesRequest) -> GetDueTimesResponse, since "0.8";
     CreateQueue(CreateQueueRequest) -> CreateQueueResponse, since "0.8";
     DeleteQueue(DeleteQueueRequest) -> (), since "0.8";
+    GetConnectorHealth(GetConnectorHealthRequest) -> ConnectorHealth, since "0.8";
+    CheckConnectors(CheckConnectorsRequest) -> CheckConnectorsResponse, since "0.8";
 }
 
 fn missing(rpc: &str, release: &str) -> Status {

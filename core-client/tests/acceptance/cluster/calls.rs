@@ -103,6 +103,8 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "create_connector" => |client| client.create_connector("c", ConnectorKind::Sink, "mysql", "{}");
         "list_connectors" => |client| client.list_connectors();
         "get_connector" => |client| client.get_connector("c");
+        "connector_health" => |client| client.connector_health("c");
+        "check_connectors" => |client| client.check_connectors();
         "connector_spec" => |client| client.connector_spec(ConnectorKind::Sink, "mysql");
         "connector_logs" => |client| client.connector_logs("c", 1, 1);
         "alter_connector_config" => |client| client.alter_connector_config("c", "{}");
