@@ -1,7 +1,8 @@
-//! Finds the stopped queries, full tables and failed connectors that `hstream doctor` names.
+//! Finds the stopped queries, full tables and failed or unhealthy connectors that `hstream doctor` names.
 
-use hstreamdb::{Client, Result};
+use hstreamdb::{Client, ConnectorHealth, ErrorKind, Result};
 use serde_json::Value as Json;
+use std::collections::BTreeMap;
 
 /// A query, a view, a table or a connector that does not do its work.
 #[derive(Debug, PartialEq, Eq)]
@@ -16,7 +17,16 @@ pub(crate) struct StoppedWork {
 /// Returns the stopped work that the token may see.
 pub(crate) async fn find(client: &Client) -> Result<Vec<StoppedWork>> {
     let (queries, connectors) = tokio::try_join!(list(client, "queries"), list(client, "connectors"))?;
-    Ok(queries.iter().filter_map(of_query).chain(connectors.iter().filter_map(of_connector)).collect())
+    let mut health = match client.check_connectors().await {
+        Err(error) if error.kind() == ErrorKind::Unimplemented => Vec::new(),
+        health => health?,
+    };
+    // The line of a failed connector has its other problems too.
+    health.retain(|one| {
+        !connectors.iter().any(|listed| listed["name"] == one.name && listed["status"] == "FAILED")
+    });
+    let stopped = queries.iter().filter_map(of_query).chain(connectors.iter().filter_map(of_connector));
+    Ok(stopped.chain(health.into_iter().flat_map(of_health)).collect())
 }
 
 async fn list(client: &Client, kind: &str) -> Result<Vec<Json>> {
@@ -40,10 +50,9 @@ fn of_query(query: &Json) -> Option<StoppedWork> {
     };
     let resume = format!("RESUME QUERY {id} continues it");
     let (state, advice) = match text("status")? {
-        "TASK_ABORTED" if is_set("neededMemoryBytes") => (
-            "waits for memory",
-            "free memory, raise the limit or add a node; it then resumes by itself".to_owned(),
-        ),
+        "TASK_ABORTED" if is_set("neededMemoryBytes") => {
+            ("waits for memory", "free memory, raise the limit or add a node".to_owned())
+        }
         "TASK_ABORTED" => ("is aborted", format!("correct the cause; {resume}")),
         "TASK_RESUMING" if trouble.is_some() => {
             ("has failed", "correct the cause; the node keeps retrying".to_owned())
@@ -73,6 +82,26 @@ fn of_connector(connector: &Json) -> Option<StoppedWork> {
         advice: format!("`hstream connector logs {name}` has the details"),
         refuses_writes: false,
     })
+}
+
+/// Tables with the same problem share a line. Those that are being copied or are catching up need no operator.
+fn of_health(ConnectorHealth { name, tables, warnings, retry, .. }: ConnectorHealth) -> Vec<StoppedWork> {
+    let mut wrong = BTreeMap::<_, Vec<String>>::new();
+    for one in tables.into_iter().filter(|one| matches!(&*one.state, "stale" | "failed")) {
+        wrong.entry((one.state, one.reason)).or_default().push(one.table);
+    }
+    let tables = wrong.into_iter().map(|((state, reason), names)| {
+        let noun = if names.len() == 1 { "table" } else { "tables" };
+        format!("{state} {noun} {}: {reason}", names.join(", "))
+    });
+    let notices = tables.chain(warnings).chain(retry.map(|retry| format!("retrying: {}", retry.reason)));
+    let work = |notice| StoppedWork {
+        kind: "connector",
+        notice: format!("{name}: {notice}"),
+        advice: format!("`hstream connector describe {name}` has the details"),
+        refuses_writes: false,
+    };
+    notices.map(work).collect()
 }
 
 #[cfg(test)]

@@ -106,6 +106,37 @@ tests:
               summary: "Connector late has waited for a free slot for 30 minutes"
               description: "Sinks and change capture never end, so they keep their slots. Raise `max-running`, or pause another connector."
 
+  - name: wrong tables and lasting retries are alerts, but a snapshot and a brief outage are not
+    interval: 1m
+    input_series:
+      - series: hstream_connector_table_state{connector="shop",table="orders",state="stale"}
+        values: "1x15"
+      - series: hstream_connector_table_state{connector="shop",table="items",state="copying"}
+        values: "1x15"
+      - series: hstream_connector_table_state{connector="down",table="orders",state="failed"}
+        values: "1x15"
+      - series: hstream_connector_state{connector="down",state="failed"}
+        values: "1x15"
+      - series: hstream_connector_retry_seconds{connector="hook"}
+        values: "0+60x6 0+60x8"
+      - series: hstream_connector_retry_seconds{connector="brief"}
+        values: "0x10 0+60x4"
+    alert_rule_test:
+      - alertname: HStreamTableNotInSync
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: { severity: warning, connector: shop }
+            exp_annotations:
+              summary: "Connector shop has stale or failed tables: 1"
+              description: "Their copies are wrong or get no changes. `hstream connector describe` has the reason and the remedy for each."
+      - alertname: HStreamConnectorRetries
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: { severity: warning, connector: hook }
+            exp_annotations:
+              summary: "The requests of connector hook have been failing for 10 minutes"
+              description: "`hstream connector list` shows the last answer of the other system."
+
   - name: a full table is an alert
     interval: 1m
     input_series:
@@ -144,7 +175,7 @@ tests:
           - exp_labels: { severity: warning, query: late }
             exp_annotations:
               summary: "Query late has aborted"
-              description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY late;` resumes it from where it stopped. After a lack of memory, it resumes by itself when a node has room."
+              description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY late;` resumes it from where it stopped. With `--auto-resume-queries`, a query that lacked memory resumes when a node has room."
       - alertname: HStreamQueryFallsBehind
         eval_time: 30m
         exp_alerts:

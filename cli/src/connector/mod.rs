@@ -1,6 +1,7 @@
 //! `hstream connector`: manages connectors.
 
 mod config;
+mod health;
 mod inspection;
 mod logs;
 mod program;
@@ -49,7 +50,7 @@ pub(crate) enum Connector {
     Create(Create),
     /// List connectors
     List,
-    /// Show a connector's state, failure reason, progress and configuration
+    /// Show a connector's state, failure reason, progress, configuration and tables
     Describe(ConnectorName),
     /// Print the log of a connector and its program
     Logs {
@@ -176,7 +177,9 @@ impl Connector {
             }
             Connector::Describe(ConnectorName { name }) => {
                 let connector = client.get_connector(name).await?;
-                return show.either(Value::from(connector.clone()), || describe(&connector));
+                let health = health::fetch(client, name).await?;
+                let text = describe(&connector) + &health::tables(health.as_ref());
+                return show.either(health::as_json(connector, health), || text);
             }
             Connector::Logs { connector, lines } => {
                 lines.print(client, &connector.name).await?;
@@ -204,6 +207,7 @@ impl Connector {
                     false => wrapped(client, &kind, &target, settings, config).await?,
                 };
                 client.alter_connector_config(name, &config).await.map_err(refusal)?;
+                health::print_config_warnings(client, name).await;
             }
             Connector::Delete(ConnectorName { name }) => client.delete_connector(name).await?,
         }
@@ -219,6 +223,7 @@ impl Create {
         let created = self.create(client, kind, target, config).await;
         progress::clear();
         let connector = created?;
+        health::print_config_warnings(client, &self.name).await;
         if self.no_wait {
             return show.either(Value::from(connector.clone()), || describe(&connector));
         }

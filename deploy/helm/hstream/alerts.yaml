@@ -177,6 +177,26 @@ groups:
           summary: "Connector {{ $labels.connector }} is not running: its state is {{ $labels.state }}"
           description: "`hstream connector list` shows the cause and the time of the next retry."
 
+      - alert: HStreamTableNotInSync
+        # All tables of a failed connector have failed, and it has its own alert.
+        expr: |
+          count by (connector) (max by (connector, table) (hstream_connector_table_state{state=~"stale|failed"}))
+            unless on (connector) hstream_connector_state{state=~"failed|stranded"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Connector {{ $labels.connector }} has stale or failed tables: {{ $value }}"
+          description: "Their copies are wrong or get no changes. `hstream connector describe` has the reason and the remedy for each."
+
+      - alert: HStreamConnectorRetries
+        # The retries end briefly when the program gives up and is started again.
+        expr: max by (connector) (max_over_time(hstream_connector_retry_seconds[2m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The requests of connector {{ $labels.connector }} have been failing for 10 minutes"
+          description: "`hstream connector list` shows the last answer of the other system."
+
       - alert: HStreamConnectorQueued
         expr: max by (connector) (hstream_connector_state{state="waiting"}) == 1
         for: 30m
@@ -211,7 +231,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Query {{ $labels.query }} has aborted"
-          description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY {{ $labels.query }};` resumes it from where it stopped. After a lack of memory, it resumes by itself when a node has room."
+          description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY {{ $labels.query }};` resumes it from where it stopped. With `--auto-resume-queries`, a query that lacked memory resumes when a node has room."
 
       - alert: HStreamTableFull
         expr: max by (table) (hstream_table_full) == 1

@@ -70,6 +70,7 @@ unlogged! {
     extension::InspectConnectorRequest, management::GetSubscriptionLagRequest, management::GetSubscriptionStatusRequest, management::GetSubscriptionPolicyRequest,
     management::ListSubscriptionPoliciesRequest, management::GetStreamStorageRequest, management::CheckStreamsRequest,
     management::ListProducerNamesRequest, management::CheckRetentionRequest, management::GetDueTimesRequest,
+    management::GetConnectorHealthRequest, management::CheckConnectorsRequest,
 }
 
 // This server has no schemas.

@@ -8,7 +8,7 @@ use super::service::Api;
 use super::{audit, sql, streaming_read};
 use crate::cluster::ownership::Kind;
 use crate::node_state::access::Access;
-use crate::operations::{connector, connector_inspection, stream};
+use crate::operations::{connector, connector_health, connector_inspection, stream};
 use crate::operations::{producer_names, queues, storage, stream_settings, subscriptions};
 use crate::routing::call::Call;
 use crate::routing::forwarding::OwnedCall;
@@ -90,6 +90,10 @@ service! {
             let outcome = connector::run(node, request.into_inner()).await;
             owner_call(node, call, wire::RUN_CONNECTOR, outcome).await
         };
+        get_connector_health(management::GetConnectorHealthRequest) -> management::ConnectorHealth
+            = |node, request| response(connector_health::get(node, &request.get_ref().name).await);
+        check_connectors(management::CheckConnectorsRequest) -> management::CheckConnectorsResponse
+            = |node, request| response(connector_health::check(node).await);
 
         get_subscription_lag(management::GetSubscriptionLagRequest) -> management::SubscriptionLag
             = |node, request| response(subscriptions::lag(node, &Call::of(&request), request.into_inner()).await);

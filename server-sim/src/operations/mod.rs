@@ -5,6 +5,7 @@
 
 pub(crate) mod append;
 pub(crate) mod connector;
+pub(crate) mod connector_health;
 pub(crate) mod connector_inspection;
 pub(crate) mod counts;
 pub(crate) mod detached;

@@ -9,7 +9,7 @@ use crate::operations::query::{delete_leftover, queries};
 use crate::operations::query_progress::live_query;
 use crate::routing::placement::without_redirect;
 use crate::stream::check_name;
-use hstream_connectors::view_feed::ViewFeeds;
+use hstream_connectors::view_feed::{ViewFeeds, ViewHealth};
 use hstream_query::internal::{Conformer, Schema, SchemaColumn};
 use std::sync::Weak;
 
@@ -96,6 +96,11 @@ impl ViewFeeds for ClusterFeeds {
     async fn warning(&self, feed: &str, view: &str) -> Option<String> {
         let node = self.access(Principal::anonymous()).ok()?;
         node.as_server().queries.feed_warning(feed, view).await
+    }
+
+    async fn health(&self, feed: &str, view: &str) -> ViewHealth {
+        let Ok(node) = self.access(Principal::anonymous()) else { return ViewHealth::default() };
+        node.as_server().queries.export_health(feed, view).await
     }
 
     async fn remove(&self, feed: &str, view: &str) -> Result<()> {

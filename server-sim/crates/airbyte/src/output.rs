@@ -55,6 +55,31 @@ pub fn log(level: &str, message: &str) -> Result<()> {
     send_json(&json!({"type": "LOG", "log": {"level": level, "message": message}}))
 }
 
+/// Logs a warning, and shows it in the connector's status until it is resolved or the next run starts. It replaces an
+/// earlier warning about the same `subject`. During `check`, it goes to the user who creates or tests the connector.
+pub fn warn(subject: &str, message: &str) -> Result<()> {
+    notice("WARN", message, &json!({"warning": subject}))
+}
+
+/// Logs a message, and withdraws the warning about `subject`.
+pub fn resolved(subject: &str, message: &str) -> Result<()> {
+    notice("INFO", message, &json!({"resolved": subject}))
+}
+
+/// Logs a failure that the program will retry, and shows it in the connector's status. `attempts` counts from 1.
+pub fn retrying(attempts: u32, message: &str) -> Result<()> {
+    notice("WARN", message, &json!({"failed_attempts": attempts.max(1)}))
+}
+
+/// Logs a message, and ends the report of [`retrying`].
+pub fn recovered(message: &str) -> Result<()> {
+    notice("INFO", message, &json!({"failed_attempts": 0}))
+}
+
+fn notice(level: &str, message: &str, notice: &serde_json::Value) -> Result<()> {
+    send_json(&json!({"type": "LOG", "log": {"level": level, "message": message, "hstream": notice}}))
+}
+
 /// Reports the result of a command, and returns the program's exit code.
 pub fn exit(program: &str, result: Result<()>) -> ExitCode {
     let Err(failure) = result else { return ExitCode::SUCCESS };

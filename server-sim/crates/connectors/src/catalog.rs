@@ -3,7 +3,7 @@
 use super::definition::{DEFINITIONS, Definition};
 use super::programs::{NodePrograms, PROGRAMS};
 use hstream_store::{Mirror, StoreError, Versioned};
-use hstream_task::{Status, TaskCatalog, TaskEntries};
+use hstream_task::{Health, Status, TaskCatalog, TaskEntries};
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -22,6 +22,7 @@ pub(super) fn status_key(name: &str) -> String {
 #[derive(Debug, Default)]
 pub(super) struct Catalog {
     entries: TaskEntries<Definition, Status>,
+    health: BTreeMap<String, Health>,
     node_programs: NodePrograms,
 }
 
@@ -40,6 +41,10 @@ impl Mirror for Catalog {
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), StoreError> {
         if let Some(name) = key.strip_prefix(STATUSES) {
             self.entries.set_status(name, value.map(|found| Status::decode(&found.value)));
+            match value.and_then(|found| Status::decode_health(&found.value)) {
+                Some(health) => self.health.insert(name.to_owned(), health),
+                None => self.health.remove(name),
+            };
         } else if let Some(node) = key.strip_prefix(PROGRAMS) {
             self.node_programs.apply(node, value);
         } else if let Some(name) = key.strip_prefix(DEFINITIONS) {
@@ -61,6 +66,11 @@ impl TaskCatalog for Catalog {
 }
 
 impl Catalog {
+    /// Returns the health that was stored with a connector's status.
+    pub fn health(&self, name: &str) -> Health {
+        self.health.get(name).cloned().unwrap_or_default()
+    }
+
     /// Returns the programs of each node.
     pub fn node_programs(&self) -> &NodePrograms {
         &self.node_programs

@@ -8,7 +8,7 @@ use super::secrets::Secrets;
 use super::task_log::TaskLog;
 use hstream_cluster::ownership::Claim;
 use hstream_streams::error::{Class, Result, ServerError};
-use hstream_task::{Activity, DesiredState, Runner, Status, TaskHandle};
+use hstream_task::{Activity, DesiredState, Health, Progress, Runner, Status, TaskHandle};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::io;
@@ -185,6 +185,20 @@ impl Connector {
     /// Returns the live status, if this node runs the connector under a valid claim.
     pub fn status(&self) -> Option<Status> {
         self.runner().filter(|runner| runner.is_current()).map(|runner| runner.progress().status())
+    }
+
+    /// Returns the live health under the same condition, or else the stored one.
+    pub fn health(&self) -> Health {
+        match self.runner().filter(|runner| runner.is_current()) {
+            Some(runner) => self.masked_health(runner.progress()),
+            None => self.context.catalog.read().health(&self.name),
+        }
+    }
+
+    /// Returns the health that a run has reported, without secrets.
+    pub fn masked_health(&self, progress: &Progress) -> Health {
+        let secrets = self.secrets.lock().clone();
+        progress.health().masked(|text| secrets.mask(text).into_owned())
     }
 
     /// Returns whether the program is running, and the records and bytes that this process has

@@ -11,10 +11,12 @@ use super::secrets;
 use super::settings::{Config, Members, Settings, merge};
 use super::source::{self, Positions};
 use super::source_schemas::SourceSchemas;
+use super::status::problems;
 use super::webhook;
 use hstream_streams::auth::Principal;
 use hstream_streams::error::Result;
 use hstreamdb_proto::extension::SourceStream;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The configuration to inspect.
@@ -65,7 +67,8 @@ impl Connectors {
     pub async fn test(&self, caller: &Principal, subject: Subject<'_>) -> Result<Vec<String>> {
         let mut inspection = self.inspect(caller, subject).await?;
         if inspection.is_stored {
-            inspection.warnings.extend(self.context.feed_warning(&inspection.definition).await);
+            let shown = self.get(&inspection.definition.name).await?;
+            inspection.warnings.extend(problems(&self.health(&shown).await));
         } else {
             self.context.resolve_view(caller, &mut inspection.definition).await?;
         }
@@ -76,6 +79,7 @@ impl Connectors {
         let (checked, update) = self
             .check(&inspection.program, &inspection.definition, &scratch_dir.folder, &scratch_dir.log)
             .await;
+        inspection.warnings.extend(scratch_dir.log.warnings());
         scratch_dir.clear().await;
         self.apply_update(&mut inspection, update).await?;
         checked?;
@@ -104,6 +108,9 @@ impl Connectors {
                 inspection.warnings.extend(sources.key_hint(stream).await);
             }
         }
+        // A run and a check can report the same.
+        let mut seen = HashSet::new();
+        inspection.warnings.retain(|warning| seen.insert(warning.trim_end_matches('.').to_owned()));
         Ok(inspection.warnings)
     }
 

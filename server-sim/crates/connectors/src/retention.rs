@@ -96,6 +96,11 @@ impl Connectors {
         sentences.chain(advice.map(str::to_owned)).collect()
     }
 
+    /// Returns the warning in the last answer to `status`.
+    pub(super) async fn status_warning(&self, definition: &Definition) -> Option<String> {
+        self.report(definition).await.warning
+    }
+
     async fn report(&self, definition: &Definition) -> Report {
         if !has_status(definition) {
             return Report::default();

@@ -23,10 +23,12 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Interval between status writes while a connector runs. An unchanged status is not written.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
+/// Shortest interval between status writes, when the health changes.
+const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 /// A longer wait for a slot or the next run is recorded in the stored status.
 const MAX_UNREPORTED_WAIT: Duration = Duration::from_secs(1);
 /// Time for a run to stop gracefully after the claim is lost.
@@ -48,6 +50,7 @@ impl Connector {
     pub fn start(self: &Arc<Self>, claim: Claim, earlier: Status, pause: Duration) {
         let delivered = earlier.delivered();
         let progress = Arc::new(Progress::after(earlier));
+        progress.set_health(self.health());
         let before = self.runner().filter(|runner| !runner.has_ended());
         let runs = |stop_signal| {
             let (connector, claim, progress) = (self.clone(), claim.clone(), progress.clone());
@@ -168,6 +171,7 @@ impl RunLoop {
         *slot = held.filter(|_| is_endless && outcome.is_err());
         // An aborted run may have left a wait reason behind.
         self.progress.waits(None);
+        self.progress.end_retry();
         // An endless source of an idle database may send no state.
         let was_healthy = is_endless && started.elapsed() >= MIN_HEALTHY_RUN;
         (outcome, was_healthy || self.progress.has_advanced())
@@ -211,6 +215,7 @@ impl RunLoop {
             Failure::passing(format!("cannot kill the processes of an earlier run: {error}"))
         })?;
         let log = files.log;
+        log.report_to(self.progress.clone());
         log.set_secrets(self.connector.secrets(&definition.secret_texts()));
         let (controls, configurations) = mpsc::channel(1);
         let config = serde_json::to_vec(&definition.config.own).map_err(|error| {
@@ -251,9 +256,10 @@ impl RunLoop {
                 }
                 ConnectorKind::Source => {
                     let (meta, catalog) = (self.context().meta.clone(), self.context().catalog.clone());
-                    let others =
-                        definition.extension.is_declared().then_some(source::OtherSources { meta, catalog });
-                    source::run_extended(run, &definition.extension, others).await
+                    let ownership = self.context().ownership.clone();
+                    let context = source::SourceContext { meta, catalog, ownership };
+                    let context = definition.extension.is_declared().then_some(context);
+                    source::run_extended(run, &definition.extension, context).await
                 }
                 ConnectorKind::Sink => sink::run_with_sources(run, Some(sources)).await,
             }
@@ -354,22 +360,24 @@ impl RunLoop {
         }
     }
 
-    /// Writes the status periodically while the run lasts.
+    /// Writes the status periodically while the run lasts, and when its health changes.
     async fn keep_writing(&self) -> std::convert::Infallible {
-        let mut written = None;
+        let (mut written, mut health) = (None, self.progress.watch_health());
         loop {
             let status = self.progress.status();
             if written.as_ref() != Some(&status) {
-                self.write().await;
-                written = Some(status);
+                written = self.write().await.then_some(status);
             }
-            sleep(STATUS_INTERVAL).await;
+            sleep(HEALTH_INTERVAL).await;
+            if timeout(STATUS_INTERVAL - HEALTH_INTERVAL, health.changed()).await.is_ok() {
+                written = None;
+            }
         }
     }
 
     async fn write(&self) -> bool {
-        let status = self.progress.status();
-        match self.context().write_status(&self.claim, self.name(), &status).await {
+        let (status, health) = (self.progress.status(), self.connector.masked_health(&self.progress));
+        match self.context().write_status(&self.claim, self.name(), &status, &health).await {
             Ok(()) | Err(StoreError::Conflict { .. }) => true,
             Err(error) => {
                 tracing::debug!(connector = self.name(), %error, "cannot store the status of a connector");

@@ -1,9 +1,14 @@
 //! Formats the status of a connector for users.
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use hstream_task::{Activity, Position, Status};
+use hstream_store::Lag;
+use hstream_task::{Activity, Health, Position, Retry, Status, TableHealth, TableState};
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 use std::time::Duration;
+
+/// Maximum number of tables that a sentence names beside the first.
+const MAX_NAMED_TABLES: usize = 5;
 
 /// Presents the status of a task as the status of a connector.
 pub trait ConnectorStatus {
@@ -88,6 +93,55 @@ impl ConnectorStatus for Status {
         });
         shard_offsets.collect()
     }
+}
+
+/// Describes the problems that may need an operator.
+pub fn problems(health: &Health) -> Vec<String> {
+    describe(health, TableHealth::is_wrong)
+}
+
+/// Like [`problems`], and also names the tables that are on their way to being in sync.
+pub(super) fn health_notes(health: &Health) -> Vec<String> {
+    describe(health, |table| table.state != TableState::InSync)
+}
+
+fn describe(health: &Health, is_named: fn(&TableHealth) -> bool) -> Vec<String> {
+    let tables = table_note(health.tables.iter().filter(|table| is_named(table)).collect());
+    let retry = health.retry.as_ref();
+    let retry =
+        retry.map(|Retry { since_ms, reason, .. }| format!("retrying since {}: {reason}", time(*since_ms)));
+    tables.into_iter().chain(health.warnings.values().cloned()).chain(retry).collect()
+}
+
+/// Gives the reason of the worst table, and names the others.
+fn table_note(mut tables: Vec<&TableHealth>) -> Option<String> {
+    tables.sort_by_key(|table| Reverse(table.state));
+    let (TableHealth { table, state, reason, .. }, others) = tables.split_first()?;
+    let predicate = match state {
+        TableState::InSync => "is in sync",
+        TableState::Copying => "is being copied",
+        TableState::CatchingUp => "is catching up",
+        TableState::Stale => "is stale",
+        TableState::Failed => "has failed",
+    };
+    let mut note = format!("table {table} {predicate}");
+    if !reason.is_empty() {
+        let _ = write!(note, ": {reason}");
+    }
+    for (index, other) in others.iter().take(MAX_NAMED_TABLES).enumerate() {
+        let before = if index == 0 { "; also not in sync:" } else { "," };
+        let _ = write!(note, "{before} {} ({})", other.table, other.state.name());
+    }
+    if others.len() > MAX_NAMED_TABLES {
+        let _ = write!(note, " and {} more", others.len() - MAX_NAMED_TABLES);
+    }
+    Some(note)
+}
+
+/// Describes the records that a sink has not delivered, if there are any.
+pub(super) fn lag_note(lag: Lag, now_ms: u64) -> Option<String> {
+    let noun = if lag.records == 1 { "record" } else { "records" };
+    (lag.records > 0).then(|| format!("{} {noun} and {} behind", grouped(lag.records), ago(lag.age(now_ms))))
 }
 
 /// Returns whether a restart would deliver the same records again.
@@ -256,6 +310,18 @@ mod tests {
         assert_eq!(first.word(), "NEW");
         assert!(first.line(NOON).starts_with("queued: this node is at its limit"));
         assert_eq!(Status { activity: Activity::InLine, ..delivered(1, true) }.word(), "RUNNING");
+    }
+
+    #[test]
+    fn the_worst_table_comes_first_and_a_copy_in_progress_is_no_problem() {
+        let table = |name: char| {
+            let state = if name == 'c' { TableState::Stale } else { TableState::Copying };
+            TableHealth { table: name.into(), stream: String::new(), state, reason: "why".into() }
+        };
+        let health = Health { tables: ('a'..='h').map(table).collect(), ..Health::default() };
+        let others = "a (copying), b (copying), d (copying), e (copying), f (copying) and 2 more";
+        assert_eq!(health_notes(&health), [format!("table c is stale: why; also not in sync: {others}")]);
+        assert_eq!(problems(&health), ["table c is stale: why"]);
     }
 
     #[test]

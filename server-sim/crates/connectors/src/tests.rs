@@ -225,6 +225,35 @@ async fn next_scheduled_run_survives_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn warnings_and_retries_of_a_program_reach_its_health_without_secrets() {
+    let harness = Harness::new().await;
+    let notice = |message: &str, notice: &str| {
+        format!("say '{{\"type\":\"LOG\",\"log\":{{\"message\":\"{message}\",\"hstream\":{{{notice}}}}}}}'\n")
+    };
+    let check = notice("weak hunter2", r#""warning":"a""#) + ACCEPT;
+    let read = notice("gone", r#""warning":"a""#)
+        + &notice("stays", r#""warning":"b""#)
+        + &notice("ignored", r#""warning":7"#)
+        + &notice("repaired", r#""resolved":"a""#)
+        + &notice("503 for hunter2", r#""failed_attempts":2"#)
+        + "exec sleep 1000";
+    let registry = Registry::default().with(harness.program("some", &check, &read));
+    let (connectors, caller) = (harness.start(registry.clone()).await, Principal::anonymous());
+    connectors.create(&caller, "people", "source", "some", r#"{"password": "hunter2"}"#).await.unwrap();
+    let shown =
+        until(&connectors, "people", |shown| shown.status.line(0).contains("; stays; retrying")).await;
+    let retry = connectors.health(&shown).await.retry.unwrap();
+    assert_eq!((retry.attempts, &*retry.reason), (2, "503 for **********"));
+    connectors.pause("people").await.unwrap();
+    connectors.close(HANG_TIMEOUT).await;
+    drop(connectors);
+    let connectors = harness.start(registry).await;
+    assert_eq!(connectors.config_warnings(&shown.definition).await.unwrap(), ["weak **********"]);
+    let tested = connectors.test(&caller, crate::Subject::Connector("people")).await;
+    assert_eq!(tested.unwrap(), ["stays", "weak **********"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_warning_stays_until_a_run_has_completed_without_it() {
     let harness = Harness::new().await;
     let begun = harness.folder.path().join("begun");

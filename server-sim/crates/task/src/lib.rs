@@ -15,6 +15,7 @@
 //! | `registry` | the local state of each task on this node |
 //! | `checkpoint` | checkpoints and run numbers, written only by the owner |
 //! | `status`, `progress` | the stored status and the live status |
+//! | `health` | the states of tables, warnings and retries |
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -24,6 +25,7 @@ mod definition;
 mod deprecated;
 mod desired_state;
 mod entries;
+mod health;
 mod manager;
 mod progress;
 mod registry;
@@ -39,6 +41,8 @@ pub use checkpoint::CheckpointStore;
 pub use definition::{TaskCatalog, TaskDefinition, decode_definition, new_task, producer};
 #[doc(hidden)]
 pub use entries::TaskEntries;
+#[doc(hidden)]
+pub use health::{Health, Retry, TableHealth, TableState};
 pub use manager::{KeyVersions, ManagedTask, Manager};
 pub use progress::Progress;
 pub use registry::{TaskHandle, TaskRegistry};

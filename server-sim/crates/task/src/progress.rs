@@ -1,9 +1,11 @@
 //! The live status of a task, updated by its runs.
 
+use super::health::{Health, Retry, TableHealth};
 use super::status::{Activity, Position, Status, Waiting};
 use hstream_store::{ShardId, now_ms};
 use hstreamdb_proto::api::RecordId;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
 
 /// Number of notes kept per run. The oldest are dropped.
 const MAX_NOTES: usize = 8;
@@ -17,6 +19,7 @@ pub struct Progress(Mutex<ProgressState>);
 #[derive(Debug, Default)]
 struct ProgressState {
     status: Status,
+    health: watch::Sender<Health>,
     /// Whether the current run has advanced the checkpoint.
     has_advanced: bool,
     /// Whether the notes belong to the current run.
@@ -29,9 +32,10 @@ impl Progress {
         Progress(Mutex::new(ProgressState { status, ..ProgressState::default() }))
     }
 
-    /// Copies the positions and the time of the last message from `before`.
+    /// Copies the positions, the health and the time of the last message from `before`.
     pub fn go_on_from(&self, before: &Progress) {
         let Status { positions, resumes, last_message_ms, .. } = before.status();
+        self.set_health(before.health());
         let status = &mut self.state().status;
         (status.positions, status.resumes, status.last_message_ms) = (positions, resumes, last_message_ms);
     }
@@ -53,9 +57,10 @@ impl Progress {
     }
 
     /// Marks the start of a run. The previous run's notes stay until this run adds one or
-    /// completes.
+    /// completes. Its warnings end.
     pub fn begin_run(&self) {
         let mut state = self.state();
+        state.health.send_modify(|health| (health.warnings, health.retry) = Default::default());
         (state.has_advanced, state.has_notes) = (false, false);
     }
 
@@ -128,6 +133,82 @@ impl Progress {
 
     fn state(&self) -> MutexGuard<'_, ProgressState> {
         self.0.lock()
+    }
+}
+
+/// Internal: the problems that do not end a run.
+#[doc(hidden)]
+impl Progress {
+    /// Returns a snapshot, whose texts may contain secrets.
+    pub fn health(&self) -> Health {
+        self.state().health.borrow().clone()
+    }
+
+    /// Returns a receiver that is notified of each change.
+    pub fn watch_health(&self) -> watch::Receiver<Health> {
+        self.state().health.subscribe()
+    }
+
+    /// Continues from the health of earlier runs.
+    pub fn set_health(&self, health: Health) {
+        self.state().health.send_replace(health);
+    }
+
+    /// Replaces all tables.
+    pub fn set_tables(&self, mut tables: Vec<TableHealth>) {
+        tables.sort_by(|one, other| one.table.cmp(&other.table));
+        self.change_health(|health| std::mem::replace(&mut health.tables, tables) != health.tables);
+    }
+
+    /// Adds a table, or replaces the one with its name.
+    pub fn set_table(&self, table: TableHealth) {
+        self.change_health(|health| match health.find(&table.table) {
+            Ok(index) => std::mem::replace(&mut health.tables[index], table) != health.tables[index],
+            Err(index) => {
+                health.tables.insert(index, table);
+                true
+            }
+        });
+    }
+
+    /// Removes a table.
+    pub fn remove_table(&self, table: &str) {
+        self.change_health(|health| health.find(table).map(|index| health.tables.remove(index)).is_ok());
+    }
+
+    /// Returns a table.
+    pub fn table(&self, table: &str) -> Option<TableHealth> {
+        let state = self.state();
+        let health = state.health.borrow();
+        health.tables.get(health.find(table).ok()?).cloned()
+    }
+
+    /// Sets the warning about `subject`. It lasts until it is resolved or the next run starts.
+    pub fn warn(&self, subject: &str, text: impl Into<String>) {
+        self.change_health(|health| health.warn(subject, text.into()));
+    }
+
+    /// Withdraws the warning about `subject`.
+    pub fn resolve(&self, subject: &str) {
+        self.change_health(|health| health.warnings.remove(subject).is_some());
+    }
+
+    /// Records that a request has failed `attempts` times, and is repeated.
+    pub fn retrying(&self, attempts: u32, reason: String) {
+        self.state().health.send_modify(|health| {
+            let since_ms = health.retry.as_ref().map_or_else(now_ms, |retry| retry.since_ms);
+            health.retry = Some(Retry { attempts, since_ms, reason });
+        });
+    }
+
+    /// Records that no request is repeated any longer.
+    pub fn end_retry(&self) {
+        self.change_health(|health| health.retry.take().is_some());
+    }
+
+    /// `change` returns whether it has changed anything.
+    fn change_health(&self, change: impl FnOnce(&mut Health) -> bool) {
+        self.state().health.send_if_modified(change);
     }
 }
 

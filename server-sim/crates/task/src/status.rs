@@ -1,6 +1,7 @@
 //! The stored status of a task.
 
 use super::desired_state::{DesiredState, Intent};
+use super::health::Health;
 use bytes::Bytes;
 use hstream_cluster::NodeId;
 use hstream_store::{ShardId, StoreError, now_ms};
@@ -92,7 +93,24 @@ impl Status {
     /// # Errors
     /// JSON serialisation fails.
     pub fn encode(&self) -> Result<Bytes, StoreError> {
-        let text = serde_json::to_vec(self);
+        self.encode_with(&Health::default())
+    }
+
+    /// Internal. Like [`Status::encode`], with the field `health`. A node of 0.7 drops it when it runs the task.
+    ///
+    /// # Errors
+    /// JSON serialisation fails.
+    #[doc(hidden)]
+    pub fn encode_with(&self, health: &Health) -> Result<Bytes, StoreError> {
+        #[derive(Serialize)]
+        struct Stored<'a> {
+            #[serde(flatten)]
+            status: &'a Status,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            health: Option<&'a Health>,
+        }
+        let health = Some(health).filter(|health| **health != Health::default());
+        let text = serde_json::to_vec(&Stored { status: self, health });
         text.map(Bytes::from)
             .map_err(|error| StoreError::Io(format!("cannot encode the status of a task: {error}")))
     }
@@ -100,6 +118,16 @@ impl Status {
     /// Decodes a stored status. An unreadable value gives the default status.
     pub fn decode(value: &[u8]) -> Status {
         serde_json::from_slice(value).unwrap_or_default()
+    }
+
+    /// Internal. Decodes the health in a stored status, if it has one.
+    #[doc(hidden)]
+    pub fn decode_health(value: &[u8]) -> Option<Health> {
+        #[derive(Deserialize)]
+        struct Stored {
+            health: Health,
+        }
+        serde_json::from_slice(value).ok().map(|Stored { health }| health)
     }
 
     /// Returns whether the task stays stopped until the user's next request.
@@ -174,5 +202,8 @@ mod tests {
         let stored =
             Status { positions: [("s".to_owned(), [(7, Position::default())].into())].into(), ..status };
         assert_eq!(Status::decode(&stored.encode().unwrap()), stored);
+        let health = Health { warnings: [("a".into(), "b".into())].into(), ..Health::default() };
+        let both = stored.encode_with(&health).unwrap();
+        assert_eq!((Status::decode(&both), Status::decode_health(&both)), (stored, Some(health)));
     }
 }

@@ -1,14 +1,12 @@
 //! Console endpoint for the overview: cluster health and alerts.
 
 use super::cluster::{ClusterStats, NodeReport, NodeSummary};
-use super::connectors::all;
+use super::connectors;
 use super::queries::{self, Row};
 use super::streams::Traffic;
 use super::view::View;
 use crate::cluster::{Member, MemberState, Phase};
 use crate::http::problem::Problem;
-use crate::io::ConnectorInfo;
-use crate::operations::node_stats;
 use crate::store::now_ms;
 use crate::stream::ReplicaWarning;
 use axum::Json;
@@ -45,6 +43,8 @@ pub(super) struct Overview {
     traffic: Traffic,
     missing_copies: Vec<MissingReplicas>,
     failed_connectors: Alerts,
+    /// Other connectors with a wrong table, a warning or a request that keeps failing.
+    troubled_connectors: Alerts,
     failed_queries: Alerts,
     /// Running queries with an old unread record.
     slow_queries: Alerts,
@@ -124,8 +124,10 @@ struct Alert {
 
 pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Overview>, Problem> {
     let members = node.members();
-    let (connectors, queries) = tokio::join!(all(&node), queries::all(&node));
+    let connectors = async { connectors::rows(&node, &connectors::all(&node).await?, &seen).await };
+    let (connectors, queries) = tokio::join!(connectors, queries::all(&node));
     let (connectors, queries) = (connectors.ok(), queries.ok());
+    let (failed, others): (Vec<_>, _) = connectors.iter().flatten().partition(|row| row.status == "FAILED");
     let rows = queries.iter().flatten().map(|shown| Row::of(shown, &seen)).collect::<Vec<_>>();
     let streams: HashSet<u64> = node.visible_streams("").iter().map(|stream| stream.id.0).collect();
     let subscriptions = node.visible_subscriptions("");
@@ -163,7 +165,8 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
         queries: queries.as_ref().map(Vec::len),
         traffic: Traffic::of(&seen.traffic(|id| streams.contains(&id))),
         missing_copies: node.replica_warnings().into_iter().map(MissingReplicas::from).collect(),
-        failed_connectors: failed(&connectors.unwrap_or_default(), &seen),
+        failed_connectors: connector_alerts(&failed, |row| Some(&row.line)),
+        troubled_connectors: connector_alerts(&others, |row| row.trouble.as_ref()),
         failed_queries: aborted(&rows),
         slow_queries: slow(&rows, now_ms()),
         waiting_subscriptions: waiting(|id| subscriptions.contains(id), &seen, now_ms()),
@@ -221,16 +224,13 @@ impl Node {
     }
 }
 
-fn failed(all: &[ConnectorInfo], seen: &ClusterStats) -> Alerts {
-    let known = all.iter().map(|shown| {
-        let own = || node_stats::connector(shown);
-        seen.connectors.get(&shown.definition.name).cloned().unwrap_or_else(own)
-    });
-    let failed: Vec<_> = known.filter(|connector| connector.status == "FAILED").collect();
-    let (total, failed) = (failed.len(), failed.into_iter().take(MAX_NAMED_ALERTS));
-    let trouble = failed.map(|connector| Alert {
-        name: connector.name,
-        why: connector.line,
+/// Lists the connectors for which `why` returns a reason.
+fn connector_alerts(all: &[&connectors::Row], why: fn(&connectors::Row) -> Option<&String>) -> Alerts {
+    let found = all.iter().filter_map(|connector| Some((connector, why(connector)?)));
+    let total = found.clone().count();
+    let trouble = found.take(MAX_NAMED_ALERTS).map(|(connector, why)| Alert {
+        name: connector.name.clone(),
+        why: why.clone(),
         records: connector.records,
         is_estimate: false,
         since_ms: None,

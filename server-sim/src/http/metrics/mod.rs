@@ -10,7 +10,8 @@
 //! | `calls` | gRPC calls and HTTP requests by status |
 //! | `cluster` | membership, gossip, the lease |
 //! | `log` | the log and the disk |
-//! | `streams` | resource counts, subscription lag, connectors |
+//! | `streams` | resource counts, subscription lag |
+//! | `connectors` | state, health and lag of connectors |
 //! | `subscription_states` | the states of the records of subscriptions, and dead letters |
 //! | `idempotency` | memory and duplicates of idempotency keys |
 //! | `storage` | size, holds and replicas of streams |
@@ -22,6 +23,7 @@
 
 mod calls;
 mod cluster;
+mod connectors;
 mod exporter;
 mod format;
 mod idempotency;

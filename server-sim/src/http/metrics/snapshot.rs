@@ -14,6 +14,7 @@ use crate::stream::holds::ReaderId;
 use crate::subscription::{MeasuredLag, SubscriptionLag};
 use crate::tls::CertificateExpiry;
 use futures::future::join_all;
+use hstream_task::Health;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -33,7 +34,8 @@ pub(super) struct Snapshot {
     pub(super) sink_lags: Vec<SinkLag>,
     pub(super) connectors: Vec<ConnectorInfo>,
     /// The bytes of log that a database retains, by the name of the source.
-    pub(super) retained: Vec<(String, u64)>,
+    pub(super) retained: ByName<u64>,
+    pub(super) health: ByName<Health>,
     pub(super) queries: Vec<query::QueryDetails>,
     pub(super) sizes: Sizes,
     /// The time until the oldest unread record of a reader expires.
@@ -52,7 +54,7 @@ impl Snapshot {
         let queries = timeout(STORE_TIMEOUT, node.as_server().queries.list());
         let lags = node.as_server().subscriptions.measured_lags();
         let expiries = timeout(STORE_TIMEOUT, node.as_server().streams.unread_expiries());
-        let (lags, (connectors, sink_lags, retained), queries, sizes, expiries) =
+        let (lags, (connectors, sink_lags, retained, health), queries, sizes, expiries) =
             tokio::join!(lags, connectors, queries, Sizes::measure(&node), expiries);
         let queries = queries.unwrap_or_default();
         Snapshot {
@@ -65,6 +67,7 @@ impl Snapshot {
             sink_lags,
             connectors,
             retained,
+            health,
             queries,
             sizes,
             expiries: expiries.unwrap_or_default(),
@@ -73,13 +76,16 @@ impl Snapshot {
     }
 }
 
+/// Values with the names of their connectors.
+type ByName<T> = Vec<(String, T)>;
+
 /// Whether this node reports a connector. Every node reports a connector that no node can run.
 pub(super) fn is_reported(node: &NodeContext, connector: &ConnectorInfo) -> bool {
     connector.node.is_none_or(|owner| owner == node.me())
 }
 
-/// Returns all connectors, and the lag of the sinks and the retained bytes of the sources that this node reports.
-async fn connectors(node: &NodeContext) -> (Vec<ConnectorInfo>, Vec<SinkLag>, Vec<(String, u64)>) {
+/// Returns all connectors, and the lag, the retained bytes and the health of those that this node reports.
+async fn connectors(node: &NodeContext) -> (Vec<ConnectorInfo>, Vec<SinkLag>, ByName<u64>, ByName<Health>) {
     let connectors = &node.as_server().connectors;
     let all = timeout(STORE_TIMEOUT, connectors.list()).await.ok().and_then(Result::ok).unwrap_or_default();
     let reported = all.iter().filter(|one| is_reported(node, one));
@@ -87,9 +93,13 @@ async fn connectors(node: &NodeContext) -> (Vec<ConnectorInfo>, Vec<SinkLag>, Ve
     let retained = join_all(
         reported.clone().map(|one| timeout(STORE_TIMEOUT, connectors.retained_bytes(&one.definition))),
     );
-    let (lags, retained) = tokio::join!(lags, retained);
+    let health = join_all(reported.clone().map(|one| timeout(STORE_TIMEOUT, connectors.health(one))));
+    let (lags, retained, health) = tokio::join!(lags, retained, health);
+    let health = reported.clone().zip(health);
+    let health =
+        health.filter_map(|(one, health)| Some((one.definition.name.clone(), health.ok()?))).collect();
     let retained =
         reported.zip(retained).filter_map(|(one, bytes)| Some((one.definition.name.clone(), bytes.ok()??)));
     let retained = retained.collect();
-    (all, lags.into_iter().flatten().flatten().collect(), retained)
+    (all, lags.into_iter().flatten().flatten().collect(), retained, health)
 }

@@ -1,24 +1,10 @@
-//! Metrics for resource counts, subscription lag and connectors.
+//! Metrics for resource counts and subscription lag.
 
 use super::page::Page;
-use super::snapshot::{Snapshot, is_reported};
-use crate::io::ConnectorInfo;
-use crate::node_state::context::NodeContext;
+use super::snapshot::Snapshot;
 use crate::stream::replica_warnings;
-use crate::task::Activity;
 use std::collections::BTreeSet;
 use std::fmt;
-
-const ACTIVITIES: [(Activity, &str); 8] = [
-    (Activity::New, "new"),
-    (Activity::InLine, "waiting"),
-    (Activity::Running, "running"),
-    (Activity::Resting, "resting"),
-    (Activity::Paused, "paused"),
-    (Activity::Failed, "failed"),
-    (Activity::Completed, "completed"),
-    (Activity::Stranded, "stranded"),
-];
 
 pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     let node = &snapshot.node;
@@ -49,35 +35,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     )?;
     lags(snapshot, page)?;
     super::subscription_states::write(node, page)?;
-    connectors(node, &snapshot.connectors, page)?;
-    page.gauges(
-        "hstream_connector_retained_bytes",
-        "Bytes of its log that a database retains for a source. Reported by the node that runs it.",
-        snapshot.retained.iter().map(|(name, bytes)| ([("connector", name.as_str())], *bytes)),
-    )?;
-    sink_lags(snapshot, page)
-}
-
-fn sink_lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
-    let sinks = || {
-        let sinks = snapshot.sink_lags.iter();
-        sinks.map(|one| ([("connector", one.connector.as_str()), ("stream", one.stream.as_str())], one))
-    };
-    page.gauges(
-        "hstream_sink_lag_records",
-        "Records that the destination of a sink has not confirmed. Reported by the node that runs it.",
-        sinks().map(|(labels, one)| (labels, one.lag.records)),
-    )?;
-    page.gauges(
-        "hstream_sink_lag_seconds",
-        "Age of the oldest record that the destination of a sink has not confirmed; 0 if there is none.",
-        sinks().map(|(labels, one)| (labels, one.lag.age(snapshot.now_ms).as_secs_f64())),
-    )?;
-    page.gauges(
-        "hstream_sink_lag_is_estimate",
-        "1 while the lag of a sink in records and in seconds is an estimate.",
-        sinks().map(|(labels, one)| (labels, i64::from(one.is_estimate))),
-    )
+    super::connectors::write(snapshot, page)
 }
 
 fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
@@ -125,27 +83,5 @@ fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         behind
             .iter()
             .map(|(one, stream)| (labels(one.value.id.as_str(), stream.as_str()), one.value.consumers)),
-    )
-}
-
-fn connectors(node: &NodeContext, connectors: &[ConnectorInfo], page: &mut Page<'_>) -> fmt::Result {
-    let mine = || connectors.iter().filter(|one| is_reported(node, one));
-    page.gauge(
-        "hstream_connectors",
-        "Connectors in the cluster; every node reports the total.",
-        connectors.len(),
-    )?;
-    page.gauges(
-        "hstream_connector_state",
-        "1 for the current state of a connector. Reported by the node that runs it.",
-        mine().flat_map(|one| {
-            let (name, now) = (one.definition.name.as_str(), one.status.activity);
-            ACTIVITIES.map(|(state, word)| ([("connector", name), ("state", word)], i64::from(state == now)))
-        }),
-    )?;
-    page.gauges(
-        "hstream_connector_failures",
-        "Consecutive runs of a connector that failed without progress.",
-        mine().map(|one| ([("connector", one.definition.name.as_str())], one.status.failures)),
     )
 }

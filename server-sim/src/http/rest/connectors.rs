@@ -1,6 +1,7 @@
 //! REST endpoints for connectors.
 
 use super::calls::{Calls, Client};
+use super::connector_health::ConnectorHealth;
 use super::input::{JsonBody, PathParams, QueryParams, bad_request};
 use super::streams::{Done, done, format_time};
 use crate::http::context::HttpContext;
@@ -16,6 +17,7 @@ use hstreamdb_proto::extension::{
     RESET_CONNECTOR_STREAM, RUN_CONNECTOR, ResetConnectorStreamRequest, RunConnectorRequest,
     RunConnectorResponse,
 };
+use hstreamdb_proto::management::{self, CheckConnectorsRequest, GetConnectorHealthRequest};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -107,6 +109,8 @@ struct ConnectorInfo {
     image: String,
     /// The configuration, without secrets.
     config: Value,
+    #[serde(flatten)]
+    health: ConnectorHealth,
 }
 
 /// Returns the records that each sink has lost, which the upstream message has no field for.
@@ -118,7 +122,11 @@ fn losses(calls: &Calls) -> Result<HashMap<String, RemovedUnread>, Problem> {
 }
 
 impl ConnectorInfo {
-    fn new(connector: Connector, losses: &HashMap<String, RemovedUnread>) -> Self {
+    fn new(
+        connector: Connector,
+        health: management::ConnectorHealth,
+        losses: &HashMap<String, RemovedUnread>,
+    ) -> Self {
         let removed = losses.get(&connector.name).copied().unwrap_or_default();
         ConnectorInfo {
             name: connector.name,
@@ -132,6 +140,7 @@ impl ConnectorInfo {
             node: connector.node,
             image: connector.image,
             config: serde_json::from_str(&connector.config).unwrap_or(Value::String(connector.config)),
+            health: health.into(),
         }
     }
 }
@@ -143,7 +152,14 @@ async fn list_connectors(calls: Calls) -> Result<Json<Vec<ConnectorInfo>>, Probl
     let listed =
         calls.here(message, |mut client, request| async move { client.list_connectors(request).await });
     let (listed, losses) = (listed.await?.connectors, losses(&calls)?);
-    Ok(Json(listed.into_iter().map(|connector| ConnectorInfo::new(connector, &losses)).collect()))
+    let checked = calls.manage(CheckConnectorsRequest {}).await?.connectors;
+    let mut checked: HashMap<_, _> =
+        checked.into_iter().map(|health| (health.name.clone(), health)).collect();
+    let describe = |connector: Connector| {
+        let health = checked.remove(&connector.name).unwrap_or_default();
+        ConnectorInfo::new(connector, health, &losses)
+    };
+    Ok(Json(listed.into_iter().map(describe).collect()))
 }
 
 pub(super) fn object(field: &str, value: &RawValue) -> Result<String, Problem> {
@@ -169,7 +185,9 @@ async fn create_connector(
     };
     let call = |mut client: Client, request| async move { client.create_connector(request).await };
     let created = calls.connector(message, call).await?;
-    Ok(Json(ConnectorInfo::new(created, &HashMap::new())))
+    // The connector exists, so a failure of this call must not fail the request.
+    let health = calls.manage(GetConnectorHealthRequest { name }).await.unwrap_or_default();
+    Ok(Json(ConnectorInfo::new(created, health, &HashMap::new())))
 }
 
 /// Describes a connector.
@@ -179,9 +197,10 @@ async fn get_connector(
     calls: Calls,
     PathParams(name): PathParams<String>,
 ) -> Result<Json<ConnectorInfo>, Problem> {
-    let message = GetConnectorRequest { name };
+    let message = GetConnectorRequest { name: name.clone() };
     let found = calls.here(message, |mut client, request| async move { client.get_connector(request).await });
-    Ok(Json(ConnectorInfo::new(found.await?, &losses(&calls)?)))
+    let (found, health) = (found.await?, calls.manage(GetConnectorHealthRequest { name }).await?);
+    Ok(Json(ConnectorInfo::new(found, health, &losses(&calls)?)))
 }
 
 /// Stops and deletes a connector. The records that it wrote remain.

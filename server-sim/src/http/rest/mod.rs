@@ -29,6 +29,7 @@ mod append;
 mod backlog;
 pub(super) mod calls;
 mod cluster;
+mod connector_health;
 mod connector_inspection;
 mod connectors;
 mod consume;
@@ -110,7 +111,7 @@ pub(super) fn routes() -> Router<HttpContext> {
 
 /// Returns the routes that need no token. They take precedence over those of [`routes`].
 pub(super) fn signed_routes() -> Router<HttpContext> {
-    let receive = post(webhooks::receive_webhook).fallback(other_method);
+    let receive = post(webhooks::receive_webhook).fallback(webhooks::answer_challenge);
     WEBHOOK_ROUTES.iter().fold(Router::new(), |router, route| router.route(route, receive.clone()))
 }
 

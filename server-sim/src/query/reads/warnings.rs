@@ -5,13 +5,14 @@ use super::views::ViewRows;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 pub(crate) use crate::query::definitions::report::BACKLOG;
-use crate::query::definitions::report::{self, GONE, Report};
+use crate::query::definitions::report::{self, GONE, Report, TableNotice};
 use crate::query::running::manager::Queries;
 use crate::stream::holds::RemovedUnread;
 use hstream_query::QueryStats;
 use hstream_query::engine::RowSet;
 use hstream_query::internal::quoted_name;
 use hstreamdb_proto::api::TaskStatusPb;
+use hstreamdb_proto::change::TableState;
 use hstreamdb_proto::extension::QueryWarning;
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
@@ -49,10 +50,16 @@ pub(crate) fn is_own_failure(warning: &QueryWarning) -> bool {
 /// Whether a warning says that a view or a table may not have applied all earlier writes.
 pub(crate) fn is_stale_source(warning: &QueryWarning) -> bool {
     ["paused", "terminated", "aborted", "stalled", "waiting", BACKLOG].contains(&warning.reason.as_str())
+        || TableState::parse(&warning.reason).is_some()
 }
 
 /// Like [`dropped_rows`] for a view or a table, without the rows whose warning was cleared.
-fn uncleared_rows(view: &Definition, reason: &str, rows: u64, last_error: &str) -> Option<QueryWarning> {
+pub(super) fn uncleared_rows(
+    view: &Definition,
+    reason: &str,
+    rows: u64,
+    last_error: &str,
+) -> Option<QueryWarning> {
     let rows = match view.cleared_rows.get(reason) {
         Some(cleared) => rows.checked_sub(*cleared).filter(|rows| *rows > 0)?,
         None => rows,
@@ -154,15 +161,19 @@ impl Queries {
         let removed = self.context.streams.known_removed_unread(&view.reader_id());
         about_view(view, read, removed)
             .into_iter()
-            .chain(self.table_warnings(view))
+            .chain(self.table_warnings(view, &read.notices))
             .chain(copies)
             .chain(own)
             .collect()
     }
 
     /// Builds the warnings about the tables that a query follows. The right to its rows includes the right to theirs.
-    pub(in crate::query) fn table_warnings(&self, query: &Definition) -> Vec<QueryWarning> {
-        let stopped = self.stopped_tables(query).into_iter();
+    pub(in crate::query) fn table_warnings(
+        &self,
+        query: &Definition,
+        notices: &[TableNotice],
+    ) -> Vec<QueryWarning> {
+        let stopped = self.stopped_tables(query).into_iter().chain(self.capture_warnings(query, notices));
         let mut warnings = Vec::from_iter(stopped.map(|one| about_statement(&one.reason, one.message)));
         for table in self.context.tables_of(query).into_values() {
             let (subject, report) = (table.reader_id().to_string(), self.report_of(&table.id));

@@ -2,6 +2,7 @@
 
 use super::catalog::Catalog;
 use super::damaged::Damaged;
+use super::notice::log_and_report;
 use super::object::{self, Members, Object, Text};
 use super::record::{Body, Record};
 use super::rejected::{self, Rejected};
@@ -111,7 +112,7 @@ impl Message {
                 log.line(Level::ERROR, &format!("{}\n{detail}", error.message));
                 return Some(Message::Trace(Trace::Error(error)));
             }
-            Some(Message::Log(entry)) => log.line(entry.level, &entry.message),
+            Some(Message::Log(entry)) => log_and_report(line, entry.level, &entry.message, log),
             None => log.line(Level::INFO, &String::from_utf8_lossy(line)),
             message => return message,
         }

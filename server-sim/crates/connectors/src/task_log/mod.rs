@@ -6,6 +6,7 @@ mod text;
 use super::secrets::Secrets;
 use files::Files;
 use hstream_store::background;
+use hstream_task::Progress;
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -48,6 +49,8 @@ impl Drop for Open {
 struct Queue {
     folder: PathBuf,
     waiting: Mutex<Waiting>,
+    /// Receives the warnings and the retries.
+    progress: Mutex<Arc<Progress>>,
     changed: Notify,
     /// Notified to write without delay, because a reader is waiting.
     hurry: Notify,
@@ -82,6 +85,7 @@ impl TaskLog {
         let queue = Arc::new(Queue {
             folder,
             waiting: Mutex::default(),
+            progress: Mutex::default(),
             changed: Notify::new(),
             hurry: Notify::new(),
             written: watch::Sender::new(0),
@@ -106,6 +110,27 @@ impl TaskLog {
         waiting.texts.push(Text { time: SystemTime::now(), level, text: kept.to_owned(), whole, secrets });
         drop(waiting);
         queue.changed.notify_one();
+    }
+
+    /// Sends later warnings and retries to the status of a run. Until then, the log collects them itself.
+    pub(crate) fn report_to(&self, progress: Arc<Progress>) {
+        *self.queue.0.progress.lock() = progress;
+    }
+
+    /// Returns the receiver of warnings and retries.
+    pub(crate) fn progress(&self) -> Arc<Progress> {
+        self.queue.0.progress.lock().clone()
+    }
+
+    /// Logs and reports a warning, which replaces an earlier one about `subject`.
+    pub(crate) fn warn(&self, subject: &str, text: impl AsRef<str>) {
+        self.line(Level::WARN, text.as_ref());
+        self.progress().warn(&self.mask(subject), self.mask(text.as_ref()));
+    }
+
+    /// Returns the reported warnings, without secrets.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.progress().health().masked(|text| self.mask(text)).warnings.into_values().collect()
     }
 
     /// Replaces the set of secrets that are masked from now on.

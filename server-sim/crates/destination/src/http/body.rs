@@ -1,11 +1,9 @@
 //! Builds the body and the idempotency key of a request.
 
-use crate::{
-    catalog::{CHANGE, DELETE, RECORD_ID},
-    json,
-};
+use crate::json;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::Bytes;
+use hstreamdb_proto::change::field::{CHANGE, DELETE, DELETED_AT, ORDER, RECORD_ID};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -13,10 +11,6 @@ use sha2::{Digest as _, Sha256};
 /// The fields in which the server wraps a payload that is not a JSON object.
 const PAYLOAD: &str = "_payload";
 const ENCODING: &str = "_payload_encoding";
-/// The fields that the server adds for table destinations.
-const ORDER: &str = "_hstream_order";
-const DELETED_AT: &str = "_ab_cdc_deleted_at";
-
 pub const JSON: &str = "application/json";
 
 /// A record as the receiver gets it.

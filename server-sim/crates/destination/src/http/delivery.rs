@@ -12,7 +12,7 @@ use hstream_airbyte::{
     failure::{Failure, FailureKind, Result},
     output,
 };
-use std::{ops::Range, pin::pin};
+use std::{cell::Cell, ops::Range, pin::pin};
 
 /// The final result of a request.
 enum Outcome {
@@ -29,9 +29,10 @@ enum Outcome {
 /// A record can neither be delivered nor be rejected. No later state is echoed.
 pub async fn run(endpoint: &Endpoint<'_>, batches: impl Stream<Item = Result<Batch>>) -> Result<()> {
     let policy = RejectionPolicy::from_env();
+    let retried = Cell::new(0);
     let deliveries = batches.map(async |batch| {
         let batch = batch?;
-        let failures = deliver(endpoint, policy, &batch.records).await?;
+        let failures = deliver(endpoint, policy, &batch.records, &retried).await?;
         Ok::<_, Failure>((batch, failures))
     });
     // The results arrive in the order of the input, whichever request ends first.
@@ -66,12 +67,13 @@ async fn deliver(
     endpoint: &Endpoint<'_>,
     policy: RejectionPolicy,
     records: &[Record],
+    retried: &Cell<usize>,
 ) -> Result<Vec<Option<Failure>>> {
     let mut failures = vec![None; records.len()];
     let mut parts: Vec<Range<usize>> =
         Some(0..records.len()).filter(|all| !all.is_empty()).into_iter().collect();
     while let Some(part) = parts.pop() {
-        let (message, kind) = match post(endpoint, &records[part.clone()]).await? {
+        let (message, kind) = match post(endpoint, &records[part.clone()], retried).await? {
             Outcome::Delivered => continue,
             Outcome::Rejected(_) if part.len() > 1 => {
                 let middle = part.start + part.len() / 2;
@@ -92,8 +94,8 @@ async fn deliver(
     Ok(failures)
 }
 
-/// Sends one request until its result is final.
-async fn post(endpoint: &Endpoint<'_>, records: &[Record]) -> Result<Outcome> {
+/// Sends one request until its result is final. `retried` counts the concurrent requests that are being repeated.
+async fn post(endpoint: &Endpoint<'_>, records: &[Record], retried: &Cell<usize>) -> Result<Outcome> {
     let config = endpoint.config;
     let body = config.format().body(records);
     let subject = || match records {
@@ -101,7 +103,7 @@ async fn post(endpoint: &Endpoint<'_>, records: &[Record]) -> Result<Outcome> {
         _ => format!("the record {}", records.first().map_or("", |record| &record.key)),
     };
     let mut attempts = 0;
-    loop {
+    let outcome = loop {
         attempts += 1;
         let attempt = endpoint.post(&body).await;
         let (problem, retry_after) = match &attempt {
@@ -111,8 +113,8 @@ async fn post(endpoint: &Endpoint<'_>, records: &[Record]) -> Result<Outcome> {
                     format!("{} answered {status} to {}{quote}", config.origin(), subject())
                 };
                 match Verdict::of(*status, body.content_type == JSON) {
-                    Verdict::Delivered => return Ok(Outcome::Delivered),
-                    Verdict::Rejected => return Ok(Outcome::Rejected(answer())),
+                    Verdict::Delivered => break Outcome::Delivered,
+                    Verdict::Rejected => break Outcome::Rejected(answer()),
                     Verdict::Retry => (answer(), *retry_after),
                     Verdict::Misconfigured => {
                         let advice = match status.is_redirection() {
@@ -132,12 +134,20 @@ async fn post(endpoint: &Endpoint<'_>, records: &[Record]) -> Result<Outcome> {
         match attempt {
             _ if attempts < config.max_attempts => {}
             Attempt::Unreachable(_) => return Err(Failure::transient(problem)),
-            _ => return Ok(Outcome::Exhausted(problem)),
+            _ => break Outcome::Exhausted(problem),
         }
         let backoff = retry::backoff(config.backoff, config.max_backoff, attempts, rand::random());
         let delay = retry_after.unwrap_or_default().max(backoff);
         let source = if delay > backoff { ", as Retry-After asks" } else { "" };
-        output::log("WARN", &format!("{problem}, the next is in {:.1} s{source}", delay.as_secs_f64()))?;
+        retried.set(retried.get() + usize::from(attempts == 1));
+        output::retrying(
+            attempts,
+            &format!("{problem}, the next is in {:.1} s{source}", delay.as_secs_f64()),
+        )?;
         tokio::time::sleep(delay).await;
+    };
+    if attempts > 1 && retried.replace(retried.get() - 1) == 1 {
+        output::recovered(&format!("the retries of {} have ended after attempt {attempts}", subject()))?;
     }
+    Ok(outcome)
 }

@@ -5,11 +5,12 @@ use super::{
     config::Config,
 };
 use crate::{
-    catalog::{CHANGE, Catalog},
+    catalog::Catalog,
     write::{self, Store},
 };
 use futures::Stream;
 use hstream_airbyte::failure::{Failure, Result};
+use hstreamdb_proto::change::field::CHANGE;
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -40,7 +41,7 @@ enum Item {
 /// Starts reading, and returns the batches in order.
 pub fn batches(config: &Config, catalog: &Catalog) -> impl Stream<Item = Result<Batch>> + use<> {
     let (sender, items) = mpsc::channel(QUEUE_MESSAGES);
-    let catalog = Catalog { streams: catalog.streams.clone() };
+    let catalog = Catalog { streams: catalog.streams.clone(), extension: catalog.extension };
     let mut queue = Queue {
         sender: sender.clone(),
         room: Arc::new(Semaphore::new(QUEUE_BYTES)),

@@ -35,6 +35,9 @@ fn retries_keep_the_key_and_wait_for_retry_after() {
     assert!(posts[1].at - posts[0].at >= Duration::from_secs(1));
     let waits = "answered 503 Service Unavailable to the record 7-1-0; attempt 1 of 15, the next is in 1.0 s, as Retry-After";
     assert!(outcome.text.contains(waits), "{}", outcome.text);
+    let reported =
+        outcome.messages.iter().filter_map(|one| one["log"]["hstream"]["failed_attempts"].as_u64());
+    assert_eq!(reported.collect::<Vec<_>>(), [1, 2, 0]);
     assert_eq!(outcome.states(), [state(0), state(1)]);
 }
 

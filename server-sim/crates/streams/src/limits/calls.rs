@@ -37,7 +37,7 @@ const STREAMING_CALLS: [&str; 5] =
 const REQUEST_HOLDING_CALLS: [&str; 2] = ["AppendBatches", "AppendAnnotated"];
 
 /// Methods whose response size grows with the number of resources or rows.
-const LIST_CALLS: [&str; 26] = [
+const LIST_CALLS: [&str; 27] = [
     "ListStreams",
     "ListStreamsWithPrefix",
     "ListShards",
@@ -53,6 +53,7 @@ const LIST_CALLS: [&str; 26] = [
     "LowerReplicas",
     "CheckStreams",
     "CheckRetention",
+    "CheckConnectors",
     "GetDueTimes",
     "GetStats",
     "PerStreamTimeSeriesStats",

@@ -49,6 +49,7 @@ pub(super) async fn show(
     let manager = &node.as_server().connectors;
     let written = connectors.iter().map(|shown| manager.written_streams(&shown.definition));
     let written = with_store_timeout(try_join_all(written)).await?;
+    let rows = connectors::rows(&node, &connectors, &seen).await?;
 
     let mut builder = Builder::new(&queries, &connectors, &seen);
     for stream in node.visible_streams("") {
@@ -56,7 +57,9 @@ pub(super) async fn show(
         builder.graph.add(Resource { records_in, ..Resource::new((Kind::Stream, stream.name.clone())) });
     }
     queries.iter().for_each(|shown| builder.add_query(shown));
-    connectors.iter().zip(written).for_each(|(shown, written)| builder.add_connector(shown, &written));
+    for ((shown, row), written) in connectors.iter().zip(rows).zip(written) {
+        builder.add_connector(shown, row, &manager.input_streams(&shown.definition), &written);
+    }
 
     let selected = kind.map(|kind| builder.id(kind, &name));
     let matches = Listing::<()> { filter, ..Listing::default() }.matcher();
@@ -141,7 +144,13 @@ impl<'a> Builder<'a> {
         self.graph.add(resource);
     }
 
-    fn add_connector(&mut self, shown: &ConnectorInfo, written: &[String]) {
+    fn add_connector(
+        &mut self,
+        shown: &ConnectorInfo,
+        row: connectors::Row,
+        read: &[String],
+        written: &[String],
+    ) {
         let definition = &shown.definition;
         let is_sink = definition.kind == ConnectorKind::Sink;
         let id = (if is_sink { Kind::Sink } else { Kind::Source }, definition.name.clone());
@@ -149,7 +158,7 @@ impl<'a> Builder<'a> {
             self.graph.connect(id.clone(), self.id(Kind::Stream, stream));
         }
         if is_sink && let Ok(settings) = definition.settings() {
-            let streams = settings.streams.iter().map(|name| (Kind::Stream, name));
+            let streams = read.iter().map(|name| (Kind::Stream, name));
             for (kind, name) in streams.chain(settings.view.iter().map(|name| (Kind::View, name))) {
                 self.graph.connect(self.id(kind, name), id.clone());
             }
@@ -158,8 +167,7 @@ impl<'a> Builder<'a> {
         let feed = self.graph.remove(&id).unwrap_or_else(|| Resource::new(id));
         let stopped = feed.status.filter(|status| status != "RUNNING");
         let stopped = stopped.map(|status| format!("the query that feeds it is {}", status.to_lowercase()));
-        let row = connectors::row(shown, self.seen);
-        let trouble = row.error.filter(|_| row.failures > 0).or(feed.trouble).or(stopped);
+        let trouble = row.error.filter(|_| row.failures > 0).or(feed.trouble).or(stopped).or(row.trouble);
         self.graph.add(Resource { status: Some(row.status), trouble, query: None, ..feed });
     }
 }

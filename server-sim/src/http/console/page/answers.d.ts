@@ -38,6 +38,10 @@ export type Connector = {
    */
   line: string
   /**
+   * The problems that do not end a run.
+   */
+  trouble: string | null
+  /**
    * The error of the last run.
    */
   error: string | null
@@ -57,6 +61,18 @@ export type ConnectorDetail = {
   program: string
   lost: LostRecords
   /**
+   * The worst state comes first.
+   */
+  tables: Array<ConnectorTable>
+  /**
+   * The records that a sink has not delivered.
+   */
+  records_behind: number
+  /**
+   * The append time of the oldest of them.
+   */
+  oldest_ms: number | null
+  /**
    * Notices for the user.
    */
   notes: Array<string>
@@ -74,6 +90,10 @@ export type ConnectorDetail = {
    */
   line: string
   /**
+   * The problems that do not end a run.
+   */
+  trouble: string | null
+  /**
    * The error of the last run.
    */
   error: string | null
@@ -85,6 +105,13 @@ export type ConnectorDetail = {
   next_ms: number | null
   records: number
   bytes: number
+}
+
+export type ConnectorTable = {
+  name: string
+  stream: string
+  state: string
+  reason: string
 }
 
 /**
@@ -264,6 +291,10 @@ export type Overview = {
   traffic: Traffic
   missing_copies: Array<MissingReplicas>
   failed_connectors: Alerts
+  /**
+   * Other connectors with a wrong table, a warning or a request that keeps failing.
+   */
+  troubled_connectors: Alerts
   failed_queries: Alerts
   /**
    * Running queries with an old unread record.

@@ -11,7 +11,10 @@ import { mark, status } from './status.js'
 import { filter, noneYet, pager, table } from './table.js'
 import { bytes, count, counted, moment, stored } from './text.js'
 
-/** @import { Connector, ConnectorDetail, LogTail, Page } from './answers.js' */
+/** @import { Connector, ConnectorDetail, ConnectorTable, LogTail, Page } from './answers.js' */
+
+/** @type {{ [state: string]: string }} */
+const TABLE_MARKS = { in_sync: 'good', stale: 'bad', failed: 'bad' }
 
 /** @returns {import('./main.js').View} */
 export function connectors() {
@@ -161,6 +164,31 @@ async function resetStream(path) {
   return null
 }
 
+/** @param {ConnectorTable[]} rows */
+function tables(rows) {
+  return table(
+    'Tables',
+    [
+      { title: 'Table', cell: (/** @type {ConnectorTable} */ { name }) => stored(name) },
+      { title: 'State', cell: ({ state }) => tag(TABLE_MARKS[state] ?? 'warn', state.replace('_', ' ')) },
+      { title: 'Reason', cell: ({ reason }) => (reason === '' ? '–' : stored(reason)) },
+      {
+        title: 'Stream',
+        needs: 'wide',
+        cell: ({ stream }) => (stream === '' ? '–' : element('a', { href: link(['streams', stream]) }, stored(stream))),
+      },
+    ],
+    rows,
+    (row) => `${row.stream} ${row.name}`,
+  )
+}
+
+/** @param {ConnectorDetail} connector */
+function delivered({ records, bytes: size, records_behind: behind, oldest_ms: oldest }) {
+  const lag = oldest === null ? null : [`; ${count(behind)} pending, the oldest from `, moment(oldest)]
+  return [`${counted(records, 'record')}, ${bytes(size)}`, lag]
+}
+
 /**
  * @param {Element} container
  * @param {ConnectorDetail} seen
@@ -174,15 +202,17 @@ function detail(container, seen, log, flow) {
     line(seen),
     lostRecords(seen.lost),
     facts([
+      ['Problems', seen.trouble === null ? 'none' : stored(seen.trouble)],
       ['Last error', seen.error === null ? 'none' : stored(seen.error)],
       ['Failures', tries(seen)],
       ['Restarts', count(seen.restarts)],
-      ['Delivered', `${counted(seen.records, 'record')}, ${bytes(seen.bytes)}`],
+      ['Delivered', delivered(seen)],
       ['Kind', [seen.kind.toLowerCase(), ' ', stored(seen.target)]],
       ['Program', stored(seen.program)],
       ['Node', seen.node ?? 'none'],
       ['Created', moment(seen.created_ms)],
     ]),
+    seen.tables.length === 0 ? null : [element('h2', {}, 'Tables'), tables(seen.tables)],
     seen.notes.length === 0 ? null : element('h2', {}, 'Notes'),
     seen.notes.length === 0
       ? null

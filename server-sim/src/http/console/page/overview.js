@@ -146,17 +146,15 @@ function attention(seen) {
     const all = link([name], { sort, descending })
     add(`more ${name}`, 'warn', element('a', { href: all }, `${count(total - first.length)} more`))
   }
-  for (const { name, why } of seen.failed_connectors.first) {
-    add(
-      `connector ${name}`,
-      'bad',
-      'Connector ',
-      element('a', { href: link(['connectors', name]) }, stored(name)),
-      ' ',
-      stored(why),
-    )
+  const connector = (/** @type {string} */ name) => element('a', { href: link(['connectors', name]) }, stored(name))
+  const { failed_connectors: failed, troubled_connectors: troubled } = seen
+  for (const { name, why } of failed.first) {
+    add(`connector ${name}`, 'bad', 'Connector ', connector(name), ' ', stored(why))
   }
-  more(seen.failed_connectors, 'connectors', 'failures')
+  for (const { name, why } of troubled.first) {
+    add(`connector ${name}`, 'warn', 'Connector ', connector(name), ': ', stored(why))
+  }
+  more({ total: failed.total + troubled.total, first: [...failed.first, ...troubled.first] }, 'connectors', 'failures')
   const query = (/** @type {string} */ name) => element('a', { href: link(['queries', name]) }, stored(name))
   const waiting = (/** @type {Alert} */ alert) => `${about(alert, counted(alert.records, 'record'))} pending`
   for (const { name, why } of seen.failed_queries.first) {

@@ -1,0 +1,201 @@
+//! Combines the health that a connector reports with that of the sources and views that it reads.
+
+use super::definition::Definition;
+use super::manager::{ConnectorInfo, Connectors};
+use super::registry::ConnectorKind;
+use super::view_feed::{ViewHealth, feed_name};
+use hstream_records::commit_log::{Link, last_commit};
+use hstream_task::{Activity, DesiredState, Health, Status, TableHealth, TableState};
+use std::collections::HashSet;
+
+impl Connectors {
+    /// Returns the state of each table of a connector, its warnings and its retries. Works on any node.
+    #[doc(hidden)]
+    pub async fn health(&self, shown: &ConnectorInfo) -> Health {
+        let ConnectorInfo { definition, status, .. } = shown;
+        let mut health = self.health_with_inputs(definition, status.activity).await;
+        fail_tables(&mut health, definition, status.activity);
+        health.warnings.extend(self.status_warning(definition).await.map(|text| ("status".to_owned(), text)));
+        health
+    }
+
+    /// Explains why a source delivers no changes, if it has failed or is paused. Works on any node.
+    #[doc(hidden)]
+    pub fn stopped_source(&self, name: &str) -> Option<String> {
+        let source = self.manager.definition(name)?;
+        stop_reason(&source, self.current_status(&source).activity)
+    }
+
+    /// Like [`Connectors::health`], without the parts that the status line has in another form.
+    pub(super) async fn health_with_inputs(&self, definition: &Definition, activity: Activity) -> Health {
+        let mut health = self.reported_health(&definition.name, activity);
+        match (definition.kind, definition.view()) {
+            (ConnectorKind::Source, _) => return health,
+            (ConnectorKind::Sink, Some(view)) => self.add_view(definition, view, &mut health).await,
+            (ConnectorKind::Sink, None) => self.add_sources(definition, &mut health).await,
+        }
+        health.tables.sort_by(|one, other| one.table.cmp(&other.table));
+        health
+    }
+
+    fn reported_health(&self, name: &str, activity: Activity) -> Health {
+        let stored = || self.context.catalog.read().health(name);
+        let mut health = self.manager.known(name).map_or_else(stored, |connector| connector.health());
+        // The owner may have crashed during the retries.
+        health.retry.take_if(|_| activity != Activity::Running);
+        health
+    }
+
+    async fn add_view(&self, sink: &Definition, view: &str, health: &mut Health) {
+        let Some(feeds) = self.context.view_feeds.get() else { return };
+        let feed = feed_name(&sink.name);
+        let ViewHealth { is_stopped, problems, sources } = feeds.health(&feed, view).await;
+        let table = table_of(health, &feed, view);
+        view.clone_into(&mut table.table);
+        if let Some(warning) = self.context.feed_warning(sink).await {
+            table.worsen(if is_stopped { TableState::Failed } else { TableState::Stale }, &warning);
+        }
+        problems.iter().for_each(|(state, reason)| table.worsen(*state, reason));
+        for source in sources.iter().filter_map(|name| self.manager.definition(name)) {
+            let activity = self.current_status(&source).activity;
+            if !fail_tables(health, &source, activity) {
+                warn_of_delay(health, &source, activity, &self.reported_health(&source.name, activity));
+            }
+        }
+    }
+
+    async fn add_sources(&self, sink: &Definition, health: &mut Health) {
+        for (table, stream) in self.context.mirrored_tables(sink) {
+            if health.tables.iter().all(|known| known.stream != stream) {
+                table_of(health, &stream, &table)
+                    .worsen(TableState::Copying, "the sink has not written it yet");
+            }
+        }
+        let ids = self.context.reader(sink).streams.into_iter();
+        let streams: HashSet<String> =
+            ids.filter_map(|id| Some(self.context.streams.by_id(id)?.name.clone())).collect();
+        let may_write = |source: &Definition| {
+            source.kind == ConnectorKind::Source
+                && source.intent.wanted != DesiredState::Deleted
+                && source.settings().is_ok_and(|settings| streams.iter().any(|name| settings.writes(name)))
+        };
+        let mut sources = self.manager.definitions();
+        sources.retain(|source| may_write(source));
+        for source in sources {
+            let status = self.current_status(&source);
+            let mut upstream = self.reported_health(&source.name, status.activity);
+            for stream in status.positions.keys() {
+                let is_captured = source.extension.confirmations && streams.contains(stream);
+                if is_captured && upstream.tables.iter().all(|table| table.stream != *stream) {
+                    upstream.tables.extend(self.dropped_table(stream).await);
+                }
+            }
+            add_source(health, &streams, &source, &status, upstream);
+        }
+    }
+
+    /// A dropped table leaves the status of its source, but stays in the commit log for its copies.
+    async fn dropped_table(&self, stream: &str) -> Option<TableHealth> {
+        let id = self.context.streams.by_name(stream)?.id.0;
+        let link = Link::find(&*self.context.meta, id).await.ok()??;
+        let commit = last_commit(&*self.context.records, link.log).await.ok()??;
+        let found = commit.table(link.stream_id).filter(|table| table.is_dropped)?;
+        let (table, reason) = (found.table.clone(), found.reason.clone());
+        Some(TableHealth { table, stream: stream.to_owned(), state: found.state, reason })
+    }
+}
+
+/// Adds the problems of a source to the health of a sink that reads `streams`.
+fn add_source(
+    health: &mut Health,
+    streams: &HashSet<String>,
+    source: &Definition,
+    status: &Status,
+    mut upstream: Health,
+) {
+    let is_in_tables = fail_tables(&mut upstream, source, status.activity);
+    let mut is_read =
+        upstream.tables.is_empty() && status.positions.keys().any(|name| streams.contains(name));
+    for table in upstream.tables.iter().filter(|table| streams.contains(&table.stream)) {
+        table_of(health, &table.stream, &table.table).worsen(table.state, &table.reason);
+        is_read = true;
+    }
+    if is_read && !is_in_tables {
+        warn_of_delay(health, source, status.activity, &upstream);
+    }
+}
+
+/// Adds a warning to the health of a sink if its source is stopped or retries.
+fn warn_of_delay(health: &mut Health, source: &Definition, activity: Activity, upstream: &Health) {
+    let subject = format!("source {}", source.name);
+    let retry = upstream
+        .retry
+        .as_ref()
+        .map(|_| format!("{subject} retries a failed request, so changes are delayed"));
+    health.warnings.extend(stop_reason(source, activity).or(retry).map(|text| (subject, text)));
+}
+
+/// Returns the table of a stream, which is added under `name` if it is missing.
+fn table_of<'a>(health: &'a mut Health, stream: &str, name: &str) -> &'a mut TableHealth {
+    let index = health.tables.iter().position(|table| table.stream == stream).unwrap_or_else(|| {
+        let (table, stream) = (name.to_owned(), stream.to_owned());
+        health.tables.push(TableHealth { table, stream, state: TableState::InSync, reason: String::new() });
+        health.tables.len() - 1
+    });
+    &mut health.tables[index]
+}
+
+/// Marks the tables of a failed connector as failed, and returns whether there were any.
+fn fail_tables(health: &mut Health, connector: &Definition, activity: Activity) -> bool {
+    let Some(reason) = stop_reason(connector, activity).filter(|_| activity != Activity::Paused) else {
+        return false;
+    };
+    health.tables.iter_mut().for_each(|table| table.worsen(TableState::Failed, &reason));
+    !health.tables.is_empty()
+}
+
+/// Omits the cause of a failure, because the readers of a stream may lack the right to see its source.
+fn stop_reason(connector: &Definition, activity: Activity) -> Option<String> {
+    let Definition { kind, name, .. } = connector;
+    match activity {
+        Activity::Failed | Activity::Stranded => Some(format!(
+            "{kind} {name} has failed, so no changes arrive; `hstream connector describe {name}` has the cause"
+        )),
+        Activity::Paused => Some(format!("{kind} {name} is paused, so no changes arrive")),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::problems;
+
+    #[test]
+    fn a_sink_has_the_problems_of_the_streams_that_it_reads_and_no_others() {
+        let source = Definition::new("shop".into(), ConnectorKind::Source, "t".into(), 0);
+        let mut captured = Health::default();
+        table_of(&mut captured, "shop_a", "a");
+        table_of(&mut captured, "shop_b", "b").worsen(TableState::Stale, "renamed");
+        let seen = |stream: &str, activity, upstream: &Health| {
+            let positions = [("shop_a".to_owned(), Default::default())].into();
+            let (status, mut health) =
+                (Status { activity, positions, ..Status::default() }, Health::default());
+            add_source(&mut health, &[stream.to_owned()].into(), &source, &status, upstream.clone());
+            problems(&health).join("|")
+        };
+        let failed = stop_reason(&source, Activity::Failed).unwrap();
+        assert_eq!(seen("shop_a", Activity::Running, &captured), "");
+        assert_eq!(seen("shop_b", Activity::Running, &captured), "table b is stale: renamed");
+        assert_eq!(
+            seen("shop_b", Activity::Failed, &captured),
+            format!("table b has failed: renamed; {failed}")
+        );
+        assert_eq!(
+            seen("shop_a", Activity::Paused, &captured),
+            "source shop is paused, so no changes arrive"
+        );
+        assert_eq!(seen("shop_a", Activity::Failed, &Health::default()), failed);
+        assert_eq!(seen("shop_c", Activity::Failed, &captured), "");
+    }
+}
