@@ -15,6 +15,8 @@
 #[doc(hidden)]
 pub mod annotations;
 pub mod batch;
+#[doc(hidden)]
+pub mod change;
 pub mod compression;
 mod deprecated;
 pub mod directives;

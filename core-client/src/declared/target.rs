@@ -1,7 +1,7 @@
 //! [`Target`]: the declaration of the stream or table that a writer appends to.
 
 use super::{DeclaredColumn, Misfit, columns_of};
-use hstreamdb_proto::sql_value::change::{self, Action, DELETED_AT};
+use hstreamdb_proto::sql_value::change::{self, Action, field::DELETED_AT};
 use serde_json::Value as Json;
 
 /// Maximum number of absent columns in the message about an unknown field.
@@ -39,7 +39,7 @@ impl Target {
     /// Describes the fields that SQL ignores. The absent columns are the likely remedy.
     pub fn unknown_fields<'n>(&self, fields: impl Iterator<Item = &'n [u8]> + Clone) -> Vec<Misfit> {
         let marks_change = |field: &[u8]| {
-            (self.is_table() && field == DELETED_AT)
+            (self.is_table() && field == DELETED_AT.as_bytes())
                 || self.change_column.as_ref().is_some_and(|name| name.as_bytes() == field)
         };
         let is_read = |field: &[u8]| {

@@ -1,31 +1,14 @@
-//! Recognises the forms of a table's change records. `docs/reference/sql/tables.md` describes them.
+//! Reads a [change](crate::change::payload) for a table, including the forms that only statements write.
 
+use crate::change::payload::{self, Detector, FieldValue, Reader};
 use crate::sql_value::Value;
 use crate::sql_value::declared::DeclaredColumn;
 use crate::sql_value::struct_codec::{self, Field};
+use crate::structure::wire::number::{LIST, OBJECT};
 use smallvec::SmallVec;
 
-/// Airbyte sets this field in the record of a deleted row.
-pub const DELETED_AT: &[u8] = b"_ab_cdc_deleted_at";
-/// The only field of the record that removes all rows, and its value.
-const TRUNCATE: (&[u8], &str) = (b"_hstream_change", "truncate");
-/// The field number of an object in `google.protobuf.Value`.
-const STRUCT_VALUE: u64 = 5;
-
-/// The field names of a change record. They are stored, and `docs/reference/sql/tables.md` describes them.
-pub mod field {
-    pub const KEY: &str = "key";
-    pub const VALUE: &str = "value";
-    pub const UNCHANGED: &str = "unchanged";
-    pub const UPDATE: &str = "update";
-    pub const DELETE: &str = "delete";
-    /// The fields within [`UPDATE`] and [`DELETE`].
-    pub const VALUES: &str = "values";
-    pub const SET: &str = "set";
-    pub const WHERE: &str = "where";
-    pub const PARAMETERS: &str = "parameters";
-    pub const NOW: &str = "now";
-}
+pub use crate::change::field;
+pub use crate::change::payload::Input;
 
 /// The parts of a table's definition that determine the meaning of a record.
 pub trait Table {
@@ -35,6 +18,10 @@ pub trait Table {
     fn change_column(&self) -> Option<&str>;
     /// Whether the table was created with `FROM`.
     fn follows_stream(&self) -> bool;
+    /// The option `INPUT`, which needs `FROM`.
+    fn input(&self) -> Input {
+        Input::Auto
+    }
 }
 
 /// The names and encoded values of an object's fields.
@@ -65,9 +52,7 @@ impl<'r> Change<'r> {
     /// The record has none of the forms.
     pub fn parse(table: &impl Table, record: &'r [u8]) -> Result<Change<'r>, String> {
         let fields = fields_of(record)?;
-        let names = [field::KEY, field::VALUE, field::UNCHANGED, field::UPDATE, field::DELETE];
-        let is_wrapper = fields.len() > 1
-            && fields.iter().all(|(name, _)| names.iter().any(|known| known.as_bytes() == *name));
+        let detector = detect(&fields, table.input());
         // A primary key is never an object, so a plain row that has only such names has no object as its `key`.
         let has_own_key = || {
             table
@@ -75,13 +60,29 @@ impl<'r> Change<'r> {
                 .iter()
                 .any(|name| name != field::KEY && find(&fields, name).is_some_and(is_scalar))
         };
-        match find(&fields, field::KEY).and_then(object).filter(|_| is_wrapper && !has_own_key()) {
-            Some(key) => Change::wrapped(table, key, &fields),
-            None => Ok(Change { action: plain_action(table, &fields)?, fields }),
+        match detector.change() {
+            payload::Change::Wrapped { key, row, unchanged: names } if !has_own_key() => {
+                let action =
+                    if row.is_some() { Action::Upsert { unchanged: unchanged(names)? } } else { DELETE };
+                Change::of_parts(object(key), row.and_then(object), action)
+            }
+            payload::Change::Irregular if !has_own_key() => Change::irregular(table, &fields),
+            _ => Ok(Change { action: plain_action(table, &fields, detector.unwrapped())?, fields }),
         }
     }
 
-    fn wrapped(table: &impl Table, key: &'r [u8], wrapper: &Fields<'r>) -> Result<Change<'r>, String> {
+    fn of_parts(
+        key: Option<&'r [u8]>,
+        row: Option<&'r [u8]>,
+        action: Action<'r>,
+    ) -> Result<Change<'r>, String> {
+        let mut fields = fields_of(row.unwrap_or_default())?;
+        fields.extend(fields_of(key.unwrap_or_default())?);
+        Ok(Change { fields, action })
+    }
+
+    /// Reads the record of a statement, or names the fault of a malformed wrapper.
+    fn irregular(table: &impl Table, wrapper: &Fields<'r>) -> Result<Change<'r>, String> {
         let part = |name| match find(wrapper, name) {
             Some(value) if !is_null(value) => {
                 object(value).map(Some).ok_or_else(|| format!("\"{name}\" must be an object or null"))
@@ -95,29 +96,58 @@ impl<'r> Change<'r> {
         let action = match (value, update, delete) {
             (_, Some(clauses), None) => Action::Update { clauses, inserts: value.is_some() },
             (None, None, Some(clauses)) => Action::Delete { clauses },
-            (Some(_), None, None) => Action::Upsert { unchanged: unchanged(wrapper)? },
+            (Some(_), None, None) => {
+                Action::Upsert { unchanged: unchanged(find(wrapper, field::UNCHANGED))? }
+            }
             (None, None, None) if find(wrapper, field::VALUE).is_some() => DELETE,
             _ => return Err("a change needs either \"value\", \"update\" or \"delete\"".to_owned()),
         };
-        let mut fields = fields_of(value.unwrap_or_default())?;
-        fields.extend(fields_of(key)?);
-        Ok(Change { fields, action })
+        Change::of_parts(part(field::KEY)?, value, action)
     }
+}
+
+/// An encoded `google.protobuf.Value`.
+impl FieldValue for &[u8] {
+    fn is_null(self) -> bool {
+        is_null(self)
+    }
+
+    fn is_object(self) -> bool {
+        object(self).is_some()
+    }
+
+    fn is_array(mut self) -> bool {
+        matches!(struct_codec::field(&mut self), Some((LIST, _)))
+    }
+
+    fn is_text(self, text: &str) -> bool {
+        matches!(struct_codec::read(self), Some(Value::Text(own)) if own == text)
+    }
+}
+
+#[inline]
+pub(crate) fn detect<'r>(fields: &[(&'r [u8], &'r [u8])], input: Input) -> Detector<&'r [u8]> {
+    let mut detector = Detector::new(Reader::Table, input);
+    fields.iter().for_each(|(name, value)| _ = detector.field(name, *value));
+    detector
 }
 
 /// Whether a record removes all rows. In a table whose key is that field, it is an ordinary row.
 pub fn is_truncation(table: &impl Table, record: &[u8]) -> bool {
-    let (mut fields, (name, text)) = (struct_codec::entries(record), TRUNCATE);
-    let Some(Some((first, value))) = fields.next() else { return false };
-    first == name
+    let (mut fields, name) = (struct_codec::entries(record), field::CHANGE.as_bytes());
+    let Some(Some(first)) = fields.next() else { return false };
+    detect(&[first], table.input()).change() == payload::Change::Truncate
         && fields.next().is_none()
-        && matches!(struct_codec::read(value), Some(Value::Text(value)) if value == text)
         && !table
             .columns()
             .any(|column| column.accepts_name(name) && table.primary_key().contains(&column.name))
 }
 
-fn plain_action(table: &impl Table, fields: &Fields<'_>) -> Result<Action<'static>, String> {
+fn plain_action(
+    table: &impl Table,
+    fields: &Fields<'_>,
+    change: payload::Change<&[u8]>,
+) -> Result<Action<'static>, String> {
     let upsert = Action::Upsert { unchanged: Vec::new() };
     if let Some((name, change)) = table.change_column().and_then(|name| Some((name, find(fields, name)?))) {
         return match struct_codec::read(change).unwrap_or(Value::Null) {
@@ -126,14 +156,13 @@ fn plain_action(table: &impl Table, fields: &Fields<'_>) -> Result<Action<'stati
             other => Err(format!("{name}: {}", other.type_error("insert, update or delete"))),
         };
     }
-    // A table that declares Airbyte's field keeps the deleted rows.
-    let is_deleted = fields.iter().any(|(name, value)| *name == DELETED_AT && !is_null(value))
-        && !table.columns().any(|column| column.accepts_name(DELETED_AT));
+    // A table that declares the marking field keeps the deleted rows.
+    let is_deleted = matches!(change, payload::Change::Marked(name) if !table.columns().any(|column| column.accepts_name(name.as_bytes())));
     Ok(if is_deleted { DELETE } else { upsert })
 }
 
-fn unchanged(wrapper: &Fields<'_>) -> Result<Vec<String>, String> {
-    let Some(list) = find(wrapper, field::UNCHANGED).filter(|list| !is_null(list)) else {
+fn unchanged(list: Option<&[u8]>) -> Result<Vec<String>, String> {
+    let Some(list) = list.filter(|list| !is_null(list)) else {
         return Ok(Vec::new());
     };
     let names = struct_codec::read(list).and_then(|list| serde_json::from_str(&list.to_json()).ok());
@@ -154,7 +183,7 @@ pub fn find<'r>(fields: &Fields<'r>, name: &str) -> Option<&'r [u8]> {
 
 /// The Struct in an encoded value, unless that is a type label.
 pub fn object(mut value: &[u8]) -> Option<&[u8]> {
-    let (STRUCT_VALUE, Field::Bytes(object)) = struct_codec::field(&mut value)? else { return None };
+    let (OBJECT, Field::Bytes(object)) = struct_codec::field(&mut value)? else { return None };
     let is_label = matches!(struct_codec::entries(object).next(), Some(Some(([b'$', ..], _))));
     (!is_label).then_some(object)
 }
