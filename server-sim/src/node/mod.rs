@@ -40,7 +40,7 @@ use crate::node_state::running_statements::RunningStatements;
 use crate::query::{Queries, QueryContext, QueryReaders, Scans};
 use crate::reader::PolledReaders;
 use crate::routing::table_rows::ClusterTables;
-use crate::statement::ClusterFeeds;
+use crate::statement::{ClusterFeeds, follow_sources};
 use crate::stats::{CountedLog, Stats};
 use crate::store::disk::Disk;
 use crate::store::{StoreError, StoreId};
@@ -268,6 +268,7 @@ impl Node {
             streams: streams.clone(),
             subscriptions: subscriptions.clone(),
             ownership: ownership.clone(),
+            connectors: connectors.clone(),
             catalog: known,
             max_record_size: usize::try_from(config.max_record_size).unwrap_or(usize::MAX),
             tokens: config.tokens.clone(),
@@ -339,6 +340,7 @@ impl Node {
         context.bootstrap.answers_clients();
         context.as_server().connectors.start();
         context.as_server().queries.start();
+        follow_sources(&context);
         context.as_server().subscriptions.end_with_streams();
         context.as_server().streams.watch_removals(context.stop.clone());
         context.as_server().streams.start_maintenance(context.stop.clone());

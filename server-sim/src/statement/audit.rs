@@ -5,7 +5,7 @@ use crate::error::ServerError;
 use crate::node_state::access::Access;
 use crate::query::TableStatement;
 use hstream_query::engine::{Command, Kind, Statement};
-use hstream_query::internal::CatalogCommand;
+use hstream_query::internal::{CatalogCommand, SourceTables};
 
 /// Describes a statement with the text `sql`, or returns `None` if it only reads or inserts into a stream.
 pub(super) fn change(node: &Access, command: &Command, sql: &str) -> Option<Change> {
@@ -60,10 +60,14 @@ fn operation(statement: TableStatement) -> &'static str {
     }
 }
 
-/// `CASCADE` also logs each statement that drops a dependent.
+/// `CASCADE` and `CREATE TABLES` also log each of their steps.
 fn of_catalog(command: &CatalogCommand) -> Option<Change> {
     Some(match command {
         CatalogCommand::CreateStream { name, .. } => Change::new("create_stream", name),
+        CatalogCommand::CreateTables(
+            SourceTables::One { name, .. } | SourceTables::All { connector: name, .. },
+            _,
+        ) => Change::new("create_tables", name),
         CatalogCommand::AlterStream(request) => Change::new("alter_stream", &request.stream_name),
         CatalogCommand::AlterColumns(name, _) => Change::new("alter_stream", name),
         CatalogCommand::DropCascade { kind: Kind::Stream, name, .. } => Change::new("delete_stream", name),

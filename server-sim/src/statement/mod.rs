@@ -13,6 +13,7 @@
 //! | `insert` | `INSERT … VALUES`, `UPDATE` and `DELETE` that return once they are stored |
 //! | `table_change` | changes of a table that wait for their outcome |
 //! | `create_stream`, `create_query` | `CREATE` |
+//! | `source_tables` | tables that take their columns from a capture source |
 //! | `columns`, `hold` | `ALTER` |
 //! | `cascade` | `DROP … CASCADE` |
 //! | `refresh`, `view_sinks` | `REFRESH`, and the option `CASCADE` |
@@ -39,6 +40,7 @@ mod proposal;
 mod refresh;
 mod select;
 mod show_create;
+mod source_tables;
 mod table_change;
 mod transfer;
 mod view_feeds;
@@ -46,6 +48,6 @@ mod view_sinks;
 
 pub(crate) use changes::{Changes, follows_streams};
 pub(crate) use outcome::{Outcome, OutcomeKind, Reply};
-pub(crate) use prepared::{Options, Prepared};
+pub(crate) use prepared::{Options, Prepared, follow_sources};
 pub(crate) use select::{Opened, Pages, Streams};
 pub(crate) use view_feeds::ClusterFeeds;

@@ -4,16 +4,18 @@ use super::changes::Changes;
 use super::outcome::{Outcome, OutcomeKind, Reply};
 use super::refresh::Readers;
 use super::select::{ReadOrigin, Selection, Streams};
-use super::{audit, cascade, owner, table_change};
+use super::{audit, cascade, owner, source_tables, table_change};
 use crate::audit::Entry;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::node_state::context::NodeContext;
 use crate::operations::query::queries;
 use crate::query::SqlText;
 use crate::routing::call::Call;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Command, Context, Statement};
 use hstream_query::internal::CatalogCommand;
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The options of one run.
@@ -129,6 +131,12 @@ impl Prepared {
                     .inspect_err(|error| call.note_refused_step(&node, error))
                     .map(Outcome::Reply)
             }
+            Command::Catalog(CatalogCommand::CreateTables(tables, options)) => {
+                Box::pin(source_tables::create(&node, tables, options, &sql, run_step))
+                    .await
+                    .inspect_err(|error| call.note_refused_step(&node, error))
+                    .map(Outcome::Reply)
+            }
             Command::ChangeTable(statement) => {
                 let text = SqlText::parsed_as(&sql, &context);
                 Box::pin(table_change::run(&node, call, statement, text, &mut entry))
@@ -174,6 +182,11 @@ fn reads_catalog(command: &Command) -> bool {
             | Command::Describe(..)
             | Command::Catalog(CatalogCommand::ShowCreate(..))
     )
+}
+
+/// Starts the background work for the tables that follow capture sources, which runs statements of its own.
+pub(crate) fn follow_sources(node: &Arc<NodeContext>) {
+    source_tables::follow_sources(node, run_step);
 }
 
 /// Runs one step of a larger change like a statement of the caller. The future is boxed, because statements call this.

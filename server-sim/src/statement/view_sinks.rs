@@ -16,7 +16,8 @@ pub(super) struct ViewSink {
     pub name: String,
     /// The query that writes the changes for it.
     pub feed: String,
-    has_key: bool,
+    pub keeps_position: bool,
+    pub key: Vec<String>,
 }
 
 impl ViewSink {
@@ -35,7 +36,8 @@ impl ViewSink {
             sinks.push(ViewSink {
                 name: definition.name.clone(),
                 feed,
-                has_key: !settings.primary_key.is_empty(),
+                keeps_position: settings.keep_position,
+                key: settings.primary_key.clone(),
             });
         }
         Ok(sinks)
@@ -53,7 +55,7 @@ impl ViewSink {
         };
         let obstacle = match state {
             _ if is_stopped => "its query is stopped",
-            _ if !self.has_key => "it has no key, and would append all rows again",
+            _ if self.key.is_empty() => "it has no key, and would append all rows again",
             Some(StatePolicy::Keep) => "the statement has STATE = KEEP",
             _ => return self.reset(node).await.map(|()| None),
         };

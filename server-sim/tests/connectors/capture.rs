@@ -199,3 +199,25 @@ async fn a_source_keeps_its_slot_through_refused_changes_and_is_deleted_without_
     node.delete("shop").await;
     assert!(client.list_connectors().await.unwrap().is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tables_and_views_follow_the_migrations_of_their_source() {
+    let (node, postgres) = (IoNode::start().await, database(2));
+    let client = node.library().await;
+    capture(&client, &postgres, r#", "on_schema_change" = 'snapshot'"#).await;
+    for statement in [
+        "CREATE TABLES FROM CONNECTOR shop WITH (PREFIX = 'x_');",
+        "CREATE VIEW total AS SELECT SUM(version) AS n FROM x_orders;",
+        "CREATE VIEW wide AS SELECT * FROM x_orders;",
+    ] {
+        client.execute_query(statement).await.unwrap();
+    }
+    postgres
+        .query("ALTER TABLE orders RENAME version TO edition; UPDATE orders SET edition = 7 WHERE id = 1");
+    for sql in ["SELECT n FROM total;", "SELECT edition AS n FROM wide WHERE id = 1;"] {
+        eventually(sql, TIMEOUT, async || {
+            (select(&client, sql).await.ok()?.first()?["n"] == 7).then_some(())
+        })
+        .await;
+    }
+}

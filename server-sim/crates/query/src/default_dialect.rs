@@ -11,6 +11,7 @@ use crate::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
     Statement,
 };
+use hstream_records::commit_log::TableSchema;
 use hstream_records::internal::Schema;
 use std::sync::Arc;
 
@@ -67,6 +68,8 @@ impl Engine for WithDefaultDialect {
         fn plan_finite(select: &Query, context: &Context, max_bytes: usize) -> Result<Box<dyn FiniteQuery>, SqlError>;
         fn is_view_read(select: &Query, context: &Context) -> bool;
         fn functions() -> Vec<FunctionInfo>;
+        fn source_schema(source: &TableSchema) -> Result<Schema, SqlError>;
+        fn migrated_table(statement: &str, before: Option<&TableSchema>, after: &TableSchema) -> Result<String, SqlError>;
         fn release() -> Release;
         fn newest_function(query: &Query, context: &Context) -> Option<(&'static str, Release)>;
         fn second_plan_feature(query: &Query, context: &Context) -> Option<&'static str>;

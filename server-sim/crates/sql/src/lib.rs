@@ -39,7 +39,7 @@ use hstream_query::engine::{
 };
 use hstream_query::internal::{
     Conformer, FeatureNames, Partitioner, Release, Replacement, RequestDefaults, Schema, SchemaKind,
-    ServerOptions, TableInfo, ViewFetch, Words, feature,
+    ServerOptions, TableInfo, TableSchema, ViewFetch, Words, feature,
 };
 use logical::query::VIEW_NEEDS_GROUPS;
 use logical::select::Select;
@@ -163,7 +163,22 @@ impl Engine for Sql {
             follows: table.follows,
             default_columns: with_default.map(|column| column.declared.name).collect(),
             change_column: table.change_column,
+            follows_source: table.source.is_followed,
+            lineage: table.source.lineage,
         })
+    }
+
+    fn source_schema(&self, source: &TableSchema) -> Result<Schema, SqlError> {
+        binding::table::source_schema(source)
+    }
+
+    fn migrated_table(
+        &self,
+        statement: &str,
+        before: Option<&TableSchema>,
+        after: &TableSchema,
+    ) -> Result<String, SqlError> {
+        binding::table::migrated(statement, before, after)
     }
 
     fn classifier(&self, table: &Query) -> Option<hstream_query::internal::Classifier> {

@@ -11,6 +11,7 @@ use crate::store::{MetaMirror, Mirror, ShardId, StoreError, Versioned, now_ms};
 use crate::stream::{StreamId, StreamReaders};
 use crate::task::{DesiredState, TaskCatalog, TaskEntries};
 use async_trait::async_trait;
+use hstream_records::commit_log::Link;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -23,7 +24,8 @@ const USES: &str = "query/used/";
 /// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the query.
 const CLOSED: &str = "query/closed/";
 /// The key prefixes that the catalog mirrors. A definition must appear before its pending hold disappears.
-pub(crate) const PREFIXES: [&str; 6] = [DEFINITIONS, REPORTS, NODES, USES, CLOSED, PENDING_HOLDS];
+pub(crate) const PREFIXES: [&str; 7] =
+    [DEFINITIONS, REPORTS, NODES, USES, CLOSED, PENDING_HOLDS, Link::PREFIX];
 /// Interval at which a node records that a temporary or push query is in use, in milliseconds.
 const RENEW_USE_MS: u64 = 60_000;
 /// Such a query expires this long after its last recorded use, so that all of it is gone within five minutes.
@@ -53,6 +55,8 @@ pub struct Catalog {
     table_shards: OnceLock<BTreeSet<ShardId>>,
     /// The queries whose report says that their table is full.
     full_tables: BTreeSet<String>,
+    /// The links of captured streams, by the stream and the commit log.
+    links: BTreeMap<(u64, ShardId), Arc<Link>>,
 }
 
 impl Deref for Catalog {
@@ -88,6 +92,13 @@ impl Mirror for Catalog {
             match value.and_then(|found| serde_json::from_slice(&found.value).ok()) {
                 Some(hold) => self.pending_holds.insert(id.to_owned(), hold),
                 None => self.pending_holds.remove(id),
+            };
+        } else if let Some((stream, log)) = key.strip_prefix(Link::PREFIX).and_then(|ids| ids.split_once('/'))
+        {
+            let (Ok(stream), Ok(log)) = (stream.parse(), log.parse()) else { return Ok(()) };
+            match value.and_then(|found| serde_json::from_slice(&found.value).ok()) {
+                Some(link) => self.links.insert((stream, log), Arc::new(link)),
+                None => self.links.remove(&(stream, log)),
             };
         } else if let Some(node) = key.strip_prefix(NODES) {
             let Ok(node) = node.parse().map(NodeId) else { return Ok(()) };
@@ -127,6 +138,22 @@ impl Catalog {
     pub fn full_table_of(&self, shard: ShardId) -> Option<&Arc<Definition>> {
         let mut tables = self.full_tables.iter().filter_map(|id| self.definition(id));
         tables.find(|table| table.own_stream().is_some_and(|own| own.shards().any(|one| one == shard)))
+    }
+
+    /// Lists the links of all captured streams.
+    pub fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.links.values()
+    }
+
+    /// Returns a link for each source that captures a table into this stream.
+    pub fn links_of(&self, StreamId(stream): StreamId) -> impl Iterator<Item = &Arc<Link>> {
+        self.links.range((stream, 0)..=(stream, ShardId::MAX)).map(|(_, link)| link)
+    }
+
+    /// Returns the link of a stream, if it has exactly one.
+    pub fn link(&self, stream: StreamId) -> Option<&Arc<Link>> {
+        let mut links = self.links_of(stream);
+        links.next().filter(|_| links.next().is_none())
     }
 
     /// Returns the query that maintains this view.

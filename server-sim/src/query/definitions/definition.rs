@@ -1,5 +1,6 @@
 //! The stored definition of a query: its statement, sources, outputs and desired state.
 
+use super::captured::Captured;
 use super::change_log::ChangeLog;
 use super::followed::LogInput;
 use super::inputs::{Input, StreamInput, ViewCopy, context_sources, flatten, parse_stored, protected_names};
@@ -79,6 +80,9 @@ pub struct Definition {
     /// The change log of a table, while queries follow it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) change_log: Option<ChangeLog>,
+    /// Set for a table that follows its source, or that was created over a captured stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::query) captured: Option<Captured>,
     /// Whether the stream of a table may have echoes of statements that the table has not read yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::query) has_echoes: bool,
@@ -199,6 +203,7 @@ impl Definition {
             is_view: false,
             is_table: false,
             change_log: None,
+            captured: None,
             has_echoes: false,
             holds_records: false,
             cleared_rows: BTreeMap::new(),
@@ -239,6 +244,7 @@ impl Definition {
         (context.generation, context.sources) =
             (self.generation, context_sources(engine, &self.inputs, &self.features)?);
         context.skips_errors_before_ms = self.skips_errors_before_ms();
+        context.captured = self.captured_input();
         Ok(context)
     }
 

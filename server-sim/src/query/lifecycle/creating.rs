@@ -143,6 +143,7 @@ impl Queries {
         let views = self.load_views(&mut resolved).await?;
         self.start_streams(&mut resolved, read.options.from_earliest, &[]).await?;
         resolved.store_in(&mut definition);
+        self.note_source(&mut definition).await?;
         let made = match read.into {
             QueryTarget::NewStream => {
                 let columns = self.result_declaration(&definition);

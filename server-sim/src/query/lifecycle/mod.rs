@@ -7,6 +7,7 @@ pub(super) mod creating;
 pub(super) mod dependents;
 mod full_tables;
 pub(super) mod hold_option;
+mod migrations;
 pub(super) mod push;
 mod refreshing;
 pub(super) mod replacing;

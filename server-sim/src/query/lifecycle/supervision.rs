@@ -1,6 +1,6 @@
 //! Starts the queries that this node owns, and removes orphaned query data.
 
-use super::temporary;
+use super::{migrations, temporary};
 use crate::cluster::ownership::{Kind, Ownership};
 use crate::error::Result;
 use crate::query::definitions::change_log::CHANGE_LOGS;
@@ -28,6 +28,7 @@ impl Queries {
         background::spawn(self.manager.supervise(Arc::downgrade(self)));
         background::spawn(temporary::sweep(Arc::downgrade(self), closed.clone()));
         background::spawn(table_upkeep::keep_up(Arc::downgrade(self), closed.clone()));
+        background::spawn(migrations::follow(Arc::downgrade(self), closed.clone()));
         let QueryContext { meta, quiesce, .. } = &*self.context;
         background::spawn(quiesce::follow(meta.watch(quiesce::REQUEST), quiesce.clone(), closed.clone()));
         let queries = Arc::downgrade(self);

@@ -13,6 +13,8 @@ use hstream_query::engine::Output;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+const UPGRADE: &str = "each has its own copy of the table, and its status says how to upgrade it";
+
 impl Queries {
     /// Refuses to drop or widen a column if a reader could not continue.
     pub(super) fn check_readers(
@@ -34,9 +36,8 @@ impl Queries {
             Err(ServerError::plain(Code::FailedPrecondition, text))
         };
         let copies = self.copying(table, |_, copy| copy.log.is_none());
-        let upgrade = "each has its own copy of the table, and its status says how to upgrade it";
         for column in dropped {
-            refuse(&copies, column, "dropped", upgrade)?;
+            refuse(&copies, column, "dropped", UPGRADE)?;
             refuse(
                 &self.users_of(table, column),
                 column,
@@ -45,7 +46,7 @@ impl Queries {
             )?;
         }
         for (column, is_converted) in widened {
-            refuse(&copies, column, "widened", upgrade)?;
+            refuse(&copies, column, "widened", UPGRADE)?;
             let mut users = self.users_of(table, column);
             users.retain(|user| *is_converted && !can_be_rebuilt(user));
             refuse(
@@ -56,6 +57,15 @@ impl Queries {
             )?;
         }
         Ok(())
+    }
+
+    /// Refuses a change that only the followers of a table's log can take.
+    pub(super) fn check_no_copies(&self, caller: &Principal, table: &str) -> Result<()> {
+        let Some(readers) = query_list(caller, &self.copying(table, |_, copy| copy.log.is_none())) else {
+            return Ok(());
+        };
+        let text = format!("table {table} cannot take this change while it is read by {readers}; {UPGRADE}");
+        Err(ServerError::plain(Code::FailedPrecondition, text))
     }
 
     /// Lists the views that must be computed again with wider columns, because types decide their results.
@@ -73,7 +83,14 @@ impl Queries {
 
     fn users_of(&self, table: &str, column: &str) -> Vec<Arc<Definition>> {
         let mut readers = self.copying(table, |_, _| true);
-        readers.retain(|reader| self.context.uses_column(reader, table, column));
+        let definition = self.context.catalog.read().view(table).cloned();
+        let lineage = definition
+            .and_then(|table| self.context.table_info(&table.sql))
+            .map(|info| info.lineage)
+            .unwrap_or_default();
+        readers.retain(|reader| {
+            lineage.formers(column).chain([column]).any(|name| self.context.uses_column(reader, table, name))
+        });
         readers
     }
 

@@ -160,13 +160,13 @@ impl Queries {
         }
         let mut after = (*before).clone();
         after.sql = statement;
-        self.check_plan(&mut after)?;
+        self.context.catalog.catch_up().await?;
+        let following = self.plan_altered(caller, &mut after)?;
         // A new column publishes a further field of the followed stream.
         let adds_fields = before.own_stream().is_none() && self.adds_columns(&before, &after)?;
         if adds_fields {
             before.check_read_records(caller)?;
         }
-        self.context.catalog.catch_up().await?;
         self.check_readers(caller, &name, &dropped, &widened)?;
         if query.view_reads().is_none() {
             let text = format!("table {name} has stopped while it was being altered; try again");
@@ -179,19 +179,45 @@ impl Queries {
         // If this write fails, the supervisor restarts the table with the statement that is stored.
         let change = query.change(&claim, |stored| {
             (stored.sql, stored.release) = (after.sql, after.release);
+            (stored.features, stored.captured) = (after.features, after.captured);
             stored.intent.want(stored.intent.wanted);
             Ok(())
         });
         let after = change.await?;
-        let unfilled = (adds_fields && self.report_of(&after.id).read > 0).then(|| {
+        let remedy = match after.captured {
+            Some(_) => "to fill it, reset the table in its source connector",
+            None => "to read the stored records again, drop the table and create it with that column",
+        };
+        let width = |table: &Definition| Some(self.schema_of(table).ok()??.columns.len());
+        let is_renaming = dropped.is_empty() && width(&before) == width(&after);
+        let unfilled = (adds_fields && !is_renaming && self.report_of(&after.id).read > 0).then(|| {
             format!(
                 "the existing rows of table {name} have the default or NULL in a new column until their next change, whatever \
-                 their records had; to read the stored records again, drop the table and create it with that column"
+                 their records had; {remedy}"
             )
         });
         self.manager.start(&query, claim, self.report_of(&after.id).task, after.intent.revision);
         tracing::info!(table = name, "the columns of a table were changed");
-        Ok(unfilled.into_iter().chain(self.outdated_readers(caller, &after)).collect())
+        Ok(unfilled.into_iter().chain(following).chain(self.outdated_readers(caller, &after)).collect())
+    }
+
+    /// Plans an altered table, and enters the effects of `RENAME COLUMN` and `FOLLOW SOURCE`. Returns the warning for the latter.
+    fn plan_altered(&self, caller: &Principal, table: &mut Definition) -> Result<Option<String>> {
+        let info = self.context.table_info(&table.sql);
+        let Some(info) = info.filter(|info| info.follows_source || !info.lineage.is_empty()) else {
+            return self.check_plan(table).map(|()| None);
+        };
+        self.check_no_copies(caller, &table.result.name)?;
+        self.choose_plan(table, table.context().schemas)?;
+        if !info.follows_source || table.follows_source() {
+            return Ok(None);
+        }
+        table.check_read_records(caller)?;
+        table.captured.get_or_insert_default().adopted = Some((0, 0));
+        Ok(Some(format!(
+            "table {} now takes its columns and key from its source; to correct its existing rows, reset it in its source connector",
+            table.result.name
+        )))
     }
 
     /// Ends the warnings about the changes that a table on this node has dropped so far. Its status keeps their counts.

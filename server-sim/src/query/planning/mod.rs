@@ -6,5 +6,6 @@ pub(super) mod nodes;
 pub(super) mod plans;
 pub(super) mod resolving;
 pub(super) mod schemas;
+mod source_columns;
 pub(super) mod validation;
 pub(super) mod view_copies;

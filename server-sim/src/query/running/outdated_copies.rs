@@ -61,6 +61,12 @@ impl QueryContext {
     /// Returns the warnings about the tables and views of which a query has copies.
     pub(in crate::query) fn about_copies(&self, query: &Definition) -> Vec<Warning> {
         let names = BTreeSet::from_iter(query.all_copies().map(|copy| copy.name.as_str()));
+        let hindered =
+            Vec::from_iter(names.iter().copied().chain([query.result.name.as_str()]).filter_map(|name| {
+                let why = self.catalog.read().view(name)?.captured.as_ref()?.obstacle.clone()?;
+                let message = format!("table {name} lacks the current columns of its source: {why}");
+                Some(Warning { reason: "differs from source".to_owned(), message })
+            }));
         let incomplete = names.into_iter().filter_map(|name| {
             let view = self.catalog.read().view(name)?.clone();
             let source = view.reader_id();
@@ -73,7 +79,23 @@ impl QueryContext {
                 ),
             })
         });
-        self.outdated_copies(query).into_iter().chain(incomplete).collect()
+        self.outdated_copies(query).into_iter().chain(incomplete).chain(hindered).collect()
+    }
+
+    /// Returns the end of the warning for a query that names a column which has since been renamed or dropped.
+    fn lost_column_clause(&self, query: &Definition) -> Option<String> {
+        query.all_copies().filter(|copy| copy.is_table).find_map(|copy| {
+            let table = self.catalog.read().view(&copy.name).cloned()?;
+            let (old, new) = (self.table_info(&copy.sql)?.schema, self.table_info(&table.sql)?);
+            let mut names = old.columns.into_iter().map(|column| column.name);
+            let lost = names.find(|name| {
+                new.schema.position(name, true).is_none() && self.uses_column(query, &copy.name, name)
+            })?;
+            Some(match new.lineage.former_names.get(&lost) {
+                Some(now) => format!("; column {lost} is now called {now}"),
+                None => format!("; column {lost} was dropped"),
+            })
+        })
     }
 
     /// Returns the end of the warning for a query that writes a stream from a column that has since been widened.
@@ -112,7 +134,7 @@ impl QueryContext {
                 query.reader_id(),
                 Vec::from_iter(found.changed).join(" and "),
                 found.order.join(", then "),
-                self.misfit_clause(query).unwrap_or_default(),
+                self.lost_column_clause(query).or_else(|| self.misfit_clause(query)).unwrap_or_default(),
             ),
         })
     }

@@ -5,7 +5,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::{Input, ViewCopy, parse_stored};
 use hstream_query::Engine;
 use hstream_query::engine::{Context, Query, Source};
-use hstream_query::internal::TableInfo;
+use hstream_query::internal::{SchemaColumn, TableInfo};
 use std::collections::BTreeSet;
 
 impl QueryContext {
@@ -34,13 +34,30 @@ impl QueryContext {
         let has_same_columns = || {
             let engine =
                 self.engine.as_deref().filter(|engine| !engine.words(&reader.sql).reads_all_columns)?;
-            let (old, new) = (self.table_info(&copy.sql)?.schema, self.table_info(&table.sql)?.schema);
+            let (old, new) = (self.table_info(&copy.sql)?, self.table_info(&table.sql)?);
             let (used, words) = (self.used_columns(reader, &copy.name)?, engine.words(&reader.sql));
-            let mut changed = old.columns.iter().filter(|column| !new.columns.contains(column));
+            let is_same =
+                |before: &SchemaColumn, now: &SchemaColumn| now.name == new.lineage.current(&before.name);
+            let mut changed = old.schema.columns.iter().filter(|before| {
+                old.lineage.revisions.get(&before.name) != new.lineage.revisions.get(&before.name)
+                    || !new.schema.columns.iter().any(|now| {
+                        is_same(before, now)
+                            && (&before.data_type, before.not_null) == (&now.data_type, now.not_null)
+                    })
+            });
             // A new column could give a name of the statement another meaning.
-            let mut added = new.columns.iter().filter(|column| old.position(&column.name, true).is_none());
+            let mut added = new
+                .schema
+                .columns
+                .iter()
+                .filter(|now| !old.schema.columns.iter().any(|before| is_same(before, now)));
             Some(
-                !changed.any(|column| used.contains(&column.name))
+                old.schema
+                    .primary_key
+                    .iter()
+                    .map(|name| new.lineage.current(name))
+                    .eq(&new.schema.primary_key)
+                    && !changed.any(|column| used.contains(&column.name))
                     && !added.any(|column| words.has(&column.name)),
             )
         };

@@ -2,6 +2,7 @@
 
 use super::feature::FeatureNames;
 use super::statement::Query;
+use super::table::CapturedInput;
 use hstream_records::internal::Schema;
 use hstream_store::{Lsn, ShardId};
 use std::collections::BTreeMap;
@@ -59,6 +60,9 @@ pub struct Context {
     /// Internal. A strict query does not stop for rows that were appended before this time, in milliseconds since the Unix epoch.
     #[doc(hidden)]
     pub skips_errors_before_ms: u64,
+    /// Internal. It applies to a table over a captured stream.
+    #[doc(hidden)]
+    pub captured: CapturedInput,
 }
 
 /// A stream or a view that a query reads.
@@ -123,6 +127,7 @@ impl Context {
             waits: false,
             streams_rows: false,
             skips_errors_before_ms: 0,
+            captured: CapturedInput::default(),
         }
     }
 

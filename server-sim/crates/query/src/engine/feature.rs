@@ -33,6 +33,7 @@ features! {
     NTILE = "NTILE",
     PUBLIC_SCHEMA = "the schema public",
     SIGNED_QUANTIFIER = "a sign after ALL or DISTINCT",
+    SOURCE_OPTIONS = "the table options INPUT, FOLLOW_SOURCE and LINEAGE",
     STRICT = "strict mode",
 }
 

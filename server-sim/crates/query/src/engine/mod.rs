@@ -9,6 +9,7 @@ mod fallback;
 #[doc(hidden)]
 pub mod feature;
 mod finite;
+pub(crate) mod lineage;
 mod operator;
 pub(crate) mod release;
 pub(crate) mod replacement;
@@ -35,6 +36,7 @@ pub use step::{Output, RowError, Rows, ShardProgress, Step};
 use cause::Cause;
 use fallback::without_recursion;
 use feature::FeatureNames;
+use hstream_records::commit_log::TableSchema;
 use hstream_records::internal::Schema;
 use release::Release;
 use replacement::Replacement;
@@ -261,6 +263,29 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     #[doc(hidden)]
     fn table(&self, _query: &Query, _context: &Context) -> Option<TableInfo> {
         None
+    }
+
+    /// Internal. Returns the columns of a table that follows a capture source with this declaration.
+    ///
+    /// # Errors
+    /// A table cannot have such columns.
+    #[doc(hidden)]
+    fn source_schema(&self, _source: &TableSchema) -> Result<Schema, SqlError> {
+        Err(Cause::Plan.error("this engine has no tables"))
+    }
+
+    /// Internal. Returns the statement of such a table after the declaration has changed.
+    ///
+    /// # Errors
+    /// As [`Engine::source_schema`].
+    #[doc(hidden)]
+    fn migrated_table(
+        &self,
+        _statement: &str,
+        _before: Option<&TableSchema>,
+        _after: &TableSchema,
+    ) -> Result<String, SqlError> {
+        Err(Cause::Plan.error("this engine has no tables"))
     }
 
     /// Internal. Returns the classifier for the changes of the table that a query maintains, if it maintains one.

@@ -1,6 +1,7 @@
 //! Parsed statements.
 
 use super::step::Output;
+use super::table::SourceTables;
 use super::table_statement::TableStatement;
 use hstream_records::internal::{ColumnChange, Schema};
 use hstreamdb_proto::management::AlterStreamRequest;
@@ -220,6 +221,8 @@ pub enum CatalogCommand {
         /// Name of the token; `None` for `CURRENT_USER`.
         owner: Option<String>,
     },
+    /// `CREATE TABLE` without columns or `CREATE TABLES`, with the text of each table option.
+    CreateTables(SourceTables, Vec<String>),
     /// `DESCRIBE SELECT …`.
     DescribeSelect(Query),
     /// `SHOW CREATE VIEW name` and the like. A table is a view.

@@ -31,6 +31,9 @@ pub trait TableOperator {
         false
     }
 
+    /// Tells the operator whether the table is full. It then keeps no rows that an unfinished snapshot has yet to replace.
+    fn observe_fullness(&mut self, _is_full: bool) {}
+
     /// Returns the size of the old and new rows that statements have changed since the last step.
     fn uncommitted_bytes(&self) -> usize;
 

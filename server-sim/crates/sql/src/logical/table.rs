@@ -2,10 +2,10 @@
 
 use crate::expressions::Expression;
 use crate::state::state_codec;
-use crate::values::declared::DeclaredColumn;
+use crate::values::declared::{DeclaredColumn, Scalar};
 use crate::values::{Types, Value, change, record};
 use chrono::{DateTime, Utc};
-use hstream_query::internal::Schema;
+use hstream_query::internal::{Lineage, Schema};
 use std::sync::Arc;
 
 pub(crate) use crate::values::change::field;
@@ -22,6 +22,18 @@ pub(crate) struct TablePlan {
     pub(crate) follows: Option<String>,
     /// The option `CHANGE_COLUMN`.
     pub(crate) change_column: Option<String>,
+    pub(crate) source: SourceOptions,
+}
+
+/// The options of a table that follows a stream.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SourceOptions {
+    /// Whether the statement has any of them.
+    pub(crate) is_written: bool,
+    pub(crate) input: change::Input,
+    /// The option `FOLLOW_SOURCE`.
+    pub(crate) is_followed: bool,
+    pub(crate) lineage: Arc<Lineage>,
 }
 
 #[derive(Debug, Clone)]
@@ -53,6 +65,17 @@ impl TablePlan {
         self.key.iter().map(|column| (*column, self.columns[*column].declared.types())).collect()
     }
 
+    /// The index of the column that reads a field, also under a former name.
+    pub(crate) fn column_of(&self, field: &[u8]) -> Option<usize> {
+        let name = self.source.lineage.current(std::str::from_utf8(field).ok()?);
+        self.columns.iter().position(|column| column.declared.accepts_name(name.as_bytes()))
+    }
+
+    pub(crate) fn json_columns(&self) -> impl Iterator<Item = &DeclaredColumn> {
+        let columns = self.columns.iter().map(|column| &column.declared);
+        columns.filter(|column| column.data_type.is_some_and(|data_type| data_type.scalar == Scalar::Json))
+    }
+
     /// The columns that rows hold, with their indexes.
     pub(crate) fn kept(&self) -> impl Iterator<Item = (usize, &TableColumn)> {
         self.columns.iter().enumerate().filter(|(_, column)| column.is_kept)
@@ -74,6 +97,10 @@ impl change::Table for TablePlan {
 
     fn follows_stream(&self) -> bool {
         self.follows.is_some()
+    }
+
+    fn input(&self) -> change::Input {
+        self.source.input
     }
 }
 

@@ -151,7 +151,8 @@ fn selects(source: &Source<'_>) -> bool {
 
 fn stores_query(source: &Source<'_>) -> bool {
     let may_store = begins(source, &["CREATE"]) || begins(source, &["INSERT"]);
-    begins(source, &["CREATE", "TABLE"]) || (may_store && !is_connector(source) && has_select(source))
+    ["TABLE", "TABLES"].iter().any(|kind| begins(source, &["CREATE", kind]))
+        || (may_store && !is_connector(source) && has_select(source))
 }
 
 fn changes_rows(source: &Source<'_>) -> bool {

@@ -1,4 +1,4 @@
-//! Recognises the statements about tables, and parses `CREATE TABLE` with columns and `ALTER TABLE`.
+//! Recognises the statements about tables, and parses `CREATE TABLE`, `CREATE TABLES` and `ALTER TABLE`.
 
 use super::ast::Setting;
 use super::columns::{ColumnDefinition, ColumnList, ColumnName};
@@ -6,6 +6,7 @@ use super::cursor::Cursor;
 use super::keywords::{is_any_word, is_word};
 use super::table_change::{ChangeStatement, Target};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::SourceTables;
 use sqlparser::tokenizer::Token;
 use std::ops::Range;
 
@@ -15,6 +16,7 @@ pub(crate) enum TableStatement {
         table: CreateTable,
         is_explained: bool,
     },
+    FromSource(SourceTables, Vec<Setting>),
     Alter(Target, Vec<Alteration>),
     /// `ALTER TABLE … CLEAR WARNINGS`.
     ClearWarnings(Target),
@@ -45,6 +47,8 @@ pub(crate) enum Alteration {
     },
     /// `ALTER COLUMN … TYPE`, with the tokens of the type.
     Type(ColumnName, Range<usize>),
+    Rename(ColumnName, ColumnName),
+    FollowSource,
 }
 
 impl Cursor<'_> {
@@ -58,6 +62,8 @@ impl Cursor<'_> {
             Some(TableStatement::Create { table: self.create_table()?, is_explained })
         } else if is_explained || self.is_set_hold() || self.is_set_owner() {
             None
+        } else if let Some(tables) = self.source_tables()? {
+            Some(TableStatement::FromSource(tables, self.options()?))
         } else if self.take_words(&["ALTER", "TABLE"]) {
             let target = self.target()?;
             Some(match self.take_words(&["CLEAR", "WARNINGS"]) {
@@ -86,6 +92,30 @@ impl Cursor<'_> {
         is_table && has_columns
     }
 
+    /// Parses the start of `CREATE TABLES`, or of `CREATE TABLE … FROM` without columns, if one of them is next.
+    fn source_tables(&mut self) -> Result<Option<SourceTables>, SqlError> {
+        let start = self.at();
+        if self.take_words(&["CREATE", "TABLES"]) {
+            self.take_words(&["IF", "NOT", "EXISTS"]);
+            self.expect("FROM")?;
+            self.expect("CONNECTOR")?;
+            return Ok(Some(SourceTables::All {
+                connector: self.resource("a connector")?,
+                prefix: String::new(),
+            }));
+        }
+        let is_table = self.take_words(&["CREATE", "TABLE"]);
+        let if_not_exists = self.take_words(&["IF", "NOT", "EXISTS"]);
+        self.take_schema();
+        if !is_table || !is_word(self.peek(1), "FROM") {
+            self.seek(start);
+            return Ok(None);
+        }
+        let name = self.target()?.name;
+        self.expect("FROM")?;
+        Ok(Some(SourceTables::One { name, stream: self.resource("a stream")?, if_not_exists }))
+    }
+
     fn create_table(&mut self) -> Result<CreateTable, SqlError> {
         let start = self.at();
         if !self.take_words(&["CREATE", "TABLE"]) {
@@ -108,7 +138,7 @@ impl Cursor<'_> {
     }
 
     fn alteration(&mut self) -> Result<Alteration, SqlError> {
-        let unsupported = "ALTER TABLE can only add and drop columns, widen their types, SET (HOLD_RECORDS = …), CLEAR WARNINGS \
+        let unsupported = "ALTER TABLE can only add and drop columns, widen their types, RENAME COLUMN, FOLLOW SOURCE, SET (HOLD_RECORDS = …), CLEAR WARNINGS \
                            and change the OWNER";
         if self.take_words(&["ALTER"]) {
             self.take_words(&["COLUMN"]);
@@ -117,6 +147,13 @@ impl Cursor<'_> {
                 true => Ok(Alteration::Type(column, self.column_type()?)),
                 false => Err(self.refused(unsupported)),
             };
+        } else if self.take_words(&["FOLLOW", "SOURCE"]) {
+            return Ok(Alteration::FollowSource);
+        } else if !is_word(self.peek(1), "TO") && self.take_words(&["RENAME"]) {
+            self.take_words(&["COLUMN"]);
+            let old = self.column_name()?;
+            self.expect("TO")?;
+            return Ok(Alteration::Rename(old, self.column_name()?));
         } else if is_any_word(self.peek(0), &["RENAME", "SET"]) {
             return Err(self.refused(unsupported));
         }

@@ -1,14 +1,17 @@
 //! Binds `ALTER TABLE` to the table's new definition.
 
 use super::definition::{bind, plan, with_definition};
+use super::source_options::tail;
 use crate::binding::scope::Binder;
 use crate::logical::assignment::{Widening, widening};
+use crate::logical::table::TablePlan;
 use crate::syntax::columns::ColumnDefinition;
 use crate::syntax::table::Alteration;
 use crate::syntax::table_change::Target;
 use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
 use hstream_query::engine::{Command, SqlError};
-use hstream_query::internal::{Schema, SchemaColumn};
+use hstream_query::internal::{Lineage, Schema, SchemaColumn};
+use std::collections::BTreeMap;
 
 impl Binder<'_> {
     /// `stored` is the current definition.
@@ -18,18 +21,15 @@ impl Binder<'_> {
         stored: &str,
         alterations: &[Alteration],
     ) -> Result<Command, SqlError> {
-        let (mut schema, mut defaults, name, tail) = with_definition(stored, |table, source| {
+        let (old, mut defaults) = with_definition(stored, |table, source| {
             let default =
                 |column: &ColumnDefinition| Some(source.text(&column.default.as_ref()?.tokens).to_owned());
-            let defaults: Vec<Option<String>> = table.columns.columns.iter().map(default).collect();
-            let schema = Schema::clone(&bind(table, source)?.0.schema);
-            Ok((
-                schema,
-                defaults,
-                source.token(table.target.at).to_owned(),
-                source.text(&table.tail).to_owned(),
-            ))
+            Ok((bind(table, source)?.0, Vec::from_iter(table.columns.columns.iter().map(default))))
         })?;
+        if let Some(why) = obstacle(&old, alterations) {
+            return Err(self.error(target.at, why));
+        }
+        let (mut schema, mut renames) = (Schema::clone(&old.schema), BTreeMap::new());
         let (mut dropped, mut widened): (Vec<String>, _) = (Vec::new(), Vec::new());
         for alteration in alterations {
             match alteration {
@@ -54,6 +54,23 @@ impl Binder<'_> {
                     defaults.remove(index);
                     dropped.push(schema.columns.remove(index).name);
                 }
+                Alteration::Rename(old, new) => {
+                    let index = self.target_column(&target.name, &schema, old)?;
+                    let column = SchemaColumn {
+                        name: new.name.clone(),
+                        is_quoted: new.is_quoted,
+                        ..schema.columns[index].clone()
+                    };
+                    schema.add(column).map_err(|why| self.error(new.at, &why))?;
+                    let old = schema.columns.swap_remove(index).name;
+                    schema
+                        .primary_key
+                        .iter_mut()
+                        .filter(|name| **name == old)
+                        .for_each(|name| name.clone_from(&new.name));
+                    renames.insert(old, new.name.clone());
+                }
+                Alteration::FollowSource => {}
                 Alteration::Type(name, tokens) => {
                     let (index, new) =
                         (self.target_column(&target.name, &schema, name)?, self.canonical_type(tokens)?);
@@ -67,8 +84,16 @@ impl Binder<'_> {
                 }
             }
         }
-        let statement =
-            format!("CREATE TABLE {name} ({}) {tail}", column_list(&schema, &defaults)).trim_end().to_owned();
+        let mut lineage = Lineage::clone(&old.source.lineage);
+        // Without the option, release 0.7 can still run the table.
+        if !lineage.is_empty() || !renames.is_empty() {
+            lineage.migrate(&old.schema, &schema, &renames);
+        }
+        let statement = with_definition(stored, |table, source| {
+            let (name, columns) = (source.token(table.target.at), column_list(&schema, &defaults));
+            let tail = tail(table, source, matches!(alterations, [Alteration::FollowSource]), &lineage);
+            Ok(format!("CREATE TABLE {name} ({columns}) {tail}").trim_end().to_owned())
+        })?;
         plan(&statement).map_err(|error| self.error(target.at, &error.text))?;
         Ok(Command::AlterTable {
             name: target.name.clone(),
@@ -92,6 +117,23 @@ impl Binder<'_> {
             _ => return Ok(column),
         };
         Err(self.error(written.at, problem))
+    }
+}
+
+/// The reason why a table does not take these actions.
+fn obstacle(table: &TablePlan, alterations: &[Alteration]) -> Option<&'static str> {
+    let needs_stream =
+        alterations.iter().any(|one| matches!(one, Alteration::Rename(..) | Alteration::FollowSource));
+    match alterations {
+        _ if needs_stream && table.follows.is_none() => {
+            Some("RENAME COLUMN and FOLLOW SOURCE are for a table with FROM")
+        }
+        [_, _, ..] if needs_stream => Some("RENAME COLUMN and FOLLOW SOURCE need a statement of their own"),
+        [Alteration::FollowSource] => None,
+        _ => table
+            .source
+            .is_followed
+            .then_some("this table takes its columns from its source: alter the table in the database"),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Binds `CREATE TABLE`.
 
 use super::row_expression::{is_volatile, over_table, quoted};
+use super::source_options::{FOLLOW_SOURCE, INPUT, is_source_option};
 use crate::binding::options::{Configurable, is_unlimited_time};
 use crate::binding::scope::Binder;
 use crate::expressions::Expression;
@@ -16,7 +17,7 @@ use crate::values::Type;
 use crate::values::declared::DeclaredColumn;
 use chrono::Utc;
 use hstream_query::engine::{Context, Options, Query, SqlError};
-use hstream_query::internal::{Rules, Schema, SchemaKind, feature};
+use hstream_query::internal::{Cause, Rules, Schema, SchemaKind, feature};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,6 +56,9 @@ pub(crate) fn blocks(query: &Query, context: &Context) -> Result<Blocks, SqlErro
             at: None,
             text: "a table needs release 0.7 on every node".to_owned(),
         });
+    }
+    if table.source.is_written && !features.try_use(feature::SOURCE_OPTIONS) {
+        return Err(Cause::Release.error("this table needs release 0.8 on every node"));
     }
     let columns: Vec<String> =
         table.schema.columns.iter().map(|column| format!("{0} AS {0}", quoted(&column.name))).collect();
@@ -116,20 +120,26 @@ pub(super) fn bind(
         is_grouped: false,
         is_view: true,
     };
+    let source = binder.source_options(table)?;
     let (follows, change_column) = (table.follows.clone(), binder.change_column.take());
-    Ok((TablePlan { name, schema: Arc::new(schema), columns, key, follows, change_column }, query, options))
+    Ok((
+        TablePlan { name, schema: Arc::new(schema), columns, key, follows, change_column, source },
+        query,
+        options,
+    ))
 }
 
 impl Binder<'_> {
     fn table_options(&mut self, table: &CreateTable, schema: &Schema) -> Result<Options, SqlError> {
-        for Setting { at, name, .. } in &table.options {
+        let settings = || table.options.iter().filter(|setting| !is_source_option(setting));
+        for Setting { at, name, .. } in settings() {
             let name = name.to_ascii_uppercase();
             let message = match (OPTIONS.iter().position(|known| *known == name), &table.follows) {
                 (None, _) => {
                     format!(
                         "a table has no option {name}: expected {}{}",
                         listed(&OPTIONS),
-                        nearest(&name, OPTIONS.into_iter().chain([HOLD_RECORDS]))
+                        nearest(&name, OPTIONS.into_iter().chain([HOLD_RECORDS, INPUT, FOLLOW_SOURCE]))
                     )
                 }
                 (Some(..3), Some(stream)) => {
@@ -140,7 +150,7 @@ impl Binder<'_> {
             return Err(self.error(*at, &message));
         }
         let (unlimited, others): (Vec<&Setting>, Vec<&Setting>) =
-            table.options.iter().partition(|setting| is_unlimited_time(setting));
+            settings().partition(|setting| is_unlimited_time(setting));
         let mut options = self.options(others, Configurable::default())?;
         for setting in unlimited {
             if options.duration.replace(Duration::ZERO).is_some() {

@@ -10,10 +10,13 @@ mod changes;
 mod clauses;
 mod definition;
 mod row_expression;
+mod source_columns;
+mod source_options;
 
 pub(crate) use change_record::deletion_record;
 pub(crate) use definition::{blocks, is_table, plan};
 pub(crate) use row_expression::{Clause, is_volatile, quoted, row_expression};
+pub(crate) use source_columns::{migrated, source_schema};
 
 use super::scope::Binder;
 use crate::syntax::Source;
@@ -39,6 +42,7 @@ pub(super) fn statement(
             let create = Statement::CreateView { name: table.target.name, query, options, or_replace: false };
             if table.if_not_exists { Command::IfNotExists(create) } else { Command::Statement(create) }
         }
+        TableStatement::FromSource(tables, options) => binder.source_tables(tables, &options)?,
         TableStatement::Alter(target, alterations) => {
             let stored = stored_text(&target, source, context, "ALTER TABLE changes only tables")?;
             binder.alter_table(&target, stored, &alterations)?

@@ -45,12 +45,14 @@ pub(super) struct Needs {
 impl Needs {
     pub(super) fn of(blocks: Blocks) -> Needs {
         if let Some(table) = blocks.table.as_ref().filter(|table| table.follows.is_some()) {
-            let fields = table.schema.columns.iter().map(|column| Need {
-                field: column.name.clone(),
-                sources: [0].into(),
-                is_declared: true,
-                ignores_case: !column.is_quoted,
-            });
+            // The columns of a source cannot be misspelt.
+            let fields =
+                table.schema.columns.iter().filter(|_| !table.source.is_followed).map(|column| Need {
+                    field: column.name.clone(),
+                    sources: [0].into(),
+                    is_declared: true,
+                    ignores_case: !column.is_quoted,
+                });
             return Needs { fields: fields.collect(), ..Needs::default() };
         }
         let mut blocks: Vec<Block> = blocks.subqueries.into_iter().chain([blocks.root]).collect();

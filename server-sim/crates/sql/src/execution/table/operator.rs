@@ -6,15 +6,15 @@ use super::evaluation::Evaluation;
 use crate::binding::MAX_SOURCES;
 use crate::logical::table::TablePlan;
 use crate::logical::table_change::{ChangeAction, ChangePlan, Matches};
-use crate::operators::current_rows::CurrentRows;
-use crate::operators::materialize::Table;
+use crate::operators::current_rows::{CurrentRows, TableNotes};
+use crate::operators::materialize::{SourceCheck, Table};
 use crate::operators::node::{Node as _, Outcome};
 use crate::operators::pipeline::add_prefix;
 use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, SqlError, Step};
 use hstream_query::internal::{
     Applied, Cause, Effects, Execution, RowChange, RowSnapshot, TableOperator, TableStatement,
 };
-use hstream_query::state_prefix;
+use hstream_query::{part_of, state_prefix};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,10 @@ const MIN_STEP_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct OwnedTable {
     table: Table,
     prefix: [u8; 5],
+    /// The state key of the [`SourceCheck`]. It belongs to no stage, so copies and release 0.7 discard it.
+    check_key: [u8; 5],
+    /// Computed again whenever that state changes.
+    notes: Option<Arc<TableNotes>>,
     /// The outcome of the next step, to which statements add.
     outcome: Outcome,
     effects: Effects,
@@ -34,10 +38,14 @@ pub(crate) struct OwnedTable {
 
 impl OwnedTable {
     pub(crate) fn new(plan: TablePlan, context: &Context) -> OwnedTable {
-        let (table, prefix) = (Table::new(plan, false), state_prefix(context.generation, MAX_SOURCES as u8));
+        let check = plan.follows.is_some().then(|| SourceCheck::new(context.captured.clone()));
+        let (table, prefix) =
+            (Table::new(plan, false, check), state_prefix(context.generation, MAX_SOURCES as u8));
         OwnedTable {
             table,
             prefix,
+            check_key: state_prefix(context.generation, u8::MAX),
+            notes: None,
             outcome: Outcome::default(),
             effects: Effects::default(),
             uncommitted_bytes: 0,
@@ -46,7 +54,18 @@ impl OwnedTable {
     }
 
     fn current_rows(&self) -> CurrentRows {
-        CurrentRows::of_table(self.table.plan(), self.table.store().clone())
+        let notes = self.notes.clone().or_else(|| self.current_notes());
+        CurrentRows { notes, ..CurrentRows::of_table(&self.table.plan, self.table.store().clone()) }
+    }
+
+    fn current_notes(&self) -> Option<Arc<TableNotes>> {
+        let (plan, check) = (&self.table.plan, self.table.check.as_ref()?);
+        let lineage = plan.source.lineage.clone();
+        Some(Arc::new(TableNotes {
+            lineage,
+            warnings: check.warnings(plan),
+            repaired_rows: check.repaired_rows(),
+        }))
     }
 }
 
@@ -69,7 +88,7 @@ impl TableOperator for OwnedTable {
             .downcast_ref::<ChangePlan>()
             .filter(|_| execution.inputs.len() == statement.reads.len());
         let plan = plan.ok_or_else(|| Cause::Internal.error("the statement lacks its plan or its inputs"))?;
-        let (table, rows) = (self.table.plan(), self.table.store());
+        let (table, rows) = (&self.table.plan, self.table.store());
         if let (ChangeAction::Delete(Matches::Where(None)), []) = (&plan.action, &plan.returning[..])
             && let Some(record) = truncation(table)
         {
@@ -94,22 +113,29 @@ impl TableOperator for OwnedTable {
         self.table.is_busy()
     }
 
+    fn observe_fullness(&mut self, is_full: bool) {
+        self.table.is_full = is_full;
+    }
+
     fn uncommitted_bytes(&self) -> usize {
         self.uncommitted_bytes
     }
 
     fn echo(&self, change: RowChange<'_>) -> Result<Output, SqlError> {
-        echo(self.table.plan(), change)
+        echo(&self.table.plan, change)
     }
 
     fn replay(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
+        if let Some(check) = self.table.check.as_mut().filter(|_| key == self.check_key) {
+            return check.replay(&self.table.plan, state);
+        }
         key.strip_prefix(&self.prefix).map_or(Ok(false), |own| self.table.replay(own, state))
     }
 }
 
 impl Operator for OwnedTable {
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        self.replay(key, Some(state)).map(|_| key.starts_with(&self.prefix))
+        self.replay(key, Some(state)).map(|_| key.starts_with(&self.prefix) || key == self.check_key)
     }
 
     fn step(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
@@ -117,6 +143,11 @@ impl Operator for OwnedTable {
         (self.watermark_ms, self.uncommitted_bytes) = (Some(watermark_ms), 0);
         self.effects.changes.append(self.table.apply_all(batches, watermark_ms, &mut outcome)?);
         add_prefix(&self.prefix, outcome.changes.finish(), &mut changes);
+        let findings = self.table.check.as_mut().and_then(SourceCheck::take_state);
+        if findings.is_some() || self.notes.is_none() {
+            self.notes = self.current_notes();
+        }
+        changes.extend(findings.map(|state| (self.check_key.to_vec().into(), Some(state.into()))));
         Ok(outcome.errors.into_step(changes))
     }
 
@@ -160,6 +191,8 @@ impl Operator for OwnedTable {
     }
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        let check = self.table.check.as_ref().filter(|_| part_of(&self.check_key) == part);
+        check.and_then(SourceCheck::state).into_iter().for_each(|state| each(&self.check_key, &state));
         let mut full = self.prefix.to_vec();
         self.table.part(part, &mut |key, state| {
             full.splice(self.prefix.len().., key.iter().copied());

@@ -1,10 +1,12 @@
 //! Presents [`CurrentRows`] to the runtime.
 
 use crate::operators::current_rows::{CurrentRows, KeyIndex};
+use crate::operators::materialize::write_former_fields;
 use crate::state::key_range::KeyRange;
 use bytes::Bytes;
 use hstream_query::engine::{Context, Query, RowSet, SqlError};
-use hstream_query::internal::{KeyedRow, RowSnapshot};
+use hstream_query::internal::{KeyedRow, RowSnapshot, Warning};
+use std::collections::BTreeMap;
 
 impl RowSnapshot for CurrentRows {
     fn held_bytes(&self) -> usize {
@@ -15,12 +17,23 @@ impl RowSnapshot for CurrentRows {
         self.rows.pinned_bytes() + self.index.as_ref().map_or(0, KeyIndex::pinned_bytes)
     }
 
+    fn warnings(&self) -> Vec<Warning> {
+        self.notes.as_ref().map(|notes| notes.warnings.clone()).unwrap_or_default()
+    }
+
+    fn repaired_rows(&self) -> BTreeMap<String, u64> {
+        self.notes.as_ref().map(|notes| notes.repaired_rows.clone()).unwrap_or_default()
+    }
+
     fn page(&self, after: &[u8], max_bytes: usize) -> Vec<KeyedRow> {
         let (mut page, mut lengths) = (Vec::new(), Vec::new());
         for row in self.rows.range(&KeyRange::after(after)) {
             page.extend_from_slice(row.key);
             let start = page.len();
             row.write_fields(&mut page);
+            if let Some(notes) = self.notes.as_ref().filter(|notes| !notes.lineage.former_names.is_empty()) {
+                write_former_fields(&mut page, &notes.lineage, &row.fields());
+            }
             lengths.push((row.key.len(), page.len() - start));
             if page.len() >= max_bytes {
                 break;

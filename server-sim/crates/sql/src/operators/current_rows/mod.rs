@@ -15,6 +15,9 @@ use crate::state::key_range::KeyRange;
 use crate::state::row_store::RowStore;
 use crate::values::{Types, Value};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::{Lineage, Warning};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// It shares the memory of the operator's rows, and does not see later changes.
 #[derive(Debug, Clone)]
@@ -29,6 +32,15 @@ pub(crate) struct CurrentRows {
     pub(crate) index: Option<KeyIndex>,
     /// The order of the hidden fields `ORDER BY 1`, `ORDER BY 2` and so on.
     pub(crate) order: Vec<Direction>,
+    pub(crate) notes: Option<Arc<TableNotes>>,
+}
+
+/// The further data that the owner of a table publishes with its rows.
+#[derive(Debug)]
+pub(crate) struct TableNotes {
+    pub(crate) lineage: Arc<Lineage>,
+    pub(crate) warnings: Vec<Warning>,
+    pub(crate) repaired_rows: BTreeMap<String, u64>,
 }
 
 impl CurrentRows {
@@ -41,6 +53,7 @@ impl CurrentRows {
             key: plan.key.iter().map(|column| (*column, plan.columns[*column].declared.types())).collect(),
             index: None,
             order: Vec::new(),
+            notes: None,
         }
     }
 

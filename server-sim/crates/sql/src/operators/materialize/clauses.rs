@@ -128,6 +128,7 @@ pub(crate) fn check_change(schema: &Schema, record: &[u8]) -> Result<(), String>
         key: schema.primary_key.iter().filter_map(|name| schema.position(name, true)).collect(),
         follows: None,
         change_column: None,
+        source: Default::default(),
     };
     // Every copy drops a malformed record alike.
     let Ok(Action::Update { clauses, .. } | Action::Delete { clauses }) =

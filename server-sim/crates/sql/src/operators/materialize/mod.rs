@@ -3,13 +3,16 @@
 mod changelog;
 mod classifying;
 mod clauses;
+mod former_names;
 mod incomplete;
+mod inexact_json;
 mod kept_rows;
 mod keyed_changelog;
 mod narrowing;
 mod partitioning;
 mod row_table;
 mod rows;
+mod source_check;
 mod table;
 mod table_rows;
 mod truncation;
@@ -17,9 +20,11 @@ mod view;
 
 pub(crate) use classifying::classifier;
 pub(crate) use clauses::check_change;
+pub(crate) use former_names::write_former_fields;
 pub(crate) use narrowing::narrowed;
 pub(crate) use partitioning::partitioner;
 pub(crate) use row_table::RowTable;
+pub(crate) use source_check::SourceCheck;
 pub(crate) use table::{MAX_ROW_BYTES, Table};
 
 use crate::expressions::sort_key::SortKey;
@@ -48,7 +53,7 @@ pub(crate) fn ordered_view(
 
 /// Creates the operator of a table, whose input are change records.
 pub(crate) fn table(plan: TablePlan, role: Role) -> Box<dyn Node> {
-    Box::new(Table::new(plan, role == Role::ViewCopy))
+    Box::new(Table::new(plan, role == Role::ViewCopy, None))
 }
 
 /// Like [`view()`], but evicts each row of an append-only input after the view's `KEEP`, or its default.

@@ -3,9 +3,11 @@
 //! Its state is that of [`TableRows`]. [`Truncation`] and [`IncompleteChanges`] add entries of their own.
 
 use super::clauses::{Clauses, FAILED_CHANGE};
+use super::former_names::{rename_fields, with_former_fields};
 use super::incomplete::{INCOMPLETE, IncompleteChanges};
+use super::source_check::SourceCheck;
 use super::table_rows::{TableRows, set_state_key};
-use super::truncation::{TRUNCATION, Truncation};
+use super::truncation::{GUARD, TRUNCATION, Truncation};
 use crate::logical::table::{TablePlan, field, partition_key, write_id};
 use crate::operators::flow::{END, Input, Origin};
 use crate::operators::node::{Node, Outcome};
@@ -18,7 +20,8 @@ use crate::values::change::{Action, Change, Fields, is_truncation};
 use crate::values::record::{Records, WRONG_TYPE};
 use chrono::DateTime;
 use hstream_query::engine::{Rows, SqlError};
-use hstream_query::internal::{Cause, ChangeBuffer, scaled, step_limit};
+use hstream_query::internal::{Cause, ChangeBuffer, Lineage, scaled, step_limit};
+use hstreamdb_proto::change::{Attributes, SnapshotMark};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
@@ -30,6 +33,9 @@ const STEP_BYTES: usize = 64 << 20;
 const MAX_STEP_GROWTH: usize = 2 << 30;
 /// The range of that bound for the table itself, whose run then repeats the step in smaller ones. It follows the memory limit.
 const OWN_STEP_GROWTH: (usize, usize) = (2 * MAX_ROW_BYTES, 256 << 20);
+
+/// An attribute of all records of a source, also on a node of release 0.7.
+const SOURCE_STREAM: &str = "airbyte_stream";
 
 type Values<'a> = SmallVec<[Value<'a>; 16]>;
 
@@ -44,7 +50,12 @@ enum Effect {
 }
 
 pub(crate) struct Table {
-    plan: TablePlan,
+    pub(crate) plan: TablePlan,
+    /// Only the owner of a table that follows a stream has one.
+    pub(crate) check: Option<SourceCheck>,
+    /// Whether it has no room to keep the earlier rows during a snapshot.
+    pub(crate) is_full: bool,
+    has_json: bool,
     /// Whether it emits its changes. The id of an emitted row is its state key.
     is_copy: bool,
     rows: TableRows,
@@ -60,13 +71,24 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(crate) fn new(plan: TablePlan, is_copy: bool) -> Table {
+    pub(crate) fn new(plan: TablePlan, is_copy: bool, check: Option<SourceCheck>) -> Table {
         let (rows, truncation, incomplete, watermark_ms, clauses, id, key, fields) = Default::default();
-        Table { plan, is_copy, rows, truncation, incomplete, watermark_ms, clauses, id, key, fields }
-    }
-
-    pub(crate) fn plan(&self) -> &TablePlan {
-        &self.plan
+        let has_json = plan.json_columns().next().is_some();
+        Table {
+            plan,
+            check,
+            is_full: false,
+            has_json,
+            is_copy,
+            rows,
+            truncation,
+            incomplete,
+            watermark_ms,
+            clauses,
+            id,
+            key,
+            fields,
+        }
     }
 
     /// The rows. While the table is busy, they include those that a truncation has yet to remove.
@@ -82,6 +104,7 @@ impl Table {
     /// Sets or deletes a row for a statement, while the table is not busy. The next step journals the row.
     pub(crate) fn write(&mut self, key: &[u8], fields: Option<&[u8]>, time_ms: u64, journal: &mut Changes) {
         self.incomplete.resolve(set_state_key(&mut self.id, key), journal);
+        self.truncation.spare(key, journal);
         self.rows.write(key, fields, Origin { time_ms, ..Origin::at(0) });
     }
 
@@ -105,18 +128,13 @@ impl Table {
         let records = Records::read(batches, None, |place, why| outcome.errors.leave_out(NO_ROW, place, why));
         let own_growth = (step_limit(usize::MAX) / 2).clamp(OWN_STEP_GROWTH.0, OWN_STEP_GROWTH.1);
         let max_bytes = self.held_bytes() + if self.is_copy { MAX_STEP_GROWTH } else { own_growth };
+        let lineage = self.plan.source.lineage.clone();
         for row in 0..records.len() {
-            let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
-            let fields = change_fields(&self.plan, &records, row);
-            if is_truncation(&self.plan, &fields) {
-                let was_active = self.truncation.is_active();
-                self.truncate(origin.time_ms, &mut outcome.changes);
-                // A step with records removes a bounded number of earlier rows, however many truncations it has.
-                if !was_active {
-                    self.truncation.advance(&mut self.rows, &mut outcome.changes);
-                }
-            } else if let Err((reason, why)) = self.apply(&fields, origin, outcome) {
-                outcome.errors.leave_out(reason, origin.position, why);
+            let was_busy = self.truncation.is_busy();
+            self.apply_record(&records, row, &lineage, outcome);
+            // A step with records removes a bounded number of earlier rows, however many truncations it has.
+            if !was_busy {
+                self.truncation.advance(&mut self.rows, &mut outcome.changes);
             }
             if self.held_bytes() > max_bytes {
                 let (name, advice) = (&self.plan.name, self.memory_advice());
@@ -131,13 +149,20 @@ impl Table {
                 });
             }
         }
-        if batches.is_empty() && self.truncation.is_active() {
+        if self.is_full {
+            self.truncation.end_deferral(watermark_ms, &mut outcome.changes);
+        }
+        if batches.is_empty() {
             self.truncation.advance(&mut self.rows, &mut outcome.changes);
         }
         let changes = self.rows.publish(&mut outcome.changes, self.is_copy.then_some(&mut outcome.rows));
         self.watermark_ms = watermark_ms;
         self.incomplete.report_due(watermark_ms, outcome);
-        Ok(if self.rows.keeps_old_rows { changes } else { ChangeBuffer::default() })
+        Ok(if self.rows.keeps_old_rows {
+            with_former_fields(&lineage, changes)
+        } else {
+            ChangeBuffer::default()
+        })
     }
 
     /// Sets or deletes a state entry, in any order of keys. Returns whether it existed.
@@ -146,20 +171,56 @@ impl Table {
     /// The entry cannot be decoded.
     pub(crate) fn replay(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
         match key {
-            [TRUNCATION, id @ ..] => Ok(self.truncation.replay(id, state.is_some())),
+            [TRUNCATION, ..] | [GUARD] => self.truncation.replay(key, state),
             [INCOMPLETE, id @ ..] => self.incomplete.replay(id, state),
             _ => self.rows.replay(&self.plan, key, state),
         }
     }
 
-    /// Applies a change record in memory.
-    fn apply(&mut self, record: &[u8], origin: Origin, outcome: &mut Outcome) -> Result<(), Refusal> {
+    /// Applies a record, and the bound of a snapshot that it marks.
+    fn apply_record(&mut self, records: &Records<'_>, row: usize, lineage: &Lineage, outcome: &mut Outcome) {
+        let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
+        let (fields, captured) =
+            (change_fields(&self.plan, records, row), Attributes::of(records.record(row)));
+        let is_checked = captured.position.is_some()
+            || (self.plan.source.is_followed
+                && Attributes::find(records.record(row), SOURCE_STREAM).is_some());
+        if is_truncation(&self.plan, &fields) {
+            self.check.iter_mut().for_each(|check| check.restart(origin.position.0));
+            if captured.snapshot == Some(SnapshotMark::Begin) && !self.store().is_empty() {
+                self.incomplete.resolve_all(&mut outcome.changes);
+                return self.truncation.defer(&mut outcome.changes);
+            }
+            return self.truncate(origin.time_ms, &mut outcome.changes);
+        }
+        let applied =
+            Change::parse(&self.plan, &fields).map_err(|why| (WRONG_TYPE, why)).and_then(|mut change| {
+                rename_fields(lineage, &mut change);
+                if let Some(check) = self.check.as_mut().filter(|_| is_checked) {
+                    check.observe(&self.plan, &fields, &change, captured.position);
+                    if let Some((json, has_long_number)) = self.has_json.then(|| records.json(row)).flatten()
+                    {
+                        check.observe_json(&self.plan, json, has_long_number);
+                    }
+                }
+                self.apply(&change, origin, outcome)
+            });
+        if let Err((reason, why)) = applied {
+            self.check.iter_mut().filter(|_| is_checked).for_each(|check| check.count_dropped(reason));
+            outcome.errors.leave_out(reason, origin.position, why);
+        }
+        if captured.snapshot.is_some_and(SnapshotMark::ends) {
+            self.truncation.end_deferral(origin.time_ms, &mut outcome.changes);
+        }
+    }
+
+    /// Applies a change in memory.
+    fn apply(&mut self, change: &Change<'_>, origin: Origin, outcome: &mut Outcome) -> Result<(), Refusal> {
         let (misfit, time_ms) = (|why| (WRONG_TYPE, why), origin.time_ms);
-        let change = Change::parse(&self.plan, record).map_err(misfit)?;
-        set_row_id(&mut self.id, &self.plan, &change, time_ms).map_err(misfit)?;
+        set_row_id(&mut self.id, &self.plan, change, time_ms).map_err(misfit)?;
         self.key.clear();
         ordered_key::of_id(&mut self.key, &self.id).ok_or_else(|| misfit("the key is damaged".to_owned()))?;
-        let fields = match self.effect(&change, time_ms)? {
+        let fields = match self.effect(change, time_ms)? {
             Effect::Set if self.fields.len() > MAX_ROW_BYTES => {
                 return Err((
                     FAILED_CHANGE,
@@ -167,7 +228,7 @@ impl Table {
                 ));
             }
             Effect::Set => {
-                self.truncation.spare(&self.id, &mut outcome.changes);
+                self.truncation.spare(&self.key, &mut outcome.changes);
                 Some(&self.fields[..])
             }
             Effect::Remove => None,
@@ -183,13 +244,13 @@ impl Table {
     }
 
     fn effect(&mut self, change: &Change<'_>, time_ms: u64) -> Result<Effect, Refusal> {
-        let Table { plan, rows, clauses, truncation, id, key, fields: out, .. } = self;
+        let Table { plan, rows, clauses, truncation, key, fields: out, .. } = self;
         let reads_row = match &change.action {
             Action::Upsert { unchanged } => !unchanged.is_empty(),
             Action::Update { .. } => true,
             Action::Delete { clauses } => !clauses.is_empty(),
         };
-        let known = if reads_row && !truncation.hides(id) { rows.store().get(key) } else { None };
+        let known = if reads_row && !truncation.hides(key) { rows.store().get(key) } else { None };
         let old = known.map(|row| decoded(plan, row));
         out.clear();
         let unchanged: &[String] = match (&change.action, &old) {
@@ -302,7 +363,9 @@ impl Node for Table {
     }
 
     fn is_busy(&self) -> bool {
-        self.rows.has_outdated() || self.truncation.is_active()
+        self.rows.has_outdated()
+            || self.truncation.is_busy()
+            || (self.is_full && self.truncation.is_deferred())
     }
 
     fn wait_ms(&self) -> Option<u64> {
@@ -314,7 +377,7 @@ impl Node for Table {
     }
 
     fn held_bytes(&self) -> usize {
-        self.rows.held_bytes()
+        self.rows.held_bytes() + self.truncation.held_bytes()
     }
 
     fn memory_advice(&self) -> String {

@@ -190,30 +190,38 @@ impl TableRows {
     }
 }
 
-/// Converts a value that was stored before its column was widened. Integers and floats have one encoding.
-fn widened<'v>(column: &DeclaredColumn, stored: &'v [u8]) -> Option<Value<'v>> {
-    let to = column
-        .data_type
-        .filter(|to| to.levels == 0 && matches!(to.scalar.kind(), Type::Decimal | Type::Timestamp))?;
-    to.convert(struct_codec::read(stored).filter(|value| !value.is_null() && !to.holds(value))?).ok()
+/// Converts a value that was stored before its column got another type. Integers and floats have one encoding.
+///
+/// A source can choose any type. A value that does not fit it is NULL until the snapshot that such a change needs.
+fn converted<'v>(plan: &TablePlan, column: &'v DeclaredColumn, stored: &'v [u8]) -> Option<Value<'v>> {
+    let is_migrated = !plan.source.lineage.revisions.is_empty();
+    let to = column.data_type.filter(|to| {
+        is_migrated || (to.levels == 0 && matches!(to.scalar.kind(), Type::Decimal | Type::Timestamp))
+    })?;
+    let value = struct_codec::read(stored).filter(|value| !value.is_null() && !to.holds(value))?;
+    let is_finite = || column.read_non_finite([(column.name.as_bytes(), stored)].into_iter()).is_none();
+    to.convert(value).ok().or_else(|| (is_migrated && is_finite()).then_some(Value::Null))
 }
 
 fn is_current(plan: &TablePlan, stored: &Fields<'_>) -> bool {
     plan.kept().count() == stored.len()
         && plan.kept().zip(stored).all(|((_, column), (name, value))| {
-            column.declared.name.as_bytes() == *name && widened(&column.declared, value).is_none()
+            column.declared.name.as_bytes() == *name && converted(plan, &column.declared, value).is_none()
         })
 }
 
-/// Replaces `out` with a stored row in the current columns. A new column has its default.
+/// Replaces `out` with a stored row in the current columns. A new column has its default or NULL, also in a new key.
 fn reshape(out: &mut Vec<u8>, plan: &TablePlan, stored: &Fields<'_>) -> Option<()> {
     out.clear();
     for (_, column) in plan.kept() {
         let name = &column.declared.name;
-        match find(stored, name).map(|value| (value, widened(&column.declared, value))) {
+        let value = find(stored, name)
+            .or_else(|| plan.source.lineage.formers(name).find_map(|name| find(stored, name)));
+        match value.map(|value| (value, converted(plan, &column.declared, value))) {
             Some((value, None)) => struct_codec::copy_member(out, name, value),
             Some((_, Some(value))) => write_field(out, name, &value).ok()?,
-            None => write_field(out, name, &column.default_at(DateTime::UNIX_EPOCH).ok()?).ok()?,
+            None => write_field(out, name, &column.default_at(DateTime::UNIX_EPOCH).unwrap_or(Value::Null))
+                .ok()?,
         }
     }
     Some(())

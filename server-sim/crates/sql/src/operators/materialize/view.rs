@@ -205,6 +205,7 @@ impl Node for View {
             rows: self.rows.store.clone(),
             index: self.rows.index.clone(),
             order: self.order.clone(),
+            notes: None,
         }))
     }
 

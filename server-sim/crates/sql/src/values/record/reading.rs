@@ -92,6 +92,19 @@ impl<'a> Records<'a> {
         self.fields(row).len()
     }
 
+    /// The encoded `HStreamRecord` of a row.
+    pub(crate) fn record(&self, row: usize) -> &'a [u8] {
+        let Row { batch, index, .. } = self.rows[row];
+        &batch.records[(index - batch.first) as usize]
+    }
+
+    /// If a row is JSON text, that text and whether one of its numbers may have lost digits.
+    pub(crate) fn json(&self, row: usize) -> Option<(&'a [u8], bool)> {
+        let fields = &self.rows[row].fields;
+        (!matches!(fields, Fields::Stored(_)))
+            .then(|| (fields_of(self.record(row)), matches!(fields, Fields::Rounded(_))))
+    }
+
     /// The partition key of a row.
     pub(crate) fn key(&self, row: usize) -> &'a str {
         header_key(self.rows[row].header)
@@ -114,9 +127,9 @@ impl<'a> Records<'a> {
         columns: impl Iterator<Item = &'c DeclaredColumn> + Clone,
         parts: &[&str],
     ) -> Cow<'_, [u8]> {
-        let (Row { batch, index, fields, .. }, mut exact) = (&self.rows[row], Vec::new());
-        if let Fields::Rounded(_) = fields {
-            let json = fields_of(&batch.records[(index - batch.first) as usize]);
+        let mut exact = Vec::new();
+        if let Fields::Rounded(_) = self.rows[row].fields {
+            let json = fields_of(self.record(row));
             let is_exact = |name: &[u8]| {
                 columns.clone().any(|column| column.keeps_digits() && column.accepts_name(name))
             };

@@ -19,7 +19,7 @@ fn row(id: usize, n: usize) -> Bytes {
 
 impl Running {
     /// Runs one step, and returns the number of its state changes and of its errors.
-    fn step_at(&mut self, time_ms: u64, records: &[Bytes]) -> (usize, usize) {
+    pub(super) fn step_at(&mut self, time_ms: u64, records: &[Bytes]) -> (usize, usize) {
         let batches = [batch_at(time_ms, records)];
         let step = self.operator.step(&batches[..records.len().min(1)], time_ms).unwrap();
         let counts = (step.changes.len(), step.dropped.len());

@@ -4,6 +4,7 @@ mod capture;
 mod copies;
 mod forms;
 mod outcomes;
+mod sources;
 mod statements;
 
 use crate::Sql;

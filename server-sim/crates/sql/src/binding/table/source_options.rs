@@ -1,0 +1,94 @@
+//! The options of a table that follows a stream, and the text of a definition whose columns have changed.
+
+use crate::binding::scope::Binder;
+use crate::logical::table::SourceOptions;
+use crate::syntax::Source;
+use crate::syntax::ast::Setting;
+use crate::syntax::table::CreateTable;
+use crate::values::Value;
+use crate::values::change::Input;
+use hstream_query::engine::SqlError;
+use hstream_query::internal::{Lineage, quoted_name};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) const INPUT: &str = "INPUT";
+pub(super) const FOLLOW_SOURCE: &str = "FOLLOW_SOURCE";
+const LINEAGE: &str = "LINEAGE";
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredLineage {
+    former_names: BTreeMap<String, String>,
+    revisions: BTreeMap<String, u32>,
+}
+
+fn is_any(setting: &Setting, names: &[&str]) -> bool {
+    names.iter().any(|name| name.eq_ignore_ascii_case(&setting.name))
+}
+
+pub(super) fn is_source_option(setting: &Setting) -> bool {
+    is_any(setting, &[INPUT, FOLLOW_SOURCE, LINEAGE])
+}
+
+/// Whether the server writes this option.
+pub(super) fn is_managed(setting: &Setting) -> bool {
+    is_any(setting, &[FOLLOW_SOURCE, LINEAGE])
+}
+
+pub(super) fn setting_text(setting: &Setting, source: &Source<'_>) -> String {
+    source.text(&(setting.at..setting.value.tokens.end)).to_owned()
+}
+
+impl Binder<'_> {
+    pub(super) fn source_options(&mut self, table: &CreateTable) -> Result<SourceOptions, SqlError> {
+        let mut options = SourceOptions::default();
+        for setting in table.options.iter().filter(|setting| is_source_option(setting)) {
+            let (name, at) = (setting.name.to_ascii_uppercase(), setting.value.tokens.start);
+            options.is_written = true;
+            match name.as_str() {
+                _ if table.follows.is_none() => {
+                    return Err(self.error(setting.at, &format!("{name} is for a table with FROM")));
+                }
+                INPUT => {
+                    let input = Input::parse(&self.word(setting, "'auto', 'rows' or 'changes'")?);
+                    options.input =
+                        input.ok_or_else(|| self.error(at, "INPUT must be 'auto', 'rows' or 'changes'"))?;
+                }
+                FOLLOW_SOURCE => match self.evaluated(&setting.value)? {
+                    Value::Boolean(is_followed) => options.is_followed = is_followed,
+                    _ => return Err(self.error(at, "FOLLOW_SOURCE must be TRUE or FALSE")),
+                },
+                _ => {
+                    let StoredLineage { former_names, revisions } =
+                        serde_json::from_str(&self.word(setting, "a string")?).map_err(|_| {
+                            self.error(at, "LINEAGE must be as SHOW CREATE TABLE has it, or be omitted")
+                        })?;
+                    options.lineage = Arc::new(Lineage { former_names, revisions });
+                }
+            }
+        }
+        if options.input == Input::Rows && (options.is_followed || self.change_column.is_some()) {
+            let message = "a table with INPUT = 'rows' applies no changes, so it cannot follow a source or have a CHANGE_COLUMN";
+            return Err(self.error(table.tail.start, message));
+        }
+        Ok(options)
+    }
+}
+
+/// Returns the text after the columns of a definition, with new values for the options that the server writes.
+pub(super) fn tail(table: &CreateTable, source: &Source<'_>, is_followed: bool, lineage: &Lineage) -> String {
+    let Some(stream) = table.follows.as_ref().filter(|_| is_followed || !lineage.is_empty()) else {
+        return source.text(&table.tail).to_owned();
+    };
+    let kept = table.options.iter().filter(|setting| !is_managed(setting));
+    let mut options = Vec::from_iter(kept.map(|setting| setting_text(setting, source)));
+    options.extend(is_followed.then(|| format!("{FOLLOW_SOURCE} = TRUE")));
+    if !lineage.is_empty() {
+        let Lineage { former_names, revisions } = lineage.clone();
+        let json = serde_json::json!(StoredLineage { former_names, revisions }).to_string();
+        options.push(format!("{LINEAGE} = '{}'", json.replace('\'', "''")));
+    }
+    format!("FROM {} WITH ({})", quoted_name(stream), options.join(", "))
+}
