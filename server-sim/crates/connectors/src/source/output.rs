@@ -10,6 +10,7 @@ use crate::process::MAX_LINE;
 use crate::run::{Failure, Run};
 use crate::task_log::Level;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Maximum characters of a key that a message quotes.
@@ -43,13 +44,15 @@ pub(super) struct Output<'r> {
     pub appender: Appender<'r>,
     pub fencing: Arc<Fencing>,
     notes: ErrorStream,
+    /// The declarations that are not stored yet, by the position of their target.
+    declared: BTreeMap<usize, AirbyteStream>,
 }
 
 impl<'r> Output<'r> {
     pub fn new(run: &'r Run, fencing: Arc<Fencing>, targets: Targets) -> Output<'r> {
         let (streams, name) = (run.streams.clone(), run.settings.error_stream.clone());
         let notes = ErrorStream::open(fencing.clone(), streams, name, run.name.as_str(), run.claim.clone());
-        Output { run, targets, appender: Appender::new(run), fencing, notes }
+        Output { run, targets, appender: Appender::new(run), fencing, notes, declared: BTreeMap::new() }
     }
 
     /// Opens the target of a stream that the source has gained during the run, and returns its position.
@@ -65,15 +68,27 @@ impl<'r> Output<'r> {
         Ok(target.position)
     }
 
-    /// Stores changed declarations before any later record is read, so that a sink finds the columns of such a record.
-    pub async fn declare(&mut self, mut streams: Vec<AirbyteStream>) -> Result<(), Failure> {
-        streams.retain(|stream| {
-            let target = self.targets.exact(stream.name.borrowed());
-            target.is_some_and(|target| {
-                std::mem::replace(&mut target.declaration, stream.text.clone()) != stream.text
-            })
-        });
-        if streams.is_empty() { Ok(()) } else { DiscoveredStreams::replace(&self.run.saved, streams).await }
+    /// Takes the declarations of selected streams. Call [`Output::store_declarations`] before the next record.
+    pub fn declare(&mut self, streams: Vec<AirbyteStream>) {
+        for stream in streams {
+            if let Some(target) = self.targets.exact(stream.name.borrowed())
+                && target.declaration != stream.text
+            {
+                target.declaration.clone_from(&stream.text);
+                self.declared.insert(target.position, stream);
+            }
+        }
+    }
+
+    /// Stores the changed declarations, so that a sink finds the columns of later records.
+    ///
+    /// This rewrites the whole catalog, so a source that declares all its tables at its start gets one write.
+    pub async fn store_declarations(&mut self) -> Result<(), Failure> {
+        if !self.declared.is_empty() {
+            let streams = std::mem::take(&mut self.declared).into_values().collect();
+            Box::pin(DiscoveredStreams::replace(&self.run.saved, streams)).await?;
+        }
+        Ok(())
     }
 
     /// Reports a record that is skipped, or fails the run if no setting allows that.

@@ -167,14 +167,15 @@ impl<'r> Reading<'r> {
             };
             left = left.saturating_sub(bytes);
             if left == 0 {
-                return Ok(());
+                break;
             }
             line = match lines.next().now_or_never() {
                 Some(Ok(Some(next))) => next,
                 // The next call sees the end or the error again.
-                _ => return Ok(()),
+                _ => break,
             };
         }
+        self.output.store_declarations().await
     }
 
     /// Processes a message of a source with transactions. Returns false for any other line.
@@ -184,6 +185,9 @@ impl<'r> Reading<'r> {
         let event = event.map_err(|damaged| malformed(self.run, &damaged))?;
         if matches!(event, Event::Row(_)) {
             self.tally.record();
+        }
+        if matches!(event, Event::Row(_) | Event::Truncate(_)) {
+            self.output.store_declarations().await?;
         }
         capture.handle(event, &mut self.key, &mut self.output).await?;
         Ok(true)
@@ -249,7 +253,10 @@ impl<'r> Reading<'r> {
             }
             Some(Message::Catalog(catalog)) if self.context.is_some() => match &mut self.capture {
                 Some(capture) => Box::pin(capture.declare(catalog, &mut self.output)).await?,
-                None => self.output.declare(catalog.streams).await?,
+                None => {
+                    self.output.declare(catalog.streams);
+                    self.output.store_declarations().await?;
+                }
             },
             Some(Message::Control(control)) => configure(self.run, control.config).await?,
             Some(Message::Damaged(damaged)) => return Err(malformed(self.run, &damaged)),

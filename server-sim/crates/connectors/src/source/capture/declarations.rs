@@ -31,7 +31,7 @@ impl Capture<'_> {
                 self.tables[target.position].is_redeclared = true;
             }
         }
-        output.declare(catalog.streams).await?;
+        output.declare(catalog.streams);
         self.review(output).await
     }
 
