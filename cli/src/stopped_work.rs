@@ -25,7 +25,11 @@ pub(crate) async fn find(client: &Client) -> Result<Vec<StoppedWork>> {
     health.retain(|one| {
         !connectors.iter().any(|listed| listed["name"] == one.name && listed["status"] == "FAILED")
     });
-    let stopped = queries.iter().filter_map(of_query).chain(connectors.iter().filter_map(of_connector));
+    let stopped = queries
+        .iter()
+        .filter_map(of_query)
+        .chain(queries.iter().flat_map(of_source_table))
+        .chain(connectors.iter().filter_map(of_connector));
     Ok(stopped.chain(health.into_iter().flat_map(of_health)).collect())
 }
 
@@ -71,6 +75,17 @@ fn of_query(query: &Json) -> Option<StoppedWork> {
         advice,
         refuses_writes: is_set("isFull"),
     })
+}
+
+fn of_source_table(query: &Json) -> Vec<StoppedWork> {
+    let differences = query.get("sourceDifferences").and_then(Json::as_array).into_iter().flatten();
+    let work = |notice: &str| StoppedWork {
+        kind: "table",
+        notice: notice.to_owned(),
+        advice: "the warnings of a SELECT from the table have the details".to_owned(),
+        refuses_writes: false,
+    };
+    differences.filter_map(Json::as_str).map(work).collect()
 }
 
 fn of_connector(connector: &Json) -> Option<StoppedWork> {
@@ -124,6 +139,7 @@ mod tests {
             notice("TASK_RUNNING", json!({"isTable": true, "isFull": true})),
             "table r accepts only deletions"
         );
+        assert_eq!(of_source_table(&json!({"sourceDifferences": ["why"]}))[0].notice, "why");
         let connector =
             |status| of_connector(&json!({"name": "c", "status": status, "dockerStatus": "failed: 503"}));
         assert_eq!((connector("RUNNING"), &*connector("FAILED").unwrap().notice), (None, "c: failed: 503"));

@@ -205,6 +205,7 @@ pub(crate) fn to_json(shown: &QueryDetails) -> Value {
         "holdRecords": shown.definition.holds_records,
         "trouble": report.trouble_or_wait(shown.definition.intent),
         "warnings": report.warning_messages(),
+        "sourceDifferences": shown.definition.source_differences(report),
         "lagMs": u64::try_from(shown.behind.age(now_ms()).as_millis()).unwrap_or(u64::MAX),
         "lagIsEstimate": shown.is_estimate,
         "heldBytes": report.held_bytes,

@@ -1,10 +1,15 @@
 //! The part of a table's definition that comes from the capture source of its stream.
 
 use super::definition::Definition;
+use super::report::{GONE, Report};
 use crate::store::ShardId;
 use hstream_query::internal::CapturedInput;
 use hstreamdb_proto::change::Position;
 use serde::{Deserialize, Serialize};
+
+/// The repair of a table that has dropped captured changes.
+pub(in crate::query) const MISFIT_REMEDY: &str = "to get these rows, correct the values and reset the table in its source \
+    connector, or create the table with a column list that has TEXT for them";
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -27,6 +32,22 @@ impl Definition {
     /// If a table follows its source, returns the newest schema version of this commit log that it may apply.
     pub(crate) fn adopted_schema(&self, log: ShardId) -> Option<u32> {
         self.captured.as_ref()?.adopted.map(|(known, version)| if known == log { version } else { 0 })
+    }
+
+    /// Lists the reasons why a table differs from its capture source, apart from those that the source reports itself.
+    pub(crate) fn source_differences(&self, report: &Report) -> Vec<String> {
+        let name = &self.result.name;
+        let own = report.warnings.iter().filter(|one| {
+            self.is_table && ["differs from source", "incomplete"].contains(&one.reason.as_str())
+        });
+        let dropped = report.dropped.iter().filter(|(reason, lost)| {
+            let cleared = self.cleared_rows.get(reason.as_str()).copied().unwrap_or(0);
+            self.captured.is_some() && reason.as_str() != GONE && lost.rows > cleared
+        });
+        let dropped = dropped.map(|(reason, _)| {
+            format!("table {name} has dropped captured changes ({reason}); {MISFIT_REMEDY}")
+        });
+        own.map(|one| one.message.clone()).chain(dropped).collect()
     }
 
     pub(super) fn captured_input(&self) -> CapturedInput {

@@ -1,7 +1,7 @@
 //! The stored form of queries: definitions, status reports and their catalog.
 
 pub(super) mod capability;
-mod captured;
+pub(super) mod captured;
 pub(super) mod catalog;
 pub(super) mod change_log;
 pub(super) mod definition;

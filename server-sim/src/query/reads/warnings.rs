@@ -2,6 +2,7 @@
 //! outdated copies.
 
 use super::views::ViewRows;
+use crate::query::definitions::captured::MISFIT_REMEDY;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 pub(crate) use crate::query::definitions::report::BACKLOG;
@@ -66,6 +67,9 @@ pub(super) fn uncleared_rows(
     };
     let mut warning = dropped_rows(&view.reader_id().to_string(), reason, rows, last_error);
     if view.is_table {
+        if view.captured.is_some() && reason != GONE {
+            warning.message += &format!("; {MISFIT_REMEDY}");
+        }
         warning.message +=
             &format!("; ALTER TABLE {} CLEAR WARNINGS ends this warning", quoted_name(&view.result.name));
     }

@@ -122,7 +122,7 @@ async fn refresh(server: &Access, reader: &Definition, run_step: RunStep) -> Res
     let Some(sink) = sinks.iter().find(|sink| sink.feed == reader.id && sink.keeps_position) else {
         return Ok(());
     };
-    // With its earlier key, the sink could merge rows and would no longer warn.
+    // Another key needs a change of the destination's table, which is for its operator to decide.
     let key = server.as_server().queries.feed_key(server.caller(), view).await?;
     if key.is_some_and(|key| key.iter().all(|column| sink.key.contains(column))) {
         sink.refresh(server, None).await?;
