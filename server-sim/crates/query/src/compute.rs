@@ -44,49 +44,50 @@ impl ErrorPolicy {
 /// # Errors
 /// [`Failure::Engine`]. The operator is lost in that case.
 pub(crate) async fn compute(
-    mut operator: Box<dyn Operator>,
+    operator: Box<dyn Operator>,
     input: StepInput,
     errors: Arc<ErrorPolicy>,
 ) -> Result<Computed, Failure> {
     let size = |slice: &Slice| slice.fetched.batch.bytes.len().max(slice.records.len() * MIN_RECORD_BYTES);
     let bytes = if operator.is_busy() { operator.held_bytes() } else { input.slices.iter().map(size).sum() };
-    Lane::Long
-        .unless_small(bytes)
-        .run(move || {
-            let (mut rows, mut unreadable) = (Vec::with_capacity(input.slices.len()), Vec::new());
-            for Slice { source, fetched, records } in
-                input.slices.iter().filter(|slice| !slice.records.is_empty())
-            {
-                let (source, shard, lsn, time_ms) =
-                    (*source, fetched.shard, fetched.batch.lsn, fetched.batch.time_ms);
-                match fetched.records() {
-                    Ok(unpacked) => {
-                        let (first, range) = (records.start, records.start as usize..records.end as usize);
-                        let records = unpacked.get(range).unwrap_or_default();
-                        rows.push(Rows { source, shard, lsn, time_ms, first, records });
-                    }
-                    Err(why) => unreadable.extend(records.clone().map(|index| RowError {
-                        reason: "unreadable",
-                        place: Some((shard, lsn, index)),
-                        why: why.clone(),
-                    })),
-                }
+    Lane::Long.unless_small(bytes).run(move || compute_now(operator, &input, &errors)).await
+}
+
+/// Like [`compute`], on the calling thread.
+pub(crate) fn compute_now(
+    mut operator: Box<dyn Operator>,
+    input: &StepInput,
+    errors: &ErrorPolicy,
+) -> Result<Computed, SqlError> {
+    let (mut rows, mut unreadable) = (Vec::with_capacity(input.slices.len()), Vec::new());
+    for Slice { source, fetched, records } in input.slices.iter().filter(|slice| !slice.records.is_empty()) {
+        let (source, shard, lsn, time_ms) =
+            (*source, fetched.shard, fetched.batch.lsn, fetched.batch.time_ms);
+        match fetched.records() {
+            Ok(unpacked) => {
+                let (first, range) = (records.start, records.start as usize..records.end as usize);
+                let records = unpacked.get(range).unwrap_or_default();
+                rows.push(Rows { source, shard, lsn, time_ms, first, records });
             }
-            let read = rows.iter().map(|rows| rows.records.len() as u64).sum();
-            operator.observe_shards(&input.shards);
-            let mut step = operator.step(&rows, input.watermark_ms)?;
-            step.dropped.extend(unreadable);
-            step.dropped.retain_mut(|error| {
-                // Shard 0 marks a row that an operator has derived from several records.
-                error.place.take_if(|(shard, ..)| *shard == 0);
-                !errors.is_reported(error)
-            });
-            let query = errors.dead_letter_query.as_deref();
-            let dead_letters =
-                query.map_or_else(Vec::new, |query| dead_letter(query, &step.dropped, &input.slices));
-            Ok::<_, SqlError>(Computed { operator, read, step, dead_letters })
-        })
-        .await
+            Err(why) => unreadable.extend(records.clone().map(|index| RowError {
+                reason: "unreadable",
+                place: Some((shard, lsn, index)),
+                why: why.clone(),
+            })),
+        }
+    }
+    let read = rows.iter().map(|rows| rows.records.len() as u64).sum();
+    operator.observe_shards(&input.shards);
+    let mut step = operator.step(&rows, input.watermark_ms)?;
+    step.dropped.extend(unreadable);
+    step.dropped.retain_mut(|error| {
+        // Shard 0 marks a row that an operator has derived from several records.
+        error.place.take_if(|(shard, ..)| *shard == 0);
+        !errors.is_reported(error)
+    });
+    let query = errors.dead_letter_query.as_deref();
+    let dead_letters = query.map_or_else(Vec::new, |query| dead_letter(query, &step.dropped, &input.slices));
+    Ok(Computed { operator, read, step, dead_letters })
 }
 
 /// Runs engine code on the blocking thread pool, once a permit is available.

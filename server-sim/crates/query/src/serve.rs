@@ -147,6 +147,7 @@ async fn main_loop<R: Read>(
             if is_stopped {
                 return finish(run, &mut feed).await;
             }
+            view_reads.answer(&mut run).await?;
         }
         let lacks_memory = run.input().lacks_memory();
         let has_input =

@@ -123,13 +123,9 @@ impl StoppedView {
         context: Context,
         max_bytes: usize,
     ) -> Result<Box<dyn RowSet>, Failure> {
-        let (mut operator, mark) = (self.operator.clone().lock_owned().await, Mark::of(&self.table));
-        let is_unfinished = operator.table().is_some_and(|table| table.has_unfinished_change());
-        let mut notices = if mark.log != 0 && (mark.is_open || is_unfinished) {
-            mark.partial().notices
-        } else {
-            mark.notices
-        };
+        let (operator, mark) = (self.operator.clone().lock_owned().await, Mark::of(&self.table));
+
+        let mut notices = if mark.is_open { mark.partial().notices } else { mark.notices };
         notices.extend(self.progress.notices.iter().flatten().cloned());
         notices.extend(operator.rows().iter().flat_map(|rows| rows.warnings()).map(Notice::from));
         let rows = run_short(move || operator.snapshot(&select, &context, snapshot_limit(max_bytes))).await?;

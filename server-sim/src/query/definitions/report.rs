@@ -6,6 +6,7 @@ use crate::stream::holds::RemovedUnread;
 use crate::task::{Activity, DesiredState, Intent, Status};
 use bytes::Bytes;
 use hstream_query as engine;
+use hstream_query::internal::Notice;
 use hstreamdb_proto::api::TaskStatusPb;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -34,6 +35,9 @@ pub struct Report {
     /// The warnings about the statement, such as a field that no record has had.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
+    /// The reasons why the table, or tables that the query follows, may be wrong.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<TableNotice>,
     /// The reason why results wait although the query has read all records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holdup: Option<Holdup>,
@@ -62,6 +66,29 @@ pub struct Warning {
     pub reason: String,
     /// A sentence for the user.
     pub message: String,
+}
+
+/// The stored form of a [`Notice`].
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableNotice {
+    /// The followed table, or empty for the query's own.
+    pub table: String,
+    /// A short, stable category.
+    pub reason: String,
+    /// The explanation.
+    pub clause: String,
+}
+
+impl From<Notice> for TableNotice {
+    fn from(Notice { table, reason, clause }: Notice) -> TableNotice {
+        TableNotice { table, reason, clause }
+    }
+}
+
+/// Converts notices to their stored form.
+pub fn notices(notices: &[Notice]) -> Vec<TableNotice> {
+    notices.iter().cloned().map(TableNotice::from).collect()
 }
 
 /// A wait for the event-time watermark.
@@ -127,6 +154,7 @@ impl Report {
             positions: now.positions.into_iter().collect(),
             held_bytes: now.held_bytes as u64,
             warnings: warnings(stats),
+            notices: notices(&stats.notices()),
             holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
             initial_results: stats.initial_results(),
             build: stats.build(),
@@ -159,7 +187,8 @@ impl Report {
             // Placement needs the approximate size.
             || self.held_bytes.abs_diff(other.held_bytes) > (self.held_bytes / 8).max(SPARE_BYTES)
             || self.warnings != other.warnings
-            || self.build != other.build
+            || self.notices != other.notices
+|| self.build != other.build
             || !self.dropped.keys().eq(other.dropped.keys())
     }
 

@@ -191,7 +191,8 @@ impl PushResults {
     /// Returns the warnings about dropped rows and missing fields.
     pub fn warnings(&self) -> Vec<QueryWarning> {
         let mut warnings = about_query(&self.queries.report_with_losses(&self.definition));
-        warnings.extend(self.queries.table_warnings(&self.definition));
+        let notices = self.queries.report_of(&self.definition.id).notices;
+        warnings.extend(self.queries.table_warnings(&self.definition, &notices));
         warnings
     }
 

@@ -60,22 +60,38 @@ impl Queries {
             .flat_map(Source::shards)
             .collect();
         log.catch_up(&Vec::from_iter(shards.iter().chain(tables.keys()).copied())).await?;
+        // The tables of one source must stop at the same entry, also if the statement reads only their views.
+        let captured = self.context.captured_tables(views.iter().map(Arc::as_ref));
+        let siblings =
+            Vec::from_iter(captured.values().filter(|all| all.len() > 1).flatten().map(|(table, _)| table));
         // The order of names prevents a deadlock between two statements.
-        let queries: BTreeMap<_, _> =
-            views.iter().filter_map(|view| Some((view.id.clone(), self.manager.known(&view.id)?))).collect();
+        let queries: BTreeMap<_, _> = views
+            .iter()
+            .chain(siblings.iter().copied())
+            .filter_map(|view| Some((view.id.clone(), self.manager.known(&view.id)?)))
+            .collect();
         let mut guards = Vec::new();
-        for query in queries.values() {
-            guards.push(query.hold.begin().await);
+        if siblings.iter().all(|table| self.runs_here(table)) {
+            for query in queries.values() {
+                guards.push(query.hold.begin().await);
+            }
+        }
+        let (tail, mut tails) = (|shard| Some((shard, log.tail(shard).ok()?)), Tails::new());
+        if !captured.is_empty() {
+            let commit_logs = Vec::from_iter(captured.keys().copied());
+            log.catch_up(&commit_logs).await?;
+            tails.extend(commit_logs.into_iter().filter_map(tail));
+            // The tails must include the batches of those entries.
+            log.catch_up(&shards).await?;
         }
         // All views have stopped taking batches, so none has passed these tails.
-        let mut tails: Tails =
-            shards.into_iter().filter_map(|shard| Some((shard, log.tail(shard).ok()?))).collect();
+        tails.extend(shards.into_iter().filter_map(tail));
         guards.iter().for_each(|guard| guard.allow(&tails));
         // A log has its limit once its table has reached those tails. A held table adds no later commit.
         for view in views {
             let Awaited { batches, is_stale } = self.awaited_at(view, &tails).await?;
-            // Records must keep waiting for a stopped table.
-            if is_stale && batches.is_empty() {
+            // Records must keep waiting for a stopped table, and it does not reach the entry of its siblings.
+            if is_stale && (batches.is_empty() || !siblings.is_empty()) {
                 guards.clear();
             }
             tails.extend(batches);

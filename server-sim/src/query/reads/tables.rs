@@ -39,9 +39,14 @@ impl Queries {
         let Some(link) = self.running_table(table) else { return Ok(None) };
         let current = link.current(&*self.context.journals);
         let Some(tails) = held_at else { return Ok(current.await?) };
+        let awaited = self.context.awaited_input(table, tails);
+        let is_held = |rows: &Published| {
+            tails.iter().all(|(shard, tail)| rows.has_read(*shard, *tail))
+                || awaited.is_covered_by(rows.uncommitted.as_ref())
+        };
         tokio::select! {
             biased;
-            rows = link.first(|rows| tails.iter().all(|(shard, tail)| rows.has_read(*shard, *tail))) => Ok(rows),
+            rows = link.first(is_held) => Ok(rows),
             // A full table does not reach the tails.
             rows = current => Ok(rows?),
         }
@@ -55,6 +60,11 @@ impl Queries {
             self.stopped_state(table).await.ok().filter(Option::is_none)?;
             all.push((table, self.published(table, None).await.ok()??));
         }
+        // A later table may have applied an entry whose other batches this node has not seen yet.
+        if all.len() > 1 && !self.context.captured_tables(tables.iter().map(Arc::as_ref)).is_empty() {
+            let shards = Vec::from_iter(all.iter().flat_map(|(_, rows)| rows.positions.keys().copied()));
+            self.context.journals.catch_up(&shards).await.ok()?;
+        }
         // A statement is published only after its echoes, so it also moves a tail.
         let is_unchanged = |rows: &Published| {
             rows.passed
@@ -66,11 +76,14 @@ impl Queries {
         if all.len() > 1 && !all.iter().all(|(_, rows)| is_unchanged(rows)) {
             return None;
         }
-        let pinned = all.into_iter().map(|(table, published)| {
+        let mut pinned = Vec::with_capacity(all.len());
+        for (table, published) in all {
             self.count_read(table);
-            (published.rows.clone(), self.view_warnings(table, &self.table_rows(table, &published, ())))
-        });
-        Some(pinned.collect())
+            let mut read = self.table_rows(table, &published, ());
+            self.add_source_states(table, &mut read.notices).await;
+            pinned.push((published.rows.clone(), self.view_warnings(table, &read)));
+        }
+        Some(pinned)
     }
 
     /// Streams a table that this node serves to a follower.

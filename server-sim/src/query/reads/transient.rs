@@ -7,6 +7,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, PUSH_QUERIES, Source, start_positions};
 use crate::query::definitions::followed::{logs, with_logs_of_tables};
 use crate::query::definitions::inputs::{Input, ViewCopy, context_sources, protected_names};
+use crate::query::definitions::report::notices;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
 use futures::future::BoxFuture;
@@ -93,7 +94,10 @@ impl Queries {
         resolved.store_in(&mut unstored);
         let (queries, stats) = (self.clone(), opened.stats());
         Ok(Transient {
-            warnings: Box::new(move || [about_transient(&stats), queries.table_warnings(&unstored)].concat()),
+            warnings: Box::new(move || {
+                [about_transient(&stats), queries.table_warnings(&unstored, &notices(&stats.notices()))]
+                    .concat()
+            }),
             streams: protected_names(&resolved.inputs).into_iter().map(str::to_owned).collect(),
             query: opened.until(Box::pin(deletion)),
             view_change: Box::pin(view_change),

@@ -4,7 +4,7 @@ use super::held_views::Tails;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
-use crate::query::definitions::report::{Dropped, GONE, dropped_rows};
+use crate::query::definitions::report::{Dropped, GONE, TableNotice, dropped_rows, notices};
 use crate::query::running::followed_tables::Awaited;
 use crate::query::running::manager::Queries;
 use crate::store::background;
@@ -37,6 +37,8 @@ pub struct ViewRows<R = Box<dyn RowSet>> {
     pub state: Option<TaskStatusPb>,
     /// The reason why the query was aborted, or waits. Without a `state`, a table is full.
     pub trouble: Option<String>,
+    /// The reasons why the tables behind these rows may be wrong.
+    pub notices: Vec<TableNotice>,
 }
 
 impl ViewRows {
@@ -132,8 +134,9 @@ impl Queries {
                 }
             }
         };
-        let rows =
+        let mut rows =
             timeout(VIEW_READ_TIMEOUT, attempts).await.map_err(|_| self.not_ready(view, &definition))??;
+        self.add_source_states(&definition, &mut rows.notices).await;
         self.count_read(&definition);
         definition.check_failures(rows.rows.view_failures().unwrap_or_default())?;
         Ok(rows.with_current_failures())
@@ -197,7 +200,7 @@ impl Queries {
             return Ok(None);
         }
         let rows = rows.map_err(|error| self.sql_error(&error))?;
-        Ok(Some(self.running_rows(definition, rows)))
+        Ok(Some(ViewRows { notices: notices(rows.notices()), ..self.running_rows(definition, rows) }))
     }
 
     /// Reads the published rows of a table, without its run. Returns `None` if no run is active.
@@ -209,7 +212,13 @@ impl Queries {
     }
 
     fn running_rows<R>(&self, view: &Definition, rows: R) -> ViewRows<R> {
-        ViewRows { rows, dropped: self.report_of(&view.id).dropped, state: None, trouble: None }
+        ViewRows {
+            rows,
+            dropped: self.report_of(&view.id).dropped,
+            state: None,
+            trouble: None,
+            notices: Vec::new(),
+        }
     }
 
     pub(super) fn table_rows<R>(&self, table: &Definition, published: &Published, rows: R) -> ViewRows<R> {
@@ -220,7 +229,7 @@ impl Queries {
                 None => format!("{subject} was full, and has yet to apply the changes that waited"),
             }
         });
-        ViewRows { trouble, ..self.running_rows(table, rows) }
+        ViewRows { trouble, notices: notices(&published.notices), ..self.running_rows(table, rows) }
     }
 
     /// Returns `None` if a run changes the journal during the read.
@@ -256,7 +265,14 @@ impl Queries {
         };
         let is_intended = [TaskStatusPb::TaskPaused, TaskStatusPb::TaskTerminated].contains(&state);
         let trouble = self.report_of(&definition.id).trouble().filter(|_| !is_intended);
-        Ok(Some(ViewRows { rows, dropped: dropped_rows(view.status()), state: Some(state), trouble }))
+        let notices = notices(rows.notices());
+        Ok(Some(ViewRows {
+            rows,
+            dropped: dropped_rows(view.status()),
+            state: Some(state),
+            trouble,
+            notices,
+        }))
     }
 
     fn not_ready(&self, view: &str, definition: &Definition) -> ServerError {

@@ -14,6 +14,7 @@ use crate::store::{
 use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use crate::task::CheckpointStore;
+use hstream_connectors::Connectors;
 use hstream_query::engine::{Operator, SqlError};
 use hstream_query::internal::{Cause, Classifier};
 use hstream_query::{Engine, Failure, QueryStats, QuiesceGate, RunStart};
@@ -34,6 +35,8 @@ pub struct QueryContext {
     pub streams: Arc<Streams>,
     /// The subscriptions, which also read streams.
     pub subscriptions: Arc<Subscriptions>,
+    /// The connectors, whose sources write the streams of captured tables.
+    pub connectors: Arc<Connectors>,
     /// Resource ownership.
     pub ownership: Arc<Ownership>,
     /// All queries of the store.

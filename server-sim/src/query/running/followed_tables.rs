@@ -6,9 +6,10 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::followed::{initial_source, uses};
 use crate::query::definitions::inputs::{Input, ViewCopy};
-use crate::query::definitions::report::{BACKLOG, Warning};
+use crate::query::definitions::report::{BACKLOG, Report, Warning};
 use crate::store::{Lsn, ShardId};
-use hstream_query::internal::{Commit, FollowedTable, OpenSnapshot};
+use hstream_query::internal::{AwaitedInput, Commit, FollowedTable, OpenSnapshot, quoted_name};
+use hstreamdb_proto::api::TaskStatusPb;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,15 +40,54 @@ impl QueryContext {
                         .map_err(|error| error.detail().to_owned())
                 })
             });
+            let (context, followed) = (self.clone(), table.clone());
             FollowedTable {
                 name: table.name.clone(),
                 shard,
                 start: log.start.0,
                 initial: initial_source(number),
                 open,
+                is_stopped: Arc::new(move || context.has_stopped(&followed)),
             }
         });
         described.collect()
+    }
+
+    /// Says why a table with this report does not run until a user acts, as a predicate.
+    pub(super) fn stop_reason(&self, table: &Definition, report: &Report) -> Option<String> {
+        let resumable =
+            |state| Some(format!("is {state}; RESUME QUERY {} continues it", quoted_name(&table.id)));
+        match report.state(table.intent, table.terminated) {
+            TaskStatusPb::TaskPaused => resumable("paused"),
+            TaskStatusPb::TaskTerminated => resumable("terminated"),
+            TaskStatusPb::TaskAborted => {
+                Some(format!("is aborted: {}", report.trouble().unwrap_or_default()))
+            }
+            _ => table.check_maker(&self.tokens).err().map(|why| format!("has stopped: {why}")),
+        }
+    }
+
+    /// Whether a table applies no changes, according to its stored report.
+    fn has_stopped(&self, table: &ViewCopy) -> bool {
+        self.original_of(table).is_none_or(|table| {
+            let report = self.catalog.read().report(&table.id).cloned().unwrap_or_default();
+            self.stop_reason(&table, &report).is_some()
+                || report.full.as_ref().is_some_and(|full| full.has_backlog)
+        })
+    }
+
+    /// Returns the part of these tails that a table must apply. They can include its commit log.
+    pub(in crate::query) fn awaited_input(
+        &self,
+        table: &Definition,
+        tails: &BTreeMap<ShardId, Lsn>,
+    ) -> AwaitedInput {
+        let tail = |shard| Some((shard, *tails.get(&shard)?));
+        let commits = self.captured_tables([table]).into_keys().find_map(tail);
+        AwaitedInput {
+            tails: table.sources.iter().flat_map(Source::shards).filter_map(tail).collect(),
+            commits,
+        }
     }
 
     /// Returns the current definition of a table, unless it was dropped.
@@ -90,15 +130,17 @@ impl Queries {
         &self,
         table: &Definition,
         log: ShardId,
-        inputs: &BTreeMap<ShardId, Lsn>,
+        tails: &BTreeMap<ShardId, Lsn>,
     ) -> Result<(Option<Commit>, Option<String>)> {
-        let is_current =
-            |last: &Commit| inputs.iter().all(|(shard, tail)| last.header.has_applied(*shard, *tail));
+        let mut awaited = self.context.awaited_input(table, tails);
         let mut tail = self.context.journals.watch_tail(log)?;
         loop {
             tail.latest();
             let last = self.context.last_commit(log).await?;
-            if last.as_ref().is_some_and(is_current) {
+            if let Some(Commit { header, .. }) = &last
+                && (awaited.is_before(&header.inputs)
+                    || awaited.check(&*self.context.journals, header.uncommitted.as_ref()).await?)
+            {
                 return Ok((last, None));
             } else if let Some(stop) = self.stop_of(&table.id) {
                 return Ok((last, Some(stop)));
@@ -148,18 +190,11 @@ impl Queries {
         view: &Definition,
         tails: &BTreeMap<ShardId, Lsn>,
     ) -> Result<Awaited> {
-        let tails_of = |query: &Definition| -> BTreeMap<ShardId, Lsn> {
-            query
-                .sources
-                .iter()
-                .flat_map(Source::shards)
-                .filter_map(|shard| Some((shard, *tails.get(&shard)?)))
-                .collect()
-        };
-        let mut awaited = Awaited { batches: tails_of(view), is_stale: false };
+        let batches = self.context.awaited_input(view, tails).tails.into_iter().collect();
+        let mut awaited = Awaited { batches, is_stale: false };
         let has_streams = !awaited.batches.is_empty();
         for (shard, table) in self.context.tables_of(view) {
-            let (commit, stop) = self.await_commit(&table, shard, &tails_of(&table)).await?;
+            let (commit, stop) = self.await_commit(&table, shard, tails).await?;
             awaited.is_stale |= stop.is_some();
             awaited.batches.insert(shard, commit.map_or(0, |commit| commit.next.saturating_sub(1)));
         }

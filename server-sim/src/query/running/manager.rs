@@ -1,5 +1,6 @@
 //! The query manager: lookups, statistics, cleanup and shutdown.
 
+use super::captured_tables::NewestEntries;
 use super::context::QueryContext;
 use super::handle::{QueryHandle, not_found};
 use super::paused_start::PausedStart;
@@ -43,6 +44,7 @@ pub struct Queries {
     pub(in crate::query) stopped_views: Arc<StoppedViews>,
     pub(in crate::query) paused_start: PausedStart,
     pub(in crate::query) positions: StoredPositions,
+    pub(super) newest_entries: NewestEntries,
     /// The number of answered view reads, by query name.
     pub(in crate::query) view_reads: Mutex<HashMap<String, u64>>,
 }
@@ -113,6 +115,7 @@ impl QueryDetails {
             self.report.dropped.values_mut().for_each(|dropped| dropped.why = HIDDEN_REASON.to_owned());
             self.report.task.why.iter_mut().for_each(|why| self.definition.hide_cause(why, HIDDEN_REASON));
             self.report.warnings.clear();
+            self.report.notices.clear();
         }
         self
     }
@@ -156,6 +159,7 @@ impl Queries {
             stopped_views,
             paused_start,
             positions: StoredPositions::default(),
+            newest_entries: NewestEntries::default(),
             view_reads,
         });
         let interrupted = Vec::from_iter(queries.context.catalog.read().pending_holds().keys().cloned());
@@ -229,6 +233,8 @@ impl Queries {
         report
             .warnings
             .extend(self.stopped_tables(&definition).into_iter().chain(self.copied_tables(&definition)));
+        self.add_source_states(&definition, &mut report.notices).await;
+        report.warnings.extend(self.capture_warnings(&definition, &report.notices));
         let journals = &self.context.journals;
         let measures = self
             .processed(&definition, &report)
@@ -243,6 +249,11 @@ impl Queries {
         // A build has an unknown number of rows left.
         if report.build.is_some() {
             (measured.lag.records, measured.is_estimate) = (measured.lag.records.max(1), true);
+        }
+        // The database of a stopped source has an unknown number of further changes.
+        if let Some(since_ms) = self.stopped_since_ms(&definition).await {
+            (measured.lag.oldest_ms, measured.is_estimate) =
+                (measured.lag.oldest_ms.or(Some(since_ms)), true);
         }
         // A standalone node owns everything and stores no owners.
         let node = self.context.ownership.owner_of(Kind::Query, &definition.id).await.ok();

@@ -1,5 +1,6 @@
 //! The query manager, and the runs of the queries that this node owns.
 
+pub(super) mod captured_tables;
 pub(super) mod context;
 pub(super) mod followed_tables;
 pub(super) mod handle;
@@ -13,7 +14,7 @@ pub(super) mod readers;
 mod room;
 pub(super) mod run_loop;
 pub(super) mod sources;
-mod starvation;
+pub(super) mod starvation;
 pub(super) mod stopped_views;
 mod table_columns;
 mod table_logs;

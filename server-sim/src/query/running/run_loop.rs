@@ -1,5 +1,6 @@
 //! Runs a query while this node owns it, and restarts it from its last position after a failure.
 
+use super::captured_tables::TableSource;
 use super::context::QueryContext;
 use super::starvation;
 use crate::auth::Tokens;
@@ -112,6 +113,7 @@ impl RunLoop {
             let health = self.stats.health();
             // Lend the queue to this run, and take it back for the next one.
             let mut view_reads = std::mem::replace(&mut self.view_reads, mpsc::channel(1).1);
+            let mut was_evicted = false;
             let ended = tokio::select! {
                 biased;
                 // The journal makes it safe to drop a run at any point.
@@ -119,6 +121,7 @@ impl RunLoop {
                     Err(RunError::transient(why))
                 }
                 failure = starvation::eviction(&definition, &self.stats) => {
+                    was_evicted = true;
                     Err(self.describe_failure(&definition, failure))
                 }
                 ended = self.run_once(&definition, &mut view_reads) => ended,
@@ -131,14 +134,15 @@ impl RunLoop {
                 return self.stop_signal.retry_write(|| self.write()).await;
             }
             // Otherwise a run ends without an error only if it was stopped.
-            let Err(RunError { why, tries, is_shortage }) = ended else { break };
+            let Err(RunError { mut why, tries, is_shortage }) = ended else { break };
             if self.stop_signal.stop.is_cancelled() {
                 break;
             }
             failures = if health.has_changed().unwrap_or(false) { 1 } else { failures.saturating_add(1) };
             let is_final = tries.is_some_and(|tries| failures > tries);
             if is_shortage && is_final {
-                let shortage = starvation::shortage(&definition, &self.stats, earlier).await;
+                let shortage = starvation::shortage(&definition, &self.stats, earlier, was_evicted).await;
+                why = format!("{why}; {}", shortage.outlook());
                 self.shortage.get_or_init(|| shortage);
             }
             pause = backoff_delay(failures, MAX_RETRY_DELAY, rand::random());
@@ -182,6 +186,7 @@ impl RunLoop {
             classifier: definition.is_table.then(|| self.context.classifier(definition)).flatten(),
             table: definition.is_table.then(|| self.table_hooks(definition)),
             followed: self.context.followed_tables(&inputs),
+            is_feed: definition.is_feed(),
             partitioner,
         };
         // After a failure, the query shows that failure until the new run is healthy.
@@ -215,6 +220,7 @@ impl RunLoop {
                 .and_then(|own| shards_of(&self.context, own.stream))
                 .unwrap_or_default(),
             hidden: self.context.journals.clone(),
+            source: Some(Arc::new(TableSource { context: self.context.clone(), table: table.clone() })),
         }
     }
 
@@ -251,10 +257,9 @@ impl RunLoop {
                 if definition.is_push() {
                     return RunError { why: format!("{failure}, and run the query again"), ..failure.into() };
                 }
-                let why = format!("{failure}; the query resumes when a node has room");
                 // One step of a table was too large. Its next run begins with small steps, and then counts as full.
                 let retries = definition.is_table && !self.stats.now().positions.is_empty();
-                RunError { why, tries: Some(retries.into()), is_shortage: true }
+                RunError { why: failure.to_string(), tries: Some(retries.into()), is_shortage: true }
             }
             Failure::Engine(error)
                 if definition.is_strict() && Cause::of(error) == Some(Cause::Evaluation) =>

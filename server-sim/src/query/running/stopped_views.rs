@@ -45,7 +45,7 @@ fn check_room(context: &QueryContext, view: &Definition) -> Result<(), Failure> 
     }
     let text = format!(
         "its state of {} MiB needs more memory than the node has left, and the node's memory limit is {}. Raise the \
-         limit or free memory; it resumes when a node has room",
+         limit or free memory",
         bytes.div_ceil(1 << 20),
         hstream_store::memory::limit(),
     );

@@ -9,8 +9,7 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::shortage::Full;
 use crate::query::definitions::statement::invalid_sql;
-use hstream_query::internal::{Applied, Rejection, StatementRequest, quoted_name};
-use hstreamdb_proto::api::TaskStatusPb;
+use hstream_query::internal::{Applied, Rejection, StatementRequest};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -82,17 +81,7 @@ impl Queries {
 
     /// If a table applies no changes and is not about to, returns the reason as a predicate, such as "is paused; …".
     pub(super) fn stop_reason(&self, table: &Definition) -> Option<String> {
-        let report = self.report_of(&table.id);
-        let resumable =
-            |state| Some(format!("is {state}; RESUME QUERY {} continues it", quoted_name(&table.id)));
-        match report.state(table.intent, table.terminated) {
-            TaskStatusPb::TaskPaused => resumable("paused"),
-            TaskStatusPb::TaskTerminated => resumable("terminated"),
-            TaskStatusPb::TaskAborted => {
-                Some(format!("is aborted: {}", report.trouble().unwrap_or_default()))
-            }
-            _ => table.check_maker(&self.context.tokens).err().map(|why| format!("has stopped: {why}")),
-        }
+        self.context.stop_reason(table, &self.report_of(&table.id))
     }
 
     /// Returns the table whose own stream has this name.

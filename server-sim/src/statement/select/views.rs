@@ -8,7 +8,7 @@ use super::snapshot::Snapshot;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Definition, HeldViews, ScanView, SqlText, Tails, ViewPages};
+use crate::query::{Definition, HeldViews, ScanView, SharedSource, SqlText, Tails, ViewPages};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::engine::{Command, Context, Statement};
@@ -52,6 +52,8 @@ pub(super) async fn open_all(
     let (queries, deadline) = (queries(node)?, Instant::now() + MAX_HOLD);
     let (sources, local): (Vec<usize>, Vec<Arc<Definition>>) =
         views.clone().into_iter().filter(|(_, view)| queries.runs_here(view)).unzip();
+    let all = Vec::from_iter(views.values().cloned());
+    let shared = Arc::new(queries.shared_sources(&all).await);
     let (mut opened, mut held) = (BTreeMap::new(), None);
     if local.iter().all(|view| view.is_table())
         && let Ok(Some(pinned)) = timeout_at(deadline, queries.pin_tables(&local)).await
@@ -76,12 +78,11 @@ pub(super) async fn open_all(
         opened.entry(source).or_insert_with(|| {
             let held = (sources.len() > 1 && sources.contains(&source)).then(|| held.clone());
             let bytes = (queries.report_of(&view.id).held_bytes as usize).max(MIN_REPORTED_BYTES);
-            let (node, call) = (node.clone(), call.clone());
+            let (node, call, shared) = (node.clone(), call.clone(), shared.clone());
             let read = move |fetch| {
-                let pages = pages(async move {
-                    selection(&node, &view, fetch)?.read_view(&node, &call.renewed()).await
-                });
-                // Only the read that begins last gets the hold.
+                // Only the read that begins last gets the sources and the hold.
+                let shared = Arc::into_inner(shared).unwrap_or_default();
+                let pages = stream::once(read_alone(node, call, view, fetch, shared)).try_flatten().boxed();
                 match held.and_then(Arc::into_inner) {
                     Some(held) => with_warning(pages, held),
                     None => pages,
@@ -91,6 +92,23 @@ pub(super) async fn open_all(
         });
     }
     Ok(opened)
+}
+
+/// Reads a view on any node. Its pages warn about those of the `shared` sources that have committed changes by then.
+async fn read_alone(
+    node: Access,
+    call: ReadOrigin,
+    view: Arc<Definition>,
+    fetch: ViewFetch,
+    shared: Vec<SharedSource>,
+) -> Result<ViewPages> {
+    let opened = selection(&node, &view, fetch)?.read_view(&node, &call.renewed()).await?;
+    let warnings = queries(&node)?.changed_sources(&shared).await;
+    let pages = pages(async { Ok(opened) }).map_ok(move |mut page| {
+        page.warnings.extend_from_slice(&warnings);
+        page
+    });
+    Ok(pages.boxed())
 }
 
 /// Takes the snapshots of held views. Returns `None` if a view fails: its own read then waits for it, or reports the reason.

@@ -50,8 +50,14 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    pub fn new(store: Arc<dyn LogStore>, lookup: Arc<dyn SourceLookup>, mark: Mark) -> Gate {
-        let is_captured = mark != Mark::default();
+    /// With `is_captured`, the first event is a mark.
+    pub fn new(
+        store: Arc<dyn LogStore>,
+        lookup: Arc<dyn SourceLookup>,
+        mark: Mark,
+        is_captured: bool,
+    ) -> Gate {
+        let is_captured = is_captured || mark != Mark::default();
         Gate {
             store,
             lookup,

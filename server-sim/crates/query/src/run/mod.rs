@@ -3,6 +3,7 @@
 mod commit_ends;
 mod compaction;
 mod full_table;
+mod small_entries;
 mod table;
 
 use crate::capture::Mark;
@@ -340,6 +341,8 @@ impl Run {
     async fn add_step(&mut self, entry: &mut Entry) -> Result<usize, Failure> {
         if self.is_full() {
             return self.add_full_step(entry).await;
+        } else if self.has_small_entry() {
+            return self.add_small_entries(entry).await;
         }
         let operator = self.operator.as_deref_mut().ok_or_else(step_cancelled)?;
         let input = self.input.take(operator);

@@ -5,12 +5,12 @@
 
 use super::{Run, too_large_result};
 use crate::capture::Mark;
-use crate::change_log::{Header, InputPosition};
+use crate::change_log::{ChangeBuffer, Header, InputPosition};
 use crate::compute::{Computed, run_short, step_cancelled};
 use crate::engine::table_operator::Effects;
-use crate::engine::{Output, RowError};
+use crate::engine::{Operator, Output, RowError};
 use crate::failure::Failure;
-use crate::input::StepInput;
+use crate::input::{Input, StepInput};
 use crate::journal::Entry;
 use crate::notice::Notice;
 use crate::results::split_at_barriers;
@@ -27,7 +27,7 @@ const UNREAD_ECHOES: Bytes = Bytes::from_static(&[KeyKind::Table as u8, b'e']);
 /// The key of the time of the change log's last batch.
 const LOG_TIME: Bytes = Bytes::from_static(&[KeyKind::Table as u8, b't']);
 /// From this many records on, a step should not share the rows with a snapshot: it would copy every leaf that it changes.
-const LARGE_STEP_ROWS: usize = 256;
+pub(super) const LARGE_STEP_ROWS: usize = 256;
 
 /// The state that only the run of a table has.
 #[derive(Debug)]
@@ -135,15 +135,14 @@ impl Run {
     fn update_notices(&mut self) -> bool {
         let is_between = self.is_between_commits();
         let Some(run) = self.table_run.as_mut().filter(|_| is_between) else { return false };
-        let mut notices = self.input.mark().map(|mark| mark.notices.clone()).unwrap_or_default();
-        let rows = self.operator.as_ref().and_then(|operator| operator.rows());
-        notices.extend(rows.iter().flat_map(|rows| rows.warnings()).map(Notice::from));
+        let notices =
+            self.operator.as_deref().map(|operator| notices_of(&self.input, operator)).unwrap_or_default();
         std::mem::replace(&mut run.notices, notices) != run.notices
     }
 
     /// Journals the table's place in the commit log together with its next positions.
     pub(super) fn pend_mark(&mut self) {
-        let Some(mark) = self.input.mark() else { return };
+        let Some(mark) = self.input.durable_mark(self.is_busy()) else { return };
         let stored = Some(Bytes::from(mark.encode_to_vec())).filter(|stored| !stored.is_empty());
         if self.pending.0.contains_key(&Mark::KEY) || stored.as_ref() != self.table.get(&Mark::KEY) {
             self.pend(Mark::KEY, stored);
@@ -184,7 +183,16 @@ impl Run {
         Ok(true)
     }
 
-    fn choose_recording(&mut self) {
+    /// Keeps the changes of steps that could cause no echo.
+    pub(super) fn log_input_changes(&mut self, changes: ChangeBuffer, watermark_ms: u64) {
+        let Some(run) = &mut self.table_run else { return };
+        (run.watermark_ms, run.is_executing) = (watermark_ms, false);
+        if let Some(log) = &mut run.log {
+            log.changes.append(changes);
+        }
+    }
+
+    pub(super) fn choose_recording(&mut self) {
         if let Some((run, table)) =
             self.table_run.as_ref().zip(self.operator.as_mut().and_then(|one| one.table()))
         {
@@ -356,6 +364,13 @@ impl Run {
         self.results.take_acknowledged().into_iter().for_each(|sent| self.pend(sent.key, sent.value));
         Ok(())
     }
+}
+
+/// Returns the notices of a table's last entry, and those of its operator, which must not be busy.
+pub(super) fn notices_of(input: &Input, operator: &dyn Operator) -> Vec<Notice> {
+    let mut notices = input.mark().map(|mark| mark.notices.clone()).unwrap_or_default();
+    notices.extend(operator.rows().iter().flat_map(|rows| rows.warnings()).map(Notice::from));
+    notices
 }
 
 impl TableRun {

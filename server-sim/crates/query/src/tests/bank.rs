@@ -194,7 +194,9 @@ impl Bank {
             hidden: start.log.clone(),
             source: Some(Arc::new(OneSource)),
         };
-        (Box::new(CounterTable::row_by_row()), RunHooks { table: Some(table), ..RunHooks::default() })
+        let operator =
+            if start.number.is_multiple_of(3) { CounterTable::row_by_row() } else { CounterTable::default() };
+        (Box::new(operator), RunHooks { table: Some(table), ..RunHooks::default() })
     }
 
     fn follower(&self, start: &mut RunStart) -> (Box<dyn Operator>, RunHooks) {

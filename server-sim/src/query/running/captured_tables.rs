@@ -1,0 +1,164 @@
+//! Relates tables to the capture sources that write their streams: the commit logs, and the warnings about wrong rows.
+
+use super::context::QueryContext;
+use super::manager::Queries;
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::report::{TableNotice, Warning};
+use crate::store::{ShardId, StoreError};
+use futures::future::BoxFuture;
+use hstream_query::internal::{Captured, Notice, SourceLookup};
+use hstream_records::commit_log::{Commit, Link, last_commit};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// The reason of the warning that a source is paused or has failed.
+const STOPPED_SOURCE: &str = "source";
+/// The newest entry of a commit log is reused for this long, unless this node sees a later one.
+const ENTRY_LIFETIME: Duration = Duration::from_millis(250);
+/// Maximum wait for that entry. The tables report its states too, a moment later.
+const ENTRY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A table, and the link of its stream.
+pub(crate) type CapturedTable = (Arc<Definition>, Arc<Link>);
+
+/// The newest entries of the commit logs that reads have needed recently.
+#[derive(Debug, Default)]
+pub(crate) struct NewestEntries(Mutex<BTreeMap<ShardId, (Instant, Arc<Commit>)>>);
+
+/// Tells the run of a table about its source.
+#[derive(Debug)]
+pub(super) struct TableSource {
+    pub context: Arc<QueryContext>,
+    pub table: Definition,
+}
+
+impl SourceLookup for TableSource {
+    fn known(&self) -> Captured {
+        let Some(input) = self.table.sources.first() else { return Captured::No };
+        let catalog = self.context.catalog.read();
+        let mut links = catalog.links_of(input.stream);
+        match (links.next(), links.next()) {
+            (None, _) => Captured::No,
+            (Some(link), None) => Captured::By(link.log),
+            (Some(_), Some(_)) => Captured::BySeveral,
+        }
+    }
+
+    fn refresh(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async {
+            self.context.catalog.catch_up().await?;
+            self.context.streams.catch_up().await.map_err(|error| StoreError::Unreachable(error.to_string()))
+        })
+    }
+
+    fn adopted_schema(&self, log: ShardId) -> Option<u32> {
+        self.table.adopted_schema(log)
+    }
+}
+
+impl QueryContext {
+    /// Returns the captured tables that some queries are or follow, by the shard of their commit log.
+    pub(in crate::query) fn captured_tables<'q>(
+        &self,
+        queries: impl IntoIterator<Item = &'q Definition>,
+    ) -> BTreeMap<ShardId, Vec<CapturedTable>> {
+        let mut by_log: BTreeMap<ShardId, Vec<CapturedTable>> = BTreeMap::new();
+        for query in queries {
+            let followed = self.tables_of(query).into_values();
+            let catalog = self.catalog.read();
+            for table in followed.chain(catalog.definition(&query.id).filter(|own| own.is_table).cloned()) {
+                let Some(link) = table.sources.first().and_then(|input| catalog.link(input.stream)) else {
+                    continue;
+                };
+                let tables = by_log.entry(link.log).or_default();
+                if tables.iter().all(|(known, _)| known.id != table.id) {
+                    tables.push((table, link.clone()));
+                }
+            }
+        }
+        by_log
+    }
+}
+
+impl Queries {
+    /// With `is_exact`, the entry is at least as new as any that another node has applied.
+    pub(in crate::query) async fn newest_entry(&self, log: ShardId, is_exact: bool) -> Option<Arc<Commit>> {
+        let (store, cache) = (&*self.context.journals, &self.newest_entries.0);
+        let cached = cache.lock().get(&log).cloned();
+        if let Some((read, entry)) = cached
+            && !is_exact
+            && read.elapsed() < ENTRY_LIFETIME
+            && store.tail(log).is_ok_and(|tail| tail == entry.lsn)
+        {
+            return Some(entry);
+        }
+        let entry = Arc::new(timeout(ENTRY_TIMEOUT, last_commit(store, log)).await.ok()?.ok()??);
+        let mut cache = cache.lock();
+        cache.retain(|_, (read, _)| read.elapsed() < ENTRY_LIFETIME);
+        cache.insert(log, (Instant::now(), entry.clone()));
+        Some(entry)
+    }
+
+    /// Adds the states in the newest entries. A table that gets no records learns of its state after the other tables.
+    pub(in crate::query) async fn add_source_states(
+        &self,
+        query: &Definition,
+        notices: &mut Vec<TableNotice>,
+    ) {
+        let captured = self.context.captured_tables([query]);
+        for (log, tables) in captured {
+            let Some(entry) = self.newest_entry(log, tables.len() > 1).await else { continue };
+            for (table, link) in tables {
+                let Some(notice) = entry.table(link.stream_id).and_then(Notice::of_source) else { continue };
+                let table = if query.is_table { String::new() } else { table.result.name.clone() };
+                if !notices.iter().any(|known| known.table == table && known.reason == notice.reason) {
+                    notices.push(TableNotice { table, ..notice.into() });
+                }
+            }
+        }
+    }
+
+    /// Returns the warnings for the notices of a query, and one for each of its sources that has stopped.
+    pub(in crate::query) fn capture_warnings(
+        &self,
+        query: &Definition,
+        notices: &[TableNotice],
+    ) -> Vec<Warning> {
+        let wrong = notices.iter().map(|TableNotice { table, reason, clause }| {
+            let table = if table.is_empty() { &query.result.name } else { table };
+            Warning { reason: reason.clone(), message: format!("table {table} may be wrong: {clause}") }
+        });
+        let stopped = self
+            .stopped_sources(query)
+            .into_iter()
+            .map(|(_, message)| Warning { reason: STOPPED_SOURCE.to_owned(), message });
+        wrong.chain(stopped).collect()
+    }
+
+    /// Returns the commit log of each source that delivers no changes to a query, with a message.
+    fn stopped_sources(&self, query: &Definition) -> Vec<(ShardId, String)> {
+        let stopped = self.context.captured_tables([query]).into_iter().filter_map(|(log, tables)| {
+            let why = self.context.connectors.stopped_source(&tables.first()?.1.connector)?;
+            Some((log, format!("{} may be out of date: {why}", table_names(&tables))))
+        });
+        stopped.collect()
+    }
+
+    /// Returns the time since which a query may lack changes because a source has stopped.
+    pub(super) async fn stopped_since_ms(&self, query: &Definition) -> Option<u64> {
+        let mut times = Vec::new();
+        for (log, _) in self.stopped_sources(query) {
+            times.extend(self.newest_entry(log, false).await.map(|entry| entry.time_ms));
+        }
+        times.into_iter().min()
+    }
+}
+
+/// Names tables for a message.
+pub(crate) fn table_names(tables: &[CapturedTable]) -> String {
+    let names = Vec::from_iter(tables.iter().map(|(table, _)| table.result.name.as_str()));
+    format!("{} {}", if names.len() == 1 { "table" } else { "tables" }, names.join(", "))
+}
