@@ -69,6 +69,8 @@ pub(super) fn uncleared_rows(
     if view.is_table {
         if view.captured.is_some() && reason != GONE {
             warning.message += &format!("; {MISFIT_REMEDY}");
+        } else if view.captured.is_some() {
+            warning.message += "; to repair the rows, first reset the table in its source connector";
         }
         warning.message +=
             &format!("; ALTER TABLE {} CLEAR WARNINGS ends this warning", quoted_name(&view.result.name));

@@ -45,9 +45,12 @@ impl TableSet {
         if let Some(known) = self.tables.get(&link.stream_id) {
             return known.clone();
         }
+        let is_invalid = |next: char| !next.is_ascii_alphanumeric() && !matches!(next, '-' | '_');
+        // The table `x y` must not take the name of a table `x_y`, which the source may gain later.
+        let suffix = if link.name.contains(is_invalid) { "_" } else { "" };
         let valid = |name: &str| {
-            let name = name.replace(|next: char| !next.is_ascii_alphanumeric() && next != '-', "_");
-            let name = format!("{}{name}", self.prefix);
+            let name = name.replace(is_invalid, "_");
+            let name = format!("{}{name}{suffix}", self.prefix);
             if name.starts_with(|first: char| first.is_ascii_alphabetic()) {
                 name
             } else {
