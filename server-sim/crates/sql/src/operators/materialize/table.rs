@@ -129,9 +129,15 @@ impl Table {
         let own_growth = (step_limit(usize::MAX) / 2).clamp(OWN_STEP_GROWTH.0, OWN_STEP_GROWTH.1);
         let max_bytes = self.held_bytes() + if self.is_copy { MAX_STEP_GROWTH } else { own_growth };
         let lineage = self.plan.source.lineage.clone();
-        for row in 0..records.len() {
+        let mut rows = (0..records.len()).peekable();
+        let all =
+            batches.iter().flat_map(|batch| (batch.first..).zip(batch.records).map(move |one| (batch, one)));
+        for (batch, (index, record)) in all {
             let was_busy = self.truncation.is_busy();
-            self.apply_record(&records, row, &lineage, outcome);
+            match rows.next_if(|row| records.place(*row) == (batch.shard, batch.lsn, index)) {
+                Some(row) => self.apply_record(&records, row, &lineage, outcome),
+                None => self.skip_record(record, batch.time_ms, &mut outcome.changes),
+            }
             // A step with records removes a bounded number of earlier rows, however many truncations it has.
             if !was_busy {
                 self.truncation.advance(&mut self.rows, &mut outcome.changes);
@@ -211,6 +217,17 @@ impl Table {
         }
         if captured.snapshot.is_some_and(SnapshotMark::ends) {
             self.truncation.end_deferral(origin.time_ms, &mut outcome.changes);
+        }
+    }
+
+    /// Notes a record whose payload cannot be read. It can still end a snapshot.
+    fn skip_record(&mut self, record: &[u8], time_ms: u64, journal: &mut Changes) {
+        let captured = Attributes::of(record);
+        if let Some(check) = self.check.as_mut().filter(|_| captured.position.is_some()) {
+            check.count_dropped(NO_ROW);
+        }
+        if captured.snapshot.is_some_and(SnapshotMark::ends) {
+            self.truncation.end_deferral(time_ms, journal);
         }
     }
 

@@ -220,3 +220,14 @@ fn the_option_input_decides_whether_records_are_changes() {
         assert_eq!(table.rows(), rows, "{input}");
     }
 }
+
+#[test]
+fn an_unreadable_last_row_ends_its_snapshot() {
+    let mut table = Running::new(TABLE);
+    table.feed(&[1, 2].map(|id| row(id, r#""n":1"#, "")));
+    let too_deep = format!(r#""n":{}{}"#, "[".repeat(200), "]".repeat(200));
+    let errors = table.feed(&[begin(), row(1, r#""n":1"#, ""), row(3, &too_deep, "last")]);
+    assert_eq!((table.rows().as_str(), errors.len()), ("1 1", 1));
+    table.feed(&[begin(), row(1, r#""n":1"#, "last")]);
+    assert_eq!(table.operator.rows().unwrap().repaired_rows()["no JSON object"], 1);
+}
