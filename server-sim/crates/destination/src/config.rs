@@ -4,7 +4,7 @@ use crate::{
     catalog::Catalog,
     destination::Destination,
     input::TimedStdin,
-    mirror,
+    mirror, notices,
     policy::{EXTRA_FIELDS, Options},
     postgres, spec, sqlite,
     standalone::json_lines::{self, JsonLines},
@@ -104,6 +104,9 @@ impl Destination for Config {
 
     fn check(&self, catalog: Option<&Catalog>) -> Result<()> {
         let options = &self.options(catalog)?;
+        if let Some(catalog) = catalog.filter(|_| options.runtime.mirror) {
+            notices::warn_of_json_nulls(&catalog.streams)?;
+        }
         match &self.place {
             Target::Postgres(server) => postgres::check(server, options, catalog),
             Target::Sqlite(path) => sqlite::check(path, options, catalog),

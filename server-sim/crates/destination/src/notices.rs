@@ -26,6 +26,24 @@ pub fn tolerate(options: &Options, stream: &Stream, checked: Result<()>) -> Resu
     }
 }
 
+/// Warns during the check of a mirror that records do not tell JSON's null from NULL.
+pub fn warn_of_json_nulls(streams: &[Stream]) -> Result<()> {
+    let mut names = Vec::new();
+    for stream in streams {
+        let columns = stream.declaration.columns.iter();
+        let affected =
+            columns.filter(|column| !column.is_not_null() && stream.documents.contains(&column.name));
+        names.extend(affected.map(|column| format!("{}.{}", stream.name, column.name)));
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    output::warn(
+        "JSON nulls",
+        &format!("the JSON value null is copied as NULL in columns that allow both: {}", names.join(", ")),
+    )
+}
+
 /// Counts of one transaction.
 #[derive(Debug, Default)]
 pub struct Notices {

@@ -1,4 +1,4 @@
-//! Tracks the rows that a table has skipped, until a later change of their key repairs them.
+//! Tracks the rows that a table has skipped or altered, until a later change of their key repairs them.
 
 use crate::rejected::RejectionPolicy;
 use hstream_airbyte::failure::{Failure, Result};
@@ -36,9 +36,10 @@ impl Defects {
             return Some(format!("{lasting}; {NEW_SNAPSHOT}"));
         }
         let (example, count) = (self.rows.values().next()?, self.rows.len());
-        let rows =
-            if count == 1 { "1 row was skipped".to_owned() } else { format!("{count} rows were skipped") };
-        Some(format!("{rows}: {example}; update such rows in the source, or {NEW_SNAPSHOT}"))
+        let rows = if count == 1 { "1 row is wrong".to_owned() } else { format!("{count} rows are wrong") };
+        Some(format!(
+            "{rows}: {example}; once that cause is gone, write such rows again in the source, including their large values, or {NEW_SNAPSHOT}"
+        ))
     }
 }
 
@@ -103,15 +104,31 @@ impl Rejections {
         self.with(|events| *events = Events { was_replaced: true, ..Events::default() });
     }
 
-    /// Skips a record, or fails as [`RejectionPolicy::reject`] does.
-    pub fn reject(&self, id: Option<&str>, failure: Failure) -> Result<()> {
+    fn note_wrong(&self, id: Option<&str>, reason: &str) {
         self.with(|events| {
             if events.rejected.len() < MAX_KEYS {
-                events.rejected.insert(hash(id), failure.message.clone());
+                events.rejected.insert(hash(id), reason.to_owned());
             } else {
-                events.lasting.get_or_insert_with(|| too_many(&failure.message));
+                events.lasting.get_or_insert_with(|| too_many(reason));
             }
         });
+    }
+
+    /// Notes a record that is stored with replaced characters.
+    pub fn note_altered(&self, id: Option<&str>) {
+        if let Some(record) = id.filter(|_| self.is_tracking()) {
+            self.note_wrong(
+                id,
+                &format!(
+                    "the record {record} has NUL or half of a surrogate pair, which is stored as U+FFFD"
+                ),
+            );
+        }
+    }
+
+    /// Skips a record, or fails as [`RejectionPolicy::reject`] does.
+    pub fn reject(&self, id: Option<&str>, failure: Failure) -> Result<()> {
+        self.note_wrong(id, &failure.message);
         if self.continues && self.policy == RejectionPolicy::EndsTheRun {
             return Ok(());
         }
@@ -157,7 +174,7 @@ fn hash(id: Option<&str>) -> u64 {
 }
 
 fn too_many(example: &str) -> String {
-    format!("more than {MAX_KEYS} rows were skipped: {example}")
+    format!("more than {MAX_KEYS} rows are wrong: {example}")
 }
 
 #[cfg(test)]
@@ -177,7 +194,7 @@ mod tests {
         skip(&rejections, 7);
         rejections.note(Some("partial"), 7, false);
         rejections.conclude(&mut defects);
-        assert!(defects.reason().unwrap().starts_with("1 row was skipped: too long"));
+        assert!(defects.reason().unwrap().starts_with("1 row is wrong: too long"));
         rejections.note(Some("later"), 7, true);
         rejections.conclude(&mut defects);
         assert_eq!(defects.reason(), None);

@@ -20,6 +20,9 @@ pub trait Engine {
 
     fn commit(&mut self, members: &mut [Member<Self::Table>]) -> Result<()>;
 
+    /// Returns a quoted name that is the same for all streams that lead to one table.
+    fn target_name(&mut self, stream: &Stream) -> Result<String>;
+
     /// Creates or migrates the table of a stream. A failure changes nothing.
     fn open(
         &mut self,
@@ -67,6 +70,8 @@ pub struct Member<T> {
     pub input: TableState,
     /// The name in `_hstream_tables`.
     pub(super) name: String,
+    /// See [`Engine::target_name`]. It is empty until the member has claimed a table.
+    pub(super) target: String,
     pub(super) id: Option<String>,
     pub(super) rejections: Rejections,
     /// A failure that the ledger does not have yet.
@@ -84,6 +89,7 @@ impl<T> Member<T> {
             table: None,
             input: TableState::InSync,
             name,
+            target: String::new(),
             id: None,
             rejections: Rejections::tracked(continues),
             failure: None,

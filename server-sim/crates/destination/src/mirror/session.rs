@@ -145,9 +145,28 @@ impl<E: Engine> Session<E> {
         if member.table.is_some() { self.open(index) } else { Ok(()) }
     }
 
+    /// Returns another member that writes `target`. A table that the source has dropped or renamed does not count.
+    fn other_writer(&mut self, index: usize, target: &str) -> Option<String> {
+        let others = self.members.iter().enumerate().filter(|(at, one)| *at != index && one.target == target);
+        others.map(|(_, one)| one.name.clone()).find(|name| {
+            let upstream = self.ledger.entry(name).upstream.as_ref();
+            upstream.is_none_or(|upstream| upstream.state != TableState::Failed)
+        })
+    }
+
     fn open(&mut self, index: usize) -> Result<()> {
         self.begin()?;
+        let target = self.engine.target_name(&self.members[index].stream)?;
+        let other = self.other_writer(index, &target);
         let member = &mut self.members[index];
+        if let Some(other) = other {
+            member.target.clear();
+            return member.fail(Failure::config(format!(
+                "the tables {other} and {} both lead to {target}; rename one, or leave it out of the source",
+                member.name
+            )));
+        }
+        member.target = target;
         let entry = self.ledger.entry(&member.name);
         (member.table, member.is_current, self.is_linked) = (None, true, false);
         let migration = Migration::between(&entry.declaration, &member.stream.declaration);

@@ -62,6 +62,15 @@ fn check_table(connection: &mut Connection, options: &Options, stream: &Stream) 
     if !layout.is_new {
         may_write(connection, &layout, stream)?;
     }
+    if options.runtime.mirror && !layout.is_new {
+        super::migration::refuse_original(
+            connection,
+            &layout.location,
+            &layout.relation,
+            &stream.declaration,
+        )?;
+        hazards::report_columns(connection, &layout, stream, false)?;
+    }
     // A mirror also creates a table for each snapshot that replaces rows.
     if layout.is_new || options.runtime.mirror {
         may_create(connection, &layout.location.schema)?;

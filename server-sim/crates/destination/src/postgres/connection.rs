@@ -11,6 +11,7 @@ use hstream_airbyte::{
 };
 use postgres::{
     Client, Error, Row,
+    error::SqlState,
     types::{FromSqlOwned, ToSql, Type},
 };
 
@@ -39,6 +40,9 @@ const TIMELINE: &str = "SELECT system_identifier || '/' || left(pg_walfile_name(
 /// Switches ordinary triggers off, including those of foreign keys.
 const AS_REPLICA: &str = "SET LOCAL session_replication_role = replica";
 
+/// The failure of a mirror's table that is locked for longer than the other tables should wait.
+pub const LOCKED: &str = "another session has held a lock on the table for more than 3 s, as a long query or pg_dump does; the table catches up after that";
+
 const APPLICATION: &str = "hstream-destination";
 
 pub struct Connection {
@@ -47,6 +51,8 @@ pub struct Connection {
     /// The value of `server_version_num`.
     pub version: i32,
     pub is_replica: bool,
+    /// Whether [`Connection::in_savepoint`] fails with [`LOCKED`] instead of waiting.
+    pub yields_to_locks: bool,
     /// The timeline that every transaction must find.
     pub timeline: Option<String>,
     /// The statements that start a transaction.
@@ -64,6 +70,7 @@ impl Connection {
             server: server.clone(),
             version: 0,
             is_replica: false,
+            yields_to_locks: false,
             timeline: None,
             begin: String::new(),
         };
@@ -122,10 +129,16 @@ impl Connection {
         &mut self,
         statements: impl FnOnce(&mut Client) -> std::result::Result<T, Error>,
     ) -> Result<std::result::Result<T, Error>> {
-        self.execute("SAVEPOINT hstream", "set a savepoint")?;
+        let timeout = if self.yields_to_locks { "SET LOCAL lock_timeout = '3s'" } else { "" };
+        self.execute(&format!("SAVEPOINT hstream; {timeout}"), "set a savepoint")?;
         let _call = Call::within(WHOLE_TABLE);
         let result = statements(&mut self.client);
-        self.leave_savepoint(result)
+        match self.leave_savepoint(result)? {
+            Err(error) if self.yields_to_locks && error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
+                Err(Failure::config(LOCKED))
+            }
+            result => Ok(result),
+        }
     }
 
     /// Undoes all steps if one fails.
@@ -140,7 +153,8 @@ impl Connection {
         result: std::result::Result<T, E>,
     ) -> Result<std::result::Result<T, E>> {
         if result.is_ok() {
-            self.execute("RELEASE hstream", "release a savepoint")?;
+            let timeout = if self.yields_to_locks { "SET LOCAL lock_timeout = '5min'" } else { "" };
+            self.execute(&format!("RELEASE hstream; {timeout}"), "release a savepoint")?;
         } else if let Err(failure) = self.execute("ROLLBACK TO hstream; RELEASE hstream", "undo a statement")
             // The first error says why the connection has ended.
             && !self.client.is_closed()

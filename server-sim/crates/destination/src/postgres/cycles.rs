@@ -1,7 +1,7 @@
 //! Applies the waiting rows of a mirror that refer to each other, so that none can go first.
 
 use super::{connection::Connection, references::is_referenced_by, sender::change, table::Table};
-use hstream_airbyte::failure::Result;
+use hstream_airbyte::failure::{Failure, Result};
 use postgres::{Client, Error};
 
 /// Tries the rows of all tables at once, with deferred constraints. If that fails, they keep waiting.
@@ -16,8 +16,11 @@ pub fn send_together<'a>(
         client.batch_execute("SET CONSTRAINTS ALL DEFERRED")?;
         apply(client, tables, deletes)?;
         client.batch_execute("SET CONSTRAINTS ALL IMMEDIATE").map(|()| deletes)
-    })?;
-    let Ok(has_deleted) = result else { return Ok(()) };
+    });
+    // A lock belongs to no single table here, so the run is repeated.
+    let Ok(has_deleted) = result.map_err(|failure| Failure::transient(failure.message))? else {
+        return Ok(());
+    };
     for table in &mut tables {
         table.batch = table.batch.subset(&if has_deleted { Vec::new() } else { deletions(table) });
         table.conflicts.clear();

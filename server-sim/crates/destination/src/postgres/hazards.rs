@@ -1,16 +1,23 @@
-//! Warns of the foreign keys and triggers that can make a copy fail or differ.
+//! Warns of the foreign keys, triggers and columns that can make a copy fail or differ.
 
 use super::{
+    column::ColumnDefault,
     connection::Connection,
     layout::Layout,
     references::{ForeignKey, ancestors},
+    source_type::types_for,
 };
+use crate::catalog::Stream;
 use hstream_airbyte::{failure::Result, output};
 
-/// The triggers of a table and its partitions that have one of these modes.
+/// The triggers of a table and its partitions that have one of these modes. With `$3`, only those that run before
+/// a row is changed.
 const TRIGGERS: &str = "SELECT string_agg(DISTINCT quote_ident(tgname), ', ') FROM pg_trigger
     WHERE (tgrelid = $1::oid OR tgrelid IN (SELECT inhrelid FROM pg_inherits WHERE inhparent = $1::oid))
-        AND NOT tgisinternal AND strpos($2, tgenabled::text) > 0";
+        AND NOT tgisinternal AND strpos($2, tgenabled::text) > 0 AND (tgtype & 3 = 3 OR NOT $3::boolean)";
+
+/// The types that round a value without an error.
+const ROUNDING: [&str; 6] = ["real", "double precision", "money", "date", "time", "interval"];
 
 const AS_REPLICA: &str = "let the sink write as a replica with GRANT SET ON PARAMETER session_replication_role, or as a superuser before PostgreSQL 15";
 
@@ -26,11 +33,66 @@ pub fn warn_of_parents(connection: &mut Connection, layout: &Layout) -> Result<(
     output::warn(&format!("foreign keys of {table}"), &message)
 }
 
+/// Warns of the columns of a mirrored table that may store other values than the source's. Returns whether it has.
+pub fn report_columns(
+    connection: &mut Connection,
+    layout: &Layout,
+    stream: &Stream,
+    has_warned: bool,
+) -> Result<bool> {
+    let mut problems = Vec::new();
+    for source in &stream.declaration.columns {
+        let name = &source.name;
+        let Some(column) = layout.plan.columns.of_field(name).map(|column| layout.column(column)) else {
+            let mut alike =
+                layout.relation.columns.iter().filter(|(other, _)| other.eq_ignore_ascii_case(name));
+            if alike.any(|(_, column)| column.default == ColumnDefault::Generated) {
+                problems.push(format!("{name:?} is computed here, so drop its expression"));
+            }
+            continue;
+        };
+        if column.is_built_in && ROUNDING.iter().any(|start| column.base_type.starts_with(start)) {
+            let suitable = types_for(connection, &stream.declaration.system, source, true)?;
+            if !suitable.contains(&column.sql_type) && source.sql_type() != Some(&column.sql_type) {
+                problems.push(format!(
+                    "{name:?} is {} and may round, so make it {}",
+                    column.sql_type, suitable[0]
+                ));
+            }
+        }
+    }
+    let (table, subject) = (&layout.sql, format!("columns of {}", layout.sql));
+    if !problems.is_empty() {
+        output::warn(
+            &subject,
+            &format!("values in {table} can differ from the source: {}", problems.join("; ")),
+        )?;
+    } else if has_warned {
+        output::resolved(&subject, &format!("the columns of {table} take the source's values"))?;
+    }
+    Ok(!problems.is_empty())
+}
+
 /// Returns the triggers that fire for the rows of a mirror, with the name of their table.
 pub fn firing_triggers(connection: &mut Connection, layout: &Layout) -> Result<Option<String>> {
+    triggers(connection, layout, false)
+}
+
+/// Returns why the rows that a mirror writes cannot be trusted, if a trigger can alter or skip them.
+pub fn interference(connection: &mut Connection, layout: &Layout) -> Result<Option<String>> {
+    let or_replica =
+        if connection.is_replica { String::new() } else { format!(", or {AS_REPLICA} and restart it") };
+    let reason = |names| format!("triggers may have altered rows ({names}); first disable them{or_replica}");
+    Ok(triggers(connection, layout, true)?.map(reason))
+}
+
+fn triggers(connection: &mut Connection, layout: &Layout, only_before: bool) -> Result<Option<String>> {
     let modes = if connection.is_replica { "AR" } else { "AO" };
-    let names: Option<String> =
-        connection.value(TRIGGERS, &[&layout.relation.oid, modes], "look at the triggers")?;
+    let names: Option<String> = connection.value(
+        TRIGGERS,
+        &[&layout.relation.oid, modes, &only_before.to_string()],
+        "look at the triggers",
+    )?;
     Ok(names.map(|names| format!("{names} on {:?}", layout.location.name)))
 }
 

@@ -81,7 +81,7 @@ pub struct Layout {
     pub rewrites_rows: bool,
     /// The fields of a mirror that are `NOT NULL` in the source.
     not_null: Vec<String>,
-    /// The stream's name, for messages.
+    /// The origin of the records, for messages.
     pub(super) stream: String,
     pub(super) mapped: Vec<Mapped>,
     /// Changes of the definition that have not run yet, each with its description.
@@ -123,7 +123,7 @@ impl Layout {
             orphaned: None,
             rewrites_rows: false,
             not_null: not_null.map(|column| column.name.clone()).collect(),
-            stream: stream.to_string(),
+            stream: format!("{} {stream}", if policy.is_mirror { "source table" } else { "stream" }),
             mapped: Vec::new(),
             pending: Vec::new(),
         };

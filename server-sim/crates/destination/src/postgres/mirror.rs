@@ -7,6 +7,7 @@ use super::{
     connection::Connection,
     cycles, hazards,
     layout::Layout,
+    location::Location,
     migration::migrate,
     references::{ForeignKey, ancestors, parents_first},
     table::Table,
@@ -25,6 +26,7 @@ use hstream_airbyte::{
     postgres::Server,
 };
 use hstreamdb_proto::change::{TableState, field::TRUNCATE_RECORD};
+use std::collections::HashMap;
 
 pub struct Mirror<'a> {
     connection: Connection,
@@ -34,6 +36,8 @@ pub struct Mirror<'a> {
     order: Vec<usize>,
     /// The triggers that the status warns of.
     triggers: Vec<String>,
+    /// Whether the status warns of the columns of a table.
+    warned: HashMap<String, bool>,
 }
 
 fn tables(members: &[Member<Table>]) -> impl Iterator<Item = &Table> {
@@ -58,7 +62,15 @@ impl<'a> Mirror<'a> {
         let mut connection = Connection::open(server)?;
         connection.watch_timeline()?;
         connection.serve_mirror()?;
-        Ok(Mirror { connection, options, parents: Vec::new(), order: Vec::new(), triggers: Vec::new() })
+        connection.yields_to_locks = options.runtime.continues;
+        Ok(Mirror {
+            connection,
+            options,
+            parents: Vec::new(),
+            order: Vec::new(),
+            triggers: Vec::new(),
+            warned: HashMap::new(),
+        })
     }
 
     /// Sends every table's rows once. Returns whether another round may apply more.
@@ -112,6 +124,10 @@ impl Engine for Mirror<'_> {
         members.iter_mut().filter_map(|member| member.table.as_mut()).try_for_each(Table::committed)
     }
 
+    fn target_name(&mut self, stream: &Stream) -> Result<String> {
+        Ok(Location::find(&mut self.connection, self.options, stream)?.sql())
+    }
+
     fn open(
         &mut self,
         stream: &Stream,
@@ -122,8 +138,11 @@ impl Engine for Mirror<'_> {
             migrate(connection, self.options, stream, migration, rejections)?;
             let mut layout = Layout::read(connection, self.options, stream)?;
             layout.plan.check_columns()?;
+            let has_warned = self.warned.entry(layout.sql.clone()).or_default();
+            *has_warned = hazards::report_columns(connection, &layout, stream, *has_warned)?;
             layout.rejections = rejections.clone();
-            let table = Table::new(connection, layout)?;
+            let mut table = Table::new(connection, layout)?;
+            table.interference = hazards::interference(connection, &table.layout)?;
             Ok(Opened { id: table.layout.relation.id.clone(), is_empty: table.expects_new_rows, table })
         })
     }
@@ -172,6 +191,9 @@ impl Engine for Mirror<'_> {
     }
 
     fn write(&mut self, table: &mut Table, record: &str) -> Result<bool> {
+        if let Some(reason) = &table.interference {
+            table.layout.rejections.note_lasting(|| reason.clone());
+        }
         table.write(&mut self.connection, record)
     }
 

@@ -109,7 +109,7 @@ impl Layout {
             (Some(_), _) => format!("to keep such records, {change}"),
         };
         Failure::config(format!(
-            "the field {field:?} of {record} in the stream {} does not fit its column in {table}, which is {}; {remedy}",
+            "the field {field:?} of {record} in the {} does not fit its column in {table}, which is {}; {remedy}",
             self.stream, self.mapped[column].column.sql_type,
         ))
     }
@@ -117,7 +117,7 @@ impl Layout {
     /// Describes a value that the server refuses for no single column. Its own message would reveal the value.
     pub fn data_error(&self, code: &str) -> Failure {
         Failure::config(format!(
-            "cannot write to the table {}: a value of the stream {} does not fit (SQLSTATE {code}); the log of PostgreSQL names it",
+            "cannot write to the table {}: a value of the {} does not fit (SQLSTATE {code}); the log of PostgreSQL names it",
             self.sql, self.stream
         ))
     }

@@ -187,6 +187,9 @@ impl Sender<'_> {
                 }
                 Err(error) => error,
             };
+            if let Some(failure) = self.missing_definition(&error) {
+                return Err(failure);
+            }
             let is_of_reference = matches!(code(&error), "23503" | "23001");
             if let Some(failure) =
                 self.layout.orphaned.as_ref().filter(|_| is_of_reference && !self.batch.is_deletion(part[0]))
@@ -231,6 +234,26 @@ impl Sender<'_> {
             });
         }
         Ok(Refused { conflicts, rejected })
+    }
+
+    /// A mirror does not follow new partitions and enum labels. Its table then waits for them, and skips no rows.
+    fn missing_definition(&self, error: &Error) -> Option<Failure> {
+        let problem = match error.as_db_error().filter(|_| self.layout.plan.policy.is_mirror)?.routine()? {
+            "ExecFindPartition" => {
+                "has no partition for a row; create the partition as in the source".to_owned()
+            }
+            "enum_in" => {
+                let columns = (0..self.layout.width()).map(|column| self.layout.column(column));
+                let types: Vec<&str> =
+                    columns.filter(|column| !column.is_built_in).map(|column| &*column.base_type).collect();
+                format!(
+                    "lacks a label of the enum {}; add it with ALTER TYPE … ADD VALUE as in the source",
+                    types.join(" or ")
+                )
+            }
+            _ => return None,
+        };
+        Some(Failure::config(format!("the table {} {problem}", self.layout.sql)))
     }
 
     fn fits(&mut self, rows: &[usize], column: usize) -> Result<bool> {

@@ -37,6 +37,8 @@ pub struct Table {
     pub(super) sweeps: Sweeps,
     /// Whether the transaction must last until the end of the snapshot.
     pub(super) defers_commit: bool,
+    /// The reason why any write makes the table of a mirror stale.
+    pub(super) interference: Option<String>,
     notices: Notices,
 }
 
@@ -94,6 +96,7 @@ impl Table {
             candidates,
             sweeps: Sweeps::default(),
             defers_commit: false,
+            interference: None,
             notices: Notices::default(),
         })
     }
@@ -174,6 +177,7 @@ impl Table {
         record: &str,
         deleted_by: Option<&[usize]>,
     ) -> Result<bool> {
+        let replaced = self.notices.replaced;
         while let Err((column, misfit)) = self.convert(record, deleted_by) {
             let stored = self.layout.column(column);
             let (wider, may_widen) = match misfit {
@@ -191,6 +195,9 @@ impl Table {
             }
             self.flush(connection, false)?;
             self.layout.widen(connection, column, wider)?;
+        }
+        if self.notices.replaced > replaced && deleted_by.is_none() {
+            self.layout.rejections.note_altered(self.layout.plan.columns.id(record));
         }
         Ok(true)
     }

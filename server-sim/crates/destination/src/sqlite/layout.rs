@@ -94,7 +94,11 @@ impl<'a> Layout<'a> {
                         "{table} computes its column {name:?}, so the field {:?} is not written",
                         field.name
                     );
-                    output::log("WARN", &note)?;
+                    if self.plan.policy.is_mirror {
+                        output::warn(&format!("column {name:?} of {table}"), &note)?;
+                    } else {
+                        output::log("WARN", &note)?;
+                    }
                     continue;
                 }
                 Some(column) => column.declared.clone(),

@@ -99,6 +99,10 @@ impl<'a> Engine for Mirror<'a> {
         members.iter_mut().filter_map(|member| member.table.as_mut()).try_for_each(Table::committed)
     }
 
+    fn target_name(&mut self, stream: &Stream) -> Result<String> {
+        Ok(quoted(&table_name(self.options, stream).to_ascii_lowercase()))
+    }
+
     fn open(
         &mut self,
         stream: &Stream,

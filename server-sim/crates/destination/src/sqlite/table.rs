@@ -145,6 +145,7 @@ impl<'a> Table<'a> {
     /// would alter its value.
     fn convert(&mut self, record: &str, deleted_by: Option<&[usize]>) -> std::result::Result<(), usize> {
         let plan = &self.layout.plan;
+        let replaced = self.notices.replaced;
         self.values.clear();
         for (column, mapped) in self.layout.mapped.iter().enumerate() {
             let is_needed =
@@ -154,6 +155,9 @@ impl<'a> Table<'a> {
             let json = stored.as_deref().or(is_json_null.then_some("null")).filter(|_| is_needed);
             let convert = if mapped.is_document { Affinity::document } else { Affinity::value };
             self.values.push(convert(mapped.affinity, json, &mut self.notices.replaced).ok_or(column)?);
+        }
+        if self.notices.replaced > replaced && deleted_by.is_none() {
+            self.rejections.note_altered(plan.columns.id(record));
         }
         Ok(())
     }

@@ -103,7 +103,7 @@ fn a_bad_row_is_reported_until_it_is_repaired(database: &Database) {
     database.run("CREATE TABLE r (id int PRIMARY KEY, n int CHECK (n > 0))");
     let mut mirror = Mirror::new(database, true, &[("r", "!id:integer n:integer")]);
     mirror.apply(&[put("r", 1, "n", 1), put("r", 1, "n", 0), put("r", 2, "n", 0), put("r", 3, "n", 3)]);
-    mirror.expect("r", "stale 2 rows were skipped", &["1 1", "3 3"]);
+    mirror.expect("r", "stale 2 rows are wrong", &["1 1", "3 3"]);
     mirror.apply(&[delete("r", 1), put("r", 2, "n", 2)]);
     mirror.expect("r", "in_sync", &["2 2", "3 3"]);
     mirror.catalog["hstream"]["continue"] = json!(false);
@@ -138,6 +138,46 @@ fn a_failed_table_waits_while_others_continue(database: &Database) {
     mirror.expect("f", "in_sync", &["1"]);
 }
 
+fn no_value_differs_silently(database: &Database) {
+    database.run(
+        "CREATE TABLE d (id int PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY, g int GENERATED ALWAYS AS (id) STORED);
+         CREATE TABLE w (id real PRIMARY KEY, t text)",
+    );
+    let mut mirror =
+        Mirror::new(database, true, &[("d", "!id:integer n:integer"), ("w", "!id:integer t:text")]);
+    mirror.migrate("d", "!id:integer n:integer g:integer");
+    let outcome = mirror.apply(&[
+        put("d", 1, "n", 1),
+        commit(1),
+        put("d", 1, "n", 3),
+        put("d", 1, "g", 77),
+        put("w", 1, "t", "\0"),
+    ]);
+    mirror.expect("d", "in_sync", &["1 3 77"]);
+    mirror.expect("w", "stale 1 row is wrong", &["1 \u{fffd}"]);
+    assert!(outcome.text.contains("is real and may round"));
+}
+
+fn a_table_waits_for_a_lock_a_label_or_a_partition(database: &Database) {
+    database.run(
+        "CREATE TYPE mood AS ENUM (); CREATE TABLE e (id int PRIMARY KEY, m mood);
+         CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id)",
+    );
+    let mut mirror = Mirror::new(
+        database,
+        true,
+        &[("l", "!id:integer"), ("e", "!id:integer m:mood"), ("p", "!id:integer")],
+    );
+    let address = format!("host=127.0.0.1 port={} user=tester dbname=postgres", mirror.setup.config["port"]);
+    let mut reader = postgres::Client::connect(&address, postgres::NoTls).unwrap();
+    reader.batch_execute("BEGIN; SELECT FROM l").unwrap();
+    mirror.migrate("l", "!id:bigint");
+    mirror.apply(&[put("e", 1, "m", "glad"), put("p", 1, "id", 1)]);
+    mirror.expect("l", "failed another session", &[]);
+    mirror.expect("e", r#"failed the table "public"."e" lacks a label of the enum mood"#, &[]);
+    mirror.expect("p", r#"failed the table "public"."p" has no partition"#, &[]);
+}
+
 fn as_a_replica(database: &Database) {
     foreign_keys_hold_and_never_cascade(database, true);
     a_snapshot_survives_restarts_and_moves_unique_values(database, true);
@@ -148,8 +188,10 @@ fn as_a_replica(database: &Database) {
 
 #[test]
 fn in_postgresql() {
-    let database = Database::postgres();
+    let database = Database::postgres_without_passwords();
     as_a_replica(&database);
+    no_value_differs_silently(&database);
+    a_table_waits_for_a_lock_a_label_or_a_partition(&database);
     let types = "SELECT atttypid::regtype::text FROM pg_attribute WHERE attrelid = 'm'::regclass AND attnum > 0 ORDER BY attnum";
     assert_eq!(database.rows(types), ["integer", "integer[]"]);
 }
@@ -161,7 +203,7 @@ fn in_sqlite() {
 
 #[test]
 fn in_postgresql_with_enforced_foreign_keys() {
-    let database = Database::postgres();
+    let database = Database::postgres_without_passwords();
     database.run("GRANT CREATE ON SCHEMA public TO writer");
     foreign_keys_hold_and_never_cascade(&database, false);
     a_snapshot_survives_restarts_and_moves_unique_values(&database, false);
@@ -184,9 +226,11 @@ fn in_postgresql_with_enforced_foreign_keys() {
     mirror.expect("y", "in_sync", &["1 1"]);
     assert!(mirror.apply(&[delete("y", 1)]).text.contains("quiet on"));
     mirror.expect("y", "stale rows that the source no longer has", &["1 1"]);
+    mirror.apply(&[put("z", 1, "x", 1)]);
+    mirror.expect("z", "stale triggers may have altered rows", &["1 1"]);
     // Only an owner may add the column.
     mirror.migrate("x", "!id:integer y:integer z:text");
     mirror.apply(&[put("x", 2, "y", 1), put("y", 2, "x", 2), put("z", 2, "x", 2)]);
-    mirror.expect("y", "stale 1 row was skipped", &["1 1"]);
-    mirror.expect("z", "failed its rows refer to rows that the table \"x\"", &[]);
+    mirror.expect("y", "stale 1 row is wrong", &["1 1"]);
+    mirror.expect("z", "failed its rows refer to rows that the table \"x\"", &["1 1"]);
 }

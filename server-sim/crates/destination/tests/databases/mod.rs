@@ -39,6 +39,18 @@ impl Database {
         Database::Postgres(postgres)
     }
 
+    /// Like [`Database::postgres`], for tests that connect often. Hashing a password is slow in a debug build.
+    fn postgres_without_passwords() -> Database {
+        let database = Database::postgres();
+        std::fs::write(
+            &database.rows("SHOW hba_file")[0],
+            "local all all trust\nhost all all 127.0.0.1/32 trust\n",
+        )
+        .unwrap();
+        database.run("SELECT pg_reload_conf()");
+        database
+    }
+
     fn sqlite() -> Database {
         Database::Sqlite(tempfile::tempdir().unwrap())
     }

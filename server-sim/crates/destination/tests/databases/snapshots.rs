@@ -90,7 +90,7 @@ fn in_any(database: &Database) {
 
 #[test]
 fn in_postgresql() {
-    let database = Database::postgres();
+    let database = Database::postgres_without_passwords();
     in_any(&database);
     rows_and_their_children_stay_until_the_end(&database, false);
 }
