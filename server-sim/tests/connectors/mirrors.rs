@@ -84,6 +84,11 @@ async fn a_mirror_repairs_or_reports_each_table_while_the_others_continue() {
     shop.postgres.query("DELETE FROM copy.children; INSERT INTO copy.children VALUES (7, 7)");
     shop.node.library().await.reset_connector_stream("out", "children").await.unwrap();
     shop.until_equal("children").await;
+
+    shop.node.delete("shop").await;
+    shop.until_status("source shop was deleted", true).await;
+    let states = || shop.postgres.query("SELECT DISTINCT state FROM copy._hstream_tables");
+    eventually("failed tables", TIMEOUT, async || (states() == [["failed"]]).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

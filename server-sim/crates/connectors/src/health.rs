@@ -155,7 +155,7 @@ fn fail_tables(health: &mut Health, connector: &Definition, activity: Activity) 
 }
 
 /// Omits the cause of a failure, because the readers of a stream may lack the right to see its source.
-fn stop_reason(connector: &Definition, activity: Activity) -> Option<String> {
+pub(crate) fn stop_reason(connector: &Definition, activity: Activity) -> Option<String> {
     let Definition { kind, name, .. } = connector;
     match activity {
         Activity::Failed | Activity::Stranded => Some(format!(

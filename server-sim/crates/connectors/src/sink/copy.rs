@@ -13,7 +13,7 @@ use serde_json::Value;
 
 /// The reason for a table whose stream has lost captured changes.
 pub(super) const LOST_CHANGES: &str = "records were removed from its stream before the sink read them; reset the table in the \
-    source to take a new snapshot, and set \"hold_records\" on the sink";
+    source to take a new snapshot";
 
 /// The position that a destination stores with its rows.
 #[derive(Debug, Serialize, Deserialize)]

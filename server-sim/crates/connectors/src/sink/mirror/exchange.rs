@@ -39,7 +39,10 @@ impl Mirror<'_> {
     /// Appends the conditions that have changed.
     pub fn send_conditions(&mut self) {
         for table in self.tables.iter_mut().filter(|table| !table.position.is_omitted) {
-            let condition = table.condition(self.is_partial);
+            let mut condition = table.condition(self.is_partial);
+            if let (TableState::InSync, Some(reason)) = (condition.state, &self.source_failure) {
+                condition = Condition { state: TableState::Failed, reason: reason.clone() };
+            }
             if table.sent.as_ref() != Some(&condition) {
                 messages::condition(&mut self.buffer, &table.name, &condition);
                 table.sent = Some(condition);

@@ -5,6 +5,7 @@ use super::messages;
 use super::position::MirrorPosition;
 use super::state::Mirror;
 use super::table::Table;
+use crate::health::stop_reason;
 use crate::run::Failure;
 use crate::sink::generations;
 use crate::sink::offsets::ONE_BATCH;
@@ -15,6 +16,7 @@ use hstream_records::commit_log::{Commit, CommitReader, Link, TableCommit, batch
 use hstream_store::{ShardId, StoreError};
 use hstream_streams::error::ServerError;
 use hstream_streams::stream::StreamId;
+use hstream_task::Activity;
 use hstreamdb_proto::change::TableState;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -30,11 +32,7 @@ impl Mirror<'_> {
     /// Advances to `first`, and then to each later commit, until the run is stopped.
     pub async fn follow(&mut self, log: ShardId, first: Commit) -> Result<(), Halt> {
         let (run, sink) = (self.run, &self.sources.definition);
-        let unreadable = |error| match error {
-            StoreError::ShardNotFound(_) => source_is_gone(sink.source().unwrap_or_default()),
-            error => Failure::from(error),
-        };
-        let mut commits = CommitReader::open(run.records.clone(), log, first.lsn).map_err(unreadable)?;
+        let mut commits = CommitReader::open(run.records.clone(), log, first.lsn).map_err(Failure::from)?;
         if !self.listen_until(|mirror| mirror.start.is_some()).await? {
             return Ok(());
         }
@@ -48,6 +46,7 @@ impl Mirror<'_> {
         loop {
             if upkeep_at <= Instant::now() {
                 is_backlog |= self.resume_tables() | self.admit_other_writers().await?;
+                self.source_failure = self.failure_of_source();
                 upkeep_at = Instant::now() + UPKEEP_INTERVAL;
             }
             if !(self.declare().await? && self.merge(std::mem::take(&mut is_backlog)).await?) {
@@ -58,7 +57,10 @@ impl Mirror<'_> {
                 self.state();
                 return self.flush().await;
             }
-            let next = commits.try_next().await.map_err(unreadable)?;
+            let next = match commits.try_next().await {
+                Ok(next) => next,
+                Err(error) => return self.fail_without_log(error).await,
+            };
             let idle_due =
                 self.open.began.map(|began| self.limits.state_due_when_idle(self.open.amount, began));
             if self.is_state_due() || (next.is_none() && idle_due.is_some_and(|due| due <= Instant::now())) {
@@ -80,12 +82,32 @@ impl Mirror<'_> {
                 line = self.process.output.next() => self.hear(line).await?,
                 woken = commits.wait() => {
                     run.progress.waits(None);
-                    woken.map_err(unreadable)?;
+                    if let Err(error) = woken {
+                        return self.fail_without_log(error).await;
+                    }
                 }
                 () = run.stop.cancelled() => {}
                 () = sleep_until(due) => {}
             }
         }
+    }
+
+    fn failure_of_source(&self) -> Option<String> {
+        let (catalog, name) = (self.sources.context.catalog.read(), self.sources.definition.source()?);
+        let (source, status) = (catalog.definition(name)?, catalog.status(name)?);
+        let activity = (**status).clone().under(source.intent).activity;
+        stop_reason(source, activity).filter(|_| activity != Activity::Paused)
+    }
+
+    /// Fails between two commits. If the source was deleted, the destination first stores that for its readers.
+    async fn fail_without_log(&mut self, error: StoreError) -> Result<(), Halt> {
+        let StoreError::ShardNotFound(_) = error else { return Err(Failure::from(error).into()) };
+        let failure = source_is_gone(self.sources.definition.source().unwrap_or_default());
+        self.source_failure = Some(failure.why.clone());
+        self.state();
+        self.flush().await?;
+        self.listen_until(|mirror| mirror.unconfirmed.states.is_empty()).await?;
+        Err(failure.into())
     }
 
     /// Makes a commit the next goal. Returns whether it has a new table, which may have a backlog.

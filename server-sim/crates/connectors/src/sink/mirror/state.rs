@@ -48,6 +48,8 @@ pub(super) struct Mirror<'a> {
     pub unconfirmed: Unconfirmed,
     /// Whether the current commit ends inside a transaction of the source.
     pub is_partial: bool,
+    /// The reason why the source delivers no changes.
+    pub source_failure: Option<String>,
     pub errors: ErrorStream,
     /// The rejected records that are not in the error stream yet.
     pub rejected: Vec<Rejected>,
@@ -81,6 +83,7 @@ impl<'a> Mirror<'a> {
             open: Transaction::default(),
             unconfirmed: Unconfirmed::default(),
             is_partial: false,
+            source_failure: None,
             errors: error_stream_of(run, fencing),
             rejected: Vec::new(),
             reported_failure: None,
