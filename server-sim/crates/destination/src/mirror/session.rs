@@ -130,9 +130,15 @@ impl<E: Engine> Session<E> {
     fn declare(&mut self, stream: Stream) -> Result<()> {
         let name = table_name(stream.namespace.as_deref(), &stream.name);
         let Some(index) = self.members.iter().position(|member| member.name == name) else {
-            let has_failed = self.ledger.entry(&name).outage.is_some();
+            let entry = self.ledger.entry(&name);
+            let (has_failed, has_table) = (entry.outage.is_some(), entry.table_id.is_some());
             self.members.push(Member::new(stream, name, self.continues));
             let index = self.members.len() - 1;
+            // No other member may take its table meanwhile.
+            if has_failed && has_table {
+                self.begin()?;
+                self.members[index].target = self.engine.target_name(&self.members[index].stream)?;
+            }
             return if has_failed { self.report(index) } else { self.resume(index) };
         };
         if self.members[index].stream == stream {

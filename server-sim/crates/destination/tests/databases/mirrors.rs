@@ -178,7 +178,30 @@ fn a_table_waits_for_a_lock_a_label_or_a_partition(database: &Database) {
     mirror.expect("p", r#"failed the table "public"."p" has no partition"#, &[]);
 }
 
+fn the_captured_table_is_never_written(database: &Database) {
+    database.run("CREATE TABLE o (id int PRIMARY KEY); CREATE PUBLICATION captured FOR TABLE o");
+    let mut mirror = Mirror::new(database, true, &[("o", "!id:integer")]);
+    let oid = database.rows("SELECT 'o'::regclass::oid").remove(0);
+    mirror.catalog["streams"][0]["stream"]["json_schema"]["hstream_source"]["table_id"] = json!(oid);
+    // Without a slot, the database is a clone.
+    mirror.apply(&[put("o", 1, "id", 1)]);
+    database.run("SELECT pg_create_logical_replication_slot('captured', 'pgoutput')");
+    mirror.apply(&[truncate("o")]);
+    mirror.expect("o", r#"failed "public"."o" is the table that the source captures"#, &["1"]);
+}
+
+fn two_names_never_share_a_table(database: &Database) {
+    database.run("CREATE TABLE t (id int PRIMARY KEY, n int); CREATE VIEW of_t AS SELECT n FROM t");
+    let mut mirror = Mirror::new(database, true, &[("t", "!id:integer n:integer"), ("T", "!id:integer")]);
+    mirror.apply(&[put("t", 1, "n", 1), truncate("T")]);
+    // The first one keeps the table while it has failed.
+    mirror.migrate("t", "!id:integer");
+    mirror.apply(&[resume("T"), truncate("T")]);
+    mirror.expect("T", "failed the tables t and T both lead to", &["1 1"]);
+}
+
 fn as_a_replica(database: &Database) {
+    two_names_never_share_a_table(database);
     foreign_keys_hold_and_never_cascade(database, true);
     a_snapshot_survives_restarts_and_moves_unique_values(database, true);
     a_bad_row_is_reported_until_it_is_repaired(database);
@@ -191,6 +214,7 @@ fn in_postgresql() {
     let database = Database::postgres_without_passwords();
     as_a_replica(&database);
     no_value_differs_silently(&database);
+    the_captured_table_is_never_written(&database);
     a_table_waits_for_a_lock_a_label_or_a_partition(&database);
     let types = "SELECT atttypid::regtype::text FROM pg_attribute WHERE attrelid = 'm'::regclass AND attnum > 0 ORDER BY attnum";
     assert_eq!(database.rows(types), ["integer", "integer[]"]);

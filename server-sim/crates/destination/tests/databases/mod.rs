@@ -28,7 +28,7 @@ enum Database {
 impl Database {
     /// Starts a server whose user `writer` has only the rights to read and change the rows of every table.
     fn postgres() -> Database {
-        let postgres = Postgres::start().unwrap();
+        let postgres = Postgres::start_with(|_| Ok(vec!["wal_level=logical".to_owned()])).unwrap();
         postgres.query(&format!(
             "CREATE ROLE writer LOGIN PASSWORD '{}'; REVOKE TEMPORARY ON DATABASE postgres FROM PUBLIC;
              REVOKE CREATE ON SCHEMA public FROM PUBLIC;
