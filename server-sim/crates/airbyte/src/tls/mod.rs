@@ -1,6 +1,11 @@
 //! Implements libpq's `sslmode` certificate checks with rustls.
 
+mod private;
+#[cfg(test)]
+mod tests;
+
 use crate::failure::{Failure, Result};
+use private::{FirstVersion, GivenCertificates};
 use std::sync::Arc;
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
@@ -49,8 +54,13 @@ pub fn client_config(encryption: Encryption, certificates: Option<&str>) -> Resu
                 })?)
             }
         };
-    let certificates =
-        Certificates { issuers, with_name: encryption == Encryption::VerifyFull, provider: provider.clone() };
+    let given = CertificateDer::pem_slice_iter(certificates.unwrap_or_default().as_bytes());
+    let certificates = Certificates {
+        issuers,
+        given: GivenCertificates::new(given.flatten().collect()),
+        with_name: encryption == Encryption::VerifyFull,
+        provider: provider.clone(),
+    };
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| Failure::system(format!("cannot set up TLS: {error}")))?
@@ -88,6 +98,7 @@ struct Certificates {
     /// `None` accepts any certificate: the connection is encrypted, but the server is not
     /// authenticated.
     issuers: Option<Arc<WebPkiServerVerifier>>,
+    given: GivenCertificates,
     with_name: bool,
     provider: Arc<CryptoProvider>,
 }
@@ -106,9 +117,17 @@ impl ServerCertVerifier for Certificates {
             // rustls checks the name last, so all other checks have passed.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.with_name => Ok(ServerCertVerified::assertion()),
-            result => result,
+            )) => {}
+            Err(error) => {
+                let algorithms = &self.provider.signature_verification_algorithms;
+                self.given.verify(certificate, now, algorithms).unwrap_or(Err(error))?;
+            }
+            Ok(verified) => return Ok(verified),
         }
+        if self.with_name {
+            self.given.verify_name(certificate, chain, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -117,12 +136,11 @@ impl ServerCertVerifier for Certificates {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> std::result::Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(
-            message,
-            certificate,
-            signature,
-            &self.provider.signature_verification_algorithms,
-        )
+        let algorithms = &self.provider.signature_verification_algorithms;
+        match FirstVersion::parse(certificate) {
+            Some(certificate) => certificate.verify_tls12_signature(message, signature, algorithms),
+            None => verify_tls12_signature(message, certificate, signature, algorithms),
+        }
     }
 
     fn verify_tls13_signature(
@@ -131,12 +149,11 @@ impl ServerCertVerifier for Certificates {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> std::result::Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(
-            message,
-            certificate,
-            signature,
-            &self.provider.signature_verification_algorithms,
-        )
+        let algorithms = &self.provider.signature_verification_algorithms;
+        match FirstVersion::parse(certificate) {
+            Some(certificate) => certificate.verify_tls13_signature(message, signature, algorithms),
+            None => verify_tls13_signature(message, certificate, signature, algorithms),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
