@@ -57,9 +57,15 @@ pub(super) async fn request(
 /// Returns whether a request goes to a webhook, over TLS if the port requires it.
 fn may_be_signed(request: &Request) -> bool {
     let extensions = request.extensions();
-    request.method() == Method::POST
+    (request.method() == Method::POST || is_challenge(request))
         && extensions.get::<MatchedPath>().is_some_and(|route| WEBHOOK_ROUTES.contains(&route.as_str()))
         && extensions.get::<ConnectionInfo>().is_some_and(|arrival| arrival.transport != Transport::LacksTls)
+}
+
+/// Returns whether a request has the form in which Meta verifies a webhook. Its token takes the place of a signature.
+pub(super) fn is_challenge(request: &Request) -> bool {
+    request.method() == Method::GET
+        && request.uri().query().is_some_and(|query| query.contains("hub.challenge="))
 }
 
 /// Adds headers that disable caching, MIME sniffing and cross-origin embedding.

@@ -2,7 +2,7 @@
 
 use super::input::{PathParams, bad_request, check_encoding};
 use crate::http::context::HttpContext;
-use crate::http::guard::Foreign;
+use crate::http::guard::{Foreign, is_challenge};
 use crate::http::memory::WebhookCharge;
 use crate::http::problem::Problem;
 use axum::Json;
@@ -35,7 +35,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 /// The record of a webhook request.
 #[derive(Debug, Serialize, ToSchema)]
 struct Received {
-    /// Its id, as `SHARD-BATCH-INDEX`.
+    /// Its id, as `SHARD-BATCH-INDEX`. For an array that is split, the id of the first element.
     id: String,
     /// Present and true if the delivery id was already stored. `id` is then that of the original.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -77,25 +77,53 @@ pub(super) async fn receive_webhook(
     response
 }
 
+/// Handles the methods other than `POST`, of which only Meta's challenge is served.
+pub(super) async fn answer_challenge(
+    context: State<HttpContext>,
+    name: PathParams<String>,
+    request: Request,
+) -> Response {
+    if is_challenge(&request) {
+        return receive_webhook(context, name, request).await;
+    }
+    let (head, _) = request.into_parts();
+    super::other_method(head.method, head.uri).await
+}
+
 async fn receive(context: &HttpContext, name: &str, request: Request) -> Result<Receipt, Problem> {
     // The usual error describes the start, which is not for unauthenticated senders.
     let node = context.node().map_err(|_| unavailable("this node is starting"))?;
     if node.is_isolated() {
         return Err(unavailable("this node cannot reach its store"));
     }
-    let (head, body) = request.into_parts();
-    check_encoding(&head.headers)?;
-    let mut charge = context.memory.webhook();
-    let body = timeout(BODY_TIMEOUT, read(body, node.config.max_record_size as usize, &mut charge)).await;
-    let body = body.map_err(|_| {
-        let text = format!("the body did not arrive within {} s", BODY_TIMEOUT.as_secs());
-        Problem::new(StatusCode::REQUEST_TIMEOUT, &text)
-    })??;
-    let is_foreign = head.extensions.get::<Foreign>().is_some();
-    let request = webhook::Request { headers: &head.headers, body: &body, is_foreign };
     // The connector checks the signature, and the rights of its creator.
-    let received = timeout(STORE_TIMEOUT, node.as_server().connectors.receive_webhook(name, request)).await;
+    let connectors = &node.as_server().connectors;
+    let is_challenge = is_challenge(&request);
+    let (head, body) = request.into_parts();
+    let received = if is_challenge {
+        timeout(STORE_TIMEOUT, connectors.verify_webhook(name, head.uri.query().unwrap_or_default())).await
+    } else {
+        let limit = node.config.max_record_size as usize;
+        let report = |problem: &Problem| {
+            let (why, is_final) = describe_unread(problem.status, limit);
+            connectors.report_unread_webhook(name, why, is_final);
+        };
+        check_encoding(&head.headers).inspect_err(report)?;
+        let mut charge = context.memory.webhook();
+        let body = timeout(BODY_TIMEOUT, read(body, limit, &mut charge)).await.unwrap_or_else(|_| {
+            let text = format!("the body did not arrive within {} s", BODY_TIMEOUT.as_secs());
+            Err(Problem::new(StatusCode::REQUEST_TIMEOUT, &text))
+        });
+        let body = body.inspect_err(report)?;
+        let is_foreign = head.extensions.get::<Foreign>().is_some();
+        let request = webhook::Request { headers: &head.headers, body: &body, is_foreign };
+        timeout(STORE_TIMEOUT, connectors.receive_webhook(name, request)).await
+    };
     received.map_err(|_| unavailable("the store did not answer in time"))?.map_err(|refusal| match refusal {
+        Refusal::WrongSignature => Problem::new(
+            StatusCode::UNAUTHORIZED,
+            "the signature is wrong; the status of the connector has the reason",
+        ),
         Refusal::Unauthenticated => Problem::new(
             StatusCode::FORBIDDEN,
             "there is no such webhook, or the signature is wrong; the status of the connector has the reason",
@@ -104,6 +132,18 @@ async fn receive(context: &HttpContext, name: &str, request: Request) -> Result<
         Refusal::TooLarge(why) => Problem::new(StatusCode::PAYLOAD_TOO_LARGE, &why),
         Refusal::Unavailable(why) => unavailable(&why),
     })
+}
+
+/// Explains a refusal to the connector's owner without quoting the request, and says whether a repeat would fail too.
+fn describe_unread(status: StatusCode, limit: usize) -> (String, bool) {
+    match status {
+        StatusCode::PAYLOAD_TOO_LARGE => {
+            (format!("its body exceeds --max-record-size, which is {limit}"), true)
+        }
+        StatusCode::UNSUPPORTED_MEDIA_TYPE => ("its body is compressed".to_owned(), true),
+        StatusCode::SERVICE_UNAVAILABLE => ("the node's memory for webhooks was exhausted".to_owned(), false),
+        _ => ("its body did not arrive completely".to_owned(), false),
+    }
 }
 
 /// Reads a body of up to `limit` bytes. Memory is charged as the bytes arrive, so a stated length alone reserves none.

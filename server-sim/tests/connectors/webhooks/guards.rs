@@ -48,6 +48,28 @@ async fn unknown_host_names_and_web_pages_need_a_signature_and_reach_nothing_els
 }
 
 #[tokio::test]
+async fn a_challenge_needs_the_token_and_a_wrong_signature_can_get_401() {
+    let node = Node::start(&[]).await;
+    let config =
+        json!({"signature": "meta", "secret": "s3cret", "verify_token": "a b", "refusal_status": 401});
+    node.webhook("meta", config).await;
+    node.webhook("open", json!({"signature": "none"})).await;
+    let challenge = async |name: &str, token: &str| {
+        let path =
+            format!("/v1/webhooks/{name}?hub.mode=subscribe&hub.challenge=17&hub.verify_token={token}");
+        let answer = ask(node.address, Method::GET, &path, &[("host", "tunnel.example")], "").await;
+        (answer.status.as_u16(), answer.body)
+    };
+    assert_eq!(challenge("meta", "a%20b").await, (200, "17".to_owned()));
+    let unknown = challenge("missing", "a").await;
+    assert_eq!(unknown.0, 403);
+    assert_eq!([challenge("meta", "a").await, challenge("open", "").await], [unknown.clone(), unknown]);
+    assert_eq!(node.github("meta", "s3cret", &[], "{}").await.status, 200);
+    assert_eq!(node.github("meta", "wrong", &[], "{}").await.status, 401);
+    assert_eq!((node.records("meta").await.len(), node.records("open").await.len()), (1, 0));
+}
+
+#[tokio::test]
 async fn large_body_is_refused_before_it_ends() {
     let node = Node::start(&["--max-record-size", "4096"]).await;
     node.webhook("open", json!({"signature": "none"})).await;
@@ -60,6 +82,7 @@ async fn large_body_is_refused_before_it_ends() {
         socket.read_exact(&mut status).await.unwrap();
         assert_eq!(&status, b"HTTP/1.1 413");
     }
+    node.until_shown("open", "was not stored, because its body exceeds --max-record-size").await;
     assert_eq!(
         node.post("open", &[], &"x".repeat(4096)).await.status,
         413,

@@ -230,3 +230,26 @@ mod system {
         assert_eq!(statuses(&nodes, "second").await, [403]);
     }
 }
+
+#[tokio::test]
+async fn elements_of_an_array_are_escaped_and_deduplicated_one_by_one() {
+    let node = Node::start(&[]).await;
+    node.webhook("field", json!({"signature": "none", "split_arrays": true, "delivery_id_field": "id"}))
+        .await;
+    for body in
+        [r#"[{"id":1}, {"_hstream_change":"truncate"}, {"id":2}]"#, "[]", r#"[{"id":2},{"id":3}]"#, "{}"]
+    {
+        assert_eq!(node.post("field", &[], body).await.status, 200, "{body}");
+    }
+    assert_eq!(node.post("field", &[], &json!(vec![0; 10_001]).to_string()).await.status, 413);
+    let escaped = r#"{"_webhook_hstream_change":"truncate"}"#;
+    assert_eq!(node.texts("field").await, [r#"{"id":1}"#, escaped, r#"{"id":2}"#, r#"{"id":3}"#, "{}"]);
+
+    node.webhook("header", json!({"signature": "none", "split_arrays": true, "delivery_id_header": "id"}))
+        .await;
+    for is_repeated in [false, true] {
+        let answer = node.post("header", &[("id", "a")], "[{}, {}]").await;
+        assert_eq!(answer.body.contains("is_duplicate"), is_repeated);
+    }
+    assert_eq!(node.texts("header").await, ["{}", "{}"]);
+}

@@ -20,7 +20,7 @@ const DEFAULT_TOLERANCE: Duration = Duration::from_secs(300);
 const COMMON: [&str; 3] = ["signature", "headers", "key_header"];
 /// The server's settings that have no meaning for a webhook.
 const INAPPLICABLE: [&str; 4] = ["streams", "interval", "cursor", "error_stream"];
-const SCHEMES: &str = "github, stripe, slack, shopify, standard, hmac-sha256, token or none";
+const SCHEMES: &str = "github, stripe, slack, shopify, meta, standard, hmac-sha256, token or none";
 
 /// The configuration of a webhook.
 pub(super) struct Config {
@@ -33,6 +33,12 @@ pub(super) struct Config {
     pub delivery_id: Option<DeliveryId>,
     /// Whether the sender may send changes, such as deletions. Otherwise every body is data.
     pub changes: bool,
+    /// Whether each element of a JSON array is a record.
+    pub splits_arrays: bool,
+    /// The token with which Meta verifies the address.
+    pub verify_token: Option<String>,
+    /// Whether a wrong signature gets status 401, which shows that the webhook exists.
+    pub refuses_with_401: bool,
     /// The name of the target stream.
     pub stream: String,
     pub settings: Settings,
@@ -95,7 +101,30 @@ impl Config {
         let verifier = scheme.map(|scheme| verifier(scheme, fields)).transpose()?;
         let stream = settings.stream.clone().unwrap_or_else(|| format!("{}{STREAM}", settings.prefix));
         let delivery_id = delivery_id(&name, id_header, fields)?;
-        Ok(Config { verifier, headers, key, delivery_id, changes: fields.flag("changes")?, stream, settings })
+        let missing = "\"verify_token\" is missing: it is the token that you enter beside the callback URL";
+        let verify_token = match name.as_str() {
+            "meta" => Some(fields.text("verify_token")?.ok_or(missing)?.to_owned()),
+            _ => None,
+        };
+        let refuses_with_401 = match fields.get("refusal_status") {
+            None => false,
+            Some(status) if status == 403 || status == "403" => false,
+            Some(status) if status == 401 || status == "401" => true,
+            Some(_) => return Err("\"refusal_status\" must be 401 or 403".to_owned()),
+        };
+        let (changes, splits_arrays) = (fields.flag("changes")?, fields.flag("split_arrays")?);
+        Ok(Config {
+            verifier,
+            headers,
+            key,
+            delivery_id,
+            changes,
+            splits_arrays,
+            verify_token,
+            refuses_with_401,
+            stream,
+            settings,
+        })
     }
 }
 
@@ -119,6 +148,7 @@ fn scheme(name: &str, fields: &mut Fields<'_>) -> Result<(Option<Scheme>, &'stat
             of_body("x-shopify-hmac-sha256", "", Encoding::Base64),
             &["x-shopify-topic", "x-shopify-shop-domain", "x-shopify-webhook-id", "x-shopify-event-id"],
         ),
+        "meta" => (of_body("x-hub-signature-256", "sha256=", Encoding::Hex), &[]),
         "stripe" => (Some(Scheme::Stripe), &[]),
         "slack" => (Some(Scheme::Slack), &[]),
         "standard" => (Some(Scheme::Standard), &["webhook-id", "svix-id"]),
@@ -289,6 +319,8 @@ mod tests {
             (json!({"signature": "standard", "secret": "whsec_"}), "whsec_"),
             (json!({"signature": "hmac-sha256", "secret": "hunter2"}), "\"signature_header\" is missing"),
             (json!({"signature": "none", "changes": "hunter2"}), "true or false"),
+            (json!({"signature": "meta", "secret": "hunter2"}), "\"verify_token\" is missing"),
+            (json!({"signature": "none", "refusal_status": 200}), "401 or 403"),
             (json!({"signature": "none", "deduplicate": true}), "needs \"delivery_id_header\""),
             (json!({"signature": "none", "delivery_id_header": "a", "delivery_id_field": "b"}), "either"),
             (json!({"signature": "none", "delivery_id_header": "Cookie"}), "credential"),

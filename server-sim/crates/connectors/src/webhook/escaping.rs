@@ -2,10 +2,9 @@
 //!
 //! The escape is part of the stored text. It therefore passes through queries, and protects readers of every release.
 
-use crate::sink::{DELETED_AT, ORDER};
-use crate::source_schemas::{KEY, UNCHANGED, VALUE};
 use crate::view_feed::CHANGE_COLUMN;
 use hstream_records::internal::{Schema, SchemaKind};
+use hstreamdb_proto::change::field::{DELETED_AT, KEY, ORDER, UNCHANGED, VALUE};
 use serde::de::{Deserializer as _, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;

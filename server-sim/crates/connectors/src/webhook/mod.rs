@@ -11,8 +11,10 @@
 //! | `payload` | converts a request body to a record |
 //! | `delivery_id` | finds the id that identifies a repeated request |
 //! | `escaping` | keeps a body from being applied as a change |
-//! | `receiving` | authenticates and stores a request |
+//! | `receiving` | authenticates and answers a request |
+//! | `storing` | builds and appends its records |
 //! | `traffic` | counts the requests that this node has received |
+//! | `loss` | stores the last lost event of any node |
 //! | `target` | opens the stream |
 //! | `reporting` | the run, which keeps the status up to date |
 
@@ -20,10 +22,12 @@ mod config;
 mod delivery_id;
 mod description;
 mod escaping;
+mod loss;
 mod payload;
 mod receiving;
 mod reporting;
 mod signature;
+mod storing;
 mod target;
 pub(crate) mod traffic;
 

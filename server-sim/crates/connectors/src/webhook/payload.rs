@@ -4,12 +4,15 @@ use encoding_rs::{Encoding, UTF_8};
 use percent_encoding::percent_decode;
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 /// Maximum number of fields in a form. Each costs far more memory than its bytes in the body.
 const MAX_FIELDS: usize = 10_000;
+/// Maximum number of elements in an array that is split.
+const MAX_ELEMENTS: usize = 10_000;
 
 /// The payload of a record.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,6 +59,24 @@ impl<'a> Payload<'a> {
         }
     }
 
+    /// Returns the elements of a JSON array, each with its exact text, or `None` for another body.
+    ///
+    /// # Errors
+    /// The array has too many elements.
+    pub fn elements(&self) -> Option<Result<Vec<Payload<'_>>, String>> {
+        let Payload::Json(text) = self else { return None };
+        // This list needs no memory.
+        if serde_json::from_str::<Vec<IgnoredAny>>(text).ok()?.len() > MAX_ELEMENTS {
+            return Some(Err(format!("the array has more than {MAX_ELEMENTS} elements")));
+        }
+        let elements: Vec<&RawValue> = serde_json::from_str(text).ok()?;
+        Some(Ok(elements.into_iter().map(|element| Payload::Json(element.get().into())).collect()))
+    }
+
+    pub fn is_array(&self) -> bool {
+        matches!(self, Payload::Json(text) if text.trim_ascii_start().starts_with('['))
+    }
+
     pub fn bytes(&self) -> &[u8] {
         match self {
             Payload::Json(text) => text.as_bytes(),
@@ -69,7 +90,7 @@ fn is_object_or_array(text: &str) -> bool {
 }
 
 /// Converts a form to a JSON object of strings, in the order of the form. A repeated name gets an array.
-fn form(body: &[u8], charset: Option<&[u8]>) -> Result<String, String> {
+pub(super) fn form(body: &[u8], charset: Option<&[u8]>) -> Result<String, String> {
     let pairs = body.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty());
     // Browsers name their encoding in this field.
     let charset = charset.or_else(|| pairs.clone().find_map(|pair| pair.strip_prefix(b"_charset_=")));

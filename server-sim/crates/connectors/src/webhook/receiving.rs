@@ -1,21 +1,19 @@
 //! Authenticates the request of a webhook's sender, and stores it.
 
-use super::config::{Config, Key};
+use super::config::Config;
 use super::description::is_webhook;
-use super::escaping::escape;
-use super::payload::Payload;
-use super::signature::{Scheme, imitate};
+use super::loss;
+use super::payload::{Payload, form};
+use super::signature::{Scheme, imitate, is_secret};
+use super::storing::Delivery;
 use super::target::counter;
 use super::traffic::Counter;
 use crate::definition::Definition;
 use crate::manager::Connectors;
-use crate::source::open_stream;
-use hstream_records::encoder::{Batch, Header, NewRecord};
-use hstream_store::{NewBatch, ShardId, now_ms};
+use hstream_store::now_ms;
 use hstream_streams::error::Class;
 use hstream_streams::stream::check_name;
 use hstream_task::DesiredState;
-use hstreamdb_proto::annotations::{BatchAnnotations, MAX_BYTES_PER_RECORD, digest};
 use hstreamdb_proto::api::RecordId;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName};
@@ -45,14 +43,14 @@ impl std::fmt::Debug for Request<'_> {
 pub enum Receipt {
     /// The record is durable.
     Stored {
-        /// The id of the record.
+        /// The id of the first record.
         id: RecordId,
         /// Whether an earlier request with the same delivery id has stored it.
         is_duplicate: bool,
     },
-    /// The record is durable, and the answer must have no body, because Slack would show it to its user.
+    /// The answer has no body, because Slack would show it to its user, or because an array was empty.
     StoredQuietly,
-    /// Slack is verifying the address, and expects this text back. Nothing is stored.
+    /// The sender is verifying the address, and expects this text back. Nothing is stored.
     Challenge(String),
 }
 
@@ -61,6 +59,8 @@ pub enum Receipt {
 pub enum Refusal {
     /// There is no such webhook, or the signature is wrong. The sender must not learn which.
     Unauthenticated,
+    /// The signature is wrong, and the connector is configured to say so.
+    WrongSignature,
     /// The body is not what its content type claims.
     Malformed(String),
     /// The record exceeds the size limit.
@@ -78,20 +78,61 @@ impl Connectors {
     pub async fn receive_webhook(&self, name: &str, request: Request<'_>) -> Result<Receipt, Refusal> {
         let definition = self.find_webhook(name).await.inspect_err(|_| imitate(request.body))?;
         let counter = counter(&self.context, &definition);
-        let config =
-            Config::of(&definition).and_then(|config| authenticate(&config, request).map(|()| config));
-        let config = config.map_err(|why| {
+        let refuse = |why, with_401| {
             counter.refused(name, why);
-            Refusal::Unauthenticated
-        })?;
+            if with_401 { Refusal::WrongSignature } else { Refusal::Unauthenticated }
+        };
+        let config = Config::of(&definition).map_err(|why| refuse(why, false))?;
+        authenticate(&config, request).map_err(|why| refuse(why, config.refuses_with_401))?;
         let receipt = self.store_request(&definition, &config, request, &counter).await;
         match &receipt {
-            Err(Refusal::Malformed(why) | Refusal::TooLarge(why) | Refusal::Unavailable(why)) => {
-                counter.refused(name, why.clone());
+            Err(Refusal::Malformed(why) | Refusal::TooLarge(why)) => {
+                loss::report(&self.context, &definition, why.clone())
             }
-            Ok(_) | Err(Refusal::Unauthenticated) => {}
+            Err(Refusal::Unavailable(why)) => counter.refused(name, why.clone()),
+            Ok(_) | Err(Refusal::Unauthenticated | Refusal::WrongSignature) => {}
         }
         receipt
+    }
+
+    /// Reports a request that was refused before its body was read, and so without a check of its signature.
+    ///
+    /// `is_final` tells that the same request would be refused again.
+    #[doc(hidden)]
+    pub fn report_unread_webhook(&self, name: &str, why: String, is_final: bool) {
+        let Some(definition) = self.known_webhook(name) else { return };
+        if is_final {
+            loss::report(&self.context, &definition, why);
+        } else {
+            counter(&self.context, &definition).refused(name, why);
+        }
+    }
+
+    /// Answers the request by which Meta verifies the address. `query` is that part of the URL.
+    ///
+    /// # Errors
+    /// [`Refusal::Unauthenticated`] unless the request has the webhook's `verify_token`.
+    #[doc(hidden)]
+    pub async fn verify_webhook(&self, name: &str, query: &str) -> Result<Receipt, Refusal> {
+        #[derive(Deserialize)]
+        struct Verification {
+            #[serde(rename = "hub.verify_token")]
+            token: String,
+            #[serde(rename = "hub.challenge")]
+            challenge: String,
+        }
+        let given = form(query.as_bytes(), None).ok().and_then(|text| serde_json::from_str(&text).ok());
+        let Verification { token, challenge } = given.ok_or(Refusal::Unauthenticated)?;
+        let definition = self.find_webhook(name).await?;
+        let why = match Config::of(&definition).ok().and_then(|config| config.verify_token) {
+            Some(secret) if is_secret(secret.as_bytes(), token.as_bytes()) => {
+                return Ok(Receipt::Challenge(challenge));
+            }
+            Some(_) => "the token of Meta's challenge does not match \"verify_token\"",
+            None => "it is Meta's challenge, and \"signature\" is not meta",
+        };
+        counter(&self.context, &definition).refused(name, why.to_owned());
+        Err(Refusal::Unauthenticated)
     }
 
     /// Reads the definition from the store. The mirror can lag, and many senders never repeat a request that was refused
@@ -100,10 +141,12 @@ impl Connectors {
         check_name(Class::InvalidConnectorName, name).map_err(|_| Refusal::Unauthenticated)?;
         let fetched = self.context.catalog.fetch(&Definition::key(name)).await;
         fetched.map_err(|_| Refusal::Unavailable("this node cannot reach its store".to_owned()))?;
+        self.known_webhook(name).ok_or(Refusal::Unauthenticated)
+    }
+
+    fn known_webhook(&self, name: &str) -> Option<Arc<Definition>> {
         let found = self.context.catalog.read().definition(name).cloned();
-        found
-            .filter(|one| one.intent.wanted != DesiredState::Deleted && is_webhook(one))
-            .ok_or(Refusal::Unauthenticated)
+        found.filter(|one| one.intent.wanted != DesiredState::Deleted && is_webhook(one))
     }
 
     async fn store_request(
@@ -127,60 +170,16 @@ impl Connectors {
         if is_slack && let Some(challenge) = slack_challenge(&payload) {
             return Ok(Receipt::Challenge(challenge));
         }
-        let stream = open_stream(&context.streams, &config.settings, &config.stream).await;
-        let stream = stream.map_err(|failure| Refusal::Unavailable(failure.why))?;
-        let escaped = match config.changes {
-            true => None,
-            false => escape(payload.bytes(), context.streams.schema(&stream).as_deref()),
-        };
-        let (key, batch) = encode(config, request.headers, &payload, escaped.as_deref());
-        let delivery_id =
-            config.delivery_id.as_ref().and_then(|location| location.read(request.headers, &payload));
-        // With the connector's name, a sender cannot suppress the records of the stream's other writers.
-        let annotations = delivery_id.as_ref().map(|id| BatchAnnotations {
-            key_digests: digest(&key, &format!("webhook\n{}\n{id}", definition.name)).to_vec().into(),
-            ..BatchAnnotations::default()
-        });
-        let (size, limit) = (
-            batch.bytes.len() + annotations.as_ref().map_or(0, |_| MAX_BYTES_PER_RECORD),
-            context.max_record_size,
-        );
-        if size > limit {
-            return Err(Refusal::TooLarge(format!(
-                "the record has {size} bytes, and --max-record-size is {limit}"
-            )));
+        let is_whole_array = payload.is_array() && !config.splits_arrays;
+        let delivery = Delivery { context, name: &definition.name, config, headers: request.headers };
+        let stored = delivery.store(payload, request.body.len(), counter).await?;
+        if is_whole_array {
+            counter.stored_array();
         }
-        let shard = stream.shard_of_key(&key).map(|shard| shard.id);
-        let shard_id = shard.ok_or_else(|| Refusal::Unavailable("the stream has no shard".to_owned()))?;
-        let appended = self.append_record(shard_id, batch, annotations).await;
-        let (id, is_duplicate) =
-            appended.map_err(|why| Refusal::Unavailable(format!("the append failed: {why}")))?;
-        if is_duplicate {
-            counter.skipped_duplicate();
-        } else {
-            if escaped.is_some() {
-                counter.escaped(&definition.name);
-            }
-            counter.stored(request.body.len(), config.delivery_id.is_some() && delivery_id.is_none());
-        }
-        Ok(if is_slack { Receipt::StoredQuietly } else { Receipt::Stored { id, is_duplicate } })
-    }
-
-    /// Appends a batch of one record. Returns its id, and whether it was stored before.
-    async fn append_record(
-        &self,
-        shard_id: ShardId,
-        batch: NewBatch,
-        annotations: Option<BatchAnnotations>,
-    ) -> Result<(RecordId, bool), String> {
-        let log = &*self.context.records;
-        let Some(annotations) = annotations else {
-            let appended = log.append(shard_id, batch).await.map_err(|error| error.to_string())?;
-            return Ok((RecordId { shard_id, batch_id: appended.lsn, batch_index: 0 }, false));
-        };
-        let placed = self.context.streams.append_built(log, shard_id, batch, annotations).await;
-        let placed = placed.map_err(|error| error.to_string())?.pop().ok_or("the record has no id")?;
-        Ok((placed.id, placed.is_duplicate))
+        Ok(match stored {
+            Some((id, is_duplicate)) if !is_slack => Receipt::Stored { id, is_duplicate },
+            _ => Receipt::StoredQuietly,
+        })
     }
 }
 
@@ -198,37 +197,8 @@ fn authenticate(config: &Config, request: Request<'_>) -> Result<(), String> {
     }
 }
 
-/// Returns the partition key and the batch of one record. `escaped` replaces the text of the payload.
-fn encode(
-    config: &Config,
-    headers: &HeaderMap,
-    payload: &Payload<'_>,
-    escaped: Option<&[u8]>,
-) -> (String, NewBatch) {
-    let mut key = String::new();
-    match (&config.key, payload) {
-        (Key::Header(name), _) => key = header(headers, name).unwrap_or_default(),
-        (Key::Fields(fields), Payload::Json(text)) => fields.read(text, &mut key),
-        (Key::Fields(_), Payload::Raw(_)) => {}
-    }
-    // Readers need the content type to make sense of a raw body.
-    let needs_type = matches!(payload, Payload::Raw(_)) && !config.headers.contains(&CONTENT_TYPE);
-    let content_type = needs_type.then_some(CONTENT_TYPE);
-    let kept =
-        config.headers.iter().chain(&content_type).filter_map(|name| Some((name, header(headers, name)?)));
-    let header = kept.fold(Header::new(), |all, (name, value)| all.with(name.as_str(), &value));
-    let mut batch = Batch::default();
-    batch.push(&NewRecord {
-        header: &header,
-        attributes: [("", None); 2],
-        key: &key,
-        payload: escaped.unwrap_or(payload.bytes()),
-    });
-    (key, batch.finish())
-}
-
 /// Returns the values of a header, joined with commas. A value that is not UTF-8 is Latin-1, HTTP's original charset.
-fn header(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
+pub(super) fn header(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
     let values = headers.get_all(name).into_iter().map(|value| match std::str::from_utf8(value.as_bytes()) {
         Ok(text) => text.to_owned(),
         Err(_) => value.as_bytes().iter().copied().map(char::from).collect(),

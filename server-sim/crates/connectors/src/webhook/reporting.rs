@@ -1,6 +1,7 @@
 //! The run of a webhook, which moves no records and only keeps the status up to date.
 
 use super::config::Config;
+use super::loss;
 use super::target::counter;
 use super::traffic::{ALLOW_CHANGES, Counts};
 use crate::context::ConnectorContext;
@@ -9,11 +10,19 @@ use crate::run::{End, Failure, Run};
 use crate::status::{grouped, time};
 use crate::task_log::Level;
 use hstream_store::LogThrottle;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::time::timeout;
 
 const REFUSED: &str = "refused requests: ";
 const DUPLICATES: &str = "repeated deliveries that were skipped: ";
 const WITHOUT_ID: &str = "requests without a delivery id, which are stored each time: ";
+const ARRAYS: &str = "arrays, whose elements SQL and table sinks read only with \"split_arrays\": ";
 const ESCAPED: &str = "bodies in the form of a change that were stored as data: ";
+/// The subject of the warning about a lost event, and the interval between looks for those of other nodes.
+const LOSS: &str = "lost event";
+const LOSS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reports the requests that this node receives, until the run is stopped.
 ///
@@ -35,13 +44,15 @@ pub(crate) async fn run(
     run.progress.state_saved(&stream);
     let (counter, warnings, mut all_refused) = (counter(context, definition), LogThrottle::default(), 0);
     let (mut all_escaped, mut all_duplicates, mut all_without_id) = (0, 0, 0);
+    let (mut all_arrays, mut losses) = (0, pin!(show_losses(context, definition, &run)));
     loop {
         let is_stopped = tokio::select! {
             () = counter.changed.notified() => false,
+            never = &mut losses => match never {},
             () = run.stop.cancelled() => true,
             () = run.claim.lost().cancelled() => return Err(Failure::lost()),
         };
-        let Counts { records, bytes, refused, escaped, duplicates, without_id, last_refusal } =
+        let Counts { records, bytes, refused, escaped, duplicates, without_id, arrays, last_refusal } =
             counter.take();
         if records > 0 {
             run.progress.stored(&stream, records, bytes);
@@ -52,9 +63,11 @@ pub(crate) async fn run(
             let note = format!("{ESCAPED}{}; {ALLOW_CHANGES}", grouped(all_escaped));
             run.progress.note_instead(|note| note.starts_with(ESCAPED), note);
         }
-        for (label, new, all) in
-            [(DUPLICATES, duplicates, &mut all_duplicates), (WITHOUT_ID, without_id, &mut all_without_id)]
-        {
+        for (label, new, all) in [
+            (DUPLICATES, duplicates, &mut all_duplicates),
+            (WITHOUT_ID, without_id, &mut all_without_id),
+            (ARRAYS, arrays, &mut all_arrays),
+        ] {
             if new > 0 {
                 *all += new;
                 run.progress
@@ -72,5 +85,21 @@ pub(crate) async fn run(
         if is_stopped {
             return Ok(End::Stopped);
         }
+    }
+}
+
+async fn show_losses(context: &ConnectorContext, definition: &Definition, run: &Run) -> Infallible {
+    let (counter, mut shown) = (counter(context, definition), None);
+    loop {
+        if let Ok(warning) = loss::warning(context, definition).await
+            && warning != shown
+        {
+            match warning.clone() {
+                Some(text) => run.progress.warn(LOSS, text),
+                None => run.progress.resolve(LOSS),
+            }
+            shown = warning;
+        }
+        let _ = timeout(LOSS_INTERVAL, counter.loss_stored.notified()).await;
     }
 }

@@ -70,10 +70,7 @@ impl Verifier {
         let Signed { preamble, seconds, signatures } =
             self.scheme.read(headers).inspect_err(|_| imitate(body))?;
         let matches = |key: &Vec<u8>, signature: &Vec<u8>, expected: &Hmac<Sha256>| match self.scheme {
-            // Comparing digests hides the length of the secret too.
-            Scheme::Token { .. } => {
-                digest(key, &[signature]).verify(&digest(key, &[key]).finalize().into_bytes()).is_ok()
-            }
+            Scheme::Token { .. } => is_secret(key, signature),
             _ => expected.clone().verify_slice(signature).is_ok(),
         };
         let is_signed = self.keys.iter().any(|key| {
@@ -86,6 +83,11 @@ impl Verifier {
             _ => Ok(()),
         }
     }
+}
+
+/// Compares a token with a secret. Comparing digests hides the length of the secret too.
+pub(super) fn is_secret(secret: &[u8], token: &[u8]) -> bool {
+    digest(secret, &[token]).verify(&digest(secret, &[secret]).finalize().into_bytes()).is_ok()
 }
 
 /// Takes as long as verifying a body does. Otherwise the time of a refusal would show whether a webhook exists.

@@ -13,11 +13,18 @@ use std::sync::Arc;
 /// Checks the configuration of a webhook, and that every node can follow it.
 ///
 /// # Errors
-/// A setting is invalid, or the webhook deduplicates and a node runs an earlier release, which would ignore that.
+/// A setting is invalid, or a node runs an earlier release, which would ignore it.
 pub(crate) fn check(context: &ConnectorContext, definition: &Definition) -> Result<()> {
     config::check(definition).map_err(refused)?;
-    if Config::of(definition).map_err(refused)?.delivery_id.is_some() {
-        context.streams.check_annotation_support()?;
+    let config = Config::of(definition).map_err(refused)?;
+    // Annotations came with the same release as all of these settings.
+    let Err(earlier_node) = context.streams.check_annotation_support() else { return Ok(()) };
+    if config.delivery_id.is_some() {
+        return Err(earlier_node);
+    }
+    if config.splits_arrays || config.verify_token.is_some() || config.refuses_with_401 {
+        let why = "a node runs an earlier release, which lacks \"split_arrays\", \"refusal_status\" and the signature meta; upgrade it";
+        return Err(refused(why.to_owned()));
     }
     Ok(())
 }

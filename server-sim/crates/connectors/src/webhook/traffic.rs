@@ -19,6 +19,9 @@ pub(super) struct Counter {
     counts: Mutex<Counts>,
     /// Notified after every request.
     pub changed: Notify,
+    /// Notified after this node has stored a loss.
+    pub loss_stored: Notify,
+    pub loss_writes: LogThrottle,
     warnings: LogThrottle,
     escape_warnings: LogThrottle,
 }
@@ -35,6 +38,8 @@ pub(super) struct Counts {
     pub duplicates: u64,
     /// The stored requests that lacked the configured delivery id.
     pub without_id: u64,
+    /// The arrays that were stored as one record.
+    pub arrays: u64,
     /// The time of the last refusal in milliseconds since the Unix epoch, and its reason.
     pub last_refusal: Option<(u64, String)>,
 }
@@ -86,6 +91,12 @@ impl Counter {
         let mut counts = self.counts.lock();
         counts.refused += 1;
         counts.last_refusal = Some((now_ms(), why));
+        self.changed.notify_one();
+    }
+
+    /// Counts an array that was stored as one record.
+    pub fn stored_array(&self) {
+        self.counts.lock().arrays += 1;
         self.changed.notify_one();
     }
 
