@@ -16,6 +16,7 @@ mod generator;
 mod identifier;
 mod json;
 mod mysql;
+mod omissions;
 mod order;
 mod pattern;
 mod policy;

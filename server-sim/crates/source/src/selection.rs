@@ -1,6 +1,9 @@
 //! Chooses tables and columns by pattern: the settings `table_pattern`, `exclude_tables` and `omit_columns`.
 
-use crate::pattern::{self, Pattern};
+use crate::{
+    omissions::Omissions,
+    pattern::{self, Pattern},
+};
 use hstream_airbyte::{
     failure::{Failure, Result},
     settings::Settings,
@@ -12,7 +15,7 @@ use serde_json::{Value, json};
 pub struct Selection {
     included: Vec<Pattern>,
     excluded: Vec<Pattern>,
-    omitted: Vec<Pattern>,
+    pub omitted: Omissions,
 }
 
 /// Returns the entries of these settings in the answer to `spec`.
@@ -45,7 +48,7 @@ impl Selection {
         let selection = Selection {
             included: included.into_iter().map(|pattern| pattern.qualified(schema)).collect(),
             excluded: list("exclude_tables", 1..=2, "tmp_*, sales.drafts")?,
-            omitted: list("omit_columns", 2..=3, "staff.picture, *.password")?,
+            omitted: Omissions::new(list("omit_columns", 2..=3, "staff.picture, *.password")?),
         };
         if !selection.has_pattern() && !selection.excluded.is_empty() {
             return Err(Failure::config("\"exclude_tables\" needs \"table_pattern\""));
@@ -64,15 +67,7 @@ impl Selection {
     }
 
     pub fn omits(&self, schema: &str, table: &str, column: &str) -> bool {
-        self.omitted.iter().any(|pattern| pattern.matches(&[schema, table, column]))
-    }
-
-    /// Warns of each omission that matches none of `columns`, which are given with their schema and table.
-    pub fn omission_warnings(&self, columns: &[[&str; 3]]) -> Vec<String> {
-        let unused = self.omitted.iter().filter(|pattern| !columns.iter().any(|name| pattern.matches(name)));
-        unused
-            .map(|pattern| format!("{pattern} in \"omit_columns\" matches no column of a captured table"))
-            .collect()
+        self.omitted.has([schema, table, column])
     }
 }
 
@@ -102,7 +97,7 @@ mod tests {
         assert!(selection.includes("public", "a") && selection.includes("sales", "a"));
         assert!(!selection.includes("other", "a") && !selection.includes("sales", "tmp_a"));
         assert!(selection.omits("sales", "a", "pin") && !selection.omits("sales", "pin", "a"));
-        let warnings = selection.omission_warnings(&[["sales", "a", "pin"]]);
+        let warnings = selection.omitted.warnings(&[["sales", "a", "pin"]]);
         assert!(matches!(&warnings[..], [only] if only.starts_with("a.b ")), "{warnings:?}");
     }
 

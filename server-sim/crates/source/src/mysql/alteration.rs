@@ -5,7 +5,7 @@
 use super::{
     binlog::Interruption,
     clause::Clause,
-    definition::{Definition, describe},
+    definition::{Definition, Unfit, describe},
     origin::Origin,
     position::Location,
     statement::Effect,
@@ -17,10 +17,10 @@ pub async fn definition_at(
     location: &Location,
     table: usize,
     origin: &Origin<'_>,
-) -> Result<Option<Definition>, Interruption> {
+) -> Result<Option<Result<Definition, Unfit>>, Interruption> {
     let mut session = origin.session().await?;
     session.rows("START TRANSACTION READ ONLY", "start a transaction").await?;
-    let described = describe(&mut session, &origin.selection.tables[table]).await;
+    let described = describe(&mut session, &origin.captured.tables[table], origin.config).await?;
     let end = session.end_of_log().await?.location;
     session.close().await;
 
@@ -48,11 +48,12 @@ pub async fn definition_at(
                     }
                 }
                 Effect::Replaced => return Ok(None),
-                Effect::Truncated | Effect::Written => {}
+                Effect::Truncated | Effect::Written | Effect::Relinked => {}
             }
         }
     }
-    let mut definition = described?.definition;
-    definition.columns.retain(|column| !added.contains(&column.name));
-    Ok(Some(definition))
+    Ok(Some(described.map(|mut described| {
+        described.definition.columns.retain(|column| !added.contains(&column.name));
+        described.definition
+    })))
 }

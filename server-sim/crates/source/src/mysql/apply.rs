@@ -3,59 +3,78 @@
 use super::{
     alteration::definition_at,
     binlog::{Binlog, Interruption},
+    cascade::Trigger,
     changes::{Changes, TableEvent, TableIds},
     clause::Clause,
-    definition::{Definition, describe},
-    derivation::derive,
+    definition::describe,
+    derivation::{derive, successor},
     gaps::Gaps,
     gtid::Gtid,
-    name::TableName,
+    migration,
+    name::quote,
     origin::Origin,
     position::Location,
-    rows::RowsError,
+    roster::Roster,
+    rows::{RowsError, RowsType},
     statement::Effect,
-    table::{Basis, Table, TableState},
+    table::{Basis, Cause, Table},
 };
 use crate::emitter::{Emitter, Truncation};
-use hstream_airbyte::{failure::Failure, output};
+use hstream_airbyte::failure::Failure;
 use mysql_async::binlog::events::Event;
 
-/// One commit. A table whose changes the log lacks is set to `None`, which skips to a new snapshot.
 pub struct Commit<'a> {
     pub origin: &'a Origin<'a>,
-    pub tables: &'a mut [Option<Table>],
+    pub roster: &'a mut Roster,
     pub emitter: &'a mut Emitter,
     pub gaps: &'a mut Gaps,
-    /// The primary keys in the runtime's catalog.
-    pub keys: &'a [Vec<String>],
     pub gtid: Option<&'a Gtid>,
     pub end: &'a Location,
+    /// It is set if a change could not be read.
+    pub may_need_snapshot: bool,
 }
 
 impl Commit<'_> {
-    /// Returns whether the table's snapshot does not have this commit.
+    /// Returns whether the table is followed, and its snapshot does not have this commit.
     pub fn concerns(&self, table: usize) -> bool {
-        let is_in = |table: &Table| {
-            table
-                .state
-                .snapshot
-                .as_ref()
-                .is_some_and(|snapshot| snapshot.is_after(&self.origin.server, self.end, self.gtid))
-        };
-        self.tables[table].as_ref().is_some_and(|table| !is_in(table))
+        let Some(Table { state, .. }) = &self.roster.entries[table].table else { return false };
+        !state
+            .snapshot
+            .as_ref()
+            .is_some_and(|snapshot| snapshot.is_after(&self.origin.server, self.end, self.gtid))
     }
 
-    pub async fn apply(&mut self, changes: &Changes) -> Result<(), Interruption> {
+    pub async fn apply(&mut self, changes: &Changes, unix_micros: i64) -> Result<(), Interruption> {
+        let position = self.end.number();
+        match self.gtid {
+            Some(gtid) => self.emitter.begin(position, unix_micros, gtid),
+            None => self.emitter.begin(
+                position,
+                unix_micros,
+                format_args!("{}:{}", self.end.file_number(), self.end.offset),
+            ),
+        }
         for (table, effect) in &changes.effects {
+            self.roster.entries[*table].is_altered |= effect.alters_table();
+            if let Effect::Altered(clauses) = effect {
+                for (old, new) in clauses.iter().filter_map(Clause::renaming) {
+                    self.origin.config.selection.omitted.rename_column(
+                        self.origin.captured.tables[*table].parts(),
+                        old,
+                        new,
+                    );
+                }
+            }
             if self.concerns(*table) {
                 self.apply_effect(*table, effect).await?;
             }
         }
         let (mut ids, mut number) = (TableIds::default(), 0);
-        for event in &changes.kept {
+        for (ordinal, event) in &changes.kept {
+            ids.ordinal = *ordinal;
             self.apply_event(event, changes, &mut ids, &mut number)?;
         }
-        if number < changes.count && (0..self.tables.len()).any(|table| self.concerns(table)) {
+        if number < changes.count && (0..self.roster.entries.len()).any(|table| self.concerns(table)) {
             let mut binlog = Binlog::at(self.origin.session().await?, &changes.start).await?;
             while number < changes.count {
                 let event = binlog.next(&mut || Ok(())).await?;
@@ -65,63 +84,75 @@ impl Commit<'_> {
                 self.apply_event(&event, changes, &mut ids, &mut number)?;
             }
         }
+        self.emitter.commit();
         Ok(())
     }
 
     async fn apply_effect(&mut self, index: usize, effect: &Effect) -> Result<(), Interruption> {
-        let (config, name) = (self.origin.config, &self.origin.selection.tables[index]);
         match effect {
-            Effect::Truncated => self.emitter.truncate(&config.stream(name), Truncation::Statement)?,
+            Effect::Truncated => {
+                let stream = self.origin.config.stream(&self.roster.entries[index].name);
+                self.emitter.truncate(&stream, Truncation::Statement(1))?;
+            }
             Effect::Written => {
-                self.lose(index, "is logged as a statement; keep binlog_format at ROW in every session")?
+                let columns = Vec::from_iter(self.roster.cascades.watched_columns(index).cloned());
+                self.cascade(index, Trigger::Deletion)?;
+                self.cascade(index, Trigger::Update(&columns))?;
+                self.lose(
+                    index,
+                    "is logged as a statement; keep binlog_format at ROW in every session",
+                    false,
+                )?;
             }
             Effect::Replaced => self.redefine(index, &[Clause::Unknown, Clause::ChangeRows]).await?,
             Effect::Altered(clauses) => self.redefine(index, clauses).await?,
+            Effect::Relinked => {}
         }
         Ok(())
     }
 
-    /// Adopts the definition after a statement, and schedules a snapshot if that has changed rows.
+    /// Adopts the definition after a statement, and reports if that has changed rows.
     async fn redefine(&mut self, index: usize, clauses: &[Clause]) -> Result<(), Interruption> {
-        let (config, name) = (self.origin.config, &self.origin.selection.tables[index]);
-        let Some(Table { state: old, .. }) = &self.tables[index] else { return Ok(()) };
+        let (config, name) = (self.origin.config, &self.origin.captured.tables[index]);
+        let entry = &mut self.roster.entries[index];
+        let Some(Table { state: old, .. }) = &entry.table else { return Ok(()) };
         let (definition, basis) = match definition_at(self.end, index, self.origin).await? {
-            Some(described) => (described, Basis::Server),
-            None => match derive(&old.definition, clauses).filter(|_| old.basis != Basis::Unknown) {
+            Some(Ok(described)) => (described, Basis::Server),
+            Some(Err(unfit)) => return Ok(entry.set_aside(&unfit, config, self.emitter)?),
+            None => match derive(&old.definition, clauses)
+                .filter(|new| old.basis != Basis::Unknown && config.omitted_key(name, new).is_none())
+            {
                 Some(derived) => (derived, Basis::Statement),
                 None => (old.definition.clone(), Basis::Unknown),
             },
         };
         let has_new_key = definition.key != old.definition.key;
-        if has_new_key && definition.key != self.keys[index] {
+        if has_new_key && !entry.allows_key(&definition.key) {
             let mut session = self.origin.session().await?;
-            let current = describe(&mut session, name).await;
+            let current = describe(&mut session, name, config).await?;
             session.close().await;
-            require_key(name, &current?.definition, &self.keys[index])?;
+            entry.require_key(&current.map_err(|unfit| unfit.failure)?.definition.key)?;
         }
-        let newly_dropped = clauses.iter().filter_map(|clause| match clause {
-            Clause::Drop(column) if old.definition.has_column(column) => Some(column),
-            _ => None,
-        });
-        let dropped =
-            old.dropped.iter().chain(newly_dropped).filter(|_| config.takes_snapshots).cloned().collect();
-        let mut state = TableState { dropped, basis, ..TableState::new(name, definition, None) };
-        let change = unlogged_change(old, &state, clauses);
-        state.is_outdated = config.takes_snapshots && (old.is_outdated || change.is_some());
-        let table = self.tables[index].insert(Table::new(name, state, self.origin).await?);
+        if basis != Basis::Unknown {
+            let mut kept = old.definition.columns.iter().filter_map(|column| successor(column, clauses));
+            config.track_omissions(name, &definition, kept.all(|column| definition.has_column(&column.name)));
+        }
+        let mut state = old.after(clauses, definition, basis, name, config);
+        let rewrite = migration::rewrite(old, &state, clauses);
+        state.is_outdated |= config.takes_snapshots && rewrite.is_some();
+        if let Some(change) = rewrite.as_ref().filter(|_| !config.takes_snapshots) {
+            self.gaps.report(format!(
+                "a statement on {name} before {} {change}. The stream has all logged changes, but not this one; a copy of the table needs \"snapshot\" and a reset",
+                self.end
+            ))?;
+        }
+        if let Some(change) = rewrite.or_else(|| migration::column_change(old, &state, clauses)) {
+            state.mark_stale(Cause::Migration, format!("a statement on {name} {change}"), config);
+        }
+        entry.table.insert(Table::new(name, state, self.origin).await?).announce(config, self.emitter)?;
         if has_new_key && config.takes_snapshots {
             // Readers must not hold rows under both keys.
-            table.writer.declare(self.emitter)?;
             self.emitter.truncate(&config.stream(name), Truncation::Snapshot)?;
-        }
-        let Some(change) = change else { return Ok(()) };
-        let event = format!("a statement on {name} before {} {change}", self.end);
-        if config.takes_snapshots {
-            output::log("WARN", &format!("{event}. The table gets a new snapshot after its logged changes"))?;
-        } else {
-            self.gaps.report(format!(
-                "{event}. The stream has all logged changes, but not this one; a copy of the table needs \"snapshot\" and a reset"
-            ))?;
         }
         Ok(())
     }
@@ -134,33 +165,20 @@ impl Commit<'_> {
         ids: &mut TableIds,
         number: &mut u64,
     ) -> Result<(), Failure> {
-        match ids.classify(event, &self.origin.selection) {
+        let ordinal = ids.ordinal;
+        match ids.classify(event, &self.origin.captured) {
             Some(TableEvent::Map(index, columns)) => {
-                if let Some(table) = &mut self.tables[index] {
+                let entry = &mut self.roster.entries[index];
+                if let Some(table) = entry.table.as_mut().or(entry.observer.as_mut()) {
                     table.map(columns, self.origin.is_mariadb);
                 }
             }
             Some(TableEvent::Rows(index, rows)) => {
-                let is_wanted = self.concerns(index) && !changes.is_undone(*number);
+                if !changes.is_undone(*number) {
+                    self.emit_rows(index, rows, event.data(), ordinal)?;
+                    self.notice_cascades(index, rows, event.data())?;
+                }
                 *number += 1;
-                let Some(table) = self.tables[index].as_mut().filter(|_| is_wanted) else { return Ok(()) };
-                let Some(layout) = &table.layout else {
-                    if table.state.basis != Basis::Server {
-                        return self.skip(index);
-                    }
-                    return self.lose(
-                        index,
-                        "has other columns than expected; do not alter the table with sql_log_bin = 0",
-                    );
-                };
-                if !std::mem::replace(&mut table.is_declared, true) {
-                    table.writer.declare(self.emitter)?;
-                }
-                match rows.emit(event.data(), layout, &table.writer, self.emitter) {
-                    Ok(()) => {}
-                    Err(RowsError::Incomplete(reason)) => self.lose(index, reason)?,
-                    Err(RowsError::Failed(failure)) => return Err(failure),
-                }
             }
             Some(TableEvent::Other) => {}
             None => {
@@ -173,66 +191,104 @@ impl Commit<'_> {
         Ok(())
     }
 
+    fn emit_rows(&mut self, index: usize, rows: RowsType, data: &[u8], ordinal: u64) -> Result<(), Failure> {
+        let Some(table) = self.roster.entries[index].table.as_ref().filter(|_| self.concerns(index)) else {
+            return Ok(());
+        };
+        let Some(layout) = &table.layout else {
+            if table.state.basis != Basis::Server {
+                return self.skip(index);
+            }
+            return self.lose(
+                index,
+                "has other columns than expected; do not alter the table with sql_log_bin = 0",
+                true,
+            );
+        };
+        match rows.emit(data, ordinal, layout, &table.writer, self.emitter) {
+            Ok(()) => Ok(()),
+            Err(RowsError::Incomplete(reason)) => self.lose(index, reason, false),
+            Err(RowsError::Failed(failure)) => Err(failure),
+        }
+    }
+
+    fn notice_cascades(&mut self, index: usize, rows: RowsType, data: &[u8]) -> Result<(), Failure> {
+        if !rows.may_cascade(data) {
+            return Ok(());
+        }
+        if rows.is_deletion() {
+            return self.cascade(index, Trigger::Deletion);
+        }
+        let (entry, watched) =
+            (&self.roster.entries[index], Vec::from_iter(self.roster.cascades.watched_columns(index)));
+        if watched.is_empty() {
+            return Ok(());
+        }
+        let table = entry.table.as_ref().or(entry.observer.as_ref());
+        let changed = table.and_then(|table| table.changed_columns(rows, data, &watched));
+        let changed = changed.unwrap_or_else(|| watched.into_iter().cloned().collect());
+        self.cascade(index, Trigger::Update(&changed))
+    }
+
+    /// Marks the tables that a change of `parent` can reach as stale.
+    fn cascade(&mut self, parent: usize, trigger: Trigger<'_>) -> Result<(), Failure> {
+        for (child, key) in self.roster.cascades.reached(parent, trigger) {
+            let is_concerned = self.concerns(child);
+            let entry = &mut self.roster.entries[child];
+            if let Some(table) =
+                entry.table.as_mut().filter(|table| is_concerned && table.state.stale.is_none())
+            {
+                let change = format!(
+                    "a change of {} may have changed {} through the foreign key {}, which the database does not log",
+                    self.origin.captured.tables[parent],
+                    entry.name,
+                    quote(&key.name)
+                );
+                table.mark_stale(Cause::Unlogged, change, self.origin.config, self.emitter)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Handles a change between two statements, of which the first has left the table's columns unknown.
     fn skip(&mut self, index: usize) -> Result<(), Failure> {
-        let Some(table) = self.tables[index].as_mut().filter(|table| !table.has_gap) else { return Ok(()) };
+        let (config, entry) = (self.origin.config, &mut self.roster.entries[index]);
+        let Some(table) = entry.table.as_mut().filter(|table| !table.has_gap) else { return Ok(()) };
         let event = format!(
             "the changes of {} from {} to its next migration cannot be read, because its columns at that time are unknown",
-            self.origin.selection.tables[index], self.end
+            entry.name, self.end
         );
-        if !self.origin.config.takes_snapshots {
-            return Err(Failure::config(format!(
+        if !config.takes_snapshots {
+            config.tolerate(&Failure::config(format!(
                 "{event}. Set \"snapshot\" to true to continue after them and copy the table, or reset the table to skip to its newest changes"
-            )));
+            )))?;
         }
-        (table.has_gap, table.state.is_outdated) = (true, true);
-        self.gaps.report(format!("{event}. The stream lacks them, and a new snapshot restores the rows"))
+        (table.has_gap, table.state.is_outdated, self.may_need_snapshot) =
+            (true, config.takes_snapshots, true);
+        self.gaps.report(format!("{event}. The stream lacks them, and a new snapshot restores the rows"))?;
+        table.mark_stale(Cause::Migration, event, config, self.emitter)
     }
 
     /// Handles a change that the log does not have completely. `reason` completes "a change …".
-    fn lose(&mut self, table: usize, reason: &str) -> Result<(), Failure> {
-        let event =
-            format!("a change of {} before {} {reason}", self.origin.selection.tables[table], self.end);
-        if !self.origin.config.recovers_by_snapshot {
-            return Err(Failure::config(format!(
+    ///
+    /// With `is_lasting`, the table's later changes cannot be read either.
+    fn lose(&mut self, index: usize, reason: &str, is_lasting: bool) -> Result<(), Failure> {
+        let (config, entry) = (self.origin.config, &mut self.roster.entries[index]);
+        let event = format!("a change of {} before {} {reason}", entry.name, self.end);
+        if !config.recovers_by_snapshot {
+            config.tolerate(&Failure::config(format!(
                 "{event}. To continue, reset the table, or set \"on_lost_position\" to snapshot"
-            )));
+            )))?;
+            if let Some(table) = entry.table.as_mut().filter(|_| !is_lasting) {
+                if !std::mem::replace(&mut table.has_gap, true) {
+                    self.gaps.report(format!("{event}. The stream lacks such changes"))?;
+                }
+                return table.mark_stale(Cause::Unlogged, event, config, self.emitter);
+            }
         }
-        self.tables[table] = None;
+        entry.unfollow();
+        self.may_need_snapshot = true;
+        entry.report_waiting(config, self.emitter)?;
         self.gaps.report(format!("{event}. The stream lacks the changes from there to its new snapshot"))
     }
-}
-
-/// Ends the run if the table's current key is not the one in the runtime's catalog.
-pub fn require_key(name: &TableName, current: &Definition, key: &[String]) -> Result<(), Failure> {
-    if current.key == key {
-        return Ok(());
-    }
-    Err(Failure::transient(format!("{name} has a new primary key, which the next run will use")))
-}
-
-/// Returns why earlier records no longer equal the table's rows. The text completes "a statement …".
-fn unlogged_change(old: &TableState, new: &TableState, clauses: &[Clause]) -> Option<&'static str> {
-    let renames = |clause: &Clause| match clause {
-        Clause::Rename { old, new } => old != new,
-        Clause::Change { old, new } => *old != new.column.name,
-        _ => false,
-    };
-    let is_keyless = clauses.contains(&Clause::DropKey)
-        && !clauses.iter().any(|clause| matches!(clause, Clause::AddKey(_)));
-    Some(match () {
-        () if clauses.contains(&Clause::ChangeRows) => "has replaced the table, or rows of it",
-        () if is_keyless || new.definition.key != old.definition.key => "has altered the primary key",
-        () if clauses.iter().any(renames) => "has renamed a column",
-        () if new.basis == Basis::Unknown
-            || clauses.contains(&Clause::Unknown)
-            || !new.definition.keeps_values_of(&old.definition) =>
-        {
-            "may have converted the values of a column"
-        }
-        () if new.dropped.iter().any(|column| new.definition.has_column(column)) => {
-            "has added a column with the name of a dropped one"
-        }
-        () => return None,
-    })
 }

@@ -16,8 +16,10 @@ use std::panic::AssertUnwindSafe;
 
 pub const ROTATE: u8 = 4;
 pub const FORMAT_DESCRIPTION: u8 = 15;
-/// Both heartbeats, and MariaDB's start of encryption. Their headers do not have the reader's offset.
-pub const SIGNALS: [u8; 3] = [27, 41, 164];
+const HEARTBEAT: u8 = 27;
+const GTID_LIST: u8 = 163;
+/// Both heartbeats, and MariaDB's start of encryption.
+pub const SIGNALS: [u8; 3] = [HEARTBEAT, 41, 164];
 /// The flag of an event that is in no file.
 const ARTIFICIAL: u16 = 0x20;
 
@@ -170,6 +172,12 @@ impl Binlog {
                 self.created = None;
             }
             FORMAT_DESCRIPTION => self.created = Some(header.timestamp()),
+            // Only these tell how far the server has skipped the transactions that the reader already has.
+            code if code == HEARTBEAT && event.data() == self.location.file.as_bytes()
+                || code == GTID_LIST && header.flags_raw() & ARTIFICIAL != 0 =>
+            {
+                self.location.offset = self.location.offset.max(header.log_pos().into());
+            }
             // Events inside a compressed transaction have no offset and no checksum.
             code if SIGNALS.contains(&code)
                 || header.log_pos() == 0

@@ -4,9 +4,10 @@
 
 use super::{
     layout::TableMap,
+    name::TableName,
     position::Location,
     rows::RowsType,
-    statement::{Effect, Selection},
+    statement::{Captured, Effect},
     wire::Input,
 };
 use mysql_async::binlog::events::Event;
@@ -18,7 +19,7 @@ const MAX_KEPT_BYTES: usize = 16 << 20;
 /// The memory that an event needs in addition to its data.
 const EVENT_OVERHEAD: usize = 400;
 
-/// An event about a captured table, with the table's index in the selection.
+/// An event about a captured table, with the table's index.
 #[derive(Debug)]
 pub enum TableEvent<'a> {
     /// The columns of a table map.
@@ -30,23 +31,28 @@ pub enum TableEvent<'a> {
 
 /// The ids that a transaction's table maps have given to captured tables.
 #[derive(Debug, Default)]
-pub struct TableIds(Vec<(u64, usize)>);
+pub struct TableIds {
+    ids: Vec<(u64, usize)>,
+    /// The bytes of the rows so far. All tables count, so that a row's ordinal does not depend on which are captured.
+    pub ordinal: u64,
+}
 
 impl TableIds {
     /// Returns `None` if the event is malformed.
-    pub fn classify<'a>(&mut self, event: &'a Event, selection: &Selection<'_>) -> Option<TableEvent<'a>> {
+    pub fn classify<'a>(&mut self, event: &'a Event, captured: &Captured) -> Option<TableEvent<'a>> {
         let code = event.header().event_type_raw();
         if code == TABLE_MAP {
             let map = TableMap::parse(event.data())?;
             let table =
-                selection.find(&String::from_utf8_lossy(map.database), &String::from_utf8_lossy(map.table));
-            self.0.retain(|(id, _)| *id != map.id);
-            self.0.extend(table.map(|table| (map.id, table)));
+                captured.find(&String::from_utf8_lossy(map.database), &String::from_utf8_lossy(map.table));
+            self.ids.retain(|(id, _)| *id != map.id);
+            self.ids.extend(table.map(|table| (map.id, table)));
             return Some(table.map_or(TableEvent::Other, |table| TableEvent::Map(table, map.columns)));
         }
         let Some(rows) = RowsType::of(code) else { return Some(TableEvent::Other) };
+        self.ordinal += rows.size(event.data())?;
         let id = Input(event.data()).little(6)?;
-        let table = self.0.iter().find(|(known, _)| *known == id);
+        let table = self.ids.iter().find(|(known, _)| *known == id);
         Some(table.map_or(TableEvent::Other, |(_, table)| TableEvent::Rows(*table, rows)))
     }
 }
@@ -62,10 +68,12 @@ pub struct Changes {
     pub effects: Vec<(usize, Effect)>,
     /// A write is logged as a statement.
     pub has_statement_write: bool,
+    pub may_add_tables: bool,
+    pub renames: Vec<(TableName, TableName)>,
     /// The number of rows events of captured tables.
     pub count: u64,
-    /// Those events and their table maps, or none of them if they are too large.
-    pub kept: Vec<Event>,
+    /// Those events and their table maps, each with its ordinal, or none of them if they are too large.
+    pub kept: Vec<(u64, Event)>,
     /// The memory that all events would need.
     pub bytes: usize,
     /// The rows events that were rolled back to a savepoint, in ascending order.
@@ -80,15 +88,16 @@ impl Changes {
     }
 
     /// Adds a table map or rows event. Returns `None` if it is malformed.
-    pub fn add(&mut self, event: Event, selection: &Selection<'_>) -> Option<()> {
-        match self.ids.classify(&event, selection)? {
+    pub fn add(&mut self, event: Event, captured: &Captured) -> Option<()> {
+        let ordinal = self.ids.ordinal;
+        match self.ids.classify(&event, captured)? {
             TableEvent::Other => return Some(()),
             TableEvent::Rows(..) => self.count += 1,
             TableEvent::Map(..) => {}
         }
         self.bytes = self.bytes.saturating_add(event.data().len() + EVENT_OVERHEAD);
         if self.bytes <= MAX_KEPT_BYTES {
-            self.kept.push(event);
+            self.kept.push((ordinal, event));
         } else {
             self.kept = Vec::new();
         }
@@ -101,6 +110,10 @@ impl Changes {
                 self.effects.push(effect);
             }
         }
+    }
+
+    pub fn alters_tables(&self) -> bool {
+        self.effects.iter().any(|(_, effect)| effect.alters_table())
     }
 
     pub fn set_savepoint(&mut self, name: String) {

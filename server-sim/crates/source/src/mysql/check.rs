@@ -4,8 +4,10 @@ use super::{
     binlog::{Binlog, Interruption},
     config::Config,
     definition::describe,
-    name::quote,
+    listing,
+    name::{TableName, quote},
     position::Location,
+    retention::Retention,
     session::{Session, code_of, field},
 };
 use hstream_airbyte::{
@@ -24,8 +26,9 @@ pub async fn check(config: &Config) -> Result<()> {
         problems.push("\"server_id\" is the server's own id; choose another one".to_owned());
     }
 
+    let tables = [config.tables.clone(), listing::matching(config, &mut session).await?].concat();
     match session.try_rows(session.log_status_statement()).await {
-        Ok(rows) => problems.extend(rows.iter().flat_map(|row| filtered_databases(config, row))),
+        Ok(rows) => problems.extend(rows.iter().flat_map(|row| filtered_databases(&tables, row))),
         Err(error) if code_of(&error) == Some(MISSING_PRIVILEGE) => problems.push(format!(
             "the user may not see the binlog's position; run GRANT REPLICATION CLIENT ON *.* TO {account}"
         )),
@@ -45,10 +48,18 @@ pub async fn check(config: &Config) -> Result<()> {
         problems.push("the server is a replica that does not log its source's changes; start it with --log-slave-updates".to_owned());
     }
 
-    for table in &config.tables {
-        match describe(&mut session, table).await {
-            Ok(table) => table.warnings.iter().try_for_each(|warning| output::log("WARN", warning))?,
-            Err(failure) => problems.push(failure.message),
+    let mut described = Vec::new();
+    for table in &tables {
+        let subject = table.to_string();
+        match describe(&mut session, table, config).await? {
+            Ok(description) => {
+                if !description.warnings.is_empty() {
+                    output::warn(&subject, &description.warnings.join(". "))?;
+                }
+                described.push((table, description));
+            }
+            Err(unfit) if config.tables.contains(table) => problems.push(unfit.failure.message),
+            Err(unfit) => output::warn(&subject, &format!("a table is skipped: {}", unfit.failure))?,
         }
         if !session.has_gtids() && config.takes_snapshots {
             // The server checks the privilege first, so a table that does not exist tests it without a lock.
@@ -64,6 +75,13 @@ pub async fn check(config: &Config) -> Result<()> {
                 problems.push(problem);
             }
         }
+    }
+    let described = Vec::from_iter(described.iter().map(|(table, description)| (*table, description)));
+    let retention = ("retention", Retention::of(&mut session).await.warning(&account));
+    for (subject, warning) in
+        listing::warnings(config, &described, session.logs_cascades).into_iter().chain([retention])
+    {
+        warning.map_or(Ok(()), |warning| output::warn(subject, &warning))?;
     }
     session.close().await;
     report(&problems)
@@ -107,13 +125,13 @@ fn log_settings(session: &Session) -> Vec<String> {
 }
 
 /// Reads the filters in the status of the binlog.
-fn filtered_databases(config: &Config, status: &[String]) -> Vec<String> {
+fn filtered_databases(tables: &[TableName], status: &[String]) -> Vec<String> {
     let (logged, ignored) = (field(status, 2), field(status, 3));
     let lists = |list: &str, database: &str| list.split(',').any(|listed| listed == database);
     let is_filtered =
         |database: &&str| if logged.is_empty() { lists(ignored, database) } else { !lists(logged, database) };
     let databases: std::collections::BTreeSet<&str> =
-        config.tables.iter().map(|table| table.database.as_str()).collect();
+        tables.iter().map(|table| table.database.as_str()).collect();
     let problem = |database| {
         format!(
             "the binlog leaves out the database {}; change --binlog-do-db or --binlog-ignore-db",

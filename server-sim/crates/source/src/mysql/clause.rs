@@ -37,6 +37,17 @@ pub enum Clause {
     Unknown,
 }
 
+impl Clause {
+    /// Returns the old and the new name of a column that it renames.
+    pub fn renaming(&self) -> Option<(&String, &String)> {
+        match self {
+            Clause::Rename { old, new } if old != new => Some((old, new)),
+            Clause::Change { old, new } if *old != new.column.name => Some((old, &new.column.name)),
+            _ => None,
+        }
+    }
+}
+
 /// Parses the text between two commas. Indexes and defaults yield no clause. Returns `None` for unknown syntax.
 pub fn parse(mut words: Words<'_>) -> Option<Vec<Clause>> {
     let changes_rows = words.eat(&["TRUNCATE", "EXCHANGE", "DISCARD", "IMPORT"])

@@ -1,7 +1,15 @@
 //! The settings of the MySQL source.
 
-use super::name::{self, TableName};
-use crate::{catalog::StreamName, source::connector_id};
+use super::{
+    definition::Definition,
+    name::{self, TableName},
+};
+use crate::{
+    catalog::StreamName,
+    policy::{CONTINUE_REMEDY, Policy, with_shared_settings},
+    selection::{Selection, list_text},
+    source::connector_id,
+};
 use hstream_airbyte::{
     failure::{Failure, Result},
     permissions::Permissions,
@@ -17,7 +25,10 @@ pub struct Config {
     pub user: String,
     pub password: Option<Secret>,
     pub database: String,
+    /// The tables that are named, and not only matched by the pattern.
     pub tables: Vec<TableName>,
+    pub selection: Selection,
+    pub policy: Policy,
     pub encryption: Encryption,
     /// PEM text.
     pub certificates: Option<String>,
@@ -30,7 +41,7 @@ pub struct Config {
 
 pub fn spec() -> Value {
     let text = |description: &str| json!({"type": "string", "description": description});
-    json!({
+    with_shared_settings(json!({
         "hstream": {"confirmations": true, "status": true},
         "connectionSpecification": {
             "title": "MySQL and MariaDB",
@@ -55,7 +66,7 @@ pub fn spec() -> Value {
                 "serverTimeZone": text("It has no effect, because TIMESTAMP values are always read in UTC."),
             },
         },
-    })
+    }))
 }
 
 impl Config {
@@ -67,6 +78,8 @@ impl Config {
             user: settings.required("user", "the MySQL user")?,
             password: settings.text("password")?.map(Secret),
             tables: tables(settings, &database)?,
+            selection: Selection::of(settings, &database)?,
+            policy: Policy::of(settings)?,
             database,
             encryption: settings.choice("sslmode", &ENCRYPTIONS)?.unwrap_or(Encryption::Prefer),
             certificates: settings.text("ca_certificate")?,
@@ -89,6 +102,11 @@ impl Config {
                 "\"on_lost_position\" cannot be snapshot while \"snapshot\" is false",
             ));
         }
+        if config.policy.repairs_by_snapshot && !config.takes_snapshots {
+            return Err(Failure::config(
+                "\"on_schema_change\" cannot be snapshot while \"snapshot\" is false",
+            ));
+        }
         if config.certificates.is_some() {
             // The client library would report a malformed certificate only as a failed handshake.
             tls::client_config(config.encryption, config.certificates.as_deref())?;
@@ -99,6 +117,44 @@ impl Config {
     pub fn stream(&self, table: &TableName) -> StreamName {
         let namespace = (table.database != self.database).then(|| table.database.clone());
         StreamName { namespace, name: table.table.clone() }
+    }
+
+    pub fn table(&self, stream: &StreamName) -> TableName {
+        TableName {
+            database: stream.namespace.as_ref().unwrap_or(&self.database).clone(),
+            table: stream.name.clone(),
+        }
+    }
+
+    /// Returns whether the pattern chooses a table.
+    pub fn matches(&self, table: &TableName) -> bool {
+        self.selection.includes(&table.database, &table.table)
+    }
+
+    pub fn omits(&self, table: &TableName, column: &str) -> bool {
+        self.selection.omits(&table.database, &table.table, column)
+    }
+
+    /// Notes a table's columns, in the order of the log. `knows_renames` tells that no statement since the last call was missed.
+    pub fn track_omissions(&self, table: &TableName, definition: &Definition, knows_renames: bool) {
+        let names = definition
+            .columns
+            .iter()
+            .map(|column| &column.name)
+            .filter(|name| !definition.key.contains(name));
+        self.selection.omitted.track_names(table.parts(), &Vec::from_iter(names.cloned()), knows_renames);
+    }
+
+    pub fn omitted_key<'a>(&self, table: &TableName, definition: &'a Definition) -> Option<&'a String> {
+        definition.key.iter().find(|column| self.omits(table, column))
+    }
+
+    /// Fails with the problem of one table, unless the others may continue without it.
+    pub fn tolerate(&self, problem: &Failure) -> Result<()> {
+        if self.policy.isolates_tables {
+            return Ok(());
+        }
+        Err(Failure { message: format!("{problem}; {CONTINUE_REMEDY}"), kind: problem.kind })
     }
 }
 
@@ -111,26 +167,19 @@ fn tables(settings: &Settings, database: &str) -> Result<Vec<TableName>> {
     let (key, value) = match (settings.get("table"), settings.get("tables")) {
         (Some(table), None) => ("table", table),
         (None, Some(tables)) => ("tables", tables),
+        (None, None) if settings.get("table_pattern").is_some() => return Ok(Vec::new()),
         (None, None) => {
-            return Err(Failure::config("\"table\" or \"tables\" is missing: it names what to capture"));
+            return Err(Failure::config(
+                "\"table\" or \"tables\" is missing: it names what to capture, unless \"table_pattern\" does",
+            ));
         }
         (Some(_), Some(_)) => return Err(Failure::config("set either \"table\" or \"tables\", not both")),
     };
     let invalid =
         || Failure::config(format!("{key:?} must have names such as orders, sales.orders or `a.b`"));
-    let list: Option<Vec<Value>> = match value {
-        Value::String(text) if text.trim_start().starts_with('[') => serde_json::from_str(text).ok(),
-        Value::Array(items) => Some(items.clone()),
-        other => Some(vec![other.clone()]),
-    };
-    let mut tables = Vec::new();
-    for item in list.filter(|list| !list.is_empty()).ok_or_else(invalid)? {
-        for table in item.as_str().and_then(|text| name::parse_list(text, database)).ok_or_else(invalid)? {
-            if tables.contains(&table) {
-                return Err(Failure::config(format!("{key:?} names {table} twice")));
-            }
-            tables.push(table);
-        }
+    let tables = list_text(value).and_then(|text| name::parse_list(&text, database)).ok_or_else(invalid)?;
+    match tables.iter().enumerate().find(|(index, table)| tables[..*index].contains(table)) {
+        Some((_, table)) => Err(Failure::config(format!("{key:?} names {table} twice"))),
+        None => Ok(tables),
     }
-    Ok(tables)
 }

@@ -41,6 +41,8 @@ pub struct Declaration {
     pub place: Option<Place>,
     /// It is declared as the primary key.
     pub is_key: bool,
+    /// It is generated, or has a default other than `NULL`.
+    pub has_value: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +64,7 @@ impl Declaration {
         } else {
             data_type(&mut words).unwrap_or_default()
         };
-        let mut declaration = Declaration { column, place: None, is_key: false };
+        let mut declaration = Declaration { column, place: None, is_key: false, has_value: false };
         while !words.0.is_empty() && !words.eat(&["PARTITION"]) {
             declaration.read_attribute(&mut words)?;
         }
@@ -93,9 +95,12 @@ impl Declaration {
             self.place = Some(Place::First);
         } else if words.eat(&["AFTER"]) {
             self.place = Some(Place::After(words.name()?.to_owned()));
+        } else if words.eat(&["DEFAULT", "AS"]) {
+            self.has_value |= !words.0.first()?.is(&["NULL"]);
+            words.skip();
         } else {
             // A name after these can look like an attribute.
-            let _ = words.eat(&["DEFAULT", "REFERENCES", "CONSTRAINT"]) || words.eat_symbol('.');
+            let _ = words.eat(&["REFERENCES", "CONSTRAINT"]) || words.eat_symbol('.');
             words.skip();
         }
         Some(())

@@ -3,6 +3,8 @@
 use super::{
     clause::charset_option,
     column::{Column, Kind},
+    config::Config,
+    foreign_key::ForeignKey,
     name::{TableName, quote, same},
     session::{Session, code_of, field},
     token::tokens,
@@ -25,8 +27,16 @@ pub struct Definition {
 #[derive(Debug)]
 pub struct Description {
     pub definition: Definition,
-    /// Sentences about changes or values that the connector cannot see.
+    pub foreign_keys: Vec<ForeignKey>,
+    /// Sentences about values that the connector cannot see.
     pub warnings: Vec<String>,
+}
+
+/// The reason why a table cannot be captured.
+#[derive(Debug)]
+pub struct Unfit {
+    pub failure: Failure,
+    pub is_missing: bool,
 }
 
 impl Definition {
@@ -62,37 +72,47 @@ impl Definition {
             self.charset.clone_from(&current.charset);
         }
     }
-
-    /// Returns whether rows that were captured with `old` are still right, apart from added and dropped columns.
-    pub fn keeps_values_of(&self, old: &Definition) -> bool {
-        let is_kept = |column: &Column| {
-            let old = old.place(&column.name).map(|place| &old.columns[place]);
-            old.is_none_or(|old| old.name == column.name && column.keeps_values_of(old))
-        };
-        self.key == old.key && self.columns.iter().all(is_kept)
-    }
 }
 
 /// Describes a table. Inside a transaction, this also prevents changes of the definition until the transaction ends.
-pub async fn describe(session: &mut Session, table: &TableName) -> Result<Description> {
-    let doing = format!("read the definition of {table}");
-    if let Err(error) = session.try_rows(&format!("SELECT * FROM {table} LIMIT 0")).await {
-        return Err(match code_of(&error) {
-            // It may be missing only for a moment, for example while a dump is restored.
-            Some(1049 | 1146) => Failure::transient(format!(
-                "there is no table {table}; create it, or correct \"database\" and \"table\" or \"tables\""
-            )),
-            Some(1044 | 1142 | 1143) => Failure::config(format!(
-                "the user may not read {table}, or it does not exist; run GRANT SELECT ON {table} TO {}",
-                session.account
-            )),
-            _ => session.failure(&error, &doing),
-        });
-    }
-    let created = session.row(&format!("SHOW CREATE TABLE {table}"), &doing).await?;
-    let created = field(&created, 1);
+///
+/// The outer error is one of the connection or the server.
+pub async fn describe(
+    session: &mut Session,
+    table: &TableName,
+    config: &Config,
+) -> Result<std::result::Result<Description, Unfit>> {
+    let error = match read(session, table, config).await {
+        Ok(described) => return Ok(described.map_err(|failure| Unfit { failure, is_missing: false })),
+        Err(error) => error,
+    };
+    let (failure, is_missing) = match code_of(&error) {
+        // It may be missing only for a moment, for example while a dump is restored.
+        Some(1049 | 1146) => {
+            let advice = "create it, or correct \"database\" and \"table\" or \"tables\"";
+            (Failure::transient(format!("there is no table {table}; {advice}")), true)
+        }
+        Some(1044 | 1142 | 1143) => {
+            let advice = format!("run GRANT SELECT ON {table} TO {}", session.account);
+            (Failure::config(format!("the user may not read {table}, or it does not exist; {advice}")), false)
+        }
+        // Its tablespace is missing, discarded or corrupt.
+        Some(1812 | 1814 | 1877 | 1932) => (session.failure(&error, &format!("read {table}")), false),
+        _ => return Err(session.failure(&error, &format!("read the definition of {table}"))),
+    };
+    Ok(Err(Unfit { failure, is_missing }))
+}
+
+async fn read(
+    session: &mut Session,
+    table: &TableName,
+    config: &Config,
+) -> mysql_async::Result<Result<Description>> {
+    session.try_rows(&format!("SELECT * FROM {table} LIMIT 0")).await?;
+    let created = session.try_rows(&format!("SHOW CREATE TABLE {table}")).await?;
+    let created = created.first().map_or("", |row| field(row, 1));
     let mut columns = Vec::new();
-    for row in session.rows(&format!("SHOW FULL COLUMNS FROM {table}"), &doing).await? {
+    for row in session.try_rows(&format!("SHOW FULL COLUMNS FROM {table}")).await? {
         let (name, mut declared) = (field(&row, 0), field(&row, 1));
         let charset = field(&row, 2).split('_').next().unwrap_or_default();
         // MariaDB's JSON is an alias for such a column.
@@ -108,7 +128,7 @@ pub async fn describe(session: &mut Session, table: &TableName) -> Result<Descri
             is_numbered: field(&row, 6).contains("auto_increment"),
         });
     }
-    let key = session.rows(&format!("SHOW INDEX FROM {table} WHERE Key_name = 'PRIMARY'"), &doing).await?;
+    let key = session.try_rows(&format!("SHOW INDEX FROM {table} WHERE Key_name = 'PRIMARY'")).await?;
     let options = created.lines().rfind(|line| line.starts_with(')')).unwrap_or_default();
     let definition = Definition {
         columns,
@@ -122,6 +142,12 @@ pub async fn describe(session: &mut Session, table: &TableName) -> Result<Descri
             "{table} has no primary key; add one with ALTER TABLE {table} ADD PRIMARY KEY (…)"
         ));
     }
+    if let Some(column) = config.omitted_key(table, &definition) {
+        problems.push(format!(
+            "{} is in the primary key of {table}; remove it from \"omit_columns\"",
+            quote(column)
+        ));
+    }
     if !options.contains(" ENGINE=InnoDB") {
         problems.push(format!(
             "{table} is not an InnoDB table, so a snapshot would block its writers; run ALTER TABLE {table} ENGINE=InnoDB"
@@ -132,27 +158,17 @@ pub async fn describe(session: &mut Session, table: &TableName) -> Result<Descri
     }
     problems.extend(definition.kinds(table).err().map(|failure| failure.message));
     if !problems.is_empty() {
-        return Err(Failure::config(problems.join(". ")));
+        return Ok(Err(Failure::config(problems.join(". "))));
     }
 
-    let mut warnings = Vec::new();
-    let cascades = |line: &str| {
-        line.contains(" FOREIGN KEY (") && (line.contains(" CASCADE") || line.contains(" SET NULL"))
-    };
-    if !session.logs_cascades && created.lines().any(cascades) {
-        warnings.push(format!(
-            "{table} has a foreign key with CASCADE or SET NULL, and this server does not log the changes that it makes; \
-             change those rows explicitly, or reset the table after a cascade"
-        ));
-    }
     // The server describes columns in utf8mb3.
     let may_hide_label = |column: &&Column| column.declared.contains('?') && column.charset == "utf8mb4";
-    warnings.extend(definition.columns.iter().filter(may_hide_label).map(|column| {
+    let warnings = Vec::from_iter(definition.columns.iter().filter(may_hide_label).map(|column| {
         format!(
             "a label of the column {} of {table} has a question mark; if it stands for an emoji or another character of \
              four bytes, the records have the question mark too",
             quote(&column.name)
         )
     }));
-    Ok(Description { definition, warnings })
+    Ok(Ok(Description { definition, foreign_keys: ForeignKey::all(created, &table.database), warnings }))
 }

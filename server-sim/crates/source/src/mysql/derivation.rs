@@ -66,7 +66,7 @@ pub fn derive(old: &Definition, clauses: &[Clause]) -> Option<Definition> {
 }
 
 /// Returns what becomes of a column, or `None` if it is dropped.
-fn successor(column: &Column, clauses: &[Clause]) -> Option<Column> {
+pub fn successor(column: &Column, clauses: &[Clause]) -> Option<Column> {
     let is_meant = |name: &str| same(name, &column.name, true);
     for clause in clauses {
         match clause {

@@ -2,7 +2,7 @@
 
 use mysql_async::{GnoInterval, Sid};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
 /// The id of one transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +34,20 @@ impl Gtid {
         let uuid = u128::from_be_bytes(uuid);
         let origin = tag.map_or_else(|| format!("{uuid:032x}"), |tag| format!("{uuid:032x}:{tag}"));
         Gtid::Mysql { origin, number }
+    }
+}
+
+/// Writes the id as the server does.
+impl fmt::Display for Gtid {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Gtid::Mysql { origin, number } => {
+                let [a, b, c, d, rest] = [0..8, 8..12, 12..16, 16..20, 20..origin.len()]
+                    .map(|part| origin.get(part).unwrap_or_default());
+                write!(formatter, "{a}-{b}-{c}-{d}-{rest}:{number}")
+            }
+            Gtid::Mariadb { domain, server, number } => write!(formatter, "{domain}-{server}-{number}"),
+        }
     }
 }
 
@@ -81,6 +95,15 @@ impl Gtids {
                 domains.insert(*domain, (*server, *number));
             }
             _ => {}
+        }
+    }
+
+    /// Adds another set of MySQL.
+    pub fn extend(&mut self, other: &Gtids) {
+        let (Gtids::Mysql(origins), Gtids::Mysql(others)) = (self, other) else { return };
+        for (origin, added) in others {
+            let ranges = origins.entry(origin.clone()).or_default();
+            added.iter().for_each(|(first, last)| insert(ranges, *first, *last));
         }
     }
 

@@ -2,20 +2,23 @@
 //!
 //! | modules | job |
 //! | --- | --- |
-//! | `config`, `session`, `check`, `status`, `resume` | settings, connections, and what the server can do |
-//! | `name`, `column`, `definition` | tables as the server describes them |
+//! | `config`, `session`, `tunnel` | settings and connections |
+//! | `check`, `status`, `retention`, `resume` | what the server can do |
+//! | `name`, `column`, `foreign_key`, `definition`, `listing` | tables as the server describes them |
 //! | `cell`, `charset`, `moment`, `decimal`, `binary_json`, `record` | values and records as JSON |
-//! | `gtid`, `position`, `wire`, `binlog`, `layout`, `rows` | the binlog and its events |
+//! | `gtid`, `position`, `timeline`, `wire`, `binlog`, `layout`, `rows` | the binlog and its events |
 //! | `token`, `words`, `statement`, `clause`, `declaration` | logged statements |
-//! | `alteration`, `derivation` | a table's definition after a statement |
+//! | `alteration`, `derivation`, `identity` | a table's definition after a statement |
+//! | `migration`, `cascade` | changes of rows that the binlog lacks |
 //! | `changes`, `transaction`, `prepared` | transactions |
-//! | `origin`, `table`, `snapshot`, `apply`, `gaps`, `capture` | the `read` command |
+//! | `origin`, `table`, `roster`, `snapshot`, `apply`, `gaps`, `capture` | the `read` command |
 
 mod alteration;
 mod apply;
 mod binary_json;
 mod binlog;
 mod capture;
+mod cascade;
 mod cell;
 mod changes;
 mod charset;
@@ -27,9 +30,13 @@ mod decimal;
 mod declaration;
 mod definition;
 mod derivation;
+mod foreign_key;
 mod gaps;
 mod gtid;
+mod identity;
 mod layout;
+mod listing;
+mod migration;
 mod moment;
 mod name;
 mod origin;
@@ -37,14 +44,18 @@ mod position;
 mod prepared;
 mod record;
 mod resume;
+mod retention;
+mod roster;
 mod rows;
 mod session;
 mod snapshot;
 mod statement;
 mod status;
 mod table;
+mod timeline;
 mod token;
 mod transaction;
+mod tunnel;
 mod wire;
 mod words;
 
@@ -59,9 +70,7 @@ use hstream_airbyte::{
     permissions::Permissions,
     settings::Settings,
 };
-use record::RecordWriter;
 use serde_json::Value;
-use session::Session;
 
 #[derive(Debug)]
 pub struct Mysql(Config);
@@ -80,21 +89,11 @@ impl Source for Mysql {
     }
 
     fn discover(&self) -> Result<Vec<Value>> {
-        run(async {
-            let mut session = Session::open(&self.0).await?;
-            let mut streams = Vec::new();
-            for table in &self.0.tables {
-                let definition = definition::describe(&mut session, table).await?.definition;
-                streams.push(RecordWriter::new(table, &self.0.stream(table), &definition)?.catalog_entry());
-            }
-            session.close().await;
-            Ok(streams)
-        })
+        run(listing::discover(&self.0))
     }
 
     fn read(&self, selected: &[StreamName], state: State) -> Result<()> {
-        let tables = self.0.tables.iter().filter(|table| selected.contains(&self.0.stream(table)));
-        run(capture::read(&self.0, &tables.cloned().collect::<Vec<_>>(), &state))
+        run(capture::read(&self.0, selected, &state))
     }
 
     fn status(&self, state: &State) -> Result<Status> {

@@ -1,8 +1,10 @@
 //! The name of a table.
 
+use crate::identifier::{self, Identifier};
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableName {
     pub database: String,
     pub table: String,
@@ -12,6 +14,10 @@ impl TableName {
     /// Compares names. A server with `lower_case_table_names` ignores their case.
     pub fn is(&self, database: &str, table: &str, ignores_case: bool) -> bool {
         same(&self.table, table, ignores_case) && self.is_in(database, ignores_case)
+    }
+
+    pub fn parts(&self) -> [&str; 2] {
+        [&self.database, &self.table]
     }
 
     pub fn is_in(&self, database: &str, ignores_case: bool) -> bool {
@@ -38,33 +44,12 @@ pub fn same(one: &str, other: &str, ignores_case: bool) -> bool {
 
 /// Parses names such as ``orders, sales.orders, `a.b` ``. A name without a database is in `database`.
 pub fn parse_list(text: &str, database: &str) -> Option<Vec<TableName>> {
-    let table = |text| {
-        let parts: Vec<String> = split(text, '.').map(unquote).collect::<Option<_>>()?;
-        match parts.as_slice() {
-            [table] => Some(TableName { database: database.to_owned(), table: table.clone() }),
-            [database, table] => Some(TableName { database: database.clone(), table: table.clone() }),
-            _ => None,
-        }
+    let table = |parts: &Vec<Identifier>| match parts.as_slice() {
+        [table] => Some(TableName { database: database.to_owned(), table: table.text.clone() }),
+        [database, table] => Some(TableName { database: database.text.clone(), table: table.text.clone() }),
+        _ => None,
     };
-    split(text, ',').map(table).collect()
-}
-
-/// Splits at each `separator` outside of backticks.
-fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
-    let mut is_quoted = false;
-    text.split(move |character| {
-        is_quoted ^= character == '`';
-        character == separator && !is_quoted
-    })
-}
-
-fn unquote(text: &str) -> Option<String> {
-    let text = text.trim();
-    let name = match text.strip_prefix('`') {
-        Some(rest) => Some(rest.strip_suffix('`')?.replace("``", "`")).filter(|name| quote(name) == text),
-        None => (!text.contains('`')).then(|| text.to_owned()),
-    };
-    name.filter(|name| !name.is_empty())
+    identifier::split(text, &['`'])?.iter().map(table).collect()
 }
 
 #[cfg(test)]

@@ -4,6 +4,9 @@ use super::gtid::{Gtid, Gtids};
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
+/// A file ends after the transaction that takes it beyond 1 GiB. These bits hold 256 GiB.
+const OFFSET_BITS: u32 = 38;
+
 /// A place in the binlog files of one server.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Location {
@@ -15,6 +18,15 @@ impl Location {
     /// Returns the first event of a file.
     pub fn start_of(file: &str) -> Location {
         Location { file: file.into(), offset: 4 }
+    }
+
+    pub fn file_number(&self) -> u64 {
+        self.file.rsplit('.').next().and_then(|number| number.parse().ok()).unwrap_or(0)
+    }
+
+    /// Returns the position for the runtime, which increases along the log.
+    pub fn number(&self) -> u64 {
+        self.file_number() << OFFSET_BITS | self.offset
     }
 
     pub fn has_reached(&self, other: &Location) -> bool {

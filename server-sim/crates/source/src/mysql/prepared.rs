@@ -51,8 +51,11 @@ impl Prepared {
         let mut session = origin.session().await?;
         let files = session.log_files().await?;
         session.close().await;
-        for start in
-            files.iter().rev().map(|file| Location::start_of(file)).filter(|start| commit.has_reached(start))
+        for start in files
+            .iter()
+            .rev()
+            .map(|end| Location::start_of(&end.file))
+            .filter(|start| commit.has_reached(start))
         {
             let (wanted, others) = search(id, &start, commit, origin).await?;
             // The others are still prepared only if no later file can have ended them.

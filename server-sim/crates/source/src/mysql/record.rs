@@ -4,26 +4,33 @@ use super::{
     cell::Cell,
     charset::Charset,
     column::Kind,
+    config::Config,
     definition::Definition,
+    foreign_key::ForeignKey,
+    identity::Identity,
     name::{TableName, quote},
 };
 use crate::{
-    catalog::{self, StreamName},
-    emitter::{Emitter, RecordPrefix},
+    catalog::StreamName,
+    declaration::{self, Declaration, DeclaredColumn},
+    emitter::{Emitter, OldRow, Operation, RecordPrefix},
     json,
 };
-use hstream_airbyte::failure::{Failure, Result};
+use hstream_airbyte::failure::{Failure, FailureKind, Result};
 use serde_json::Value;
 use std::rc::Rc;
 
 #[derive(Debug)]
 pub struct RecordWriter {
     table: TableName,
-    stream: StreamName,
+    pub stream: StreamName,
     prefix: RecordPrefix,
     pub fields: Vec<Field>,
     /// Indexes into `fields`.
     pub key: Vec<usize>,
+    /// The same, for the columns that are not omitted.
+    pub captured: Vec<usize>,
+    pub has_old_rows: bool,
 }
 
 #[derive(Debug)]
@@ -38,7 +45,7 @@ pub struct Field {
 }
 
 impl RecordWriter {
-    pub fn new(table: &TableName, stream: &StreamName, definition: &Definition) -> Result<RecordWriter> {
+    pub fn new(table: &TableName, definition: &Definition, config: &Config) -> Result<RecordWriter> {
         let field = |(name, kind): (&String, Kind)| {
             let mut label = Vec::new();
             json::string(&mut label, name);
@@ -51,57 +58,97 @@ impl RecordWriter {
         let key = key.collect::<Option<_>>().ok_or_else(|| {
             Failure::config(format!("the primary key of {table} has a column that the server does not show"))
         })?;
+        let captured = (0..fields.len())
+            .filter(|index| fields[*index].is_key || !config.omits(table, &fields[*index].name))
+            .collect();
+        let (stream, has_old_rows) = (config.stream(table), config.policy.has_old_rows);
         Ok(RecordWriter {
             table: table.clone(),
-            stream: stream.clone(),
-            prefix: RecordPrefix::new(stream),
+            prefix: RecordPrefix::new(&stream),
+            stream,
             fields,
             key,
+            captured,
+            has_old_rows,
         })
     }
 
-    pub fn catalog_entry(&self) -> Value {
-        let columns: Vec<_> =
-            self.fields.iter().map(|field| (field.name.clone(), field.kind.schema())).collect();
-        let key: Vec<_> = self.key.iter().map(|&index| self.fields[index].name.clone()).collect();
-        catalog::table(&self.stream, &columns, &key)
+    /// `definition` is the one that this writer was made from.
+    pub fn catalog_entry(
+        &self,
+        definition: &Definition,
+        identity: Option<&Identity>,
+        foreign_keys: &[ForeignKey],
+        config: &Config,
+    ) -> Value {
+        let column = |&index: &usize| DeclaredColumn {
+            name: self.fields[index].name.clone(),
+            schema: self.fields[index].kind.schema(),
+            sql_type: definition.columns[index].declared.clone(),
+            not_null: definition.columns[index].is_required,
+            id: identity.and_then(|identity| identity.columns.get(index).copied()),
+            ..DeclaredColumn::default()
+        };
+        let foreign_key = |key: &ForeignKey| declaration::ForeignKey {
+            name: key.name.clone(),
+            columns: key.columns.clone(),
+            parent: config.stream(&key.parent),
+            parent_columns: key.parent_columns.clone(),
+        };
+        let declaration = Declaration {
+            stream: &self.stream,
+            columns: self.captured.iter().map(column).collect(),
+            key: &definition.key,
+            system: "mysql",
+            table_id: identity.map(|identity| identity.table.clone()),
+            foreign_keys: &Vec::from_iter(foreign_keys.iter().map(foreign_key)),
+        };
+        declaration.entry()
     }
 
-    /// Announces the columns to the runtime.
-    pub fn declare(&self, emitter: &mut Emitter) -> Result<()> {
-        emitter.declare(&self.stream, self.catalog_entry())
-    }
-
-    /// Emits the new state of a row. `cell` returns the value of a column.
-    pub fn upsert<'a>(&self, emitter: &mut Emitter, cell: impl Fn(usize) -> Cell<'a>) -> Result<()> {
-        emitter.record(&self.prefix, |text| {
-            text.extend_from_slice(br#"{"key":"#);
-            self.object(self.key.iter().copied(), &cell, text)?;
-            text.extend_from_slice(br#","value":"#);
-            self.object(0..self.fields.len(), &cell, text)?;
-            text.push(b'}');
-            Ok(())
-        })
-    }
-
-    /// Emits the deletion of a row.
-    pub fn delete<'a>(&self, emitter: &mut Emitter, cell: impl Fn(usize) -> Cell<'a>) -> Result<()> {
-        emitter.record(&self.prefix, |text| {
-            text.extend_from_slice(br#"{"key":"#);
-            self.object(self.key.iter().copied(), &cell, text)?;
-            text.extend_from_slice(br#","value":null}"#);
-            Ok(())
-        })
+    /// Emits the new state or the deletion of a row, or rejects it if a value is invalid. `cell` returns the value of a column.
+    pub fn write<'a>(
+        &self,
+        emitter: &mut Emitter,
+        operation: Operation,
+        old: Option<&[Cell<'_>]>,
+        cell: impl Fn(usize) -> Cell<'a>,
+    ) -> Result<()> {
+        let key = |text: &mut Vec<u8>| self.object(&self.key, &cell, text);
+        let old_row =
+            old.map(|old| move |text: &mut Vec<u8>| self.object(&self.captured, &|column| old[column], text));
+        let written =
+            emitter.change(&self.prefix, operation, old_row.as_ref().map(|row| row as OldRow<'_>), |text| {
+                text.extend_from_slice(br#"{"key":"#);
+                key(text)?;
+                text.extend_from_slice(br#","value":"#);
+                match operation {
+                    Operation::Delete(_) => text.extend_from_slice(b"null"),
+                    _ => self.object(&self.captured, &cell, text)?,
+                }
+                text.push(b'}');
+                Ok(())
+            });
+        match written {
+            // The change that corrects an invalid value must not fail because of it.
+            Err(failure) if failure.kind == FailureKind::Config && old.is_some() => {
+                self.write(emitter, operation, None, cell)
+            }
+            Err(failure) if failure.kind == FailureKind::Config => {
+                emitter.reject(&self.prefix, operation, failure, key)
+            }
+            written => written,
+        }
     }
 
     fn object<'a>(
         &self,
-        indexes: impl Iterator<Item = usize>,
+        indexes: &[usize],
         cell: &impl Fn(usize) -> Cell<'a>,
         text: &mut Vec<u8>,
     ) -> Result<()> {
         text.push(b'{');
-        for (count, index) in indexes.enumerate() {
+        for (count, &index) in indexes.iter().enumerate() {
             let field = &self.fields[index];
             if count > 0 {
                 text.push(b',');
@@ -113,8 +160,7 @@ impl RecordWriter {
             };
             written.ok_or_else(|| {
                 Failure::config(format!(
-                    "the column {} of {} has a value that is invalid for its type or character set; correct the row, \
-                     and reset the table",
+                    "the column {} of {} has a value that is invalid for its type or character set",
                     quote(&field.name),
                     self.table
                 ))

@@ -5,10 +5,11 @@ use super::{
     gtid::Gtids,
     name::quote,
     position::{Location, Position},
+    tunnel,
 };
 use hstream_airbyte::{
     failure::{Failure, FailureKind, Result},
-    tls::Encryption,
+    tls::{Encryption, client_config},
 };
 use mysql_async::{Conn, DriverError, Error, OptsBuilder, Row, SslOpts, Value, prelude::Queryable as _};
 use std::{collections::HashMap, io, time::Duration};
@@ -20,7 +21,8 @@ pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_PACKET_BYTES: usize = (1 << 30) + (1 << 20);
 const VARIABLES: &str = "'version', 'server_uuid', 'server_id', 'gtid_mode', 'lower_case_table_names', 'log_bin', \
     'binlog_format', 'binlog_row_image', 'binlog_row_value_options', 'log_slave_updates', 'log_replica_updates', \
-    'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge', 'innodb_native_foreign_keys'";
+    'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge', 'innodb_native_foreign_keys', \
+    'basedir', 'aurora_version'";
 
 #[derive(Debug)]
 pub struct Session {
@@ -137,6 +139,16 @@ impl Session {
         self.variables.get(name).map_or("", String::as_str)
     }
 
+    /// Returns whether the names of tables are compared without their case.
+    pub fn ignores_case(&self) -> bool {
+        self.variable("lower_case_table_names") != "0"
+    }
+
+    /// Returns whether the server is one of Amazon RDS or Aurora.
+    pub fn is_rds(&self) -> bool {
+        self.variable("basedir").contains("/rdsdbbin/") || !self.variable("aurora_version").is_empty()
+    }
+
     pub fn has_gtids(&self) -> bool {
         self.is_mariadb || self.variable("gtid_mode") == "ON"
     }
@@ -200,14 +212,13 @@ impl Session {
         })
     }
 
-    /// Returns the names of the binlog files, oldest first.
-    pub async fn log_files(&mut self) -> Result<Vec<String>> {
-        Ok(self
-            .rows("SHOW BINARY LOGS", "list the binlog files")
-            .await?
-            .iter()
-            .map(|row| field(row, 0).to_owned())
-            .collect())
+    /// Returns the end of each binlog file, oldest first.
+    pub async fn log_files(&mut self) -> Result<Vec<Location>> {
+        let end = |row: &Vec<String>| Location {
+            file: field(row, 0).into(),
+            offset: field(row, 1).parse().unwrap_or(0),
+        };
+        Ok(self.rows("SHOW BINARY LOGS", "list the binlog files").await?.iter().map(end).collect())
     }
 }
 
@@ -231,7 +242,7 @@ async fn connect(config: &Config) -> mysql_async::Result<Conn> {
             .with_disable_built_in_roots(true),
         None => SslOpts::default().with_danger_accept_invalid_certs(!verifies),
     };
-    match attempt(Some(tls.clone())).await {
+    let result = match attempt(Some(tls.clone())).await {
         Err(Error::Driver(DriverError::NoClientSslFlagFromServer))
             if config.encryption == Encryption::Prefer =>
         {
@@ -243,6 +254,16 @@ async fn connect(config: &Config) -> mysql_async::Result<Conn> {
             Some(name) => attempt(Some(tls.with_danger_tls_hostname_override(Some(name)))).await,
             None => Err(error),
         },
+        result => result,
+    };
+    match result {
+        // The library has the rules of the web PKI, which many private certificates do not follow.
+        Err(error @ Error::Io(_))
+            if cause(&error).contains("certificate") && (config.certificates.is_some() || !verifies) =>
+        {
+            let tls = client_config(config.encryption, config.certificates.as_deref()).map_err(|_| error)?;
+            within(CONNECT_TIMEOUT, tunnel::connect(options, &config.host, config.port, tls)).await
+        }
         result => result,
     }
 }

@@ -7,43 +7,88 @@ use super::{
     cell::Cell,
     column::Kind,
     config::Config,
-    definition::{Definition, describe},
+    definition::{Description, Unfit, describe},
     moment::Moment,
     name::{TableName, quote},
     position::Position,
     record::{Field, RecordWriter},
     session::{SILENCE_TIMEOUT, Session, code_of, failure, field, within},
 };
-use crate::emitter::{Emitter, Truncation};
+use crate::emitter::{Emitter, Operation, Truncation};
 use futures::FutureExt as _;
-use hstream_airbyte::failure::{Failure, Result};
+use hstream_airbyte::failure::Result;
 use mysql_async::{Value, prelude::Queryable as _};
-use std::{pin::pin, time::Duration};
+use std::pin::pin;
 
 /// Under backpressure, the server keeps the read view and the table's metadata lock for at most this many seconds.
 const MAX_STALL_SECONDS: u32 = 600;
-const LOCK_ATTEMPTS: u32 = 5;
-/// Writers that have queued behind a failed attempt run in this pause.
-const LOCK_PAUSE: Duration = Duration::from_secs(2);
+/// Attempts to open a read view between two commits.
+const VIEW_ATTEMPTS: u32 = 8;
 const LOCK_WAIT_TIMEOUT: u16 = 1205;
 
-/// Opens a read view of the table. The position has GTIDs only if `with_gtids`.
+#[derive(Debug)]
+pub struct ReadView {
+    pub description: Description,
+    /// The view has all transactions before this position.
+    pub position: Position,
+    /// It has none after the location with this number.
+    pub end: u64,
+}
+
+/// The reason why a snapshot cannot start.
+#[derive(Debug)]
+pub enum Obstacle {
+    Unfit(Unfit),
+    /// A later attempt can succeed.
+    Busy(String),
+}
+
+/// Opens a read view of the table that has all transactions before `reader`. Its position has GTIDs only if that one does.
 pub async fn begin(
     session: &mut Session,
     table: &TableName,
-    with_gtids: bool,
+    reader: &Position,
     config: &Config,
-) -> Result<(Definition, Position)> {
+) -> Result<std::result::Result<ReadView, Obstacle>> {
+    let busy = |cause: &str| Ok(Err(Obstacle::Busy(cause.to_owned())));
     let doing = &format!("start a snapshot of {table}");
     let time_limit = if session.is_mariadb { "max_statement_time" } else { "max_execution_time" };
     session
         .rows(&format!("SET SESSION {time_limit} = 0, net_write_timeout = {MAX_STALL_SECONDS}"), doing)
         .await?;
     session.rows("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ", doing).await?;
-    let definition = describe(session, table).await?.definition;
+    let description = match describe(session, table, config).await? {
+        Ok(description) => description,
+        Err(unfit) => return Ok(Err(Obstacle::Unfit(unfit))),
+    };
+    // A GTID counts as executed once its transaction is visible, but the file has the transaction earlier.
+    let needs_lock = !session.has_gtids() && config.takes_snapshots;
+    if needs_lock && let Some(obstacle) = lock(session, table).await? {
+        return Ok(Err(obstacle));
+    }
+    let (mut position, mut end) = open_view(session, doing).await?;
+    for _ in 1..VIEW_ATTEMPTS {
+        if needs_lock || position.location.number() == end && position.includes(reader) {
+            break;
+        }
+        (position, end) = open_view(session, doing).await?;
+    }
+    if config.takes_snapshots
+        && (!position.includes(reader) || position.gtids.is_some() != reader.gtids.is_some())
+    {
+        return busy("it would lack transactions that are still committing");
+    }
+    position.gtids.take_if(|_| reader.gtids.is_none());
+    if !describe(session, table, config).await?.is_ok_and(|now| now.definition == description.definition) {
+        return busy("the table is being altered");
+    }
+    Ok(Ok(ReadView { description, position, end }))
+}
 
+/// Returns the bounds of a new view, as in [`ReadView`].
+async fn open_view(session: &mut Session, doing: &str) -> Result<(Position, u64)> {
     let start = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
-    let mut position = if session.is_mariadb {
+    if session.is_mariadb {
         session.rows(start, doing).await?;
         let status = session.rows("SHOW SESSION STATUS LIKE 'binlog\\_snapshot\\_%'", doing).await?;
         let value = |name: &str| {
@@ -53,37 +98,31 @@ pub async fn begin(
         let file = location.file.replace('\\', "\\\\").replace('\'', "''");
         let sql = format!("SELECT IFNULL(BINLOG_GTID_POS('{file}', {}), 'unknown')", location.offset);
         let gtids = session.row(&sql, doing).await?;
-        session.position(value("_file"), value("_position"), Some(field(&gtids, 0)))?
-    } else {
-        // A GTID counts as executed once its transaction is visible, but the file has the transaction earlier.
-        if !with_gtids && config.takes_snapshots {
-            wait_for_writers(session, table).await?;
-        }
-        let position = session.end_of_log().await?;
-        // This also releases the table lock.
-        session.rows(start, doing).await?;
-        position
-    };
-    position.gtids.take_if(|_| !with_gtids);
-    if describe(session, table).await?.definition != definition {
-        return Err(Failure::transient(format!("{table} was altered while its snapshot started")));
+        return Ok((
+            session.position(value("_file"), value("_position"), Some(field(&gtids, 0)))?,
+            location.number(),
+        ));
     }
-    Ok((definition, position))
+    let position = session.end_of_log().await?;
+    // This also releases the table lock.
+    session.rows(start, doing).await?;
+    Ok((position, session.end_of_log().await?.location.number()))
 }
 
-/// Locks the table against writes. While it waits for open transactions, new writers wait too, so each attempt is short.
-async fn wait_for_writers(session: &mut Session, table: &TableName) -> Result<()> {
+/// Locks the table against writes. While it waits for open transactions, new writers wait too, so the attempt is short.
+async fn lock(session: &mut Session, table: &TableName) -> Result<Option<Obstacle>> {
     let doing = &format!("lock {table} for the start of its snapshot");
     session.rows("SET SESSION lock_wait_timeout = 1", doing).await?;
-    for _ in 0..LOCK_ATTEMPTS {
-        match session.try_rows(&format!("LOCK TABLES {table} READ")).await {
-            Err(error) if code_of(&error) == Some(LOCK_WAIT_TIMEOUT) => tokio::time::sleep(LOCK_PAUSE).await,
-            result => return result.map(drop).map_err(|error| session.failure(&error, doing)),
+    let Err(error) = session.try_rows(&format!("LOCK TABLES {table} READ")).await else { return Ok(None) };
+    let failure = session.failure(&error, doing);
+    Ok(Some(match code_of(&error) {
+        Some(LOCK_WAIT_TIMEOUT) => {
+            let cause = "a long transaction writes to it; wait for that to end, or set gtid_mode = ON, which needs no lock";
+            Obstacle::Busy(cause.to_owned())
         }
-    }
-    Err(Failure::transient(format!(
-        "cannot {doing}: a long transaction writes to it; wait for that to end, or set gtid_mode = ON, which needs no lock"
-    )))
+        Some(_) => Obstacle::Unfit(Unfit { failure, is_missing: false }),
+        None => return Err(failure),
+    }))
 }
 
 /// Emits all rows of the read view that [`begin`] has opened.
@@ -91,20 +130,18 @@ pub async fn copy(
     session: &mut Session,
     table: &TableName,
     writer: &RecordWriter,
-    config: &Config,
     emitter: &mut Emitter,
 ) -> Result<()> {
     let Session { connection, address, account, .. } = session;
     let failed = |error| failure(&error, &format!("copy the rows of {table}"), address, account);
-    let sql = format!(
-        "SELECT {} FROM {table}",
-        writer.fields.iter().map(expression).collect::<Vec<_>>().join(", ")
-    );
+    // The values of omitted columns stay in the database.
+    let mut columns = vec!["NULL".to_owned(); writer.fields.len()];
+    writer.captured.iter().for_each(|index| columns[*index] = expression(&writer.fields[*index]));
+    let sql = format!("SELECT {} FROM {table}", columns.join(", "));
     // The binary protocol of a prepared statement has all bits of a float.
     let statement = within(SILENCE_TIMEOUT, connection.prep(sql)).await.map_err(failed)?;
     let mut rows = within(SILENCE_TIMEOUT, connection.exec_iter(&statement, ())).await.map_err(failed)?;
-    writer.declare(emitter)?;
-    emitter.truncate(&config.stream(table), Truncation::Snapshot)?;
+    emitter.truncate(&writer.stream, Truncation::Snapshot)?;
     loop {
         let mut next = pin!(rows.next());
         // Most rows are in the buffer, and need no timer.
@@ -113,7 +150,9 @@ pub async fn copy(
             None => within(SILENCE_TIMEOUT, next).await,
         };
         let Some(row) = row.map_err(failed)? else { return Ok(()) };
-        writer.upsert(emitter, |column| row.as_ref(column).map_or(Cell::Absent, cell))?;
+        writer.write(emitter, Operation::Snapshot, None, |column| {
+            row.as_ref(column).map_or(Cell::Absent, cell)
+        })?;
     }
 }
 

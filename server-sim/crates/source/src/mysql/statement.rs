@@ -6,6 +6,7 @@ use super::{
     token::tokens,
     words::Words,
 };
+use std::rc::Rc;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
@@ -15,24 +16,44 @@ pub enum Effect {
     Replaced,
     /// A session has logged a write as a statement.
     Written,
+    /// A foreign key may have been added or dropped.
+    Relinked,
+}
+
+impl Effect {
+    pub fn alters_table(&self) -> bool {
+        !matches!(self, Effect::Truncated | Effect::Written)
+    }
 }
 
 /// The captured tables.
-#[derive(Debug, Clone, Copy)]
-pub struct Selection<'a> {
-    pub tables: &'a [TableName],
-    pub ignores_case: bool,
+#[derive(Debug, Clone, Default)]
+pub struct Captured {
+    pub tables: Rc<[TableName]>,
+    ignores_case: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Statement {
-    /// The effects, with indexes into the selection.
+    /// The effects, with indexes into the captured tables.
     pub effects: Vec<(usize, Effect)>,
     /// It writes rows, so it may also change tables that it does not name, through a trigger, view or function.
     pub is_write: bool,
+    /// It may have created or repaired a table that is not captured yet.
+    pub may_add_tables: bool,
+    /// The old and the new name of each table that it renames.
+    pub renames: Vec<(TableName, TableName)>,
 }
 
-impl Selection<'_> {
+impl Captured {
+    pub fn new(tables: Rc<[TableName]>, ignores_case: bool) -> Captured {
+        Captured { tables, ignores_case }
+    }
+
+    pub fn index(&self, name: &TableName) -> Option<usize> {
+        self.find(&name.database, &name.table)
+    }
+
     pub fn find(&self, database: &str, table: &str) -> Option<usize> {
         self.tables.iter().position(|name| name.is(database, table, self.ignores_case))
     }
@@ -44,14 +65,15 @@ impl Selection<'_> {
         if words.eat(&["SET"]) && words.eat(&["STATEMENT"]) {
             words.skip_past(&["FOR"]);
         }
-        let mut reader = Reader { selection: self, database, statement: Statement::default() };
+        let mut reader = Reader { captured: self, database, statement: Statement::default() };
         reader.read(words);
+        reader.statement.may_add_tables = words.eat(&["CREATE", "ALTER", "RENAME", "DROP", "GRANT"]);
         reader.statement
     }
 }
 
 struct Reader<'a> {
-    selection: &'a Selection<'a>,
+    captured: &'a Captured,
     database: &'a str,
     statement: Statement,
 }
@@ -69,6 +91,12 @@ impl Reader<'_> {
             }
         } else if words.eat(&["RENAME"]) && words.eat(&["TABLE", "TABLES"]) {
             self.all_tables(words, &Effect::Replaced);
+            words.eat_condition();
+            for old in words.items() {
+                let mut new = old;
+                new.skip_past(&["TO"]);
+                self.rename(old, new);
+            }
         } else if words.eat(&["CREATE"]) {
             let replaces = words.eat(&["OR"]) && words.eat(&["REPLACE"]);
             if replaces && words.eat(&["DATABASE", "SCHEMA"]) {
@@ -98,6 +126,7 @@ impl Reader<'_> {
 
     fn alter(&mut self, mut words: Words<'_>, drops_duplicates: bool) {
         words.eat_condition();
+        let start = words;
         let table = self.table(&mut words);
         if words.eat(&["WAIT"]) {
             words.name();
@@ -109,6 +138,7 @@ impl Reader<'_> {
             let mut rest = item;
             if rest.eat(&["RENAME"]) && !rest.eat(&["COLUMN", "INDEX", "KEY"]) {
                 rest.eat(&["TO", "AS"]);
+                self.rename(start, rest);
                 self.next_table(&mut rest, Effect::Replaced);
                 is_renamed = true;
                 continue;
@@ -126,16 +156,24 @@ impl Reader<'_> {
             self.add(table, Effect::Replaced);
         } else if !clauses.is_empty() {
             self.add(table, Effect::Altered(clauses));
+        } else if words.has(&["FOREIGN", "CONSTRAINT"]) {
+            self.add(table, Effect::Relinked);
         }
     }
 
     /// Reads a name, and returns its table if that is captured.
     fn table(&self, words: &mut Words<'_>) -> Option<usize> {
-        let first = words.name()?;
-        if !words.eat_symbol('.') {
-            return self.selection.find(self.database, first);
-        }
-        self.selection.find(first, words.name()?)
+        let (database, table) = words.qualified_name(self.database)?;
+        self.captured.find(database, table)
+    }
+
+    fn rename(&mut self, old: Words<'_>, new: Words<'_>) {
+        let name = |mut words: Words<'_>| {
+            words
+                .qualified_name(self.database)
+                .map(|(database, table)| TableName { database: database.into(), table: table.into() })
+        };
+        self.statement.renames.extend(name(old).zip(name(new)));
     }
 
     fn add(&mut self, table: Option<usize>, effect: Effect) {
@@ -158,8 +196,8 @@ impl Reader<'_> {
     fn next_database(&mut self, mut words: Words<'_>) {
         words.eat_condition();
         let Some(database) = words.name() else { return };
-        for (index, table) in self.selection.tables.iter().enumerate() {
-            if table.is_in(database, self.selection.ignores_case) {
+        for (index, table) in self.captured.tables.iter().enumerate() {
+            if table.is_in(database, self.captured.ignores_case) {
                 self.add(Some(index), Effect::Replaced);
             }
         }
@@ -173,14 +211,15 @@ mod tests {
     #[test]
     fn statements_are_classified() {
         let tables = [TableName { database: "shop".into(), table: "t".into() }];
-        let selection = Selection { tables: &tables, ignores_case: false };
+        let captured = Captured::new(tables.into(), false);
         let altered = |clause| Some(Altered(vec![clause]));
         for (sql, expected) in [
             ("/* why */ truncate `shop` . \"t\" -- now", Some(Truncated)),
             ("SET STATEMENT lock_wait_timeout=1 FOR TRUNCATE TABLE t", Some(Truncated)),
             ("TRUNCATE other.t", None),
             ("TRUNCATE T", None),
-            ("ALTER TABLE t ADD INDEX i (a), DROP FOREIGN KEY f, ALGORITHM=INPLACE", None),
+            ("ALTER TABLE t ADD INDEX i (a), ALGORITHM=INPLACE", None),
+            ("ALTER TABLE t DROP FOREIGN KEY f", Some(Relinked)),
             ("/*!40000 ALTER TABLE `t` DISABLE KEYS */", None),
             ("ALTER TABLE u ADD FOREIGN KEY (a) REFERENCES t (id), DROP COLUMN t", None),
             ("DROP INDEX `PRIMARY` ON t", altered(Clause::DropKey)),
@@ -201,7 +240,7 @@ mod tests {
             ("INSERT INTO u SELECT 't' FROM t", None),
         ] {
             assert_eq!(
-                selection.examine("shop", sql).effects,
+                captured.examine("shop", sql).effects,
                 Vec::from_iter(expected.map(|effect| (0, effect))),
                 "{sql}"
             );

@@ -1,10 +1,21 @@
 //! A table whose changes are being captured.
 
 use super::{
-    definition::Definition, layout::Layout, name::TableName, origin::Origin, position::Position,
+    clause::Clause,
+    column::Column,
+    config::Config,
+    definition::Definition,
+    foreign_key::ForeignKey,
+    identity::Identity,
+    layout::Layout,
+    name::{TableName, quote},
+    origin::Origin,
+    position::Position,
     record::RecordWriter,
+    rows::RowsType,
 };
-use hstream_airbyte::failure::Result;
+use crate::{condition::Condition, emitter::Emitter, state::State};
+use hstream_airbyte::failure::{Failure, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -22,9 +33,33 @@ pub struct TableState {
     pub dropped: Vec<String>,
     #[serde(default)]
     pub basis: Basis,
-    /// Earlier records are no longer right. A snapshot follows once the reader has caught up.
+    #[serde(default)]
+    pub identity: Identity,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub foreign_keys: Vec<ForeignKey>,
+    /// The columns that the records lack because of `omit_columns`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<String>,
+    /// The reason why earlier records no longer equal the rows. Only a snapshot ends it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale: Option<Staleness>,
+    /// A snapshot follows once the reader has caught up.
     #[serde(skip)]
     pub is_outdated: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Staleness {
+    cause: Cause,
+    change: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Cause {
+    /// A write that the log lacks. It can recur at any rate, so `on_schema_change` starts no snapshot for it.
+    Unlogged,
+    Migration,
 }
 
 /// The source of a table's definition.
@@ -39,14 +74,78 @@ pub enum Basis {
 }
 
 impl TableState {
-    pub fn new(name: &TableName, definition: Definition, snapshot: Option<Position>) -> TableState {
+    pub fn new(name: &TableName, definition: Definition, config: &Config) -> TableState {
         TableState {
             database: name.database.clone(),
+            omitted: omitted_columns(name, &definition, config),
             definition,
-            snapshot,
+            snapshot: None,
             dropped: Vec::new(),
             basis: Basis::Server,
+            identity: Identity::default(),
+            foreign_keys: Vec::new(),
+            stale: None,
             is_outdated: false,
+        }
+    }
+
+    /// Returns the state after `clauses` have led to `definition`.
+    pub fn after(
+        &self,
+        clauses: &[Clause],
+        definition: Definition,
+        basis: Basis,
+        name: &TableName,
+        config: &Config,
+    ) -> TableState {
+        let newly_dropped = clauses.iter().filter_map(|clause| match clause {
+            Clause::Drop(column) if self.definition.has_column(column) => Some(column),
+            _ => None,
+        });
+        let applied = if basis == Basis::Unknown { &[] } else { clauses };
+        TableState {
+            dropped: self
+                .dropped
+                .iter()
+                .chain(newly_dropped)
+                .filter(|_| config.takes_snapshots)
+                .cloned()
+                .collect(),
+            basis,
+            identity: self.identity.after(&self.definition, applied, &definition),
+            foreign_keys: self.foreign_keys.clone(),
+            stale: self.stale.clone(),
+            is_outdated: self.is_outdated,
+            ..TableState::new(name, definition, config)
+        }
+    }
+
+    pub fn captured_columns(&self) -> impl Iterator<Item = &Column> {
+        self.definition.columns.iter().filter(|column| !self.omitted.contains(&column.name))
+    }
+
+    /// Keeps the first migration, or else the first other change.
+    pub fn mark_stale(&mut self, cause: Cause, change: String, config: &Config) {
+        self.is_outdated |= cause == Cause::Migration && config.policy.repairs_by_snapshot;
+        if self.stale.as_ref().is_none_or(|known| known.cause < cause) {
+            self.stale = Some(Staleness { cause, change });
+        }
+    }
+
+    /// Applies settings that have changed since the state was saved.
+    fn reconfigure(&mut self, name: &TableName, config: &Config) {
+        if self.basis != Basis::Unknown {
+            config.track_omissions(name, &self.definition, true);
+        }
+        self.is_outdated &= config.takes_snapshots;
+        if let Some(Staleness { cause, change }) = self.stale.take() {
+            self.mark_stale(cause, change, config);
+        }
+        let before = std::mem::replace(&mut self.omitted, omitted_columns(name, &self.definition, config));
+        let differs = |column: &&String| before.contains(column) != self.omitted.contains(column);
+        if let Some(column) = before.iter().chain(&self.omitted).find(differs) {
+            let change = format!("\"omit_columns\" has changed for the column {} of {name}", quote(column));
+            self.mark_stale(Cause::Migration, change, config);
         }
     }
 
@@ -55,13 +154,30 @@ impl TableState {
         if !self.is_outdated && self.basis != Basis::Unknown {
             return json!(self);
         }
-        json!({"database": "", "definition": {"columns": [], "key": []}, "migrating": self, "is_outdated": self.is_outdated})
+        let mut entry = TableState::unfollowed_entry();
+        (entry["migrating"], entry["is_outdated"]) = (json!(self), json!(self.is_outdated));
+        entry
     }
 
-    pub fn of_entry(entry: &Value) -> serde_json::Result<TableState> {
+    /// Returns an entry from which no release continues, but which tells a table that was set aside from one that was reset.
+    pub fn unfollowed_entry() -> Value {
+        json!({"database": "", "definition": {"columns": [], "key": []}})
+    }
+
+    fn of_entry(entry: &Value) -> serde_json::Result<TableState> {
         let state = TableState::deserialize(entry.get("migrating").unwrap_or(entry))?;
         Ok(TableState { is_outdated: entry["is_outdated"] == true, ..state })
     }
+}
+
+fn omitted_columns(name: &TableName, definition: &Definition, config: &Config) -> Vec<String> {
+    definition
+        .columns
+        .iter()
+        .map(|column| &column.name)
+        .filter(|column| config.omits(name, column))
+        .cloned()
+        .collect()
 }
 
 #[derive(Debug)]
@@ -70,8 +186,6 @@ pub struct Table {
     pub writer: RecordWriter,
     /// The layout of the last table map, if that agrees with the definition.
     pub layout: Option<Layout>,
-    /// Whether `writer` has announced its columns before a change.
-    pub is_declared: bool,
     /// Whether a change that does not fit this definition was reported.
     pub has_gap: bool,
     last_map: Vec<u8>,
@@ -80,7 +194,69 @@ pub struct Table {
 impl Table {
     pub async fn new(name: &TableName, state: TableState, origin: &Origin<'_>) -> Result<Table> {
         let writer = origin.writer(name, &state.definition).await?;
-        Ok(Table { state, writer, layout: None, is_declared: false, has_gap: false, last_map: Vec::new() })
+        Ok(Table { state, writer, layout: None, has_gap: false, last_map: Vec::new() })
+    }
+
+    /// Returns `None` if the saved state has no entry to continue from.
+    pub async fn restore(name: &TableName, state: &State, origin: &Origin<'_>) -> Result<Option<Table>> {
+        let config = origin.config;
+        let Some(entry) = state.streams.get(&config.stream(name)).filter(|_| !state.shared.is_null()) else {
+            return Ok(None);
+        };
+        let mut saved = TableState::of_entry(entry)
+            .map_err(|error| Failure::system(format!("the saved state of {name} is malformed: {error}")))?;
+        if saved.database != name.database || config.omitted_key(name, &saved.definition).is_some() {
+            return Ok(None);
+        }
+        if saved.identity.table.is_empty() {
+            saved.identity = Identity::new(format!("{:016x}", rand::random::<u64>()), &saved.definition);
+        }
+        saved.reconfigure(name, config);
+        Table::new(name, saved, origin).await.map(Some)
+    }
+
+    /// Tells the runtime whether the table is stale, and the columns of its next records.
+    pub fn announce(&self, config: &Config, emitter: &mut Emitter) -> Result<()> {
+        self.report(config, emitter)?;
+        let TableState { definition, identity, foreign_keys, .. } = &self.state;
+        emitter.declare(
+            &self.writer.stream,
+            self.writer.catalog_entry(definition, Some(identity), foreign_keys, config),
+        )
+    }
+
+    pub fn mark_stale(
+        &mut self,
+        cause: Cause,
+        change: String,
+        config: &Config,
+        emitter: &mut Emitter,
+    ) -> Result<()> {
+        self.state.mark_stale(cause, change, config);
+        self.report(config, emitter)
+    }
+
+    fn report(&self, config: &Config, emitter: &mut Emitter) -> Result<()> {
+        let Some(Staleness { cause, change }) = &self.state.stale else { return Ok(()) };
+        let reason = match cause {
+            _ if self.state.is_outdated => format!("{change}; a new snapshot will repair the copies"),
+            _ if !config.takes_snapshots => {
+                format!("{change}; to repair the copies, set \"snapshot\" to true and reset the table")
+            }
+            Cause::Migration => config.policy.stale_reason(change),
+            Cause::Unlogged => {
+                format!("{change}; to repair the copies, reset the table with `hstream connector reset`")
+            }
+        };
+        emitter.condition(&self.writer.stream, Condition::Stale, &reason)
+    }
+
+    /// Returns those of `columns` that an update has changed, or `None` if it cannot be read.
+    pub fn changed_columns(&self, rows: RowsType, data: &[u8], columns: &[&String]) -> Option<Vec<String>> {
+        let definition = &self.state.definition;
+        let places = columns.iter().filter_map(|name| definition.place(name)).collect();
+        let changed = rows.changed(data, self.layout.as_ref()?, places)?;
+        Some(changed.into_iter().map(|place| definition.columns[place].name.clone()).collect())
     }
 
     /// Adopts the columns of a table map event.

@@ -5,7 +5,7 @@ use super::{
     changes::{Changes, is_table_event},
     gtid::Gtid,
     position::Location,
-    statement::{Effect, Selection},
+    statement::{Captured, Effect},
     token::{Token, tokens},
     wire::{Input, inflate},
 };
@@ -51,6 +51,8 @@ pub struct Transaction {
     pub gtid: Option<Gtid>,
     pub changes: Changes,
     pub outcome: Outcome,
+    /// The time of its commit.
+    pub unix_micros: i64,
 }
 
 /// After each step, the binlog's location is between two transactions.
@@ -67,6 +69,8 @@ pub enum Step {
 struct Unfinished {
     gtid: Option<Gtid>,
     changes: Changes,
+    /// MariaDB logs only the second.
+    unix_micros: Option<i64>,
     /// It ends with a commit, and not with its first statement.
     has_begun: bool,
     is_compressed: bool,
@@ -75,27 +79,35 @@ struct Unfinished {
     xa_id: String,
 }
 
-pub struct Transactions<'a> {
+pub struct Transactions {
     pub binlog: Binlog,
-    selection: Selection<'a>,
+    /// It may be replaced between two steps.
+    pub captured: Captured,
     unfinished: Option<Unfinished>,
 }
 
-impl<'a> Transactions<'a> {
-    pub fn new(binlog: Binlog, selection: Selection<'a>) -> Transactions<'a> {
-        Transactions { binlog, selection, unfinished: None }
+impl Transactions {
+    pub fn new(binlog: Binlog, captured: Captured) -> Transactions {
+        Transactions { binlog, captured, unfinished: None }
     }
 
     pub async fn next(&mut self, before_wait: BeforeWait<'_>) -> Result<Step, Interruption> {
         while let Some(event) = self.binlog.next(before_wait).await? {
+            let seconds = i64::from(event.header().timestamp());
             let outcome = self.accept(event)?;
             match (outcome, self.unfinished.is_some()) {
                 (None, true) => {}
                 (None, false) => return Ok(Step::Idle),
                 (Some(outcome), _) => {
-                    let Unfinished { gtid, changes, .. } =
+                    let Unfinished { gtid, changes, unix_micros, .. } =
                         self.unfinished.take().ok_or_else(|| self.binlog.malformed())?;
-                    return Ok(Step::Transaction(Box::new(Transaction { gtid, changes, outcome })));
+                    let unix_micros = unix_micros.unwrap_or(seconds * 1_000_000);
+                    return Ok(Step::Transaction(Box::new(Transaction {
+                        gtid,
+                        changes,
+                        outcome,
+                        unix_micros,
+                    })));
                 }
             }
         }
@@ -122,15 +134,16 @@ impl<'a> Transactions<'a> {
                 unfinished.is_compressed = true;
                 Some(None)
             }
-            (QUERY | EXECUTE_LOAD_QUERY | COMPRESSED_QUERY, Some(unfinished)) => query(&event)
-                .map(|(database, sql)| unfinished.add_statement(&database, &sql, &self.selection)),
+            (QUERY | EXECUTE_LOAD_QUERY | COMPRESSED_QUERY, Some(unfinished)) => {
+                query(&event).map(|(database, sql)| unfinished.add_statement(&database, &sql, &self.captured))
+            }
             (XID, Some(_)) => Some(Some(Outcome::Commit)),
             (XA_PREPARE, Some(unfinished)) => event.data().first().map(|is_one_phase| match is_one_phase {
                 0 => Some(Outcome::Prepare(std::mem::take(&mut unfinished.xa_id))),
                 _ => Some(Outcome::Commit),
             }),
             (code, Some(unfinished)) if is_table_event(code) => {
-                unfinished.changes.add(event, &self.selection).map(|()| None)
+                unfinished.changes.add(event, &self.captured).map(|()| None)
             }
             (INCIDENT, _) => {
                 return Err(Interruption::Gap(format!(
@@ -155,7 +168,7 @@ impl Unfinished {
     fn begin(event: &Event, end: &Location) -> Option<Unfinished> {
         let header = event.header();
         let mut input = Input(event.data());
-        let mut is_void = false;
+        let (mut is_void, mut micros) = (false, 0);
         let (gtid, has_begun) = match header.event_type_raw() {
             MARIADB_GTID => {
                 let (number, domain) = (input.little(8)?, input.little(4)? as u32);
@@ -164,9 +177,15 @@ impl Unfinished {
                 is_void = flags & XA == 0 && further.is_some_and(|further| further & UNCOMMITTED_ALTER != 0);
                 (Some(Gtid::Mariadb { domain, server: header.server_id(), number }), flags & STANDALONE == 0)
             }
-            ANONYMOUS_GTID => (None, false),
+            ANONYMOUS_GTID => {
+                if let Ok(Some(EventData::AnonymousGtidEvent(event))) = event.read_data() {
+                    micros = event.0.immediate_commit_timestamp();
+                }
+                (None, false)
+            }
             _ => {
                 let EventData::GtidEvent(event) = event.read_data().ok()?? else { return None };
+                micros = event.immediate_commit_timestamp();
                 (Some(Gtid::mysql(event.sid(), event.tag().map(|tag| tag.as_str()), event.gno())), false)
             }
         };
@@ -175,6 +194,7 @@ impl Unfinished {
         Some(Unfinished {
             gtid,
             changes: Changes::starting_at(start),
+            unix_micros: i64::try_from(micros).ok().filter(|micros| *micros > 0),
             has_begun,
             is_compressed: false,
             is_void,
@@ -183,7 +203,7 @@ impl Unfinished {
     }
 
     /// Returns the outcome if the statement ends the transaction.
-    fn add_statement(&mut self, database: &str, sql: &str, selection: &Selection<'_>) -> Option<Outcome> {
+    fn add_statement(&mut self, database: &str, sql: &str, captured: &Captured) -> Option<Outcome> {
         let savepoint = |name| tokens(name).first().and_then(Token::name).unwrap_or(name).to_lowercase();
         // The server writes these statements itself, so their spelling is fixed.
         if sql == "BEGIN" || sql.starts_with("XA START ") {
@@ -203,13 +223,15 @@ impl Unfinished {
         } else if let Some(id) = sql.strip_prefix("XA ROLLBACK ") {
             return Some(Outcome::RollBackPrepared(id.to_owned()));
         } else if !self.is_void {
-            let statement = selection.examine(database, sql);
+            let statement = captured.examine(database, sql);
             self.changes.has_statement_write |= statement.is_write;
+            self.changes.may_add_tables |= statement.may_add_tables;
+            self.changes.renames.extend(statement.renames);
             self.changes.add_effects(statement.effects);
             if sql.contains(char::REPLACEMENT_CHARACTER) {
                 // The session has not used UTF-8, so the statement may name any table whose name is not ASCII.
                 let tables =
-                    selection.tables.iter().enumerate().filter(|(_, name)| !name.to_string().is_ascii());
+                    captured.tables.iter().enumerate().filter(|(_, name)| !name.to_string().is_ascii());
                 self.changes.add_effects(tables.map(|(table, _)| (table, Effect::Replaced)).collect());
             }
         }

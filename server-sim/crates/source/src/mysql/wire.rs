@@ -55,11 +55,16 @@ pub fn bit(bitmap: &[u8], index: usize) -> bool {
     bitmap.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1)
 }
 
+/// Reads the header of the compressed part of an event.
+pub fn inflated_size(input: &mut Input<'_>) -> Option<u64> {
+    let header = input.byte().filter(|header| header & 0xf0 == 0x80)?;
+    input.big(usize::from(header & 0x07)).filter(|size| *size <= u64::from(u32::MAX))
+}
+
 /// Decompresses the end of one of MariaDB's compressed events.
 pub fn inflate(mut input: Input<'_>) -> Option<Vec<u8>> {
     use std::io::Read as _;
-    let header = input.byte().filter(|header| header & 0xf0 == 0x80)?;
-    let size = input.big(usize::from(header & 0x07)).filter(|size| *size <= u64::from(u32::MAX))?;
+    let size = inflated_size(&mut input)?;
     let mut bytes = Vec::new();
     let read = flate2::bufread::ZlibDecoder::new(input.0).take(size + 1).read_to_end(&mut bytes).ok()?;
     (read as u64 == size).then_some(bytes)

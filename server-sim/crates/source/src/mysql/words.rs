@@ -24,6 +24,15 @@ impl<'a> Words<'a> {
         self.0.split_off_first()?.name()
     }
 
+    /// Reads the name of a table, with its database or else `database`.
+    pub fn qualified_name<'b>(&mut self, database: &'b str) -> Option<(&'b str, &'b str)>
+    where
+        'a: 'b,
+    {
+        let first = self.name()?;
+        Some(if self.eat_symbol('.') { (first, self.name()?) } else { (database, first) })
+    }
+
     pub fn has(&self, keywords: &[&str]) -> bool {
         self.0.iter().any(|token| token.is(keywords))
     }

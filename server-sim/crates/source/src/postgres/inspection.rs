@@ -161,7 +161,7 @@ impl Inspection {
         let columns = self.tables.iter().flat_map(|table| {
             table.columns.iter().map(|column| [&*table.schema, &*table.name, &*column.name])
         });
-        let mut warnings = config.selection.omission_warnings(&columns.collect::<Vec<_>>());
+        let mut warnings = config.selection.omitted.warnings(&columns.collect::<Vec<_>>());
         let partial = self
             .tables
             .iter()
@@ -175,6 +175,22 @@ impl Inspection {
             ));
         }
         warnings
+    }
+
+    /// Names the generated columns that records lack although `omit_columns` does not list them.
+    pub fn generated_warning(&self, config: &Config) -> Option<String> {
+        let names = self.tables.iter().flat_map(|table| {
+            let lacking = table.columns.iter().filter(|column| {
+                column.generation.is_some()
+                    && !column.is_captured
+                    && !config.selection.omits(&table.schema, &table.name, &column.name)
+            });
+            lacking.map(|column| format!("{}.{}", table.sql_name, column.name))
+        });
+        let names = names.reduce(|list, name| list + ", " + &name)?;
+        Some(format!(
+            "records lack these generated columns, so compute them in the copies, or list them in \"omit_columns\": {names}"
+        ))
     }
 
     /// Describes the tables whose writes the publication blocks now.

@@ -59,8 +59,9 @@ use slot::Slot;
 pub struct Postgres(Config);
 
 impl Postgres {
-    /// Without a connector id, the derived name changes with the list of tables, so the saved one wins.
+    /// Applies the state. Without a connector id, the derived name changes with the list of tables, so the saved one wins.
     fn config(&self, state: &State) -> Config {
+        self.0.selection.omitted.restore(state);
         let saved = state.shared["own_name"].as_str().filter(|_| crate::source::connector_id().is_none());
         Config { own_name: saved.unwrap_or(&self.0.own_name).to_owned(), ..self.0.clone() }
     }

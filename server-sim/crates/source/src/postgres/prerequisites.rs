@@ -80,6 +80,7 @@ pub fn check(client: &mut Client, config: &Config) -> Result<()> {
     }
     refuse(problems)?;
     let mut warnings = [found.refusals(), found.setting_warnings(config)].concat();
+    warnings.extend(found.generated_warning(config));
     warnings.extend(
         found.skipped.iter().map(|(stream, problem)| format!("{stream} is skipped, because {problem}")),
     );

@@ -38,21 +38,35 @@ impl Decoder {
             (!is_generated || column.is_key() || config.publication.is_some())
                 && !config.selection.omits(&table.schema, &table.name, &column.name)
         };
-        let places: Vec<usize> = (0..logged.len()).filter(|&place| is_wanted(&logged[place])).collect();
+        let mut places: Vec<usize> = (0..logged.len()).filter(|&place| is_wanted(&logged[place])).collect();
+        // A migration that was undone leaves no trace in the catalog.
+        let gone = places
+            .iter()
+            .map(|&place| &logged[place])
+            .filter(|column| current(column).is_none() && captured.progress.changes.is_empty());
+        let changes = gone
+            .map(|column| {
+                format!("the column {:?} of {} was dropped or renamed", column.name, table.sql_name)
+            })
+            .collect();
+        // A name that the catalog has never shown may be that of an omitted column between two migrations.
+        if config
+            .selection
+            .omitted
+            .may_hide_in(table.oid, &Vec::from_iter(logged.iter().map(|column| &*column.name)))
+        {
+            let was_captured = |column: &ColumnInfo| {
+                captured.progress.former_columns.iter().any(|(_, name)| **name == *column.name)
+            };
+            places.retain(|&place| current(&logged[place]).is_some() || was_captured(&logged[place]));
+        }
         let names: Vec<&str> = places.iter().map(|&place| &*logged[place].name).collect();
-        let (mut fields, mut changes) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
         for (&place, id) in places.iter().zip(column_ids(&names, table, &captured.progress.former_columns)) {
             let column = &logged[place];
             let kind = context.lookup.logged_type(column.type_id, column.type_modifier, transaction)?;
             let not_null = id.and_then(|id| table.column(id)).is_some_and(|now| now.not_null);
             fields.push(Field::new(&column.name, kind, id, not_null));
-            // A migration that was undone leaves no trace in the catalog.
-            if current(column).is_none() && captured.progress.changes.is_empty() {
-                changes.push(format!(
-                    "the column {:?} of {} was dropped or renamed",
-                    column.name, table.sql_name
-                ));
-            }
         }
         let is_identified = |layout: &Layout| layout.key.iter().all(|&index| logged[places[index]].is_key());
         let Some(layout) = Layout::new(table, fields).filter(is_identified) else { return Ok(None) };

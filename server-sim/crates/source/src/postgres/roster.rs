@@ -63,7 +63,9 @@ impl Roster {
         let streams =
             active.chain(&self.inactive).map(|(name, table)| (name.clone(), json!(table))).collect();
         context.has_unsaved_progress = false;
-        context.emitter.state(&State { shared: json!(position), streams })
+        let mut state = State { shared: json!(position), streams };
+        context.config.selection.omitted.save(&mut state);
+        context.emitter.state(&state)
     }
 
     /// Adds, reviews and removes tables. Returns false, and does nothing, if a table was described after the survey began.

@@ -158,6 +158,10 @@ impl Table {
             self.capture_generated_identity();
         }
         for column in &mut self.columns {
+            config
+                .selection
+                .omitted
+                .track_id((self.oid, column.id), [&self.schema, &self.name, &column.name]);
             column.is_captured &= !config.selection.omits(&self.schema, &self.name, &column.name);
         }
     }

@@ -94,6 +94,41 @@ fn sslmode_decides_what_is_verified(flavour: Flavour) {
     }
 }
 
+test_on!(the_generated_certificate_is_verified_with_its_own_ca: Mysql);
+fn the_generated_certificate_is_verified_with_its_own_ca(flavour: Flavour) {
+    let server = Server::start(flavour, &[]);
+    server.run("CREATE TABLE t (id INT PRIMARY KEY, n INT); ALTER USER reader REQUIRE SSL");
+    let mut connector = server.connector("t");
+    let authority =
+        std::fs::read_to_string(format!("{}/ca.pem", server.run("SELECT @@datadir")[0][0])).unwrap();
+    (connector.config["sslmode"], connector.config["ca_certificate"]) =
+        (json!("verify-ca"), json!(authority));
+    let mut run = connector.start();
+    run.state();
+    server.fill("t", 20_000, "0");
+    run.until("all rows", |store| store.records("t").len() == 20_001);
+    drop(run);
+    connector.config["password"] = json!("mistaken");
+    assert!(connector.check().unwrap().contains("refuses the user"));
+    connector.config["sslmode"] = json!("verify-full");
+    assert!(connector.check().unwrap().contains("no encrypted connection"));
+}
+
+test_on!(the_default_retention_of_rds_is_reported: Mysql);
+fn the_default_retention_of_rds_is_reported(flavour: Flavour) {
+    let server = Server::start(flavour, &["--basedir=/rdsdbbin/mysql"]);
+    server.run(
+        "CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE mysql.rds_configuration (name TEXT, value TEXT);
+         INSERT INTO mysql.rds_configuration VALUES ('binlog retention hours', NULL);
+         GRANT SELECT ON mysql.rds_configuration TO reader",
+    );
+    let mut connector = server.connector("t");
+    connector.read_to_end().unwrap();
+    assert!(connector.status().unwrap()["warning"].as_str().unwrap().contains("rds_set_configuration"));
+    server.run("UPDATE mysql.rds_configuration SET value = '24'");
+    assert_eq!(connector.status().unwrap(), json!({}));
+}
+
 #[test]
 fn invalid_settings_are_refused_before_any_connection() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

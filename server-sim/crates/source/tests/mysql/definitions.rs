@@ -83,7 +83,7 @@ fn columns_are_declared_before_their_first_record(flavour: Flavour) {
     let server = Server::start(flavour, &[]);
     server.run(
         "CREATE TABLE t (id BIGINT UNSIGNED PRIMARY KEY, z DECIMAL(20,4), y BIT(64), x BIT(63));
-         INSERT INTO t (id) VALUES (1)",
+         INSERT INTO t (id, z) VALUES (1, 0)",
     );
     let mut connector = server.connector("t");
     let discovered = connector.discover().unwrap().remove(0);
@@ -92,7 +92,7 @@ fn columns_are_declared_before_their_first_record(flavour: Flavour) {
         ["id decimal(20,0)", "z decimal(20,4)", "y decimal(20,0)", "x"]
     );
     let mut run = connector.start();
-    assert_eq!(run.catalog(), discovered);
+    assert_eq!(declared_columns(&run.catalog()), declared_columns(&discovered));
     assert_eq!(run.row()["id"], 1);
     server.run("UPDATE t SET x = 2");
     assert_eq!(run.row()["x"], 2);
@@ -102,24 +102,26 @@ fn columns_are_declared_before_their_first_record(flavour: Flavour) {
     // This catalog precedes the truncation of a new snapshot.
     server.run("ALTER TABLE t MODIFY z DOUBLE");
     assert_eq!(declared_columns(&run.catalog()), ["id decimal(20,0)", "z float", "a json"]);
+    server.run("ALTER TABLE t CHANGE z total DOUBLE NOT NULL FIRST, ADD z INT");
+    let renamed = run.message("a catalog", |message| message["type"] == "CATALOG");
+    let columns = &renamed["catalog"]["streams"][0]["json_schema"]["properties"]["value"]["properties"];
+    assert_eq!(columns["total"]["hstream_source"], json!({"type": "double", "not_null": true, "id": 2}));
+    assert_eq!(columns["z"]["hstream_source"]["id"], 6);
 }
 
-test_on!(a_dropped_table_or_a_new_key_ends_the_run: Mysql, Mariadb);
-fn a_dropped_table_or_a_new_key_ends_the_run(flavour: Flavour) {
+test_on!(a_new_key_is_followed_and_a_dropped_table_ends_the_run: Mysql, Mariadb);
+fn a_new_key_is_followed_and_a_dropped_table_ends_the_run(flavour: Flavour) {
     let server = Server::start(flavour, &[]);
     server.run("CREATE TABLE t (id INT PRIMARY KEY, n INT NOT NULL); INSERT INTO t VALUES (1, 2)");
     let mut connector = server.connector("t");
-    for (sql, expected) in [
-        ("ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (n)", "new primary key"),
-        ("DROP TABLE t", "no table"),
-    ] {
-        let mut run = connector.start();
+    let mut run = connector.start();
+    for sql in ["ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (n)", "DROP TABLE t"] {
         run.message("the snapshot", |message| message["type"] == "RECORD");
         run.state();
         server.run(sql);
-        let failed = run.end().unwrap_err();
-        assert!(failed.kind == "transient_error" && failed.message.contains(expected), "{failed:?}");
     }
+    let failed = run.end().unwrap_err();
+    assert!(failed.kind == "transient_error" && failed.message.contains("on_table_error"), "{failed:?}");
     assert_eq!(connector.store.records("t").last().unwrap()["key"], json!({"n": 2}));
     server.run("CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (3, 4)");
     connector.start().until_rows("t", &server.rows("t"));

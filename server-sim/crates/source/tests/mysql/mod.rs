@@ -18,6 +18,7 @@ macro_rules! test_on {
 
 mod access;
 mod charsets;
+mod conditions;
 mod definitions;
 mod migrations;
 mod positions;

@@ -144,6 +144,8 @@ fn only_gtids_survive_a_failover(flavour: Flavour) {
     primary.run(&format!("{tag} INSERT INTO t VALUES (2, 2)"));
     connector.read_to_end().unwrap();
     primary.run("INSERT INTO t VALUES (3, 3)");
+    let mut killed = connector.successor();
+    killed.start().message("a change that no state covers", |message| message["type"] == "COMMIT");
     eventually_blocking("replication", HANG_TIMEOUT, || {
         promoted.try_run("SELECT * FROM shop.t").is_ok_and(|rows| rows.len() == 3)
     });
@@ -156,6 +158,66 @@ fn only_gtids_survive_a_failover(flavour: Flavour) {
     }
     connector.read_to_end().unwrap();
     assert_eq!((connector.store.rows("t"), connector.store.records("t").len()), (replica.rows("t"), 5));
+    killed.config["port"] = json!(replica.port);
+    assert!(killed.start().until_condition("t", "stale").contains("may lack the last changes"));
+}
+
+test_on!(gtids_that_are_enabled_later_are_adopted: MysqlWithoutGtids);
+fn gtids_that_are_enabled_later_are_adopted(flavour: Flavour) {
+    let mut server = Server::start(flavour, &[]);
+    server.run(TABLE);
+    let mut connector = server.connector("t");
+    let mut run = connector.start();
+    let timeline = run.state()["global"]["shared_state"]["timeline"]["id"].take();
+    server.run("SET GLOBAL enforce_gtid_consistency = ON");
+    for (id, mode) in ["OFF_PERMISSIVE", "ON_PERMISSIVE", "ON"].into_iter().enumerate() {
+        server.run(&format!("SET GLOBAL gtid_mode = {mode}; INSERT INTO t VALUES ({id}, 0)"));
+        run.until_rows("t", &server.rows("t"));
+    }
+    run.until("GTIDs", |store| store.state.as_ref().unwrap()["global"]["shared_state"]["gtids"].is_object());
+    server.replace(&["--gtid-mode=ON", "--enforce-gtid-consistency=ON"]);
+    run.end().unwrap_err();
+    server.run("INSERT INTO t VALUES (9, 9)");
+    let mut run = connector.start();
+    assert_ne!(
+        run.message("the timeline", |message| message["type"] == "TIMELINE")["timeline"]["id"],
+        timeline
+    );
+    run.until_rows("t", &server.rows("t"));
+    assert_eq!(run.store.records("t").len(), 1 + 4);
+}
+
+test_on!(a_replay_has_the_same_positions_and_reaches_the_end: Mysql, MysqlWithoutGtids, Mariadb);
+fn a_replay_has_the_same_positions_and_reaches_the_end(flavour: Flavour) {
+    let server = Server::start(flavour, &["--loose-log-bin-compress", "--loose-log-bin-compress-min-len=10"]);
+    server.run(&format!("{TABLE}; CREATE TABLE u LIKE t"));
+    let mut both = server.connector("t,u");
+    both.config["old_rows"] = json!(true);
+    both.read_to_end().unwrap();
+    let mut one = both.successor();
+    one.config["tables"] = json!("t");
+    server.run(
+        "BEGIN; INSERT INTO u VALUES (1, 1); INSERT INTO t VALUES (1, 1); UPDATE u SET n = 2; UPDATE t SET n = 2;
+         UPDATE t SET id = 2; COMMIT; FLUSH BINARY LOGS; CREATE TABLE other LIKE t",
+    );
+    let [first, second] = [&mut both, &mut one].map(|connector| {
+        let mut run = connector.start();
+        let mut seen = vec![run.message("the timeline", |message| message["type"] == "TIMELINE")];
+        run.message("the end of the log", |message| {
+            let record = &message["record"];
+            seen.extend(message.get("begin").cloned());
+            seen.extend(
+                (record["stream"] == "t")
+                    .then(|| json!([record["op"], record["old"]["n"], record["ordinal"]])),
+            );
+            message["position"].as_u64() >= seen[0]["timeline"]["end"].as_u64()
+        });
+        seen
+    });
+    assert_eq!(first, second);
+    assert!(first[1]["time"].as_i64() > Some(1_600_000_000_000_000), "{first:?}");
+    let changes = Vec::from_iter(first[2..].iter().map(|change| [&change[0], &change[1]]));
+    assert_eq!(json!(changes), json!([["insert", null], ["update", 1], ["delete", 2], ["insert", null]]));
 }
 
 test_on!(each_reader_has_its_own_server_id: Mysql, Mariadb);
@@ -186,9 +248,9 @@ fn a_snapshot_does_not_hold_up_writers(flavour: Flavour) {
     open.run("BEGIN; UPDATE t SET n = 1 WHERE id = 1");
     let mut connector = server.connector("t");
     let mut run = connector.start();
-    eventually_blocking("the snapshot starts or waits", HANG_TIMEOUT, || {
-        let waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'LOCK TABLES%'";
-        run.poll().is_some() || !server.run(waiting).is_empty()
+    run.message("the snapshot starts or waits", |message| {
+        message["type"] == "TRUNCATE"
+            || message["table"]["reason"].as_str().is_some_and(|why| why.contains("long transaction"))
     });
     let write =
         |id: u32| server.run(&format!("SET lock_wait_timeout = 5; UPDATE t SET n = 2 WHERE id = {id}"));

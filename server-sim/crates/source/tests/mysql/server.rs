@@ -155,6 +155,14 @@ impl Server {
         self.process.wait().unwrap();
     }
 
+    /// Restarts the server with another UUID, which makes it another server with the same data.
+    pub fn replace(&mut self, options: &[&str]) {
+        self.crash();
+        fs::remove_file(self.folder.path().join("data/auto.cnf")).unwrap();
+        self.options.extend(options.iter().map(|option| (*option).to_owned()));
+        self.start_again();
+    }
+
     pub fn start_again(&mut self) {
         self.process = spawn(self.flavour, self.port, &self.options, self.folder.path());
         self.wait_until_ready();

@@ -26,6 +26,7 @@ fn records_have_the_stored_columns_of_the_identity_where_postgresql_publishes_th
         database.run(WRITES);
         connector.read_to_end().unwrap();
         let columns = if is_in_identity && database.version() >= 18 { "*" } else { "id, q" };
+        assert_eq!(connector.warnings().contains("g.total"), columns != "*");
         assert_eq!(connector.store.rows("g"), database.rows(&format!("(SELECT {columns} FROM g ORDER BY id)")), "{rest}");
         database.run(&format!("ALTER TABLE g ADD later int GENERATED ALWAYS AS (q) STORED; {WRITES}"));
         connector.read_to_end().unwrap();

@@ -121,3 +121,15 @@ fn with_one_wal_sender_a_snapshot_takes_a_new_run() {
     assert_eq!(run.end().unwrap_err().kind, "transient_error");
     database.await_equal(&mut connector.start(), "later");
 }
+
+#[test]
+fn a_renamed_column_stays_omitted() {
+    let database = Database::new("SELECT 1");
+    crate::support::renaming::check(
+        of_pattern(&database),
+        |sql| {
+            database.run(sql);
+        },
+        "ALTER TABLE t RENAME TO u",
+    );
+}

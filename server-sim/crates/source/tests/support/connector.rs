@@ -54,6 +54,12 @@ impl Connector {
         (status["status"] != "SUCCEEDED").then(|| status["message"].as_str().unwrap().to_owned())
     }
 
+    /// Returns the warnings of the check, one per line.
+    pub fn warnings(&self) -> String {
+        let messages = self.messages("check").unwrap();
+        Vec::from_iter(messages.iter().filter_map(|message| message["log"]["message"].as_str())).join("\n")
+    }
+
     /// Returns the streams of the catalog.
     pub fn discover(&self) -> Result<Vec<Value>, Failed> {
         Ok(self.answer("discover", "CATALOG")?["catalog"]["streams"].as_array().unwrap().clone())

@@ -2,6 +2,7 @@
 
 mod connector;
 mod frames;
+pub mod renaming;
 mod run;
 mod store;
 
