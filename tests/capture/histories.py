@@ -73,6 +73,9 @@ class History:
         for reading in self._copies.read(self._nodes[self._rounds % len(self._nodes)]):
             is_strict = event == self._event and event in HARMLESS
             shown[reading.copy] = (self._state_of(reading, is_strict), reading.warnings)
+            # A join across nodes warns for as long as the transfers go on.
+            if len(self._nodes) > 1 and "at different moments" in reading.warnings.get("total", ""):
+                del shown[reading.copy]
             self.counts["failed" if not reading.rows else "warned" if reading.warnings else "right"] += 1
         self._shown, self._rounds = shown, self._rounds + 1
 

@@ -41,6 +41,6 @@ pub(crate) use reads::warnings::{is_own_failure, is_stale_source};
 pub(crate) use running::context::QueryContext;
 pub(crate) use running::manager::{Queries, QueryDetails};
 pub(crate) use running::paused_start::pause_at_start;
-pub(crate) use running::starvation::resume_after_shortages;
 pub(crate) use running::quiesce::{QuiesceRequest, journals};
+pub(crate) use running::starvation::resume_after_shortages;
 pub(crate) use running::table_owners::TableOwners;

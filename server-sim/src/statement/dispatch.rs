@@ -8,7 +8,7 @@ use super::{columns, hold, insert, refresh, show_create};
 use crate::error::{Code, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::{self, queries};
-use crate::operations::{connector, stream, stream_settings, table};
+use crate::operations::{connector, connector_health, stream, stream_settings, table};
 use crate::query::TableChange;
 use crate::routing::call::Call;
 use hstream_query::engine::{Command, Context, Kind, Statement};
@@ -116,10 +116,11 @@ async fn run_statement(
         Statement::CreateConnector { name, is_source, target, if_not_exists, config } => {
             let r#type = if is_source { "SOURCE" } else { "SINK" }.to_owned();
             let request = wire::CreateConnectorRequest { name, r#type, target, config };
-            done(match connector::create(node, call, request).await {
-                Err(error) if if_not_exists && error.code() == Code::AlreadyExists => Ok(()),
-                created => created.map(drop),
-            })
+            let warnings = match connector::create(node, call, request).await {
+                Err(error) if if_not_exists && error.code() == Code::AlreadyExists => Vec::new(),
+                created => connector_health::creation_warnings(node, &created?.name).await,
+            };
+            Ok(Reply::default().with_warnings(warnings))
         }
         Statement::Insert { stream, record } => insert::insert(node, &stream, &[record], context).await,
         Statement::Show(kind) => catalog::show(node, kind).await,

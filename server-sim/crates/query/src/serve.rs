@@ -137,12 +137,12 @@ async fn main_loop<R: Read>(
             run.input().release(&feed, 0);
             drop(permit);
             let is_stopped = tokio::select! {
-                            biased;
-                            () = &mut stop => true,
-                            () = link.woken() => false,
-                            () = view_reads.arrival(), if hurries => false,
-            () = sleep(pause) => false,
-                        };
+                biased;
+                () = &mut stop => true,
+                () = link.woken() => false,
+                () = view_reads.arrival(), if hurries => false,
+                () = sleep(pause) => false,
+            };
             permit = quiesce.step().await;
             if is_stopped {
                 return finish(run, &mut feed).await;

@@ -5,6 +5,7 @@ use super::snapshot::{Snapshot, is_reported};
 use crate::io::ConnectorInfo;
 use crate::node_state::context::NodeContext;
 use hstream_task::{Activity, Health, TableState};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -59,7 +60,9 @@ fn health(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         "1 for the state of each table of a connector that is not in sync. Reported by the node that runs it.",
         all().flat_map(|(name, health)| {
             let tables = health.tables.iter().filter(|one| one.state != TableState::InSync);
-            tables.map(move |one| ([("connector", name), ("table", &*one.table), ("state", one.state.name())], 1_u32))
+            // A sink can read tables with the same name from several sources.
+            let states = BTreeSet::from_iter(tables.map(|one| (one.table.as_str(), one.state.name())));
+            states.into_iter().map(move |(table, state)| ([("connector", name), ("table", table), ("state", state)], 1_u32))
         }),
     )?;
     page.gauges(

@@ -188,7 +188,7 @@ impl Report {
             || self.held_bytes.abs_diff(other.held_bytes) > (self.held_bytes / 8).max(SPARE_BYTES)
             || self.warnings != other.warnings
             || self.notices != other.notices
-|| self.build != other.build
+            || self.build != other.build
             || !self.dropped.keys().eq(other.dropped.keys())
     }
 

@@ -7,6 +7,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 pub(crate) use crate::query::definitions::report::BACKLOG;
 use crate::query::definitions::report::{self, GONE, Report, TableNotice};
+use crate::query::running::captured_tables::STOPPED_SOURCE;
 use crate::query::running::manager::Queries;
 use crate::stream::holds::RemovedUnread;
 use hstream_query::QueryStats;
@@ -51,6 +52,7 @@ pub(crate) fn is_own_failure(warning: &QueryWarning) -> bool {
 /// Whether a warning says that a view or a table may not have applied all earlier writes.
 pub(crate) fn is_stale_source(warning: &QueryWarning) -> bool {
     ["paused", "terminated", "aborted", "stalled", "waiting", BACKLOG].contains(&warning.reason.as_str())
+        || warning.reason == STOPPED_SOURCE
         || TableState::parse(&warning.reason).is_some()
 }
 

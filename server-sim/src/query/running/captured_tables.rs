@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// The reason of the warning that a source is paused or has failed.
-const STOPPED_SOURCE: &str = "source";
+pub(in crate::query) const STOPPED_SOURCE: &str = "source";
 /// The newest entry of a commit log is reused for this long, unless this node sees a later one.
 const ENTRY_LIFETIME: Duration = Duration::from_millis(250);
 /// Maximum wait for that entry. The tables report its states too, a moment later.

@@ -49,4 +49,3 @@ impl SourceContext {
         Ok(false)
     }
 }
-

@@ -270,13 +270,20 @@ impl<'a> Feed<'a> {
         self.replacement.is_none() && !self.bounds.is_inside()
     }
 
+    /// Whether the sink's other streams wait for each transaction. A long one would fail them, and with them the run.
+    fn blocks_other_streams(&self) -> bool {
+        let context = self.stream_context;
+        context.run.settings.streams.len() > 1
+            && context.sources().is_some_and(|sources| sources.definition.type_name() == "sqlite")
+    }
+
     fn rollback_due(&self) -> Option<Instant> {
         self.idle_since.filter(|_| self.bounds.is_inside()).map(|since| since + MAX_UNFINISHED_WAIT)
     }
 
     fn state_due(&self) -> Option<Instant> {
         let Sent { amount, began } = self.since_state;
-        let began = began.filter(|_| self.may_commit())?;
+        let began = began.filter(|_| self.may_commit() || self.blocks_other_streams())?;
         Some(match self.idle_since {
             Some(_) => self.limits.state_due_when_idle(amount, began),
             None => self.limits.state_due(amount, began),
@@ -285,6 +292,10 @@ impl<'a> Feed<'a> {
 
     fn end_due(&self) -> Option<Instant> {
         let Sent { amount, began } = self.all;
+        // A process that was started only to look for a failover must not poll an idle database forever.
+        let (context, settings) = (self.stream_context, &self.stream_context.run.settings);
+        let is_temporary = context.has_tables() && settings.view.is_none() && !settings.keep_position;
+        let began = began.or(self.idle_since.filter(|_| is_temporary));
         Some(self.limits.end_due(
             amount,
             began.filter(|_| self.may_commit())?,
