@@ -220,4 +220,17 @@ async fn tables_and_views_follow_the_migrations_of_their_source() {
         })
         .await;
     }
+
+    let mut config = postgres.config();
+    config["table_pattern"] = json!("public.*");
+    node.create("whole", "SOURCE", "postgresql", &config).await.unwrap();
+    let create = "CREATE TABLES FROM CONNECTOR whole WITH (PREFIX = 'y_');";
+    node.sql(create).await;
+    node.sql("CREATE STREAM y_late;").await;
+    postgres.query("CREATE TABLE late (id int PRIMARY KEY)");
+    let warning = "the name y_late is taken";
+    node.until("whole", warning, |now| format!("{now:?}").contains(warning)).await;
+    node.sql("DROP STREAM y_late;").await;
+    node.sql(create).await;
+    node.until("whole", "no warning", |now| !format!("{now:?}").contains(warning)).await;
 }

@@ -4,18 +4,31 @@ use super::definition::{DEFINITIONS, Definition};
 use super::programs::{NodePrograms, PROGRAMS};
 use hstream_store::{Mirror, StoreError, Versioned};
 use hstream_task::{Health, Status, TaskCatalog, TaskEntries};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
 /// Prefix of all statuses.
 pub(super) const STATUSES: &str = "io/status/";
+/// Prefix of the server's stored statements `CREATE TABLES`.
+pub const TABLE_SETS: &str = "capture/tables/";
 /// The key prefixes that the catalog mirrors.
-pub(super) const PREFIXES: [&str; 3] = [DEFINITIONS, STATUSES, PROGRAMS];
+pub(super) const PREFIXES: [&str; 4] = [DEFINITIONS, STATUSES, PROGRAMS, TABLE_SETS];
+/// Maximum number of warnings about the missing SQL tables of one source.
+const MAX_TABLE_WARNINGS: usize = 16;
 
 /// Key of a connector's status.
 pub(super) fn status_key(name: &str) -> String {
     format!("{STATUSES}{name}")
+}
+
+/// The part of a stored `CREATE TABLES` that belongs to the health of its source.
+#[derive(Debug, Deserialize)]
+struct TableSet {
+    connector: String,
+    /// By stream id.
+    failures: BTreeMap<u64, String>,
 }
 
 /// Definitions and statuses by connector name, and the programs of each node.
@@ -24,6 +37,7 @@ pub(super) struct Catalog {
     entries: TaskEntries<Definition, Status>,
     health: BTreeMap<String, Health>,
     node_programs: NodePrograms,
+    table_sets: BTreeMap<String, TableSet>,
 }
 
 impl Deref for Catalog {
@@ -44,6 +58,11 @@ impl Mirror for Catalog {
             match value.and_then(|found| Status::decode_health(&found.value)) {
                 Some(health) => self.health.insert(name.to_owned(), health),
                 None => self.health.remove(name),
+            };
+        } else if key.starts_with(TABLE_SETS) {
+            match value.and_then(|found| serde_json::from_slice::<TableSet>(&found.value).ok()) {
+                Some(set) => self.table_sets.insert(key.to_owned(), set),
+                None => self.table_sets.remove(key),
             };
         } else if let Some(node) = key.strip_prefix(PROGRAMS) {
             self.node_programs.apply(node, value);
@@ -69,6 +88,13 @@ impl Catalog {
     /// Returns the health that was stored with a connector's status.
     pub fn health(&self, name: &str) -> Health {
         self.health.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Returns the warnings about the SQL tables that `CREATE TABLES` cannot create for a source, by subject.
+    pub fn table_warnings(&self, source: &str) -> Vec<(String, String)> {
+        let sets = self.table_sets.values().filter(|set| set.connector == source);
+        let failures = sets.flat_map(|set| &set.failures).take(MAX_TABLE_WARNINGS);
+        failures.map(|(stream, text)| (format!("SQL table of {stream}"), text.clone())).collect()
     }
 
     /// Returns the programs of each node.

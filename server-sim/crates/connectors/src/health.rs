@@ -30,7 +30,10 @@ impl Connectors {
     pub(super) async fn health_with_inputs(&self, definition: &Definition, activity: Activity) -> Health {
         let mut health = self.reported_health(&definition.name, activity);
         match (definition.kind, definition.view()) {
-            (ConnectorKind::Source, _) => return health,
+            (ConnectorKind::Source, _) => {
+                health.warnings.extend(self.context.catalog.read().table_warnings(&definition.name));
+                return health;
+            }
             (ConnectorKind::Sink, Some(view)) => self.add_view(definition, view, &mut health).await,
             (ConnectorKind::Sink, None) => self.add_sources(definition, &mut health).await,
         }

@@ -125,6 +125,7 @@ pub use status::ConnectorStatus;
 /// Items that only the server uses.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::catalog::TABLE_SETS;
     pub use super::paused_start::{pause_all_at_start, pause_before_start};
     pub use super::status::problems;
 }

@@ -57,6 +57,13 @@ impl Queries {
         all
     }
 
+    /// Whether a table on any node reads this stream.
+    pub(crate) fn has_table_over(&self, stream_id: u64) -> bool {
+        self.manager.definitions().iter().any(|one| {
+            one.is_table && !one.is_deleted() && one.sources.iter().any(|input| input.stream.0 == stream_id)
+        })
+    }
+
     /// Lists the tables over captured streams that this node owns.
     fn captured_tables(&self) -> Vec<(Arc<Definition>, Arc<Link>)> {
         let link =

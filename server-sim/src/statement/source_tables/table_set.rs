@@ -17,6 +17,8 @@ pub(super) struct TableSet {
     pub maker: Option<String>,
     /// The table that was created for each stream id. It may have been dropped since.
     pub tables: BTreeMap<u64, String>,
+    /// The warning for each stream id whose table could not be created. The connectors read this field and `connector`.
+    pub failures: BTreeMap<u64, String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -30,7 +32,7 @@ pub(super) struct TableOptions {
 
 impl TableSet {
     /// The prefix of all keys.
-    pub const PREFIX: &str = "capture/tables/";
+    pub const PREFIX: &str = hstream_connectors::internal::TABLE_SETS;
 
     pub fn key(&self) -> String {
         format!("{}{}/_{}", TableSet::PREFIX, self.log, self.prefix)

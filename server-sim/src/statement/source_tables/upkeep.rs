@@ -10,6 +10,7 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
 use crate::query::Definition;
+use crate::routing::placement::without_redirect;
 use crate::statement::cascade::RunStep;
 use crate::statement::view_sinks::ViewSink;
 use crate::store::{Expect, MetaMirror, Versioned, background};
@@ -89,7 +90,8 @@ async fn run_rounds(
             };
             let streams = declared_streams(&node, &set);
             let is_used = set.tables.values().any(|name| has_table(&server, name));
-            if is_used && !streams.is_empty() && streams.iter().all(|(id, _)| set.tables.contains_key(id)) {
+            let has_all = streams.iter().all(|(id, _)| set.tables.contains_key(id));
+            if is_used && !streams.is_empty() && has_all && set.failures.is_empty() {
                 continue;
             }
             let inputs = format!("{} {version} {is_used} {streams:?}", set.key());
@@ -130,7 +132,17 @@ async fn refresh(server: &Access, reader: &Definition, run_step: RunStep) -> Res
     Ok(())
 }
 
-/// Creates the tables that a set lacks. It removes a set whose connector or whose tables were all dropped.
+/// Returns the access of the token that creates the tables of a set.
+fn maker(node: &Arc<NodeContext>, set: &TableSet) -> Result<Access> {
+    let Some(name) = &set.maker else { return Ok(node.for_caller(Principal::anonymous())) };
+    let rights = node.as_server().queries.context().tokens.rights_of(name).ok_or_else(|| {
+        let text = format!("this node has no token {name}; repeat CREATE TABLES with another");
+        ServerError::new(Class::PermissionDenied, text)
+    })?;
+    Ok(node.for_caller(Principal::new(name, rights)))
+}
+
+/// Creates the tables that a set lacks, and stores the failures. It removes a set whose connector or whose tables were all dropped.
 async fn complete(
     node: &Arc<NodeContext>,
     stored: &TableSet,
@@ -147,25 +159,26 @@ async fn complete(
     {
         return Ok(context.meta.delete(&stored.key(), Expect::Version(version)).await?);
     }
-    let maker = match &stored.maker {
-        None => server,
-        Some(name) => node.for_caller(Principal::new(
-            name,
-            context.tokens.rights_of(name).ok_or_else(|| {
-                ServerError::new(
-                    Class::PermissionDenied,
-                    format!("this node has no token {name}; repeat CREATE TABLES with another"),
-                )
-            })?,
-        )),
-    };
-    let links = current_links(&maker, stored.log, streams.iter().map(|(id, _)| *id).collect()).await?;
+    let links = current_links(&server, stored.log, streams.iter().map(|(id, _)| *id).collect()).await?;
     let (mut set, mut outcome) = (stored.clone(), Ok(()));
+    set.failures.clear();
     for link in &links {
-        if !set.tables.contains_key(&link.stream_id) {
-            let name = set.name(link, &links);
-            outcome = outcome.and(add(&maker, &mut set, &name, link, run_step).await.map(drop));
+        if set.tables.contains_key(&link.stream_id) {
+            continue;
         }
+        let name = set.name(link, &links);
+        let added = async { add(&maker(node, stored)?, &mut set, &name, link, run_step).await.map(drop) };
+        let Err(error) = added.await.map_err(without_redirect) else { continue };
+        let warning = if error.code() == Code::Unavailable {
+            stored.failures.get(&link.stream_id).cloned()
+        } else if node.as_server().queries.has_table_over(link.stream_id) {
+            // The user has created it under another name.
+            None
+        } else {
+            Some(format!("no SQL table was created for {}: {}", link.table(), error.detail()))
+        };
+        set.failures.extend(warning.map(|text| (link.stream_id, text)));
+        outcome = outcome.and(Err(error));
     }
     if set != *stored {
         set.store(&*context.meta, Expect::Version(version)).await?;

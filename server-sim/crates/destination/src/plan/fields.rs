@@ -60,6 +60,7 @@ impl Plan {
                 identity,
                 constraints,
                 policy,
+                is_replacing: false,
                 table,
                 declared_key: key.clone(),
                 key,

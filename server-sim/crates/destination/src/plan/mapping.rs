@@ -51,6 +51,8 @@ pub struct Plan {
     pub identity: Identity,
     pub constraints: Constraints,
     pub policy: Policy,
+    /// Whether a snapshot is replacing rows by their keys. It lasts until the commit after the snapshot's end.
+    pub is_replacing: bool,
     /// The table's name, for messages.
     pub(super) table: String,
     /// The fields of the key that the stream asks for. If there are none, the table decides.
@@ -73,6 +75,16 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether an upsert gives a column its default, as a deletion and an insertion would. A unique column keeps its
+    /// value, because other rows may refer to it.
+    pub fn resets(&self, column: &str) -> bool {
+        let Constraints { primary, unique, .. } = &self.constraints;
+        self.is_replacing
+            && !self.policy.is_mirror
+            && self.columns.of_name(column).is_none()
+            && !unique.iter().flatten().chain(primary).any(|name| name == column)
+    }
+
     /// Whether the table is one that an included sink has created and may change.
     pub(super) fn is_own(&self) -> bool {
         self.policy.may_alter && !self.policy.is_standalone

@@ -360,11 +360,17 @@ impl Layout {
 
     pub fn route<'a>(&'a self, batch: &'a Batch) -> Route<'a> {
         let columns = self.mapped.iter().map(|mapped| &mapped.column).collect();
+        let unfilled = self.relation.columns.iter().filter(|(name, column)| {
+            self.plan.resets(name)
+                && self.relation.may_update_all
+                && matches!(column.default, ColumnDefault::Null | ColumnDefault::Expression(_))
+        });
         Route {
             table: &self.sql,
             identity: &self.plan.identity,
             names: self.plan.columns.names(),
             columns,
+            unfilled: unfilled.collect(),
             batch,
             rewrites_rows: self.rewrites_rows,
         }

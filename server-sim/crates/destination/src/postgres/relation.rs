@@ -21,7 +21,8 @@ const RELATION: &str = "SELECT c.oid::text, (SELECT oid::text FROM pg_database W
               LEFT JOIN pg_attribute ON attrelid = c.oid AND attnum = number WHERE partrelid = c.oid),
         row_security_active(c.oid) AND NOT EXISTS (SELECT FROM pg_policy, unnest(polroles) AS grantee
             WHERE polrelid = c.oid AND polcmd IN ('d', '*') AND polpermissive
-                AND CASE WHEN grantee = 0::oid THEN true ELSE pg_has_role(grantee, 'USAGE') END)
+                AND CASE WHEN grantee = 0::oid THEN true ELSE pg_has_role(grantee, 'USAGE') END),
+        has_table_privilege(c.oid, 'SELECT') AND has_table_privilege(c.oid, 'UPDATE')
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace,
         LATERAL (WITH RECURSIVE tree (member) AS (SELECT c.oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = member)
                  SELECT array_agg(member) AS family FROM tree) AS partitions
@@ -50,6 +51,8 @@ pub struct Relation {
     /// Whether it has the comment of a table that this program has created.
     pub is_marked: bool,
     pub may_read: bool,
+    /// Whether the user may read and update every column.
+    pub may_update_all: bool,
     /// Whether it has triggers, rules or row security.
     pub has_hooks: bool,
     /// Whether a foreign key refers to it.
@@ -108,6 +111,7 @@ impl Relation {
             is_owner: row.try_get(3)?,
             is_marked: row.try_get(4)?,
             may_read: row.try_get(5)?,
+            may_update_all: row.try_get(11)?,
             has_hooks: row.try_get(6)?,
             is_referenced: row.try_get(7)?,
             lacks_replica_identity: row.try_get(8)?,

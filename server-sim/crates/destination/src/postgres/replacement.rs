@@ -29,6 +29,7 @@ impl Table {
         if !self.layout.plan.can_replace_by_key() || !self.layout.follow_source_types(connection)? {
             return self.replace_at_once(connection);
         }
+        self.layout.plan.is_replacing = true;
         // A mirror cannot put its commits off for one table.
         if self.layout.plan.policy.is_mirror || Candidates::may_create(connection, &self.layout)? {
             self.candidates = Some(Candidates::create(connection, &self.layout, Phase::Copying)?);

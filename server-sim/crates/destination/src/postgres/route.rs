@@ -57,6 +57,8 @@ pub struct Route<'a> {
     pub identity: &'a Identity,
     pub names: &'a [String],
     pub columns: Vec<&'a Column>,
+    /// The columns without a field that an upsert sets to their defaults.
+    pub unfilled: Vec<(&'a String, &'a Column)>,
     pub batch: &'a Batch,
     /// Whether an upsert creates a new row version even if nothing differs.
     pub rewrites_rows: bool,
@@ -147,7 +149,7 @@ impl<'a> Route<'a> {
 
     /// Returns the route to another table with the same key columns.
     pub fn in_table(&self, table: &'a str) -> Route<'a> {
-        Route { table, columns: self.columns.clone(), ..*self }
+        Route { table, columns: self.columns.clone(), unfilled: Vec::new(), ..*self }
     }
 
     /// Adds the keys of `rows` to a table that has no other columns.
@@ -338,8 +340,10 @@ impl<'a> Route<'a> {
                 .iter()
                 .copied()
                 .filter(|column| !key.contains(column) && self.columns[*column].is_updatable)
+                .map(|column| (self.name(column), self.columns[column]))
+                .chain(self.unfilled.iter().map(|(name, column)| (quoted(name), *column)))
         };
-        let set = list(changing().map(|column| format!("{0} = excluded.{0}", self.name(column))));
+        let set = list(changing().map(|(name, _)| format!("{name} = excluded.{name}")));
         if let Some(idle) = self.idle_assignment().filter(|_| self.rewrites_rows) {
             return format!("{target} DO UPDATE SET {}", if set.is_empty() { idle } else { set });
         }
@@ -351,11 +355,7 @@ impl<'a> Route<'a> {
             format!("(kept.{name} IS NULL OR excluded.{name}{order} >= kept.{name}{order}) AND ")
         });
         let row =
-            |row: &str| {
-                list(changing().map(|column| {
-                    format!("{row}.{}{}", self.name(column), compared_as(self.columns[column]))
-                }))
-            };
+            |row: &str| list(changing().map(|(name, column)| format!("{row}.{name}{}", compared_as(column))));
         format!(
             "{target} DO UPDATE SET {set} WHERE {newer}ROW({}) IS DISTINCT FROM ROW({})",
             row("kept"),

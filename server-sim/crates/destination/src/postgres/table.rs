@@ -87,6 +87,7 @@ impl Table {
                 layout.plan.note_lost_candidates(&layout.rejections)?;
             }
         }
+        layout.plan.is_replacing = candidates.as_ref().is_some_and(|found| found.phase == Phase::Copying);
         Ok(Table {
             version: Relation::version(connection, &layout.location)?,
             layout,
@@ -266,6 +267,7 @@ impl Table {
 
     /// Logs the warnings of the transaction that was committed.
     pub fn committed(&mut self) -> Result<()> {
+        self.layout.plan.is_replacing = self.phase() == Some(Phase::Copying);
         let has_leftovers = self.phase() == Some(Phase::Sweeping) && !self.layout.plan.policy.is_mirror;
         self.sweeps.report(&self.layout.sql, has_leftovers)?;
         self.notices.send("PostgreSQL", &self.layout.sql)

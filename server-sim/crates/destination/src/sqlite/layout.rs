@@ -269,6 +269,12 @@ impl<'a> Layout<'a> {
         Ok(())
     }
 
+    /// Returns the quoted names of the columns without a field that an upsert sets to their defaults.
+    pub fn unfilled(&self) -> Vec<String> {
+        let stored = self.existing.iter().filter(|column| !column.is_generated);
+        stored.filter(|column| self.plan.resets(&column.name)).map(|column| quoted(&column.name)).collect()
+    }
+
     /// Returns the definition of a mapped column.
     pub fn column(&self, column: usize) -> Option<&Column> {
         self.existing.iter().find(|existing| existing.name == self.plan.columns.names()[column])

@@ -50,6 +50,7 @@ impl Table<'_> {
             self.layout.plan.note_lost_candidates(&self.rejections)?;
             self.discard_candidates()?;
         }
+        self.layout.plan.is_replacing = self.phase() == Some(Phase::Copying);
         Ok(())
     }
 
@@ -84,6 +85,7 @@ impl Table<'_> {
             "CREATE TABLE {name} AS SELECT {names} FROM {table}; CREATE INDEX {name}_key ON {name} ({names})"
         ))?;
         self.candidates = Some(Candidates { name, phase: Phase::Copying, key });
+        self.layout.plan.is_replacing = true;
         Ok(())
     }
 

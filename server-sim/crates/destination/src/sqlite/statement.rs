@@ -79,6 +79,10 @@ fn upsert(layout: &Layout<'_>, sources: &[Source], finds_rival: bool) -> String 
         }
         names.push(name);
     }
+    for name in layout.unfilled() {
+        set.push(format!("{name} = excluded.{name}"));
+        differs.push(format!("kept.{name} IS NOT excluded.{name}"));
+    }
     if names.is_empty() {
         return format!("INSERT INTO {table} DEFAULT VALUES");
     }

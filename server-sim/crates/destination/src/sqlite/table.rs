@@ -281,6 +281,9 @@ impl<'a> Table<'a> {
 
     /// Logs the warnings of the transaction that was committed.
     pub fn committed(&mut self) -> Result<()> {
+        if self.phase() != Some(Phase::Copying) && std::mem::take(&mut self.layout.plan.is_replacing) {
+            self.statements.clear();
+        }
         let table = format!("the table {:?}", self.layout.name);
         self.sweeps.report(&table, self.phase() == Some(Phase::Sweeping))?;
         self.notices.send("SQLite", &table)

@@ -50,6 +50,18 @@ fn a_snapshot_changes_a_type(database: &Database) {
     assert_eq!(database.rows("SELECT id, n + 1 FROM t"), ["2 8"]);
 }
 
+fn only_a_snapshot_resets_unfilled_columns(database: &Database) {
+    let setup = database.sink("u");
+    setup.write_all(&catalog("u", "!id:integer a:text"), &text(&[put("u", 1, "a", "x"), commit(1)]));
+    database.run("ALTER TABLE u ADD COLUMN n int DEFAULT 5; UPDATE u SET n = 6");
+    let (renamed, sql) = (catalog("u", "!id:integer b:text"), "SELECT coalesce(a, '-'), b, n FROM u");
+    setup.write_all(&renamed, &text(&[put("u", 1, "b", "y"), commit(2)]));
+    assert_eq!(database.rows(sql), ["x y 6"]);
+    let again = [snapshot("u", "begin"), put("u", 1, "b", "y"), snapshot("u", "end"), commit(3)];
+    setup.write_all(&renamed, &text(&again));
+    assert_eq!(database.rows(sql), ["- y 5"]);
+}
+
 fn the_position_moves_with_the_rows(database: &Database) {
     let (setup, mut catalog) = (database.sink("kept"), catalog("kept", "!id:integer"));
     catalog["hstream"] = json!({"keep_position": true});
@@ -83,6 +95,7 @@ fn in_any(database: &Database) {
     rows_and_their_children_stay_until_the_end(database, true);
     a_referenced_row_is_swept_after_its_child(database);
     a_snapshot_changes_a_type(database);
+    only_a_snapshot_resets_unfilled_columns(database);
     the_position_moves_with_the_rows(database);
     fixed_types_refuse_a_value(database);
     rows_are_never_changes(database);

@@ -129,7 +129,10 @@ impl Changes {
         }
         match &captured.decoder {
             Some(decoder) if change.is_identified(decoder) => {
-                change.emit(&captured.table, decoder, open.id, self.ordinal, context)
+                change.emit(&captured.table, decoder, open.id, self.ordinal, context)?;
+                context.has_unsaved_progress |=
+                    decoder.layout.note_inexact(&mut captured.progress.inexact_columns);
+                Ok(())
             }
             _ => {
                 let cause = format!(

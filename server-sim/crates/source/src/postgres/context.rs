@@ -13,6 +13,8 @@ pub struct Context<'a> {
     pub publication: Arc<Publication>,
     /// Whether the progress of a table has changed since the last state.
     pub has_unsaved_progress: bool,
+    /// The columns that the status names for their inexact values.
+    pub warned_columns: Vec<String>,
 }
 
 impl Context<'_> {

@@ -14,6 +14,7 @@ use crate::{
 };
 use hstream_airbyte::failure::{Failure, Result};
 use serde_json::Value;
+use std::cell::RefCell;
 
 /// A column of one row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +62,8 @@ pub struct Layout {
     pub entry: Value,
     stream: StreamName,
     prefix: RecordPrefix,
+    /// The indexes of the fields that have had an inexact value. See [`value::is_inexact`].
+    inexact: RefCell<Vec<usize>>,
 }
 
 impl Layout {
@@ -77,7 +80,8 @@ impl Layout {
             table_id: Some(table.oid.to_string()),
             foreign_keys: &table.foreign_keys,
         };
-        Some(Layout { entry: declaration.entry(), prefix: RecordPrefix::new(&stream), fields, key, stream })
+        let (entry, prefix) = (declaration.entry(), RecordPrefix::new(&stream));
+        Some(Layout { entry, prefix, fields, key, stream, inexact: RefCell::default() })
     }
 
     /// The same with the columns that the catalog has.
@@ -87,6 +91,18 @@ impl Layout {
             Ok(Field::new(&column.name, sql_type, Some(column.id), column.not_null))
         };
         Ok(Layout::new(table, table.captured_columns().map(field).collect::<Result<_>>()?))
+    }
+
+    /// Adds the columns that have had an inexact value to `names`. Returns whether one is new there.
+    pub fn note_inexact(&self, names: &mut Vec<String>) -> bool {
+        let known = names.len();
+        for index in self.inexact.borrow().iter() {
+            let name = &self.fields[*index].name;
+            if !names.contains(name) {
+                names.push(name.clone());
+            }
+        }
+        names.len() > known
     }
 
     /// Announces the columns to the runtime.
@@ -171,6 +187,11 @@ impl Layout {
             out.extend_from_slice(&field.label);
             match cell {
                 Cell::Text(text) => {
+                    if value::is_inexact(&field.kind, text, field.declared.not_null)
+                        && !self.inexact.borrow().contains(&index)
+                    {
+                        self.inexact.borrow_mut().push(index);
+                    }
                     value::write(out, &field.kind, text).ok_or_else(|| self.malformed(field))?
                 }
                 _ => out.extend_from_slice(b"null"),

@@ -50,6 +50,9 @@ pub struct TableProgress {
     /// A transaction that has emptied all partitions, until the log shows its `TRUNCATE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaited_truncation: Option<u32>,
+    /// The columns that have had a value without an exact JSON form, in the snapshot or since.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inexact_columns: Vec<String>,
 }
 
 impl TableProgress {

@@ -10,7 +10,10 @@ use super::{
     table::Table,
 };
 use crate::{catalog::StreamName, condition::Condition, state::State};
-use hstream_airbyte::failure::{Failure, Result};
+use hstream_airbyte::{
+    failure::{Failure, Result},
+    output,
+};
 use pg_walstream::Lsn;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +68,30 @@ impl Roster {
         context.has_unsaved_progress = false;
         let mut state = State { shared: json!(position), streams };
         context.config.selection.omitted.save(&mut state);
+        self.report_inexact_values(context)?;
         context.emitter.state(&state)
+    }
+
+    /// One warning covers all tables, because a status has room for only a few.
+    fn report_inexact_values(&self, context: &mut Context<'_>) -> Result<()> {
+        const SUBJECT: &str = "inexact values";
+        let mut columns = Vec::new();
+        for Captured { stream, progress, .. } in &self.tables {
+            columns.extend(progress.inexact_columns.iter().map(|name| format!("{stream}.{name}")));
+        }
+        if columns == context.warned_columns {
+            return Ok(());
+        }
+        let names = columns.join(", ");
+        context.warned_columns = columns;
+        if names.is_empty() {
+            return output::resolved(SUBJECT, "no column has values that arrive changed in copies");
+        }
+        let message = format!(
+            "copies get NULL for the JSON value null, and arrays without their lower bounds; if that matters, change \
+             such values in these columns and reset their tables: {names}"
+        );
+        output::warn(SUBJECT, &message)
     }
 
     /// Adds, reviews and removes tables. Returns false, and does nothing, if a table was described after the survey began.

@@ -80,10 +80,11 @@ impl Snapshot {
         for (remaining, table) in (0..tables.len() as u32).rev().zip(tables) {
             let Some(captured) = roster.get(table.oid) else { continue };
             match copy(connection, &table, context) {
-                Ok(rows) => {
+                Ok((rows, layout)) => {
                     context.emitter.end_snapshot(&captured.stream, self.position.0)?;
                     let message = format!("the snapshot of {} has {rows} rows", table.sql_name);
                     captured.restart(table, self.position);
+                    layout.note_inexact(&mut captured.progress.inexact_columns);
                     context.has_unsaved_progress = true;
                     if rows >= LARGE_ROWS || remaining % roster.state_spacing() == 0 {
                         roster.save(saved, context)?;
@@ -130,12 +131,12 @@ fn oids(requests: &[Request]) -> Vec<u32> {
     requests.iter().map(|request| request.oid).collect()
 }
 
-/// Returns the number of rows.
+/// Returns the number of rows, and the layout that has written them.
 fn copy(
     connection: &mut Connection,
     table: &Table,
     Context { emitter, lookup, .. }: &mut Context<'_>,
-) -> Result<u64> {
+) -> Result<(u64, Layout)> {
     let doing = format!("read the rows of {}", table.sql_name);
     let malformed = || Failure::system(format!("cannot {doing}: they do not have the table's columns"));
     let layout = Layout::of(table, lookup)?.ok_or_else(malformed)?;
@@ -150,5 +151,5 @@ fn copy(
         count += 1;
         layout.upsert(emitter, Operation::Snapshot, None, cell)
     })?;
-    Ok(count)
+    Ok((count, layout))
 }

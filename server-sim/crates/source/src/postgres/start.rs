@@ -110,6 +110,7 @@ pub fn start<'a>(
             lookup: Lookup::new(config),
             publication,
             has_unsaved_progress: false,
+            warned_columns: Vec::new(),
         },
         roster: Roster::new(known, selected),
         position,

@@ -25,6 +25,15 @@ pub fn write(out: &mut Vec<u8>, kind: &ColumnType, text: &[u8]) -> Option<()> {
     Some(())
 }
 
+/// Whether the JSON form is also that of another value: of NULL, or of an array that starts at 1.
+pub fn is_inexact(kind: &ColumnType, text: &[u8], not_null: bool) -> bool {
+    match kind {
+        ColumnType::Json => !not_null && text.trim_ascii() == b"null",
+        ColumnType::Array { .. } => text.starts_with(b"["),
+        _ => false,
+    }
+}
+
 fn string(out: &mut Vec<u8>, text: &[u8]) -> Option<()> {
     // Without an early exit, the compiler vectorises this loop.
     let is_special = |byte: u8| !(b' '..=127).contains(&byte) | (byte == b'"') | (byte == b'\\');

@@ -84,6 +84,21 @@ fn snapshot_and_log_have_the_same_values_whatever_the_databases_settings() {
 }
 
 #[test]
+fn inexact_values_are_reported_across_restarts() {
+    let database = Database::new(
+        "CREATE TABLE t (id int PRIMARY KEY, a int[], j json, required jsonb NOT NULL);
+         INSERT INTO t VALUES (1, '[0:0]={1}', '[null]', 'null')",
+    );
+    let mut connector = database.connector("t");
+    for columns in [": public.t.a", ": public.t.a, public.t.j"] {
+        connector.read_to_end().unwrap();
+        let log = &connector.store.log;
+        assert!(log.iter().any(|line| line.ends_with(columns)), "{log:?}");
+        database.run("UPDATE t SET a = '{1}', j = ' null'");
+    }
+}
+
+#[test]
 fn other_encodings_become_utf8() {
     let database = Database::with_options(
         "ENCODING LATIN1",
