@@ -52,7 +52,7 @@ class History:
                 step()
 
         with ThreadPoolExecutor(2) as pool:
-            self._workers = [pool.submit(repeat, self._bank.transfer, 0.02), pool.submit(repeat, self._check, 0.02)]
+            self._workers = [pool.submit(repeat, self._bank.transfer, 0.05), pool.submit(repeat, self._check, 0.02)]
             try:
                 self._await_copies()
                 for self._event in events:

@@ -236,7 +236,8 @@ async fn a_table_can_be_altered_at_once_after_a_restart() {
     for column in ["a", "b"] {
         server.kill().unwrap();
         server = start(folder.path(), port.number());
-        let client = Client::connect(&server.url()).await.unwrap();
+        let builder = Client::builder().url(server.url()).statement_timeout(hstream_testkit::HANG_TIMEOUT);
+        let client = builder.unwrap().connect().await.unwrap();
         run(&client, &[&format!("ALTER TABLE t ADD COLUMN {column} INT")]).await;
     }
     assert_eq!(read(&client, "t").await.unwrap(), json!([{"id": 1, "n": 10, "a": null, "b": null}]));

@@ -90,7 +90,7 @@ fn inexact_values_are_reported_across_restarts() {
          INSERT INTO t VALUES (1, '[0:0]={1}', '[null]', 'null')",
     );
     let mut connector = database.connector("t");
-    for columns in [": public.t.a", ": public.t.a, public.t.j"] {
+    for columns in [": t.a", ": t.a, t.j"] {
         connector.read_to_end().unwrap();
         let log = &connector.store.log;
         assert!(log.iter().any(|line| line.ends_with(columns)), "{log:?}");
