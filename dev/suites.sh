@@ -57,10 +57,17 @@ suite() {
 
 # Prints the summary, and fails if a test has failed.
 report() {
+    local name failed
     printf '\n  Wall s   CPU s\n'
     awk '{ printf "%8d %7d  %s\n", $1, $2 + $3, $4 }' "$scratch/times"
     printf '\nThe slowest tests\n'
     sort -rn "$HSTREAM_TEST_TIMES" | awk -F'\t' 'NR <= 10 { printf "%8.1f s  %s: %s\n", $1, $2, $3 }'
+    # A CI service may keep only the end of the output.
+    while read -r name _ failed _; do
+        if [ "$failed" = 0 ] || [ ! -f "$scratch/$name.log" ]; then continue; fi
+        printf '\nThe last lines of %s\n' "$name"
+        tail -n 30 "$scratch/$name.log" | cut -c 1-500
+    done <"$scratch/counts"
     printf '\nHSTREAM_TEST_SEED=%s\n' "$HSTREAM_TEST_SEED"
     awk '$3 { print "Failures in the suite " $1 } { p += $2; f += $3; s += $4 }
         END { printf "%d passed, %d failed, %d skipped\n", p, f, s; exit f > 0 }' "$scratch/counts"

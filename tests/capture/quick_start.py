@@ -39,7 +39,8 @@ def follow(installation: Installation, postgres: database.Database) -> None:
     postgres.query(RENAME, "shop")
     await_rows("SE|4|134.40")
 
-    assert postgres.query(CREATED, "shop") == ["1|1"]
+    # The snapshot after the migration has a temporary slot of its own.
+    poll("one slot and one publication", lambda: postgres.query(CREATED, "shop") == ["1|1"] or None)
     run(clean_up)
     assert postgres.query(CREATED, "shop") == ["0|0"]
 
