@@ -8,6 +8,7 @@ use crate::structure::MAX_DEPTH;
 use chrono::{DateTime, Datelike as _, Timelike as _, Utc};
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::fmt;
+use std::io::Write as _;
 
 /// Writes one field of a Struct. Numbers and non-JSON types get a type label.
 ///
@@ -116,6 +117,8 @@ fn write_number(out: &mut Vec<u8>, value: &Value<'_>) {
         (Some(integer), Value::Float(_)) => serde_json::to_writer(out, &integer),
         (None, Value::Float(value)) => serde_json::to_writer(out, value),
         (_, Value::Timestamp(time)) if write_timestamp(out, time).is_some() => Ok(()),
+        (_, Value::Decimal(number)) => write!(out, "{number}").map_err(serde_json::Error::io),
+        (_, Value::Date(date)) => write!(out, "{date}").map_err(serde_json::Error::io),
         (_, other) => {
             out.extend_from_slice(other.to_text().as_bytes());
             Ok(())

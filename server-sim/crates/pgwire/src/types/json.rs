@@ -1,0 +1,61 @@
+//! Writes values as the text of `jsonb`, which has no type labels.
+
+use super::buffer::{escape, put};
+use super::{Format, datetime, number, output};
+use bytes::{BufMut as _, BytesMut};
+use hstreamdb_proto::sql_value::{Value, json};
+use std::borrow::Cow;
+
+/// Precedes the text in the binary form of `jsonb`.
+pub(super) const VERSION: u8 = 1;
+
+/// Returns `None` if the value is damaged.
+pub(super) fn write(value: &Value<'_>, out: &mut BytesMut) -> Option<()> {
+    match value {
+        Value::Null => put(out, "null"),
+        Value::Boolean(value) => put(out, if *value { "true" } else { "false" }),
+        Value::Text(text) => write_string(text, out)?,
+        _ if value.is_number() || value.oversized_decimal().is_some() => {
+            number::write_numeric(value, Format::Text, out)?;
+        }
+        Value::Json(text) if text.starts_with('[') => {
+            put(out, "[");
+            for (index, element) in json::elements(text).enumerate() {
+                put(out, if index == 0 { "" } else { ", " });
+                write(&Value::of_json(element)?, out)?;
+            }
+            put(out, "]");
+        }
+        Value::Json(text) => match number::non_finite(value) {
+            Some((name, ..)) => write_string(name, out)?,
+            None => write_object(json::fields(text).collect(), out)?,
+        },
+        _ => {
+            let start = out.len();
+            match value {
+                Value::Timestamp(time) => datetime::write_timestamp(*time, b'T', "+00:00", out),
+                _ => output::write_as_text(value, out)?,
+            }
+            escape(out, start, b"\"", |byte| (byte == b'\\').then_some([byte; 2]));
+        }
+    }
+    Some(())
+}
+
+fn write_object(mut fields: Vec<(Cow<'_, str>, &str)>, out: &mut BytesMut) -> Option<()> {
+    // They are in the order of their names, and `jsonb` puts shorter names first.
+    fields.sort_by_key(|(name, _)| name.len());
+    put(out, "{");
+    for (index, (name, value)) in fields.iter().enumerate() {
+        put(out, if index == 0 { "" } else { ", " });
+        write_string(name, out)?;
+        put(out, ": ");
+        write(&Value::of_json(value)?, out)?;
+    }
+    put(out, "}");
+    Some(())
+}
+
+fn write_string(text: &str, out: &mut BytesMut) -> Option<()> {
+    serde_json::to_writer(out.writer(), text).ok()
+}
