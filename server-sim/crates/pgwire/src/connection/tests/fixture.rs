@@ -1,0 +1,232 @@
+//! A scripted backend, and a client that summarizes responses.
+
+use crate::types::{Base, PgType};
+use crate::*;
+use async_trait::async_trait;
+use futures::future::{BoxFuture, pending};
+use hstreamdb_proto::sql_value::Value;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+pub const MAX_MESSAGE_BYTES: usize = 200_000;
+
+/// Knows `select`, whose rows never end, `follow`, which waits for rows, `insert`, which refuses 0, and `write SECONDS`.
+#[derive(Clone, Default)]
+pub struct Server {
+    /// The size of each batch.
+    pub batches: Arc<Mutex<Vec<usize>>>,
+    /// Each reservation and open result has a clone.
+    held: Arc<Arc<()>>,
+    pub draining: CancellationToken,
+    pub revoked: CancellationToken,
+}
+
+impl Server {
+    fn hold(&self) -> Memory {
+        Box::new(Arc::clone(&*self.held))
+    }
+
+    pub fn held(&self) -> usize {
+        Arc::strong_count(&*self.held) - 1
+    }
+}
+
+#[async_trait]
+impl Acceptor for Server {
+    fn offers_tls(&self) -> bool {
+        true
+    }
+
+    async fn start_tls(&mut self, socket: Box<dyn Socket>) -> std::io::Result<Box<dyn Socket>> {
+        Ok(socket)
+    }
+
+    fn needs_password(&mut self) -> Result<bool> {
+        Ok(false)
+    }
+
+    async fn log_in(&mut self, _: Login<'_>) -> Result<Arc<dyn Backend>> {
+        Ok(Arc::new(self.clone()))
+    }
+
+    async fn forward_cancel(&mut self, _: CancelKey) {}
+}
+
+#[async_trait]
+impl Backend for Server {
+    async fn prepare(&self, sql: &str, _: &[Option<PgType>], _: &Settings) -> Result<Arc<dyn Statement>> {
+        let columns = vec![Column { name: "a".into(), field: Some("a".into()), pg_type: PgType::TEXT }];
+        let (kind, tag, parameters, columns) = match sql {
+            "select" => (Kind::Read, "SELECT", vec![], columns),
+            "follow" => (Kind::Changes, "SELECT", vec![], columns),
+            "insert" => (Kind::Insert, "INSERT 0", vec![Base::Int4.into()], vec![]),
+            _ => (Kind::Write, "UPDATE", vec![], vec![]),
+        };
+        let seconds = sql.trim_start_matches("write ").parse().unwrap_or(0);
+        Ok(Arc::new(Scripted {
+            server: self.clone(),
+            description: Description { kind, tag, parameters, columns },
+            seconds,
+        }))
+    }
+
+    async fn copy_in(&self, _: &str, _: &[String], _: &Settings) -> Result<Box<dyn CopyIn>> {
+        Err(Error::new(code::UNDEFINED_TABLE, "no such table"))
+    }
+
+    async fn reserve(&self, _: usize) -> Result<Memory> {
+        Ok(self.hold())
+    }
+
+    fn retain(&self, _: usize) -> Result<Memory> {
+        Ok(self.hold())
+    }
+
+    fn ended(&self) -> BoxFuture<'static, Error> {
+        let revoked = self.revoked.clone();
+        Box::pin(async move {
+            revoked.cancelled().await;
+            Error::new(code::INVALID_PASSWORD, "revoked")
+        })
+    }
+}
+
+struct Scripted {
+    server: Server,
+    description: Description,
+    seconds: u64,
+}
+
+#[async_trait]
+impl Statement for Scripted {
+    fn description(&self) -> &Description {
+        &self.description
+    }
+
+    async fn run(&self, _: Parameters, _: &Settings) -> Result<Outcome> {
+        tokio::time::sleep(Duration::from_secs(self.seconds)).await;
+        Ok(Outcome {
+            more: Some(Box::new((self.description.kind, self.server.hold()))),
+            ..Outcome::default()
+        })
+    }
+
+    async fn run_many(&self, sets: &[Parameters], _: &[&[Option<PgType>]]) -> Vec<Result<Outcome>> {
+        self.server.batches.lock().push(sets.len());
+        let valid = sets.iter().take_while(|set| !matches!(set[0], Value::Integer(0)));
+        let refusal = Err(Error::new(code::UNIQUE_VIOLATION, "duplicate"));
+        valid.map(|_| Ok(Outcome::default())).chain([refusal]).take(sets.len()).collect()
+    }
+}
+
+#[async_trait]
+impl Pages for (Kind, Memory) {
+    async fn next(&mut self) -> Result<Option<Page>> {
+        match self.0 {
+            Kind::Changes => pending().await,
+            _ => Ok(Some(Page { rows: vec![Default::default(); 2], ..Page::default() })),
+        }
+    }
+}
+
+pub struct Client {
+    pub socket: DuplexStream,
+    pub server: Server,
+    pub task: JoinHandle<()>,
+    service: Arc<Service>,
+    key: CancelKey,
+}
+
+impl Client {
+    pub fn connect() -> Client {
+        let server = Server::default();
+        let service = Arc::new(Service::new(MAX_MESSAGE_BYTES, server.draining.clone()));
+        let (socket, accepted) = tokio::io::duplex(1 << 20);
+        let (serving, mut acceptor) = (service.clone(), server.clone());
+        let task = tokio::spawn(async move { serving.serve(Box::new(accepted), &mut acceptor).await });
+        Client { socket, server, task, service, key: CancelKey { process_id: 0, secret: 0 } }
+    }
+
+    pub async fn log_in() -> Client {
+        let mut client = Client::connect();
+        assert_eq!(client.ask(&[untagged(b"\0\x03\0\0user\0u\0\0")]).await, "RZ");
+        client
+    }
+
+    /// Sends messages, and lets the server work until it has to wait.
+    pub async fn send(&mut self, messages: &[Vec<u8>]) {
+        self.socket.write_all(&messages.concat()).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+
+    pub fn cancel(&self) {
+        assert!(!self.service.cancel(CancelKey { secret: !self.key.secret, ..self.key }));
+        assert!(self.service.cancel(self.key));
+    }
+
+    pub async fn ask(&mut self, messages: &[Vec<u8>]) -> String {
+        self.send(messages).await;
+        self.response().await
+    }
+
+    /// Returns the tags and SQLSTATEs up to ReadyForQuery or the end of the connection.
+    pub async fn response(&mut self) -> String {
+        let mut summary = String::new();
+        while !summary.ends_with('Z')
+            && let Ok(tag) = self.socket.read_u8().await
+        {
+            let mut body = vec![0; self.socket.read_u32().await.unwrap() as usize - 4];
+            self.socket.read_exact(&mut body).await.unwrap();
+            let number = |at: usize| i32::from_be_bytes(body[at..at + 4].try_into().unwrap());
+            match tag {
+                b'S' | b'N' => {}
+                b'K' => self.key = CancelKey { process_id: number(0), secret: number(4) },
+                b'E' => {
+                    summary +=
+                        &format!("({})", &str::from_utf8(&body).unwrap().split_once("\0C").unwrap().1[..5])
+                }
+                _ => summary.push(tag.into()),
+            }
+        }
+        summary
+    }
+}
+
+pub fn untagged(body: &[u8]) -> Vec<u8> {
+    [&(body.len() as u32 + 4).to_be_bytes(), body].concat()
+}
+
+pub fn message(tag: u8, body: &str) -> Vec<u8> {
+    [vec![tag], untagged(body.as_bytes())].concat()
+}
+
+pub fn query(sql: &str) -> Vec<u8> {
+    message(b'Q', &format!("{sql}\0"))
+}
+
+pub fn parse(name: &str, sql: &str) -> Vec<u8> {
+    message(b'P', &format!("{name}\0{sql}\0\0\0"))
+}
+
+/// Binds the unnamed statement to a portal, and fetches three rows.
+pub fn open(portal: &str) -> Vec<u8> {
+    [message(b'B', &format!("{portal}\0\0\0\0\0\0\0\0")), message(b'E', &format!("{portal}\0\0\0\0\x03"))]
+        .concat()
+}
+
+/// Binds, describes and executes the unnamed statement, once with each character as its parameter.
+pub fn runs(values: &str) -> Vec<u8> {
+    let bind = |value| message(b'B', &format!("\0\0\0\0\0\x01\0\0\0\x01{value}\0\0"));
+    values
+        .chars()
+        .flat_map(|value| [bind(value), message(b'D', "P\0"), message(b'E', "\0\0\0\0\0")].concat())
+        .collect()
+}
+
+pub fn sync() -> Vec<u8> {
+    message(b'S', "")
+}
