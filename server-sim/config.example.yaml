@@ -13,6 +13,11 @@ hserver:
   # Additional host names that browsers use for the HTTP port, such as that of a reverse proxy.
   http-hosts:
     - console.example.com
+  # Port for PostgreSQL clients. Default: none.
+  postgres-port: 6573
+  postgres-address: 127.0.0.1
+  # Accept PostgreSQL clients on other machines without TLS.
+  postgres-allow-plaintext: false
   # Address advertised to clients. Default: the bind address.
   advertised-address: hstream.example.com
   # Additional listeners. Each entry opens its port, and its clients are given the addresses with the same key.

@@ -16,6 +16,7 @@
 //! | `audit` | The audit log. |
 //! | `operations` | Operations on streams, subscriptions, queries and connectors, independently of the protocol. |
 //! | `statement` | Runs SQL statements, independently of the protocol. |
+//! | `postgres` | The PostgreSQL port. |
 //! | `api` | gRPC. |
 //! | `http` | REST, the console, metrics and probes. |
 //! | `node` | Starts a node, connects the parts above, and stops it. |
@@ -41,6 +42,7 @@ mod memory;
 pub mod node;
 mod node_state;
 mod operations;
+mod postgres;
 pub mod program;
 mod query;
 mod routing;

@@ -5,6 +5,7 @@ use crate::config::{Arguments, LogFormat, ProcessSettings};
 use crate::local_cluster::TestCluster;
 use crate::net::descriptors;
 use crate::node::{Node, NodeConfig};
+use crate::postgres::PostgresListen;
 use crate::signals::Signals;
 use crate::{backup, log_output, manual, memory, query, test_server, tls};
 use clap::error::ErrorKind;
@@ -60,7 +61,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
         }
     };
     if let Some(server) = arguments.test_server() {
-        return match test_server::run(server) {
+        return match test_server::run_with_postgres(server, arguments.postgres_port()) {
             Ok(()) => ExitCode::SUCCESS,
             Err(text) => fail(&text),
         };
@@ -82,6 +83,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
             counts_delayed_records,
             reloads_on_hangup,
             webhooks_without_client_cert,
+            postgres,
         },
     ) = match arguments.settle_process() {
         Ok(settings) => settings,
@@ -138,7 +140,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     memory::log_limit(limit, memory_limit);
     let logs_error = settings.log.file.is_some() || log_format == LogFormat::Json;
     descriptors::raise_limit();
-    let outcome = serve(settings.nodes, settings.node, is_supervised, reloads_on_hangup);
+    let outcome = serve(settings.nodes, settings.node, postgres, is_supervised, reloads_on_hangup);
     // Also log the error, or it would only be plain text on stderr.
     if let (true, Err(text)) = (logs_error, &outcome) {
         tracing::error!("{text}");
@@ -162,6 +164,7 @@ fn forbid_core_dumps() {
 fn serve(
     nodes: Option<u32>,
     config: NodeConfig,
+    postgres: Option<PostgresListen>,
     is_supervised: bool,
     reloads_on_hangup: bool,
 ) -> Result<ExitCode, String> {
@@ -172,8 +175,8 @@ fn serve(
     let outcome = runtime.block_on(async {
         let mut signals = Signals::with_hangup(reloads_on_hangup)?;
         match nodes {
-            None => serve_one(config, is_supervised, &mut signals).await?,
-            Some(nodes) => serve_many(nodes, config, is_supervised, &mut signals).await?,
+            None => serve_one(config, postgres, is_supervised, &mut signals).await?,
+            Some(nodes) => serve_many(nodes, config, postgres, is_supervised, &mut signals).await?,
         }
         Ok(signals.exit_code())
     });
@@ -187,13 +190,18 @@ fn fail(text: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-async fn serve_one(config: NodeConfig, is_supervised: bool, signals: &mut Signals) -> Result<(), String> {
+async fn serve_one(
+    config: NodeConfig,
+    postgres: Option<PostgresListen>,
+    is_supervised: bool,
+    signals: &mut Signals,
+) -> Result<(), String> {
     let node = tokio::select! {
-        started = Node::start(config) => started.map_err(|error| error.to_string())?,
+        started = Node::start_with(config, postgres) => started.map_err(|error| error.to_string())?,
         signal = signals.next() => return stopped_early(signal),
     };
     if is_supervised {
-        test_server::tell_supervisor(&node.url(), node.http_url().as_deref());
+        test_server::report_urls(&node.url(), node.http_url().as_deref(), node.postgres_url().as_deref());
     }
     let signal = signals.next().await;
     tracing::info!("{signal} received, stopping");
@@ -215,6 +223,7 @@ fn stopped_early(signal: &str) -> Result<(), String> {
 async fn serve_many(
     nodes: u32,
     config: NodeConfig,
+    postgres: Option<PostgresListen>,
     is_supervised: bool,
     signals: &mut Signals,
 ) -> Result<(), String> {
@@ -226,14 +235,14 @@ async fn serve_many(
         "--nodes {nodes}: {nodes} NODES IN ONE PROCESS OVER ONE STORE. This is for development and tests only: {shared}"
     );
     let cluster = tokio::select! {
-        started = TestCluster::builder().config(config).auto_init(true).nodes(nodes).start() => {
+        started = TestCluster::builder().config(config).postgres(postgres).auto_init(true).nodes(nodes).start() => {
             started.map_err(|error| error.to_string())?
         }
         signal = signals.next() => return stopped_early(signal),
     };
     tracing::info!("clients connect to {}", cluster.url());
     if is_supervised {
-        test_server::tell_supervisor(&cluster.url(), None);
+        test_server::report_urls(&cluster.url(), None, cluster.postgres_url().as_deref());
     }
     let signal = signals.next().await;
     tracing::info!("{signal} received, stopping one node after the other");

@@ -99,7 +99,7 @@ class Server:
             text = log.read_text(errors="replace")
             if process.poll() is not None:
                 raise RuntimeError(f"the server exited with status {process.returncode}:\n{text}")
-            address = re.search(r"http://127\.0\.0\.1:(\d+)/", text)
+            address = re.search(r"https?://127\.0\.0\.1:(\d+)/", text)
             return int(address[1]) if address and "Cluster is ready!" in text else None
 
         self._port = poll("the server to start", http_port)
@@ -108,6 +108,10 @@ class Server:
     def pid(self) -> int:
         assert self._process is not None
         return self._process.pid
+
+    @property
+    def log(self) -> str:
+        return (self._folder / "log").read_text(errors="replace")
 
     def stop(self) -> None:
         if self._process is not None:

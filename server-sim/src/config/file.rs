@@ -1,6 +1,6 @@
 //! Parses the YAML configuration file, which uses the keys of upstream servers.
 
-use super::http::{HostName, HttpPort};
+use super::http::{HostName, OptionalPort};
 use super::memory::MemorySize;
 use super::secret::Secret;
 use crate::auth::Token;
@@ -71,9 +71,12 @@ section! {
         bind_address: IpAddr,
         port: u16,
         internal_port: u16,
-        http_port: HttpPort,
+        http_port: OptionalPort,
         http_address: IpAddr,
         http_hosts: Vec<HostName>,
+        postgres_port: OptionalPort,
+        postgres_address: IpAddr,
+        postgres_allow_plaintext: bool,
         advertised_address: String,
         advertised_listeners: BTreeMap<String, Vec<Listener>>,
         listeners_security_protocol_map: String,

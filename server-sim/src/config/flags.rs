@@ -2,7 +2,7 @@
 
 use super::cluster::ClusterFlags;
 use super::connectors::ConnectorFlags;
-use super::http::{HostName, HttpPort};
+use super::http::{HostName, OptionalPort};
 use super::memory::MemorySize;
 use super::store::StoreFlags;
 use crate::auth::Token;
@@ -86,7 +86,7 @@ pub struct Arguments {
     /// HTTP port for probes, metrics, the REST API and the console; none disables it
     /// [default: 6572, if it is free]
     #[arg(long, value_name = "PORT|none", env = "HSTREAM_HTTP_PORT")]
-    pub(super) http_port: Option<HttpPort>,
+    pub(super) http_port: Option<OptionalPort>,
     /// Address to listen on for HTTP [default: 127.0.0.1]
     #[arg(long, value_name = "ADDRESS", env = "HSTREAM_HTTP_ADDRESS")]
     pub(super) http_address: Option<IpAddr>,
@@ -94,6 +94,15 @@ pub struct Arguments {
     /// addresses, internal names and advertised names are always accepted [default: none]
     #[arg(long = "http-host", value_name = "NAME", env = "HSTREAM_HTTP_HOST", value_delimiter = ',')]
     pub(super) http_hosts: Vec<HostName>,
+    /// Port for PostgreSQL clients, such as psql and Grafana; 0 picks a free port and logs it [default: none]
+    #[arg(long, value_name = "PORT|none", env = "HSTREAM_POSTGRES_PORT", overrides_with = "postgres_port")]
+    pub(super) postgres_port: Option<OptionalPort>,
+    /// Address to listen on for PostgreSQL clients [default: 127.0.0.1]
+    #[arg(long, value_name = "ADDRESS", env = "HSTREAM_POSTGRES_ADDRESS")]
+    pub(super) postgres_address: Option<IpAddr>,
+    /// Accept PostgreSQL clients on other machines without TLS; their tokens are then sent unencrypted
+    #[arg(long, env = "HSTREAM_POSTGRES_ALLOW_PLAINTEXT", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    pub(super) postgres_allow_plaintext: Option<bool>,
     /// Host name or address advertised to clients [default: the bind address]
     #[arg(long, env = "HSTREAM_ADVERTISED_ADDRESS")]
     pub(super) advertised_address: Option<String>,

@@ -9,32 +9,32 @@ use std::str::FromStr;
 /// The default HTTP port.
 const DEFAULT_PORT: u16 = 6572;
 
-/// A port number, or `None` if the HTTP port is disabled.
+/// A port number, or `None` if the port is disabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
-pub(super) struct HttpPort(Option<u16>);
+pub(super) struct OptionalPort(pub(super) Option<u16>);
 
-impl FromStr for HttpPort {
+impl FromStr for OptionalPort {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim();
         if text.eq_ignore_ascii_case("none") || text.eq_ignore_ascii_case("off") {
-            return Ok(HttpPort(None));
+            return Ok(OptionalPort(None));
         }
         text.parse()
-            .map(|port| HttpPort(Some(port)))
+            .map(|port| OptionalPort(Some(port)))
             .map_err(|_| "it must be a port from 0 to 65535, or none")
     }
 }
 
-impl TryFrom<Value> for HttpPort {
+impl TryFrom<Value> for OptionalPort {
     type Error = &'static str;
 
     fn try_from(value: Value) -> Result<Self, Self::Error> {
         match value {
             // YAML parses `off` as false.
-            Value::Bool(false) => Ok(HttpPort(None)),
+            Value::Bool(false) => Ok(OptionalPort(None)),
             Value::String(text) => text.parse(),
             other => other.to_string().parse(),
         }
@@ -78,9 +78,9 @@ impl TryFrom<String> for HostName {
 
 /// Returns the address to listen on. Without a configured port, this is the default port, which may be in
 /// use, or a free port if the client port is 0.
-pub(super) fn http(port: Option<HttpPort>, address: Option<IpAddr>, main: u16) -> Option<HttpListen> {
+pub(super) fn http(port: Option<OptionalPort>, address: Option<IpAddr>, main: u16) -> Option<HttpListen> {
     let default = if main == 0 { 0 } else { DEFAULT_PORT };
-    let number = port.map_or(Some(default), |HttpPort(port)| port)?;
+    let number = port.map_or(Some(default), |OptionalPort(port)| port)?;
     let address = address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     Some(HttpListen { address: SocketAddr::new(address, number), is_optional: port.is_none() })
 }

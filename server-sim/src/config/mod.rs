@@ -18,12 +18,14 @@ use crate::backup::{BackupFlags, Command};
 use crate::cluster::ClusterConfig;
 use crate::listener::{ExtraListener, apply_protocols, parse_listeners, without_certificates};
 use crate::node_state::config::NodeConfig;
+use crate::postgres::PostgresListen;
 use crate::tls::TlsFiles;
 use file::File;
 use flags::Subcommand;
 use hstream_query::engine::Dialect;
 use hstream_query::internal::WithDefaultDialect;
 use http::HostName;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use tracing::Level;
 
@@ -66,6 +68,7 @@ pub(crate) struct ProcessSettings {
     pub counts_delayed_records: bool,
     pub reloads_on_hangup: bool,
     pub webhooks_without_client_cert: bool,
+    pub postgres: Option<PostgresListen>,
 }
 
 /// Logging settings.
@@ -125,7 +128,14 @@ impl Arguments {
                 return Err(format!("--log-format: {other:?} is not a log format; use text or json"));
             }
         };
+        let server = &file.hserver;
+        let host = self.postgres_address.or(server.postgres_address).unwrap_or(Ipv4Addr::LOCALHOST.into());
+        let allows_plaintext =
+            self.postgres_allow_plaintext.or(server.postgres_allow_plaintext).unwrap_or_default();
+        let port = self.postgres_port.or(server.postgres_port).and_then(|port| port.0);
         Ok(ProcessSettings {
+            postgres: port
+                .map(|port| PostgresListen { address: SocketAddr::new(host, port), allows_plaintext }),
             log_format,
             memory_limit: self.memory_limit.or(file.hserver.memory_limit).map(|size| size.0),
             pauses_queries: self.pause_queries.or(file.hserver.pause_queries).unwrap_or_default(),

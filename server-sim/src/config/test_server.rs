@@ -22,6 +22,11 @@ impl Arguments {
         })
     }
 
+    /// Returns the port that `--postgres-port` names.
+    pub(crate) fn postgres_port(&self) -> Option<u16> {
+        self.postgres_port?.0
+    }
+
     /// Returns whether this process is the child of a `--for-tests` supervisor.
     pub fn is_supervised(&self) -> bool {
         self.test.supervised.is_some()

@@ -9,6 +9,7 @@ use super::store::SharedStore;
 use super::threads::Threads;
 use crate::cluster::GossipSettings;
 use crate::node::NodeConfig;
+use crate::postgres::PostgresListen;
 use crate::store::jetstream::JetStreamOptions;
 use crate::test_folder::{self, TestFolder};
 use futures::future::BoxFuture;
@@ -28,6 +29,7 @@ const WORKERS: usize = 2;
 pub struct TestClusterBuilder {
     nodes: u32,
     config: NodeConfig,
+    postgres: Option<PostgresListen>,
     data_dir: Option<PathBuf>,
     seed: Option<u64>,
     ready_within: Duration,
@@ -40,6 +42,7 @@ impl Default for TestClusterBuilder {
         TestClusterBuilder {
             nodes: 3,
             config,
+            postgres: None,
             data_dir: None,
             seed: None,
             ready_within: Duration::from_secs(60),
@@ -142,6 +145,11 @@ impl TestClusterBuilder {
         self
     }
 
+    /// Sets the PostgreSQL port of the first node.
+    pub(crate) fn postgres(self, postgres: Option<PostgresListen>) -> Self {
+        TestClusterBuilder { postgres, ..self }
+    }
+
     /// Starts the nodes, and waits until each is serving and sees all others serving.
     ///
     /// # Errors
@@ -181,9 +189,9 @@ impl TestClusterBuilder {
         let mut node_slots = Vec::new();
         let store = SharedStore::open(&self.config).await?;
         for number in 0..self.nodes {
-            let mut config = self.config_of(number)?;
+            let (mut config, postgres) = self.config_of(number)?;
             let ports = ReservedPorts::choose(&mut config);
-            let machine = Machine::boot(&mut config, &store).await?;
+            let machine = Machine::boot(&mut config, postgres, &store).await?;
             node_slots.push((config, machine, ports));
         }
         let seeds: Vec<String> =
@@ -204,7 +212,7 @@ impl TestClusterBuilder {
     }
 
     /// Returns the configuration of the node with this zero-based index.
-    fn config_of(&self, number: u32) -> Result<NodeConfig, TestClusterError> {
+    fn config_of(&self, number: u32) -> Result<(NodeConfig, Option<PostgresListen>), TestClusterError> {
         let mut config = self.config.clone();
         let beyond = |what: &str| {
             TestClusterError::Settings(format!(
@@ -224,6 +232,10 @@ impl TestClusterBuilder {
             let port = rise(http.address.port()).ok_or_else(|| beyond("HTTP ports in steps of 10"))?;
             http.address.set_port(port);
         }
+        let mut postgres = self.postgres;
+        if let Some(PostgresListen { address, .. }) = &mut postgres {
+            address.set_port(rise(address.port()).ok_or_else(|| beyond("PostgreSQL ports in steps of 10"))?);
+        }
         for listener in &mut config.extra_listeners {
             listener.port = rise(listener.port).ok_or_else(|| beyond("ports of listeners in steps of 10"))?;
         }
@@ -234,7 +246,7 @@ impl TestClusterBuilder {
         if let Some(seed) = self.seed {
             config.cluster.random_seed = Some(seed.wrapping_add(u64::from(number)));
         }
-        Ok(config)
+        Ok((config, postgres))
     }
 }
 

@@ -56,6 +56,11 @@ impl TestCluster {
         format!("hstream://{}", addresses.join(","))
     }
 
+    /// Returns the URL of the first node's PostgreSQL port, if it has one.
+    pub(crate) fn postgres_url(&self) -> Option<String> {
+        Some(self.inner.slots.first()?.postgres?.url())
+    }
+
     /// Returns the client addresses of the nodes, in id order. They do not change during the life of the
     /// cluster.
     pub fn addresses(&self) -> Vec<SocketAddr> {

@@ -6,6 +6,7 @@ use super::store::SharedStore;
 use super::threads::Threads;
 use crate::net::Net;
 use crate::node::{Node, NodeConfig, NodeSockets, Stores};
+use crate::postgres::PostgresListen;
 use crate::store::FaultLink;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -22,6 +23,7 @@ pub(super) struct Machine {
     /// The client address and the internal address.
     pub(super) client: SocketAddr,
     pub(super) internal: SocketAddr,
+    pub(super) postgres: Option<PostgresListen>,
     stores: Stores,
     pause: Pause,
     /// Sockets that are bound but not yet served.
@@ -42,6 +44,7 @@ impl Machine {
     /// the bound ports to `config`.
     pub(super) async fn boot(
         config: &mut NodeConfig,
+        postgres: Option<PostgresListen>,
         store: &SharedStore,
     ) -> Result<Machine, TestClusterError> {
         let node = config.server_id;
@@ -49,17 +52,29 @@ impl Machine {
         let net = Net::new();
         let sockets = {
             let (config, net) = (config.clone(), net.clone());
-            run(&threads, async move { NodeSockets::open(&config, &net) }).await?
+            run(&threads, async move { NodeSockets::open(&config, postgres, &net) }).await?
         };
         let sockets = sockets.map_err(|source| TestClusterError::Start { node, source })?;
         sockets.fix_ports(config);
         let client = sockets.address;
+        let postgres = sockets.postgres.as_ref().map(|socket| socket.listen);
         // The internal socket always exists, because there are seed nodes.
         let internal = sockets.internal.as_ref().map_or(client, |internal| internal.address);
         let link = FaultLink::new(store.log.clone(), store.meta.clone(), None);
         let stores = Stores { log: link.log(), meta: link.meta() };
         let (pause, node) = (Pause::default(), None);
-        Ok(Machine { net, link, client, internal, stores, pause, sockets: Some(sockets), node, threads })
+        Ok(Machine {
+            net,
+            link,
+            client,
+            internal,
+            postgres,
+            stores,
+            pause,
+            sockets: Some(sockets),
+            node,
+            threads,
+        })
     }
 
     /// Starts the node.

@@ -7,6 +7,7 @@ use super::status::NodeStatus;
 use super::store::SharedStore;
 use crate::cluster::Members;
 use crate::node::NodeConfig;
+use crate::postgres::PostgresListen;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -26,6 +27,7 @@ pub(super) struct NodeSlot {
     config: Mutex<NodeConfig>,
     pub(super) client: SocketAddr,
     pub(super) internal: SocketAddr,
+    pub(super) postgres: Option<PostgresListen>,
     /// Whether the store link is cut, in this and later runs.
     cut: AtomicBool,
     /// The nodes that this node is partitioned from.
@@ -66,10 +68,14 @@ impl State {
 
 /// Like [`Machine::boot`], but retries while the node's previous ports are in use. A child process that is
 /// being spawned holds a copy of every socket until it calls `exec`.
-async fn boot_again(config: &mut NodeConfig, store: &SharedStore) -> Result<Machine, TestClusterError> {
+async fn boot_again(
+    config: &mut NodeConfig,
+    postgres: Option<PostgresListen>,
+    store: &SharedStore,
+) -> Result<Machine, TestClusterError> {
     let deadline = Instant::now() + REBIND_TIMEOUT;
     loop {
-        match Machine::boot(config, store).await {
+        match Machine::boot(config, postgres, store).await {
             Err(TestClusterError::Start { source, .. })
                 if source.is_port_taken() && Instant::now() < deadline =>
             {
@@ -87,6 +93,7 @@ impl NodeSlot {
             config: Mutex::new(config),
             client: machine.client,
             internal: machine.internal,
+            postgres: machine.postgres,
             cut: AtomicBool::new(false),
             partitioned: Mutex::default(),
             state: tokio::sync::Mutex::new(State::Running(machine)),
@@ -214,7 +221,7 @@ impl NodeSlot {
             }
         }
         let mut config = self.config.lock().clone();
-        let mut machine = boot_again(&mut config, store).await?;
+        let mut machine = boot_again(&mut config, self.postgres, store).await?;
         *self.config.lock() = config.clone();
         // Apply the existing faults before the node starts.
         machine.net.block(self.partitioned_addresses(others));

@@ -10,6 +10,7 @@ use crate::connection::{Acceptor, ListenSocket};
 use crate::limits::{CallLimits, Limits};
 use crate::net::Listener;
 use crate::node_state::context::NodeContext;
+use crate::postgres::cancel;
 use crate::routing::forwarded_identity::VerifyForwarded;
 use crate::store::background;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
@@ -55,12 +56,10 @@ impl InternalServer {
         let statistics =
             StatisticsServer::new(ForwardedCalls::new(node.clone())).max_encoding_message_size(usize::MAX);
         let tables = TableRowsServer::new(ForwardedCalls::new(node.clone()));
-        let routes = route(
-            Routes::new(service.into_server()).add_service(statistics).add_service(tables),
-            &SERVICES,
-            clients,
-        )
-        .prepare();
+        let routes = Routes::new(service.into_server()).add_service(statistics).add_service(tables);
+        let routes =
+            route(route(routes, &[cancel::SERVICE], cancel::service(node.clone())), &SERVICES, clients)
+                .prepare();
         // Relayed consumers are charged like direct ones.
         let limited =
             CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(MapResponse::new(routes, with_encoded_body));

@@ -7,6 +7,7 @@ use crate::http::HttpSocket;
 use crate::listener::{Address, Advertised, check_ports};
 use crate::net::{Datagrams, Listener, Net};
 use crate::node_state::config::{HttpListen, NodeConfig};
+use crate::postgres::{PostgresListen, PostgresSocket};
 use crate::tls::{self, CertificateExpiry, Certificates, HttpAcceptor};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -27,6 +28,7 @@ pub(crate) struct NodeSockets {
     pub(crate) internal: Option<InternalSockets>,
     /// The HTTP port.
     pub(crate) http: Option<HttpSocket>,
+    pub(crate) postgres: Option<PostgresSocket>,
     /// The certificates of the TLS listeners.
     certificates: Option<Arc<Certificates>>,
 }
@@ -41,7 +43,11 @@ pub(crate) struct InternalSockets {
 
 impl NodeSockets {
     /// Opens the main listener, the extra ones and, if there are seeds, the internal port.
-    pub(crate) fn open(config: &NodeConfig, net: &Net) -> Result<NodeSockets, StartError> {
+    pub(crate) fn open(
+        config: &NodeConfig,
+        postgres: Option<PostgresListen>,
+        net: &Net,
+    ) -> Result<NodeSockets, StartError> {
         check_ports(config.port, &config.extra_listeners).map_err(StartError::Listeners)?;
         let of_extra = config.extra_listeners.iter().find(|extra| extra.tls);
         let wanted = if config.enable_tls {
@@ -83,11 +89,12 @@ impl NodeSockets {
             [] => None,
             _ => Some(InternalSockets::open(config, net)?),
         };
+        let postgres = postgres.map(|listen| open_postgres(listen, tls.as_deref(), net)).transpose()?;
         let http = match &config.http {
             Some(listen) => open_http(listen, tls.as_deref().filter(|_| config.enable_tls), net)?,
             None => None,
         };
-        Ok(NodeSockets { clients, address, advertised, internal, http, certificates: tls })
+        Ok(NodeSockets { clients, address, advertised, internal, http, postgres, certificates: tls })
     }
 }
 
@@ -103,6 +110,7 @@ impl NodeSockets {
             advertised,
             internal: None,
             http: None,
+            postgres: None,
             certificates: None,
         }
     }
@@ -166,6 +174,22 @@ fn open_http(
         }
         Err(source) => Err(StartError::ListenHttp { address: listen.address, source }),
     }
+}
+
+/// Opens the PostgreSQL port, which offers TLS if any listener uses it.
+fn open_postgres(
+    listen: PostgresListen,
+    certificates: Option<&Certificates>,
+    net: &Net,
+) -> Result<PostgresSocket, StartError> {
+    let failed = |source| StartError::ListenPostgres { address: listen.address, source };
+    let socket = net.listen(listen.address).map_err(failed)?;
+    Ok(PostgresSocket {
+        listen: PostgresListen { address: socket.local_addr().map_err(failed)?, ..listen },
+        socket,
+        tls: certificates.map(|certificates| certificates.acceptor(tls::POSTGRES)).transpose()?,
+        verifies_clients: certificates.is_some_and(Certificates::verifies_clients),
+    })
 }
 
 impl InternalSockets {

@@ -35,8 +35,10 @@ use crate::limits::Budget;
 use crate::listener::Advertised;
 use crate::net::Net;
 use crate::node_state::context::{GuardedResources, NodeContext};
+use crate::node_state::postgres_sessions::PostgresSessions;
 use crate::node_state::resources::Resources;
 use crate::node_state::running_statements::RunningStatements;
+use crate::postgres::PostgresListen;
 use crate::query::{Queries, QueryContext, QueryReaders, Scans};
 use crate::reader::PolledReaders;
 use crate::routing::table_rows::ClusterTables;
@@ -88,13 +90,21 @@ impl Node {
     /// # Errors
     /// [`StartError`].
     pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, StartError>> {
-        Box::pin(Node::start_alone(config))
+        Node::start_with(config, None)
     }
 
-    async fn start_alone(config: NodeConfig) -> Result<Node, StartError> {
+    /// Like [`Node::start`]. The PostgreSQL port is separate, because the released [`NodeConfig`] cannot gain a field.
+    pub(crate) fn start_with(
+        config: NodeConfig,
+        postgres: Option<PostgresListen>,
+    ) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(Node::start_alone(config, postgres))
+    }
+
+    async fn start_alone(config: NodeConfig, postgres: Option<PostgresListen>) -> Result<Node, StartError> {
         let net = Net::new();
         // Bind first, so that a second server on the same port fails before it touches the data.
-        let mut sockets = NodeSockets::open(&config, &net)?;
+        let mut sockets = NodeSockets::open(&config, postgres, &net)?;
         let client_server = ClientServer::open(&config, &mut sockets).await;
         // Opening a shared store has its own deadline.
         let own = client_server.progress.work("opening its store", open_own(&config)).await?;
@@ -115,7 +125,7 @@ impl Node {
         open: impl FnOnce(&Path) -> Result<Arc<dyn Disk>, StoreError>,
     ) -> Result<Node, StartError> {
         let net = Net::new();
-        let sockets = NodeSockets::open(&config, &net)?;
+        let sockets = NodeSockets::open(&config, None, &net)?;
         let own = OwnStore::Embedded(open_embedded(&config, open).await?);
         let stores = own.stores();
         Node::open(config, net, sockets, stores, Some(own)).await
@@ -132,7 +142,7 @@ impl Node {
         net: Net,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(async move {
-            let sockets = NodeSockets::open(&config, &net)?;
+            let sockets = NodeSockets::open(&config, None, &net)?;
             Node::open(config, net, sockets, stores, None).await
         })
     }
@@ -165,6 +175,10 @@ impl Node {
         bootstrap::started(NodeId(config.server_id), address.port());
         if let Some(http) = &client_server.http {
             bootstrap::http(NodeId(config.server_id), &http.url());
+        }
+        if let Some(postgres) = &client_server.postgres {
+            let node = NodeId(config.server_id);
+            tracing::info!(%node, "PostgreSQL clients connect to {}", postgres.listen.url());
         }
         for (key, address) in &advertised.extra {
             bootstrap::extra_listener(NodeId(config.server_id), key, address.port);
@@ -321,6 +335,10 @@ impl Node {
             snapshots: Budget::new(config.limits.response_memory, config.limits.stall),
             scans: Scans::new(&config.limits),
             statements: RunningStatements::default(),
+            postgres: PostgresSessions::new(
+                &config.limits,
+                client_server.postgres.as_ref().map(|port| port.service.clone()),
+            ),
             stop: client_server.stop.clone(),
             config,
         });
@@ -368,6 +386,11 @@ impl Node {
         self.client_server.http.as_ref().map(|http| http.address)
     }
 
+    /// Returns the URL of the PostgreSQL port, if there is one.
+    pub(crate) fn postgres_url(&self) -> Option<String> {
+        self.client_server.postgres.as_ref().map(|postgres| postgres.listen.url())
+    }
+
     /// Returns all advertised addresses, with the actual ports.
     pub fn advertised(&self) -> &Advertised {
         &self.context.advertised
@@ -395,6 +418,7 @@ impl Node {
     async fn end(mut self, timeout: Duration) {
         let deadline = Instant::now() + timeout;
         self.context.bootstrap.drain();
+        self.client_server.postgres.iter().for_each(|postgres| postgres.drain());
         // Drain while consumers are still attached, so that each is told to move once another node can serve
         // it.
         tokio::join!(self.context.statements.drain(timeout / 2), self.context.ownership.drain(timeout / 2));
@@ -414,6 +438,9 @@ impl Node {
         }
         if let Some(http) = &mut self.client_server.http {
             http.ended().await;
+        }
+        if let Some(postgres) = &mut self.client_server.postgres {
+            postgres.ended().await;
         }
         let close = async {
             self.context.as_server().readers.close().await;
@@ -440,7 +467,7 @@ mod tests {
 
     #[test]
     fn start_future_is_smaller_than_16_kib() {
-        let start = Node::start_alone(NodeConfig::default());
+        let start = Node::start_alone(NodeConfig::default(), None);
         let size = std::mem::size_of_val(&start);
         assert!(size < 16 * 1024, "{size} bytes");
     }

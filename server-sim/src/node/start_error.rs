@@ -135,13 +135,24 @@ pub enum StartError {
         /// The cause.
         source: ServerError,
     },
+    /// The PostgreSQL port could not be opened.
+    #[doc(hidden)]
+    #[error(
+        "cannot listen on {address} for PostgreSQL clients: {source}; choose another --postgres-port or --postgres-address"
+    )]
+    ListenPostgres {
+        /// The listen address.
+        address: SocketAddr,
+        /// The operating system's error.
+        source: io::Error,
+    },
 }
 
 impl StartError {
     /// Returns whether a requested port is already in use.
     pub(crate) fn is_port_taken(&self) -> bool {
         matches!(self, StartError::Listen { source, .. } | StartError::ListenInternal { source, .. } | StartError::ListenHttp { source, .. }
-            if source.kind() == io::ErrorKind::AddrInUse)
+            | StartError::ListenPostgres { source, .. } if source.kind() == io::ErrorKind::AddrInUse)
     }
 }
 

@@ -18,6 +18,7 @@ use crate::limits::{CallLimits, PermitPool};
 use crate::node_state::call_counts::{CallCounts, CountedCalls};
 use crate::node_state::config::NodeConfig;
 use crate::node_state::context::NodeContext;
+use crate::postgres::{PostgresContext, PostgresPort};
 use crate::store::background;
 use futures::future::{BoxFuture, Either};
 use hstream_streams::status::status;
@@ -47,7 +48,7 @@ const KEEPALIVE: Keepalive =
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
 const MIN_STARTUP_WAIT: Duration = Duration::from_secs(2);
 
-/// The gRPC and HTTP servers for clients.
+/// The gRPC, HTTP and PostgreSQL servers for clients.
 #[derive(Debug)]
 pub(super) struct ClientServer {
     pub(super) progress: Arc<Progress>,
@@ -58,6 +59,7 @@ pub(super) struct ClientServer {
     /// Completes when the gRPC server has stopped.
     pub(super) server: Serving,
     pub(super) http: Option<HttpPort>,
+    pub(super) postgres: Option<PostgresPort>,
     /// Limits on client calls.
     pub(super) calls: CallLimits,
     pub(super) connections: Arc<PermitPool>,
@@ -65,7 +67,7 @@ pub(super) struct ClientServer {
     pub(super) accept_queue: mpsc::Sender<io::Result<Connection>>,
     max_request_bytes: usize,
     opened: Arc<SetOnce<RawService>>,
-    /// For the HTTP port.
+    /// For the HTTP and PostgreSQL ports.
     node: Arc<SetOnce<Arc<NodeContext>>>,
 }
 
@@ -104,6 +106,15 @@ impl ClientServer {
         });
         let threshold = Acceptor::new(&config.limits, sender.clone());
         let (permits, calls) = (threshold.permits(), CallLimits::new(&config.limits, max_request_bytes));
+        let postgres = sockets.postgres.take().map(|socket| {
+            let context = PostgresContext {
+                node: node.clone(),
+                step: progress.steps(),
+                startup_deadline: progress.began() + STARTUP_WAIT,
+                connections: threshold.clone(),
+            };
+            PostgresPort::open(socket, context, max_request_bytes, stop.clone())
+        });
         for listen_socket in sockets.clients() {
             background::spawn(listen_socket.serve(threshold.clone()));
         }
@@ -120,6 +131,7 @@ impl ClientServer {
             stop,
             server,
             http,
+            postgres,
             calls,
             connections,
             accept_queue: sender,

@@ -1,6 +1,7 @@
 //! The state that all handlers of a node share.
 
 use super::config::NodeConfig;
+use super::postgres_sessions::PostgresSessions;
 use super::resources::Resources;
 use super::running_statements::RunningStatements;
 use crate::cluster::bootstrap::Bootstrap;
@@ -67,6 +68,7 @@ pub struct NodeContext {
     /// The state of `SELECT` statements over stored records.
     pub(crate) scans: Scans,
     pub(crate) statements: RunningStatements,
+    pub(crate) postgres: PostgresSessions,
     /// Cancelled when the node stops, which ends long calls.
     pub(crate) stop: CancellationToken,
 }

@@ -5,10 +5,10 @@ use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::warnings::LiveWarnings;
-use crate::query::{SqlText, Transient};
+use crate::query::{SqlText, Transient, invalid_sql};
 use futures::future::BoxFuture;
-use hstream_query::TransientQuery;
 use hstream_query::engine::{Context, Options, Query};
+use hstream_query::{Failure, TransientQuery};
 
 /// A query that runs on this node while its results are taken, and leaves no state behind.
 pub(crate) struct Changes {
@@ -37,6 +37,15 @@ impl Changes {
             }
         };
         Ok(Changes { query, warnings, ended: Box::pin(ended) })
+    }
+}
+
+/// Converts the failure of a running query for its client.
+pub(crate) fn failure_to_error(failure: &Failure) -> ServerError {
+    match failure {
+        Failure::NoSource(_) => ServerError::new(Class::StreamNotFound, failure.to_string()),
+        Failure::Engine(error) => invalid_sql(error),
+        _ => ServerError::new(Class::ServerNotAvailable, failure.to_string()),
     }
 }
 

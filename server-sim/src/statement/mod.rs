@@ -6,11 +6,12 @@
 //! | file | job |
 //! | --- | --- |
 //! | `prepared`, `outcome` | the entry point and its results |
+//! | `described`, `diagnosis` | the types of a statement and the SQLSTATE of its error, for the PostgreSQL port |
 //! | `audit` | classifies a statement for the audit log |
 //! | `owner` | runs a statement on the owner of its target |
 //! | `dispatch` | maps each statement to its implementation on this node |
 //! | `select`, `changes` | `SELECT` without and with `EMIT CHANGES` |
-//! | `insert` | `INSERT … VALUES`, `UPDATE` and `DELETE` that return once they are stored |
+//! | `insert`, `row_batches` | `INSERT`, `UPDATE` and `DELETE` that return once they are stored |
 //! | `table_change` | changes of a table that wait for their outcome |
 //! | `create_stream`, `create_query` | `CREATE` |
 //! | `source_tables` | tables that take their columns from a capture source |
@@ -18,6 +19,7 @@
 //! | `cascade` | `DROP … CASCADE` |
 //! | `refresh`, `view_sinks` | `REFRESH`, and the option `CASCADE` |
 //! | `catalog`, `show_create` | `SHOW` and `DESCRIBE` |
+//! | `pg_catalog` | the relations that PostgreSQL's catalog shows to a caller |
 //! | `fields`, `proposal` | the fields in a sample of a stream, and a declaration for them |
 //! | `view_feeds` | the queries that connectors create in order to read views |
 
@@ -29,15 +31,19 @@ mod changes;
 mod columns;
 mod create_query;
 mod create_stream;
+mod described;
+mod diagnosis;
 mod dispatch;
 mod fields;
 mod hold;
 mod insert;
 mod outcome;
 mod owner;
+mod pg_catalog;
 mod prepared;
 mod proposal;
 mod refresh;
+mod row_batches;
 mod select;
 mod show_create;
 mod source_tables;
@@ -46,8 +52,13 @@ mod transfer;
 mod view_feeds;
 mod view_sinks;
 
-pub(crate) use changes::{Changes, follows_streams};
+pub(crate) use changes::{Changes, failure_to_error, follows_streams};
+pub(crate) use described::Described;
+pub(crate) use diagnosis::Diagnosis;
+pub(crate) use insert::InsertTarget;
 pub(crate) use outcome::{Outcome, OutcomeKind, Reply};
+pub(crate) use pg_catalog::{session, supported_form};
 pub(crate) use prepared::{Options, Prepared, follow_sources};
-pub(crate) use select::{Opened, Pages, Streams};
+pub(crate) use row_batches::RowBatches;
+pub(crate) use select::{MAX_STALL, Opened, Pages, Streams, stalled_client};
 pub(crate) use view_feeds::ClusterFeeds;

@@ -50,6 +50,11 @@ pub struct TestServer {
 /// # Errors
 /// The reason why the first start failed, which is also written to stdout.
 pub fn run(server: TestServer) -> Result<(), String> {
+    run_with_postgres(server, None)
+}
+
+/// Like [`run`]. It also reserves the PostgreSQL port, so that a restart keeps it.
+pub(crate) fn run_with_postgres(server: TestServer, postgres_port: Option<u16>) -> Result<(), String> {
     if !std::io::stdin().is_terminal() {
         // Leave the process group: Ctrl-C is meant for the test, which may still need the server for its
         // cleanup.
@@ -57,7 +62,7 @@ pub fn run(server: TestServer) -> Result<(), String> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
-    let outcome = runtime.block_on(supervise(server));
+    let outcome = runtime.block_on(supervise(server, postgres_port));
     // A thread still reads stdin.
     runtime.shutdown_background();
     if let Err(text) = &outcome {
@@ -66,7 +71,7 @@ pub fn run(server: TestServer) -> Result<(), String> {
     outcome
 }
 
-async fn supervise(server: TestServer) -> Result<(), String> {
+async fn supervise(server: TestServer, postgres_port: Option<u16>) -> Result<(), String> {
     let cannot = |what: &str, error: std::io::Error| format!("cannot {what}: {error}");
     let mut terminate =
         signal(SignalKind::terminate()).map_err(|error| cannot("listen for signals", error))?;
@@ -80,11 +85,14 @@ async fn supervise(server: TestServer) -> Result<(), String> {
     let ports = ports.map_err(|error| cannot(&format!("listen on port {}", server.port), error))?;
     let http = Ports::keep(server.address, 0, server.nodes)
         .map_err(|error| cannot("listen on a port for HTTP", error))?;
+    let postgres = postgres_port.map(|port| Ports::keep(server.address, port, server.nodes)).transpose();
+    let postgres = postgres.map_err(|error| cannot("listen on --postgres-port", error))?;
 
     let program = std::env::current_exe().map_err(|error| cannot("find this program", error))?;
     let data_dir = server.data_dir.clone().unwrap_or_else(|| folder.path().join("data"));
     let mut command = Command::new(program);
     command.arg("--supervised").arg(ports.first.to_string()).args(&server.flags);
+    command.args(postgres.iter().map(|ports| format!("--postgres-port={}", ports.first)));
     for variable in &server.variables {
         command.env_remove(variable);
     }
@@ -162,8 +170,13 @@ fn answer(outcome: Result<String, String>) {
 
 /// Reports this server's URLs to its supervisor. Called in the child process.
 pub fn tell_supervisor(url: &str, http: Option<&str>) {
-    let http = http.map(|http| format!("http {http}\n")).unwrap_or_default();
-    answer(Ok(format!("url {url}\n{http}")));
+    report_urls(url, http, None);
+}
+
+/// Like [`tell_supervisor`], with the PostgreSQL port.
+pub(crate) fn report_urls(url: &str, http: Option<&str>, postgres: Option<&str>) {
+    let urls = [("url", Some(url)), ("http", http), ("postgres", postgres)];
+    answer(Ok(urls.into_iter().filter_map(|(name, url)| Some(format!("{name} {}\n", url?))).collect()));
 }
 
 /// Exits this process when its supervisor, which holds the other end of stdin, has exited.

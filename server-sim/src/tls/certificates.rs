@@ -108,7 +108,7 @@ impl Certificates {
     }
 
     /// Returns whether clients must present a certificate.
-    pub(super) fn verifies_clients(&self) -> bool {
+    pub(crate) fn verifies_clients(&self) -> bool {
         self.authorities.is_some()
     }
 

@@ -16,6 +16,8 @@ use tokio_rustls::TlsAcceptor;
 
 /// The ALPN protocols of gRPC listeners.
 pub(crate) const GRPC: &[&[u8]] = &[b"h2"];
+/// The ALPN protocols of the PostgreSQL port.
+pub(crate) const POSTGRES: &[&[u8]] = &[b"postgresql"];
 
 impl TlsFiles {
     /// Reads the files and builds an acceptor. Unlike a node's listeners, this acceptor never reloads them.

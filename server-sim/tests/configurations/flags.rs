@@ -27,7 +27,8 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--io-connector 'source faker /opt/faker/bin/source-faker' --io-tasks-path tasks",
     "--io-allowed-hosts db.test:5432,s3.test --io-export-path exports",
     "--log-format json --log-level debug --file-log-path logs/server.log --file-log-size 1000 --file-log-num 2",
-    "--log-with-color --log-flush-immediately --reload-on-sighup",
+    "--log-with-color --log-flush-immediately --reload-on-sighup --postgres-port 7005 --postgres-address 127.0.0.4 \
+     --postgres-allow-plaintext",
     "--memory-limit 256MiB --pause-queries --auto-resume-queries --pause-connectors --count-delayed-records",
     "--for-tests --log-level warning",
     "--supervised 7000",
@@ -38,7 +39,8 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
      --io-connector-image 'source mysql source-mysql:1'",
 ];
 
-const WITH_SEVERAL_NODES: &[&str] = &["--nodes 2", "--for-tests --nodes 2 --log-level critical"];
+const WITH_SEVERAL_NODES: &[&str] =
+    &["--nodes 2", "--for-tests --nodes 2 --log-level critical --postgres-port 0"];
 
 const ON_THREE_NATS_PEERS: &[&str] = &[
     "--store nats://nats --store-replicas 2 --log-level warning",

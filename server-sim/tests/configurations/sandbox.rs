@@ -36,8 +36,9 @@ impl Sandbox {
         configuration.rewrite(|setting, value| match setting {
             "port" | "supervised" => *value = json!(client_port),
             "internal-port" => *value = json!(if picks_ports { 0 } else { self.internal_port.number() }),
-            "http-port" if value != "none" => *value = json!(port()),
-            "bind-address" | "http-address" | "advertised-address" | "gossip-address" => {
+            "http-port" | "postgres-port" if value != "none" => *value = json!(port()),
+            "bind-address" | "http-address" | "postgres-address" | "advertised-address"
+            | "gossip-address" => {
                 if !value.as_str().unwrap().parse().is_ok_and(|address: IpAddr| address.is_loopback()) {
                     *value = json!(LOOPBACK);
                 }

@@ -66,6 +66,22 @@ impl Acceptor {
         })
     }
 
+    /// Counts a new connection, or warns that the limit is reached.
+    #[doc(hidden)]
+    pub fn admit(&self) -> Option<OwnedSemaphorePermit> {
+        let permit = self.room.take();
+        if permit.is_none()
+            && let Some(times) = self.full.due()
+        {
+            let max = self.room.capacity();
+            tracing::warn!(
+                "all {max} connections are taken, and a new one was closed at once: raise --max-connections \
+                 or check which clients hold them{times}"
+            );
+        }
+        permit
+    }
+
     /// Returns the permit pool that limits connections.
     pub fn permits(&self) -> Arc<PermitPool> {
         self.room.clone()
@@ -91,17 +107,8 @@ impl ListenSocket {
     async fn accept(&self, threshold: Arc<Acceptor>) {
         loop {
             let (socket, address) = self.socket.accept().await;
-            let Some(room) = threshold.room.take() else {
-                // Close the socket so that the client fails fast instead of waiting in the backlog.
-                if let Some(times) = threshold.full.due() {
-                    let max = threshold.room.capacity();
-                    tracing::warn!(
-                        "all {max} connections are taken, and a new one was closed at once: raise --max-connections \
-                         or check which clients hold them{times}"
-                    );
-                }
-                continue;
-            };
+            // Close the socket so that the client fails fast instead of waiting in the backlog.
+            let Some(room) = threshold.admit() else { continue };
             let peer = Peer { address, listener: self.key.clone(), close: CancellationToken::new() };
             background::spawn(open(socket, peer, self.tls.clone(), room, threshold.clone()));
         }

@@ -80,6 +80,7 @@ fn limits(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         node.snapshots.usage("view_memory"),
         node.scans.memory.budget.usage("scan_memory"),
     ];
+    usage.extend(node.postgres.service.as_ref().map(|_| node.postgres.memory.usage("postgres_memory")));
     usage.extend(node.calls.usage());
     usage.extend(snapshot.memory.usage());
     let of =

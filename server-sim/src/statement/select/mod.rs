@@ -14,7 +14,7 @@ mod snapshot;
 mod sources;
 mod views;
 
-pub(crate) use pages::Pages;
+pub(crate) use pages::{MAX_STALL, Pages, stalled_client};
 pub(crate) use selection::Opened;
 pub(super) use selection::{ReadOrigin, Selection};
 pub(crate) use sources::Streams;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// A result is abandoned if its client takes no page for this long, even if no other read needs the memory.
-const MAX_STALL: Duration = Duration::from_secs(600);
+pub(crate) const MAX_STALL: Duration = Duration::from_secs(600);
 /// Interval at which a stalled result checks whether another read needs the memory.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -103,14 +103,16 @@ impl Pages {
         let error = tokio::select! {
             ready = client => return Ok(ready),
             error = &mut self.ended => error,
-            () = stalled => {
-                let text = format!(
-                    "the client took no rows for {} s, so the server has released the rest of the result",
-                    began.elapsed().as_secs()
-                );
-                ServerError::new(Class::ResourceExhausted, text)
-            }
+            () = stalled => stalled_client(began.elapsed()),
         };
         Err(error)
     }
+}
+
+pub(crate) fn stalled_client(waited: Duration) -> ServerError {
+    let text = format!(
+        "the client took no rows for {} s, so the server has released the rest of the result",
+        waited.as_secs()
+    );
+    ServerError::new(Class::ResourceExhausted, text)
 }

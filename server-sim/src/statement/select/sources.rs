@@ -34,14 +34,21 @@ impl Selection {
     /// # Errors
     /// The statement's error. [`Class::ServerNotAvailable`] with the reason if a view or the store does not answer in time.
     pub(crate) async fn open(&self, node: &Access, call: &ReadOrigin, streams: Streams) -> Result<Opened> {
+        // Only this node has the session, and a scan runs here.
+        let must_scan = self.context.session.is_some();
         // Another node forwards only view reads.
-        if self.query.sources.is_empty() || call.is_forwarded {
+        if (self.query.sources.is_empty() && !must_scan) || call.is_forwarded {
             return self.read_view(node, call).await;
         }
         let queries = queries(node)?;
         let named = call.await_store(self.resolve(node, streams)).await?;
         let engine = queries.context().engine()?;
-        if matches!(named[..], [ScanSource::View(_)]) && engine.is_view_read(&self.query, &self.context) {
+        // An owner of release 0.7 lacks the rules of a session, so it only supplies the rows.
+        let must_scan = must_scan
+            || (matches!(&named[..], [ScanSource::View(view)] if !queries.runs_here(view))
+                && self.context.rules().session
+                && queries.node_without_holds().is_some());
+        if !must_scan && matches!(named[..], [ScanSource::View(_)]) && engine.is_view_read(&self.query, &self.context) {
             return self.read_view(node, call).await;
         }
         let scan = call.await_store(self.scan(node, call, &named)).await?;

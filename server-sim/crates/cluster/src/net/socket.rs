@@ -1,11 +1,13 @@
 //! A TCP connection with fault injection.
 
 use super::switch::{Direction, Switch, WaitSlot};
+use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -49,6 +51,16 @@ impl Socket {
             Some(stream) => stream.peek(buffer).await,
             None => Err(io::ErrorKind::NotConnected.into()),
         }
+    }
+
+    /// Probes the peer after each `interval` of silence, for protocols without pings.
+    ///
+    /// # Errors
+    /// Returns any I/O error from the operating system.
+    #[doc(hidden)]
+    pub fn set_keepalive(&self, interval: Duration) -> io::Result<()> {
+        let keepalive = TcpKeepalive::new().with_time(interval).with_interval(interval);
+        self.stream.as_ref().map_or(Ok(()), |stream| SockRef::from(stream).set_tcp_keepalive(&keepalive))
     }
 
     pub(super) fn set_nodelay(&self) -> io::Result<()> {

@@ -176,6 +176,13 @@ impl Tokens {
         same_token.or_else(|| Some(Principal::holding(*token, caller.name(), self.rights_of(caller.name())?)))
     }
 
+    /// Authenticates the token of an earlier caller again. Unlike [`Tokens::current`], it refuses a replaced token.
+    #[doc(hidden)]
+    pub fn accept_again(&self, caller: &Principal) -> Option<Principal> {
+        let Some(token) = caller.token() else { return self.accept(None) };
+        self.accepted().principals.get(token).cloned()
+    }
+
     /// Returns the combined rights of all tokens with this name, or `None` if there is none.
     pub fn rights_of(&self, name: &str) -> Option<Rights> {
         let accepted = self.accepted();

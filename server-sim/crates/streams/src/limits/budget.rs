@@ -179,6 +179,12 @@ impl Charge {
         self.reservation.bytes()
     }
 
+    /// Holds the charge for an unread response. `connection` is cancelled if it stalls while memory is short.
+    #[doc(hidden)]
+    pub fn until_read(self, connection: CancellationToken) -> Box<dyn Send + Sync> {
+        Box::new(self.in_transport(connection))
+    }
+
     pub(super) fn in_transport(self, connection: CancellationToken) -> InTransport {
         let mut unread = self.budget.unread.lock();
         let number = unread.next;

@@ -113,7 +113,18 @@ impl CallLimits {
         call.await
     }
 
-    fn permit(&self, method: &str) -> Result<OwnedSemaphorePermit, ServerError> {
+    /// Returns the budget for large requests.
+    #[doc(hidden)]
+    pub fn request_memory(&self) -> &Arc<Budget> {
+        &self.requests
+    }
+
+    /// Counts a call of the RPC `method` until the result is dropped.
+    ///
+    /// # Errors
+    /// [`Class::ResourceExhausted`] if the node has too many calls.
+    #[doc(hidden)]
+    pub fn permit(&self, method: &str) -> Result<OwnedSemaphorePermit, ServerError> {
         let (calls, kind) = match (LONG_CALLS.contains(&method), method) {
             (true, "ReadStreamByKey") => (&self.key_reads, "reads by key"),
             (true, _) => (&self.long, "reads and consumers"),

@@ -1,14 +1,14 @@
 //! Streams the results of `SELECT … EMIT CHANGES` as newline-delimited JSON.
 
 use super::rows::{plain, unwritable, warning_json};
-use crate::error::{Class, ServerError};
+use crate::error::ServerError;
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::http::rest::grpc_status::error_to_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use crate::query::warnings::LiveWarnings;
-use crate::statement::Changes;
+use crate::statement::{Changes, failure_to_error};
 use axum::body::Body;
 use hstream_query::engine::Output;
 use hstream_query::{Failure, TransientQuery};
@@ -143,7 +143,6 @@ fn line(json: &str) -> Text {
 fn problem(failure: &Failure) -> Problem {
     match failure {
         Failure::NoSource(_) => Problem::not_found(&failure.to_string()),
-        Failure::Engine(error) => error_to_problem(crate::query::invalid_sql(error)),
-        _ => error_to_problem(ServerError::new(Class::ServerNotAvailable, failure.to_string())),
+        _ => error_to_problem(failure_to_error(failure)),
     }
 }

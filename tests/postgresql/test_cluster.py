@@ -1,0 +1,97 @@
+"""Every node of a test server serves every statement, including those that PostgreSQL lacks."""
+
+from __future__ import annotations
+
+import socket
+import struct
+import subprocess
+import unittest
+from contextlib import ExitStack
+from typing import BinaryIO
+from urllib.parse import urlparse
+
+from harness import Endpoint
+from psycopg import errors
+from server import BINARY, TIMEOUT_SECONDS
+
+CANCEL_REQUEST = 80877102
+
+
+def receive(stream: BinaryIO, kind: bytes) -> bytes:
+    """Returns the body of the next message of this kind."""
+    while True:
+        found, length = struct.unpack("!ci", stream.read(5))
+        body = stream.read(length - 4)
+        if found == kind:
+            return body
+        assert found != b"E", body
+
+
+def framed(body: bytes) -> bytes:
+    return struct.pack("!i", len(body) + 4) + body
+
+
+class Cluster(unittest.TestCase):
+    nodes: list[Endpoint]
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        resources = ExitStack()
+        cls.addClassCleanup(resources.close)
+        command = [str(BINARY), "--for-tests", "--nodes", "2", "--postgres-port", "0"]
+        server = resources.enter_context(
+            subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        )
+        assert server.stdout
+        values = dict(line.strip().split(" ", 1) for line in iter(server.stdout.readline, "ok\n"))
+        port = urlparse(values["postgres"]).port
+        assert port
+        cls.nodes = [Endpoint(port), Endpoint(port + 10)]
+        cls.nodes[0].execute("CREATE STREAM s (n INT)")
+
+    def test_results_and_errors_are_the_same_on_the_owner_and_elsewhere(self) -> None:
+        self.nodes[0].execute("CREATE TABLE t (k INT PRIMARY KEY, v TEXT)")
+        for key, node in enumerate(self.nodes):
+            with node.connect() as session:
+                session.execute(f"DECLARE live CURSOR WITH HOLD FOR SELECT v FROM t WHERE k = {key} EMIT CHANGES")
+                self.assertEqual(session.execute("INSERT INTO t VALUES (%s, 'a')", [key]).rowcount, 1)
+                self.assertEqual(session.execute("FETCH live").fetchall()[0][0], "a")
+                read = session.execute("SELECT upper(v), k, k FROM t WHERE k = %s", [key])
+                self.assertEqual([column.name for column in read.description or []], ["upper", "k", "k"])
+                self.assertEqual(read.fetchall(), [("A", key, key)])
+                self.assertRaises(errors.DivisionByZero, session.execute, "SELECT 1 / k FROM t")
+                self.assertRaises(errors.UniqueViolation, session.execute, "INSERT INTO t VALUES (0, 'b')")
+
+    def test_pipelined_changes_keep_their_outcomes_when_they_are_forwarded(self) -> None:
+        self.nodes[0].execute("CREATE TABLE many (k INT PRIMARY KEY)")
+        for node in self.nodes:
+            with node.connect() as session, session.cursor() as cursor:
+                with cursor.copy("COPY many FROM STDIN") as copy:
+                    copy.write("1\n2\n3\n")
+                cursor.executemany("DELETE FROM many WHERE k <= %s RETURNING k", [[0], [2], [2], [3]], returning=True)
+                self.assertEqual([one.fetchall() for one in cursor.results()], [[], [(1,), (2,)], [], [(3,)]])
+
+    def test_definitions_have_tags_and_listings_have_rows(self) -> None:
+        with self.nodes[0].connect() as owner, self.nodes[1].connect() as other:
+            create = "create view v as select n, count(*) from s group by n"
+            self.assertEqual(owner.execute(create).statusmessage, "CREATE VIEW")
+            self.assertRaises(errors.DuplicateTable, other.execute, create)
+            for kind, name in [("STREAMS", "s"), ("VIEWS", "v"), ("QUERIES", "v"), ("FUNCTIONS", "ABS")]:
+                self.assertIn(name, [row[0] for row in owner.execute(f"SHOW {kind}", binary=True)])
+            self.assertEqual(other.execute("DESCRIBE v").fetchall()[0][0]["kind"], "view")
+            self.assertIn("group by n", other.execute("SHOW CREATE VIEW v").fetchall()[0][0])
+            self.assertGreater(len(other.execute("EXPLAIN SELECT n FROM s WHERE n > 1").fetchall()), 1)
+            owner.execute("CREATE VIEW w AS SELECT count(*) FROM v")
+            self.assertRaises(errors.DependentObjectsStillExist, other.execute, "DROP VIEW v")
+            self.assertEqual(other.execute("DROP VIEW v CASCADE").statusmessage, "DROP VIEW")
+            self.assertRaises(errors.UndefinedTable, owner.execute, "DROP VIEW v")
+
+    def test_a_cancel_request_may_arrive_at_another_node(self) -> None:
+        session, other = (socket.create_connection((node.host, node.port), TIMEOUT_SECONDS) for node in self.nodes)
+        with session, other, session.makefile("rb") as stream:
+            session.sendall(framed(b"\0\3\0\0user\0tester\0\0"))
+            key = receive(stream, b"K")
+            session.sendall(b"Q" + framed(b"COPY (SELECT n FROM s EMIT CHANGES) TO STDOUT\0"))
+            receive(stream, b"H")
+            other.sendall(framed(struct.pack("!i", CANCEL_REQUEST) + key))
+            self.assertIn(b"C57014", receive(stream, b"E"))
