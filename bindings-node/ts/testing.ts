@@ -71,6 +71,11 @@ export class Server {
     return this.#value('http')
   }
 
+  /** The URL for PostgreSQL clients; empty unless `args` have `--postgres-port`. */
+  get postgresUrl(): string {
+    return this.#value('postgres')
+  }
+
   /** The server's process id. */
   get pid(): number {
     return Number(this.#value('pid'))

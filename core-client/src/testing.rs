@@ -47,6 +47,7 @@ struct ServerInfo {
     url: String,
     port: u16,
     http_url: Option<String>,
+    postgres_url: Option<String>,
     pid: u32,
     data_dir: PathBuf,
     log: PathBuf,
@@ -146,6 +147,11 @@ impl Server {
         self.info.http_url.as_deref()
     }
 
+    /// Returns the URL for PostgreSQL clients, or `None` unless `args` have `--postgres-port`.
+    pub fn postgres_url(&self) -> Option<&str> {
+        self.info.postgres_url.as_deref()
+    }
+
     /// Returns the server's process id.
     pub fn pid(&self) -> u32 {
         self.info.pid
@@ -222,6 +228,7 @@ impl ServerInfo {
             match name {
                 "url" => info.url = value.to_owned(),
                 "http" => info.http_url = Some(value.to_owned()),
+                "postgres" => info.postgres_url = Some(value.to_owned()),
                 "port" => info.port = value.parse().unwrap_or_default(),
                 "pid" => info.pid = value.parse().unwrap_or_default(),
                 "data-dir" => info.data_dir = value.into(),

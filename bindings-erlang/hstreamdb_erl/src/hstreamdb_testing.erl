@@ -18,7 +18,7 @@
 -include("hstreamdb.hrl").
 
 -export([start/0, start/1, stop/1, kill/1, pause/1, resume/1, restart/1]).
--export([url/1, port/1, http_url/1, os_pid/1, data_dir/1, log/1]).
+-export([url/1, port/1, http_url/1, postgres_url/1, os_pid/1, data_dir/1, log/1]).
 -export([record/1, record/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export_type([server/0, options/0]).
@@ -84,6 +84,10 @@ port(Server) -> binary_to_integer(value(Server, <<"port">>)).
 %% @doc Returns the URL of the REST API, metrics and console; empty if `args' disable them.
 -spec http_url(server()) -> binary().
 http_url(Server) -> value(Server, <<"http">>).
+
+%% @doc Returns the URL for PostgreSQL clients; empty unless `args' have `--postgres-port'.
+-spec postgres_url(server()) -> binary().
+postgres_url(Server) -> value(Server, <<"postgres">>).
 
 %% @doc Returns the server's operating system process id.
 -spec os_pid(server()) -> pos_integer().

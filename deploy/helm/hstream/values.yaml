@@ -129,6 +129,12 @@ outside:
 # Public host names under which browsers reach port 6572, such as those of an Ingress. With tokens or TLS any name works.
 httpHosts: []
 
+# Port 6573 for PostgreSQL clients, such as psql and Grafana. Nodes before 0.8 do not start with this.
+postgres:
+  enabled: false
+  # Accept clients without TLS, whose tokens are then sent unencrypted. Required if `tls` is not set.
+  allowPlaintext: false
+
 # The log format of the nodes: text, or json for one object per line.
 logFormat: text
 

@@ -78,6 +78,8 @@ class Node:
         """Replaces the addresses and starts the server. `store` is the login and address of a NATS server."""
         ports = {"port": self.port, "internal-port": self.internal_port, "http-port": self._http_port}
         self.config["hserver"].update({**ports, "bind-address": HOST, "http-address": HOST})
+        if "postgres-port" in self.config["hserver"]:
+            self.config["hserver"].update({"postgres-port": 0, "postgres-address": HOST})
         self._config_path.write_text(json.dumps(self.config), encoding="utf-8")
         environment = self._below_root(self._environment)
         environment.update(HSTREAM_CONFIG_PATH=str(self._config_path), HSTREAM_ADVERTISED_ADDRESS=HOST)

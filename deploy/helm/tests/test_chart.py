@@ -103,6 +103,7 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
         ({"config": {"hserver": {"port": 7000}}}, ["config.hserver.port: the chart sets it"]),
         ({"config": {"hserver": {"tokens": ["x"]}}}, ["config.hserver.tokens", "tokens.secret"]),
         ({"config": {"hserver": {"http-hosts": ["x"]}}}, ["config.hserver.http-hosts", "httpHosts"]),
+        ({"postgres": {"enabled": True}}, ["the port needs TLS", "postgres.allowPlaintext"]),
         ({"httpHosts": ["https://console.example.com"]}, ["/httpHosts/0", "does not match"]),
         ({"config": {"store": {"url": "nats://x"}}}, ["config.store.url", "store.external"]),
         ({"config": {"server": {}}}, ["'server'", "'hserver'"]),
@@ -206,8 +207,20 @@ def test_optional_server_settings_get_into_the_configuration() -> None:
     io = server({"connectors": {"allowedHosts": ["db:5432"], "exportPath": "/exports"}})["hstream-io"]
     assert (io["allowed-hosts"], io["export-path"]) == (["db:5432"], "/exports")
     assert not {"allowed-hosts", "export-path"} & set(server({})["hstream-io"])
-    optional = {"log-format", "sql-dialect", "memory-limit", "pause-queries", "pause-connectors"}
+    optional = {"log-format", "sql-dialect", "memory-limit", "pause-queries", "pause-connectors", "postgres-port"}
     assert not optional & set(server({})), "nodes of an earlier release do not know the keys"
+
+
+def test_the_postgres_port_is_reachable_through_the_service_and_the_network_policy() -> None:
+    release = Release({"postgres": {"enabled": True, "allowPlaintext": True}, "networkPolicy": {"enabled": True}})
+    server = json.loads(release.find("ConfigMap", "hstream")["data"]["config.yaml"])["hserver"]
+    assert (server["postgres-address"], server["postgres-allow-plaintext"]) == (server["bind-address"], True)
+    port = server["postgres-port"]
+    (container,) = release.find("StatefulSet", "hstream")["spec"]["template"]["spec"]["containers"]
+    assert {"name": "postgres", "containerPort": port} in container["ports"]
+    service = release.find("Service", "hstream")["spec"]
+    assert {"name": "postgres", "port": port, "targetPort": "postgres"} in service["ports"]
+    assert {"port": port} in release.find("NetworkPolicy", "hstream")["spec"]["ingress"][0]["ports"]
 
 
 def test_copies_of_new_streams_get_into_the_configuration() -> None:

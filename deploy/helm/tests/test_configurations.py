@@ -38,6 +38,7 @@ def documented_values() -> Dict[str, Object]:
 OTHERS = {
     "logFormat": "json",
     "sqlDialect": 1,
+    "postgres": {"enabled": True},
     "httpHosts": ["console.example.com"],
     "tls": {"secret": "hstream-tls", "clientCertificates": True, "webhooksWithoutClientCertificate": True},
     "store": {"streamReplicas": 1, "minStreamReplicas": 1},

@@ -49,6 +49,8 @@ class Server:
     port: int
     #: The URL of the REST API, metrics and console; empty if ``args`` disable them.
     http_url: str
+    #: The URL for PostgreSQL clients; empty unless ``args`` have ``--postgres-port``.
+    postgres_url: str
     #: The server's process id.
     pid: int
     #: The server's data folder.
@@ -124,6 +126,7 @@ class Server:
     def _store_info(self, values: Dict[str, str]) -> None:
         self.url = values["url"]
         self.http_url = values.get("http", "")
+        self.postgres_url = values.get("postgres", "")
         self.port = int(values["port"])
         self.pid = int(values["pid"])
         self.data_dir = values["data-dir"]

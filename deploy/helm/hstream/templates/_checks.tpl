@@ -36,9 +36,12 @@
 {{- if and .Values.tls.clientCertificates (not (include "hstream.tls" .)) -}}
 {{- fail "tls.clientCertificates: client certificates need TLS. Name a Secret with tls.crt, tls.key and ca.crt in tls.secret" -}}
 {{- end -}}
+{{- if and (.Values.postgres).enabled (not (.Values.postgres).allowPlaintext) (not (include "hstream.tls" .)) -}}
+{{- fail "postgres.enabled: the port needs TLS. Name a Secret in tls.secret, or on a trusted network set postgres.allowPlaintext: true" -}}
+{{- end -}}
 {{- range $key, $instead := dict
     "id" "the number of the pod" "bind-address" "bindAddress" "port" "6570" "internal-port" "6571" "http-port" "6572" "http-address" "bindAddress"
-    "http-hosts" "httpHosts"
+    "http-hosts" "httpHosts" "postgres-port" "postgres.enabled" "postgres-address" "bindAddress" "postgres-allow-plaintext" "postgres.allowPlaintext"
     "advertised-address" "the name of the pod" "gossip-address" "the address of the pod" "seed-nodes" "replicaCount"
     "gossip-key" "existingSecret" "gossip-key-path" "existingSecret" "tokens" "tokens.secret" "token-path" "tokens.secret"
     "enable-tls" "tls.secret" "tls-key-path" "tls.secret" "tls-cert-path" "tls.secret" "tls-ca-path" "tls.clientCertificates"

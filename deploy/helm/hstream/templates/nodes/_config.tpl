@@ -13,6 +13,13 @@
 {{- with .Values.httpHosts -}}
 {{- $_ := set $server "http-hosts" . -}}
 {{- end -}}
+{{- if (.Values.postgres).enabled -}}
+{{- $_ := set $server "postgres-port" 6573 -}}
+{{- $_ := set $server "postgres-address" .Values.bindAddress -}}
+{{- if .Values.postgres.allowPlaintext -}}
+{{- $_ := set $server "postgres-allow-plaintext" true -}}
+{{- end -}}
+{{- end -}}
 {{- if eq (toString .Values.logFormat) "json" -}}
 {{- $_ := set $server "log-format" "json" -}}
 {{- end -}}

@@ -13,6 +13,9 @@ spec:
     - ports:
         - port: 6570
         - port: 6572
+        {{- if (.Values.postgres).enabled }}
+        - port: 6573
+        {{- end }}
         {{- with .Values.outside }}
         {{- if and .domain (eq .type "NodePort") }}
         - port: {{ int .nodePort }}

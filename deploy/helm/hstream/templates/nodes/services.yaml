@@ -13,6 +13,11 @@ spec:
     - name: http
       port: 6572
       targetPort: http
+    {{- if (.Values.postgres).enabled }}
+    - name: postgres
+      port: 6573
+      targetPort: postgres
+    {{- end }}
 ---
 # Gives every node its name.
 apiVersion: v1

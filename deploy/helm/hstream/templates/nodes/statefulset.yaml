@@ -82,6 +82,10 @@ spec:
               containerPort: 6570
             - name: http
               containerPort: 6572
+            {{- if (.Values.postgres).enabled }}
+            - name: postgres
+              containerPort: 6573
+            {{- end }}
             {{- if not $volume }}
             - name: nodes
               containerPort: 6571
