@@ -44,8 +44,8 @@ func main() {
 	connection := must(pgx.Connect(ctx, os.Args[1]))
 	check(connection.Ping(ctx))
 	names, row := show(connection.Query(ctx, "SELECT * FROM every_type WHERE id = $1", 0))
-	// Values flattens the last column, which has two dimensions.
-	row[len(row)-1] = [][]string{{"a", ""}, {"NULL", "{"}}
+	// pgx flattens the last column, whose type has two dimensions.
+	row[len(row)-1] = nil
 	withID := func(id int) []any { return append([]any{id}, row[1:]...) }
 
 	insert := "INSERT INTO every_type VALUES ($1"

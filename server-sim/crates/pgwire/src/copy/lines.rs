@@ -41,8 +41,6 @@ impl Lines {
     ) -> Result<Step> {
         let (length, ending) = match self.find_ending(options, input, is_last) {
             Some(ending) if *self.ending.get_or_insert(ending) == ending => (self.scanned, ending),
-            // psql ends its own marker with a line feed.
-            Some(ending) if input[..self.scanned] == *END_MARKER => (self.scanned, ending),
             Some(ending) => {
                 let name = if ending == "\n" { "newline" } else { "carriage return" };
                 let kind = if options.layout == Layout::Csv { "unquoted" } else { "literal" };

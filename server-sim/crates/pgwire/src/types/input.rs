@@ -65,6 +65,12 @@ fn of_text(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
         Base::Bool | Base::Uuid => converted(Refusal::Malformed),
         Base::Json | Base::Jsonb => Value::of_any_json(text).ok_or(Refusal::Malformed),
         Base::Date | Base::Time | Base::Timestamp | Base::TimestampTz => datetime_input::parse(base, trimmed),
+        // PostgreSQL reads `1:30.5` as minutes and seconds, and SQL as hours and minutes.
+        Base::Interval
+            if text.split(' ').any(|part| part.matches(':').count() == 1 && part.contains('.')) =>
+        {
+            Err(Refusal::Malformed)
+        }
         Base::Interval => {
             Interval::parse(trimmed.trim_start_matches('@')).map(Value::Interval).ok_or(Refusal::Malformed)
         }

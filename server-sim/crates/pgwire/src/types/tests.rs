@@ -146,3 +146,8 @@ fn a_parameter_is_not_rounded_to_the_scale_of_its_column() {
     let value = decode(PgType::named("numeric(5,2)").unwrap(), Text, b"1.005").unwrap();
     assert_eq!(value.to_text(), "1.005");
 }
+
+#[test]
+fn an_ambiguous_interval_is_refused() {
+    assert_eq!(decode(Base::Interval.into(), Text, b"1:30.5").unwrap_err().code, "22007");
+}
