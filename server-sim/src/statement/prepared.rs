@@ -44,22 +44,34 @@ impl Prepared {
     /// [`Class::InvalidQuerySql`], [`Class::PermissionDenied`]; UNIMPLEMENTED if the node has no SQL engine.
     pub(crate) async fn new(node: &Access, text: SqlText<'_>) -> Result<Prepared> {
         let parsed = queries(node)?.parse_text(node.caller(), text).await;
-        let (command, context) = parsed.inspect_err(|error| audit::refused(node, text.text, error))?;
+        Ok(Prepared::of(node, text, parsed.inspect_err(|error| audit::refused(node, text.text, error))?))
+    }
+
+    /// Wraps the result of parsing `text`.
+    pub(super) fn of(node: &Access, text: SqlText<'_>, (command, context): (Command, Context)) -> Prepared {
         let (sql, namespace) = (text.text.to_owned(), text.namespace.to_owned());
-        Ok(Prepared {
-            node: node.clone(),
-            sql,
-            namespace,
-            has_parameters: !text.parameters.is_empty(),
-            command,
-            context,
-        })
+        let has_parameters = !text.parameters.is_empty();
+        Prepared { node: node.clone(), sql, namespace, has_parameters, command, context }
+    }
+
+    pub(crate) fn parts(&self) -> (&Command, &Context) {
+        (&self.command, &self.context)
+    }
+
+    pub(crate) fn into_parts(self) -> (Command, Context) {
+        (self.command, self.context)
     }
 
     /// Like [`Prepared::new`], with the default dialect of this node. `parameters` is JSON, or empty.
     pub(crate) async fn with_defaults(node: &Access, sql: &str, parameters: &str) -> Result<Prepared> {
         let text = SqlText::new(sql, queries(node)?.default_dialect());
         Prepared::new(node, SqlText { parameters, ..text }).await
+    }
+
+    /// Lets a finite `SELECT` read PostgreSQL's catalog. It then runs on this node.
+    pub(crate) fn with_session(mut self, session: Arc<hstream_query::internal::Session>) -> Prepared {
+        self.context.session = Some(session);
+        self
     }
 
     /// Returns the kind of the outcome, so that a protocol can refuse the statement or choose its limits.
@@ -78,6 +90,7 @@ impl Prepared {
             Command::Statement(Statement::Select { .. } | Statement::Insert { .. } | Statement::Explain(_))
                 | Command::InsertRows { .. }
                 | Command::ChangeTable(_)
+                | Command::AppendSelected(_)
                 | Command::Catalog(CatalogCommand::DescribeSelect(_))
         )
     }

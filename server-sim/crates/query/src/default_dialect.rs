@@ -1,7 +1,9 @@
 //! An engine decorator that sets the dialect of statements that do not choose one.
 
 use crate::engine::conformer::Conformer;
+use crate::engine::description::{Description, ViewQueries};
 use crate::engine::feature::FeatureNames;
+use crate::engine::pg_catalog::Relation;
 use crate::engine::release::Release;
 use crate::engine::replacement::Replacement;
 use crate::engine::server_options::{RequestDefaults, ServerOptions};
@@ -73,8 +75,12 @@ impl Engine for WithDefaultDialect {
         fn release() -> Release;
         fn newest_function(query: &Query, context: &Context) -> Option<(&'static str, Release)>;
         fn second_plan_feature(query: &Query, context: &Context) -> Option<&'static str>;
+        fn plain_spelling(text: &str) -> Option<String>;
+        fn write_selected(statement: &crate::internal::TableStatement, result: &[u8], out: &mut Vec<u8>) -> Result<String, SqlError>;
+        fn relation(name: &str, query: &Query, context: &Context) -> Option<Relation>;
         fn words(text: &str) -> Words;
         fn result_schema(query: &Query, context: &Context) -> Result<Option<Schema>, SqlError>;
+        fn describe(text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError>;
         fn warnings(query: &Query, context: &Context) -> Vec<String>;
         fn replacement(old: (&Query, &Context), new: (&Query, &Context)) -> Replacement;
         fn check_record(schema: &Schema, record: &bytes::Bytes) -> Result<(), String>;

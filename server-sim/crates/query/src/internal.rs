@@ -8,13 +8,19 @@ pub use crate::default_dialect::WithDefaultDialect;
 pub use crate::engine::cause::Cause;
 pub use crate::engine::change_class::{ChangeClass, Classifier, ColumnSet};
 pub use crate::engine::conformer::Conformer;
+pub use crate::engine::description::{Attachment, Description, ResultColumn, ViewQueries};
 pub use crate::engine::feature::{self, Feature, FeatureNames};
 pub use crate::engine::lineage::Lineage;
+pub use crate::engine::parameter_sets::{ParameterSets, Repetition};
+pub use crate::engine::pg_catalog::{
+    Relation, RelationColumn, RelationKind, Session, SessionFacts, SessionUse, VisibleRelation,
+};
 pub use crate::engine::release::Release;
 pub use crate::engine::replacement::Replacement;
 pub use crate::engine::row_snapshot::{KeyedRow, RowSnapshot, ViewInput};
 pub use crate::engine::rules::{Rules, StateFormat};
 pub use crate::engine::server_options::{RequestDefaults, ServerOptions, StatePolicy};
+pub use crate::engine::session;
 pub use crate::engine::statement::CatalogCommand;
 pub use crate::engine::table::{CapturedInput, Partitioner, SourceTables, TableInfo, ViewFetch};
 pub use crate::engine::table_operator::{Effects, Execution, TableOperator};

@@ -7,6 +7,7 @@
 //! | `values` | SQL values, and their encoding in records. |
 //! | `state` | The parts that stateful code shares: the encoding of keys and state, the changes of a step, and the watermark. |
 //! | `expressions` | Expression trees with their evaluation and types, scalar functions, aggregates and window shapes. |
+//! | `catalog` | The relations and functions of PostgreSQL's catalog. |
 //! | `syntax` | Parses text into syntax trees. |
 //! | `logical` | The logical plan of a query, of each `SELECT` in it, and of each operator. |
 //! | `binding` | Resolves names, checks types, and turns a syntax tree into a logical plan. |
@@ -20,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 mod binding;
+mod catalog;
 mod execution;
 mod expressions;
 mod logical;
@@ -38,11 +40,10 @@ use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
 };
 use hstream_query::internal::{
-    Conformer, FeatureNames, Partitioner, Release, Replacement, RequestDefaults, Schema, SchemaKind,
-    ServerOptions, TableInfo, TableSchema, ViewFetch, Words, feature,
+    Conformer, Description, FeatureNames, Partitioner, Relation, Release, Replacement, RequestDefaults,
+    Schema, SchemaKind, ServerOptions, TableInfo, TableSchema, ViewFetch, ViewQueries, Words, feature,
 };
 use logical::query::VIEW_NEEDS_GROUPS;
-use logical::select::Select;
 use operators::group_by::{self, GroupBy};
 use operators::limit::Limit;
 use operators::pipeline::Continuous;
@@ -102,11 +103,7 @@ impl Engine for Sql {
     }
 
     fn is_view_read(&self, select: &Query, context: &Context) -> bool {
-        let has_window =
-            |select: &Select| select.grouping.as_ref().is_some_and(|grouping| grouping.window.is_some());
-        let blocks = binding::blocks(select, context, Purpose::Read);
-        select.sources.len() == 1
-            && blocks.is_ok_and(|blocks| blocks.is_simple() && !has_window(&blocks.root.select))
+        binding::is_view_read(select, context)
     }
 
     fn describe_plan(&self, query: &Query, context: &Context) -> Result<String, SqlError> {
@@ -225,6 +222,19 @@ impl Engine for Sql {
         )
     }
 
+    fn plain_spelling(&self, text: &str) -> Option<String> {
+        syntax::spelling::plain_spelling(text)
+    }
+
+    fn write_selected(
+        &self,
+        statement: &hstream_query::internal::TableStatement,
+        result: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<String, SqlError> {
+        execution::table::write_selected(statement, result, out)
+    }
+
     fn words(&self, text: &str) -> Words {
         static WORDS: TextCache<Words> = TextCache::of_short_texts();
         WORDS.get(text, || execution::words::words(text), |_| true)
@@ -232,6 +242,14 @@ impl Engine for Sql {
 
     fn result_schema(&self, query: &Query, context: &Context) -> Result<Option<Schema>, SqlError> {
         binding::result_schema(query, context)
+    }
+
+    fn describe(&self, text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError> {
+        binding::describe(text, context, views)
+    }
+
+    fn relation(&self, name: &str, query: &Query, context: &Context) -> Option<Relation> {
+        binding::relation(name, query, context).ok()
     }
 
     fn warnings(&self, query: &Query, context: &Context) -> Vec<String> {

@@ -8,7 +8,7 @@ use crate::auth::Principal;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::catalog::closed_key;
 use crate::query::definitions::definition::{Definition, PUSH_QUERIES};
-use crate::query::definitions::statement::NewQuery;
+use crate::query::definitions::statement::{NewQuery, refused};
 use crate::query::reads::warnings::about_query;
 use crate::query::running::context::QueryContext;
 use crate::query::running::manager::Queries;
@@ -16,6 +16,7 @@ use crate::reader::ShardRange;
 use crate::store::{Expect, Lsn, ShardId};
 use crate::task::DesiredState;
 use bytes::Bytes;
+use hstream_query::internal::session;
 use hstreamdb_proto::extension::QueryWarning;
 use sha2::{Digest as _, Sha256};
 use std::ops::RangeInclusive;
@@ -75,6 +76,9 @@ impl Queries {
             found => return found.map(drop),
         }
         self.check_push_limit(caller)?;
+        if session::is_session(&parameters) {
+            return Err(refused(format!("a stored query cannot have the parameter {}", session::TYPES)));
+        }
         let default_dialect = self.default_dialect();
         let new =
             NewQuery { id: id.clone(), sql: select, namespace: String::new(), parameters, default_dialect };

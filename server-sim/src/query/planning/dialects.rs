@@ -18,10 +18,11 @@ use crate::query::definitions::statement::{NewQuery, NewStatement, invalid_sql};
 use crate::query::definitions::versions::fields::DefaultDialect;
 use crate::query::running::manager::Queries;
 use hstream_query::engine::{Command, Context, Dialect, Engine, Query, SqlError, Statement};
-use hstream_query::internal::{Release, RequestDefaults, ServerOptions};
+use hstream_query::internal::{Release, RequestDefaults, ServerOptions, session};
 use hstreamdb_proto::parse::sql::RowChange;
 use std::borrow::Cow;
 use std::sync::Arc;
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// A statement as a client sent it.
 #[derive(Debug, Clone, Copy)]
@@ -200,9 +201,11 @@ impl Queries {
         let taken = engine.take_options(&text).map_err(|error| invalid_sql(&error))?;
         let (options, text) =
             taken.map_or((ServerOptions::default(), text), |(all, rest)| (all, rest.into()));
+        let is_session = session::is_session(sql.parameters);
         let is_strict = options.strict.unwrap_or_else(|| {
-            !known.strict_tables.is_empty()
-                && RowChange::of(&text).is_some_and(|change| known.strict_tables.contains(&change.target))
+            is_session
+                || !known.strict_tables.is_empty()
+                    && RowChange::of(&text).is_some_and(|change| known.strict_tables.contains(&change.target))
         });
         let wanted = wanted.filter(|_| has_option || !is_strict);
         if is_strict && wanted == Some(Dialect::FIRST) {
@@ -212,7 +215,8 @@ impl Queries {
         let mut context =
             new_context(&**engine, wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);
         context.chose_first_dialect = wanted == Some(Dialect::FIRST);
-        (context.is_strict, context.waits) = (is_strict, is_strict || options.wait == Some(true));
+        (context.is_strict, context.waits) =
+            (is_strict, is_strict || is_session || options.wait == Some(true));
         Ok(Choice { text, context, options, has_option: has_option || is_strict })
     }
 
@@ -246,10 +250,12 @@ impl Queries {
                 }
             }
         }
-        let error = match engine.parse(text, &choice.context) {
-            Ok(command) => return Ok((command, choice)),
-            Err(error) => error,
-        };
+        let error =
+            match without_stalling(text.len() + sql.parameters.len(), || engine.parse(text, &choice.context))
+            {
+                Ok(command) => return Ok((command, choice)),
+                Err(error) => error,
+            };
         // Tools send statements such as `SHOW FUNCTIONS` without regard to the default, and these have only one meaning.
         let latest = context(self.dialect());
         if !choice.has_option
@@ -305,6 +311,14 @@ impl Queries {
             definition.parse(engine).and_then(|(query, _)| Ok((query, definition.plan_context(engine)?)));
         stored.map_err(|error| invalid_sql(&error))
     }
+}
+
+/// Moves the other tasks of this thread elsewhere while a statement with this many bytes of text and parameters is bound.
+pub(super) fn without_stalling<T>(bytes: usize, bind: impl FnOnce() -> T) -> T {
+    const MAX_INLINE_BYTES: usize = 64 << 10;
+    let has_threads =
+        || Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if bytes > MAX_INLINE_BYTES && has_threads() { tokio::task::block_in_place(bind) } else { bind() }
 }
 
 /// Returns the context of a new statement. [`Dialect::FIRST`] knows no columns, and has only the first plan.

@@ -1,5 +1,6 @@
 //! Turns the text of a statement into a checked plan: its versions, its names and their columns.
 
+mod describing;
 pub(super) mod dialects;
 pub(super) mod following;
 pub(super) mod nodes;

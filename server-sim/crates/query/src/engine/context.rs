@@ -1,6 +1,8 @@
 //! The dialect, parameters and sources with which a statement is read.
 
+use super::description::Attachment;
 use super::feature::FeatureNames;
+use super::pg_catalog::Session;
 use super::statement::Query;
 use super::table::CapturedInput;
 use hstream_records::internal::Schema;
@@ -63,6 +65,12 @@ pub struct Context {
     /// Internal. It applies to a table over a captured stream.
     #[doc(hidden)]
     pub captured: CapturedInput,
+    /// Internal. The work that the engine has already done for this statement.
+    #[doc(hidden)]
+    pub attachment: Attachment,
+    /// Internal. It is set for the run of a `SELECT` that reads PostgreSQL's catalog or its session, and does not leave the node.
+    #[doc(hidden)]
+    pub session: Option<Arc<Session>>,
 }
 
 /// A stream or a view that a query reads.
@@ -128,6 +136,8 @@ impl Context {
             streams_rows: false,
             skips_errors_before_ms: 0,
             captured: CapturedInput::default(),
+            attachment: Attachment::default(),
+            session: None,
         }
     }
 

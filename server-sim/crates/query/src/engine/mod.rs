@@ -4,6 +4,7 @@ pub(crate) mod cause;
 pub(crate) mod change_class;
 pub(crate) mod conformer;
 mod context;
+pub(crate) mod description;
 mod error;
 mod fallback;
 #[doc(hidden)]
@@ -11,12 +12,16 @@ pub mod feature;
 mod finite;
 pub(crate) mod lineage;
 mod operator;
+pub(crate) mod parameter_sets;
+pub(crate) mod pg_catalog;
 pub(crate) mod release;
 pub(crate) mod replacement;
 mod row_set;
 pub(crate) mod row_snapshot;
 pub(crate) mod rules;
 pub(crate) mod server_options;
+#[doc(hidden)]
+pub mod session;
 pub(crate) mod statement;
 mod step;
 pub(crate) mod table;
@@ -34,6 +39,7 @@ pub use statement::{Command, Kind, Options, Query, Statement};
 pub use step::{Output, RowError, Rows, ShardProgress, Step};
 
 use cause::Cause;
+use description::{Description, ViewQueries};
 use fallback::without_recursion;
 use feature::FeatureNames;
 use hstream_records::commit_log::TableSchema;
@@ -233,6 +239,41 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     #[doc(hidden)]
     fn result_schema(&self, _query: &Query, _context: &Context) -> Result<Option<Schema>, SqlError> {
         Ok(None)
+    }
+
+    /// Internal. Finds the types of the parameters and results of a [session]'s statement, which has no values yet.
+    ///
+    /// # Errors
+    /// As [`Engine::parse`].
+    #[doc(hidden)]
+    fn describe(&self, _text: &str, _context: &Context, _: &ViewQueries) -> Result<Description, SqlError> {
+        Err(Cause::Plan.error("this engine cannot describe statements"))
+    }
+
+    /// Internal. Rewrites a PostgreSQL client's spellings of names, strings and comments. Returns `None` if there are none.
+    #[doc(hidden)]
+    fn plain_spelling(&self, _text: &str) -> Option<String> {
+        None
+    }
+
+    /// Internal. Writes the fields of the record for one result of [`Command::AppendSelected`], and returns its key.
+    ///
+    /// # Errors
+    /// A value does not fit its column.
+    #[doc(hidden)]
+    fn write_selected(
+        &self,
+        _statement: &table_statement::TableStatement,
+        _result: &[u8],
+        _out: &mut Vec<u8>,
+    ) -> Result<String, SqlError> {
+        Err(Cause::Plan.error("this engine cannot append the results of a SELECT"))
+    }
+
+    /// Internal. Describes a table or a view for PostgreSQL's catalog.
+    #[doc(hidden)]
+    fn relation(&self, _name: &str, _query: &Query, _context: &Context) -> Option<pg_catalog::Relation> {
+        None
     }
 
     /// Internal. Describes the ways in which a continuous query can differ from its `SELECT` over stored records.

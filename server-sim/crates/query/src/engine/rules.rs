@@ -65,6 +65,9 @@ pub struct Rules {
     pub strict: bool,
     /// In `ALL -x` and `DISTINCT +x`, the word is a quantifier. Otherwise it is one only if it cannot be a column.
     pub signed_quantifiers: bool,
+    /// The statement belongs to a PostgreSQL [session](super::session): it has that catalog, typed parameters, and PostgreSQL's
+    /// names. No stored query has this rule.
+    pub session: bool,
 }
 
 impl Rules {
@@ -104,6 +107,7 @@ impl Rules {
             plans_with_features: !needs_first_plan,
             strict: false,
             signed_quantifiers: false,
+            session: false,
         }
     }
 }
@@ -140,7 +144,8 @@ impl Context {
     #[doc(hidden)]
     pub fn rules(&self) -> Rules {
         let rules = Rules::resolve(self.dialect, self.chose_first_dialect, self.needs_first_plan);
-        Rules { strict: self.is_strict, signed_quantifiers: self.is_strict, ..rules }
+        let session = rules.standard_syntax && super::session::is_session(&self.parameters);
+        Rules { strict: self.is_strict, signed_quantifiers: self.is_strict, session, ..rules }
     }
 
     /// Internal. Creates a context with [`Rules::LATEST`].

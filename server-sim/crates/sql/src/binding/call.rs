@@ -9,6 +9,7 @@ use crate::expressions::typing::Types;
 use crate::expressions::{Expression, Operation};
 use crate::logical::select::{Aggregate, SortKey, WINDOW};
 use crate::syntax::interval_unit;
+use crate::syntax::set_functions::SetFunction;
 use crate::syntax::suggest::nearest;
 use crate::values::declared::Scalar;
 use crate::values::record::Column;
@@ -80,6 +81,9 @@ impl Binder<'_> {
         if name == "GROUPING" && self.rules.standard_syntax {
             return self.grouping_call(function);
         }
+        if self.rules.session && SetFunction::named(&name).is_some() {
+            return self.selected_element(at);
+        }
         if name == "GENERATE_SERIES" && self.rules.strict {
             return self.selected_series(at);
         }
@@ -125,8 +129,9 @@ impl Binder<'_> {
         arguments.splice(..0, bare_unit(&name, &exprs).map(Bound::text));
         // JSONB_SET parses a string, but the string of TO_JSONB is already a JSON value.
         if name == "JSONB_SET"
-            && let Some((Expr::Function(inner), value)) = exprs.get(2).copied().zip(arguments.get_mut(2))
-            && name_of(inner) == "TO_JSONB"
+            && let Some((expr, value)) = exprs.get(2).copied().zip(arguments.get_mut(2))
+            && (matches!(expr, Expr::Function(inner) if name_of(inner) == "TO_JSONB")
+                || self.is_json_parameter(expr))
         {
             *value = self.default_scalar(at, "TO_JSON", vec![value.clone()])?;
         }
@@ -205,7 +210,9 @@ impl Binder<'_> {
 
     /// Binds the call of a scalar function by its name.
     pub(super) fn scalar(&self, at: usize, name: &str, arguments: Vec<Bound>) -> Result<Bound, SqlError> {
-        if self.rules.strict {
+        if self.rules.session {
+            self.session_scalar(at, name, arguments)
+        } else if self.rules.strict {
             self.strict_scalar(at, name, arguments)
         } else {
             self.default_scalar(at, name, arguments)
@@ -344,7 +351,7 @@ impl Binder<'_> {
                 );
             }
         };
-        let arguments = match &arguments[..] {
+        let mut arguments = match &arguments[..] {
             [value] if name == "COUNT" && modifiers.is_distinct => {
                 vec![Bound { expression: self.as_key(value.clone()), types: value.types }]
             }
@@ -361,8 +368,9 @@ impl Binder<'_> {
             {
                 every_row()
             }
-            _ => arguments,
+            _ => self.shown_arguments(self.at, &name, arguments)?,
         };
+        self.infer_for_aggregate(&name, &mut arguments);
         let filter = modifiers.filter.map(|filter| self.condition(self.at, filter)).transpose()?;
         let order = self.bind_all(modifiers.order.iter().map(|key| &key.expr))?;
         let within_group = self.bind_all(function.within_group.iter().map(|key| &key.expr))?;

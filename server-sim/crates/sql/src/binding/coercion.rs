@@ -111,7 +111,8 @@ impl Binder<'_> {
             return Ok(Bound { types: column.types(), ..bound });
         };
         let unlimited = column.unlimited();
-        let value = read_literal(unlimited, text).map_err(|why| self.bind_error(at, &why))?;
+        let value = read_literal(unlimited, &self.array_literal(unlimited, text))
+            .map_err(|why| self.bind_error(at, &why))?;
         Ok(match (value, unlimited.scalar) {
             (value @ Value::Integer(_), Scalar::BigInt) => typed(Bound::constant(value)),
             (value @ Value::Text(_), Scalar::Char(_)) => Bound::constant(value).with_type(Scalar::Text),
@@ -136,6 +137,7 @@ impl Binder<'_> {
     /// Converts values of which any can be the result, as in `CASE` or `UNION`, to their common type.
     pub(super) fn unified(&self, at: usize, values: Vec<Bound>) -> Result<Vec<Bound>, SqlError> {
         let mut values: Vec<Bound> = values.into_iter().map(typed).collect();
+        self.infer(&Operation::Coalesce, &mut values);
         let mut known = values.iter().filter(|value| !is_untyped(value)).map(|value| value.types);
         let has_text = || values.iter().any(|value| value.types == Types::of(Type::Text));
         let Some(mut to) = known.next().or_else(|| has_text().then(|| Scalar::Text.types())) else {
@@ -179,6 +181,7 @@ impl Binder<'_> {
 
     /// Converts a value whose text differs from PostgreSQL's to that text.
     pub(super) fn in_postgres_text(&self, at: usize, value: Bound) -> Result<Bound, SqlError> {
+        let value = self.system_text(at, value)?;
         let scalar = scalar_of(value.types);
         if self.rules.strict && array_of(value.types).is_some() {
             return self.printed(at, value);
@@ -198,6 +201,17 @@ impl Binder<'_> {
         let value = match (to.levels, to.scalar.kind()) {
             (0, Type::Text) if to.scalar != Scalar::Uuid => self.in_postgres_text(at, value)?,
             (0, Type::Integer) => self.whole_digits(at, value)?,
+            (1, _)
+                if to.scalar == Scalar::SmallInt
+                    && array_of(value.types).is_some_and(ColumnType::is_vector) =>
+            {
+                return Ok(value.with_type(ColumnType::CAST_VECTOR));
+            }
+            (1.., Type::Text) if array_of(value.types).is_some() => self.with_names(at, value)?,
+            (1.., _) => match &value.expression {
+                Expression::Constant(Value::Text(text)) => Bound::text(self.array_literal(to, text)),
+                _ => value,
+            },
             _ => value,
         };
         let modifier = match to.scalar {

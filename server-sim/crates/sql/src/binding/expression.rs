@@ -1,17 +1,20 @@
 //! Binds operators and the special forms of standard SQL.
 
 use super::bound::Bound;
+use super::inference::{is_unbound, stand_in};
 use super::lists::{all_patterns, listed};
 use super::scope::Binder;
+use super::set_functions::is_element_position;
 use crate::expressions::functions::{self, Function};
 use crate::expressions::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operation};
-use crate::syntax::{SUBQUERIES, ast::Located, position};
+use crate::syntax::{SUBQUERIES, ast::Located, position, postgres_operators};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_value::pg_type::PgType;
 use sqlparser::ast::{
-    AccessExpr, BinaryOperator, CaseWhen, CastKind, CeilFloorKind, DateTimeField, Expr, InTarget, Subscript,
-    TrimWhereField, UnaryOperator,
+    AccessExpr, BinaryOperator, CaseWhen, CastKind, CeilFloorKind, DataType, DateTimeField, Expr, InTarget,
+    Subscript, TrimWhereField, UnaryOperator,
 };
 
 type Outcome = Result<Bound, SqlError>;
@@ -87,6 +90,10 @@ impl Binder<'_> {
         value: &Located,
     ) -> Result<(Value<'static>, Option<ColumnType>), SqlError> {
         let Bound { expression, types } = self.without_columns(value)?;
+        if is_unbound(&expression) {
+            let value = if ColumnType::of_types(types).is_some() { stand_in(types) } else { Value::Null };
+            return Ok((value, types.declared()));
+        }
         let expression = expression.at(chrono::Utc::now());
         // The value of a subquery is a column of a join.
         if !expression.columns().is_empty() {
@@ -188,8 +195,13 @@ impl Binder<'_> {
                 if let Some(column) = self.in_schema(root, access_chain)? {
                     return Ok(column);
                 }
-                let root = self.bind(root)?;
-                access_chain.iter().try_fold(root, |value, access| self.access(value, access))
+                let whole = self.bind(root)?;
+                let part = access_chain.iter().try_fold(whole, |value, access| self.access(value, access))?;
+                Ok(if is_element_position(root, access_chain) {
+                    part.with_type(Scalar::Integer)
+                } else {
+                    part
+                })
             }
             Expr::Nested(inner) => self.bind(inner),
             Expr::Value(value) => self.literal(&value.value),
@@ -205,6 +217,10 @@ impl Binder<'_> {
             Expr::UnaryOp { op, expr } => self.unary(*op, expr),
             Expr::Array(array) => self.operator(&functions::ARRAY, &array.elem),
             Expr::Cast { kind, expr, data_type, format: None } => {
+                self.expect(expr, || PgType::named(&data_type.to_string()));
+                if matches!(data_type, DataType::JSON | DataType::JSONB) && self.is_json_parameter(expr) {
+                    return self.bind(expr);
+                }
                 if matches!(kind, CastKind::Cast | CastKind::DoubleColon) {
                     return self.cast(expr, data_type);
                 }
@@ -459,6 +475,8 @@ impl Binder<'_> {
 
     fn binary(&mut self, left: &Expr, operator: &BinaryOperator, right: &Expr) -> Outcome {
         use BinaryOperator as Op;
+        let named = if let Op::Custom(symbol) = operator { postgres_operators::named(symbol) } else { None };
+        let operator = named.as_ref().unwrap_or(operator);
         if let Some(comparison) = comparison(operator) {
             return match left {
                 Expr::Tuple(row) => self.rows(row, comparison, [right]),
@@ -476,6 +494,11 @@ impl Binder<'_> {
             Op::BitwiseXor => return self.lowered("POWER", [left, right]),
             Op::ArrowAt => return self.operator(&functions::JSON_CONTAINS, [right, left]),
             Op::Custom(symbol) if symbol == "&&" => return self.lowered("ARRAYS_OVERLAP", [left, right]),
+            Op::Custom(symbol) if postgres_operators::is_like(symbol) => {
+                let function = if symbol.ends_with('*') { &functions::ILIKE } else { &functions::LIKE };
+                let like = self.operator(function, [left, right])?;
+                return self.not_if(symbol.starts_with('!'), like);
+            }
             other => Operation::Function(match other {
                 Op::Arrow if is_path => &functions::FIELD_OR_PATH,
                 Op::LongArrow if is_path => &functions::FIELD_OR_PATH_TEXT,

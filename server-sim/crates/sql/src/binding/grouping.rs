@@ -20,6 +20,8 @@ const MAX_GROUP_BY_VALUES: usize = 100;
 /// A select item over rows, with the tokens of its expression.
 #[derive(Debug)]
 pub(super) struct Selected {
+    /// See [`Known::label`](super::visible::Known::label).
+    pub(super) label: Option<String>,
     pub(super) item: Item,
     pub(super) types: Types,
     pub(super) tokens: Range<usize>,
@@ -171,7 +173,7 @@ impl Binder<'_> {
 
     /// Lets `GROUP BY minutes` refer to the alias in `delay / 60 AS minutes`.
     pub(super) fn resolve_aliases(&self, grouping: &mut Grouping, items: &[Selected]) {
-        for Selected { item, tokens, types } in items {
+        for Selected { item, tokens, types, .. } in items {
             if let Item::Field(name, expression) = item
                 && !has_aggregate(expression)
                 && !has_call(expression)

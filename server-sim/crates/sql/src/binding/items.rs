@@ -31,10 +31,15 @@ impl Binder<'_> {
                 ast::Item::Key(value) => self.selected(value, Item::Key)?,
                 ast::Item::Named { value, alias } => {
                     self.note_selected(&value.expr);
-                    let name = column_name(value, alias.as_deref(), self.source);
+                    let label = self.rules.session.then(|| self.label(select, value, alias.as_deref()));
+                    let name = column_name(value, alias.as_deref().or(label.as_deref()), self.source);
                     let mut selected = self.selected(value, |expression| Item::Field(name, expression))?;
+                    selected.label = label;
                     if alias.is_none() {
                         self.respell(&mut selected.item);
+                        if let (Item::Field(name, _), Some(label)) = (&selected.item, &mut selected.label) {
+                            *label = self.inherited_label(name);
+                        }
                         self.qualify_repeat(&items, &mut selected.item);
                     }
                     selected
@@ -50,9 +55,12 @@ impl Binder<'_> {
             number_repeats(items.iter_mut().map(|selected| &mut selected.item));
         }
         self.result.clear();
-        for Selected { item, types, .. } in &items {
+        for Selected { item, types, label, .. } in &items {
             let Item::Field(name, expression) = item else { continue };
-            self.result.push(Known::new(name, *types, self.is_declared(expression)));
+            self.result.push(Known {
+                label: label.clone(),
+                ..Known::new(name, *types, self.is_declared(expression))
+            });
             if self.is_postgres {
                 self.scope
                     .selected
@@ -100,16 +108,22 @@ impl Binder<'_> {
                 .iter()
                 .any(|item| matches!(item, ast::Item::Named { alias: Some(alias), .. } if alias == name))
         };
-        let all = has_stream.then(|| Selected { item: Item::All, types: Types::ANY, tokens: at..at + 1 });
+        let all = has_stream.then(|| Selected {
+            item: Item::All,
+            types: Types::ANY,
+            tokens: at..at + 1,
+            label: None,
+        });
         let mut items: Vec<Selected> = all.into_iter().collect();
         for (_, name, Bound { expression, types }) in
             self.starred_columns(at, &tables, qualifier.is_none())?
         {
-            if !is_replaced(&name) {
+            if (self.rules.session && self.is_postgres) || !is_replaced(&name) {
+                let label = self.rules.session.then(|| self.inherited_label(&name));
                 let mut item = Item::Field(name, expression);
                 self.qualify_repeat(earlier, &mut item);
                 self.qualify_repeat(&items, &mut item);
-                items.push(Selected { item, types, tokens: at..at + 1 });
+                items.push(Selected { item, types, tokens: at..at + 1, label });
             }
         }
         Ok(items)
@@ -167,7 +181,7 @@ impl Binder<'_> {
         item: impl FnOnce(Expression) -> Item,
     ) -> Result<Selected, SqlError> {
         let Bound { expression, types } = self.located(value)?;
-        Ok(Selected { item: item(expression), types, tokens: value.tokens.clone() })
+        Ok(Selected { item: item(expression), types, tokens: value.tokens.clone(), label: None })
     }
 
     /// Checks an item against the earlier ones. A repeated item stays in the list until the end, since positions count it.

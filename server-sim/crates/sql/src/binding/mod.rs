@@ -2,25 +2,32 @@
 //!
 //! A statement has the meaning that its [rules](hstream_query::internal::Rules) give it.
 
+mod array_literal;
+mod batch;
 mod bound;
 mod call;
+mod catalog;
 mod change_key;
 mod coercion;
 mod corrections;
 mod declaration;
 mod derived;
+mod description;
 mod determined;
 mod dialect_hint;
+mod expected_types;
 mod expression;
 mod from;
 mod grouping;
 mod grouping_sets;
 mod identity;
+mod inference;
 mod insert;
 mod insert_select;
 mod items;
 mod joins;
 mod json_operands;
+mod labels;
 mod lists;
 mod literal;
 mod names;
@@ -30,6 +37,7 @@ mod order;
 mod over;
 mod parameter_values;
 mod parameters;
+mod prepared_read;
 mod purpose;
 mod query;
 mod result_types;
@@ -37,6 +45,7 @@ mod schemas;
 mod scope;
 mod select;
 mod series;
+mod set_functions;
 mod sets;
 mod statement;
 mod strict;
@@ -50,15 +59,21 @@ mod window;
 use crate::logical::query::Blocks;
 use crate::logical::select::Select;
 use crate::syntax::{ast::Setting, with_cursor, with_either_quantifier};
+pub(crate) use catalog::relation;
 pub(crate) use declaration::check_record;
+pub(crate) use description::describe;
 use hstream_query::engine::{Command, Context, Query, Source, SqlError, Statement};
 use hstream_query::internal::{Release, Schema, feature};
+pub(crate) use prepared_read::{is_view_read, view_read};
 pub(crate) use purpose::Purpose;
 pub(crate) use query::MAX_SOURCES;
 use scope::Binder;
 
 /// Parses and binds one statement.
 pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlError> {
+    if let Some(batch) = batch::statement(text, context) {
+        return batch;
+    }
     let bind = |text: &str, context: &Context| {
         with_either_quantifier(text, context.rules(), |cursor, source| {
             if let Some(statement) = cursor.table_statement(|name| context.tables.contains_key(name))?

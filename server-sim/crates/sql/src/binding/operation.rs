@@ -14,13 +14,15 @@ type Outcome = Result<Bound, SqlError>;
 
 impl Binder<'_> {
     /// Builds a call, checks it, and folds it if its arguments are constants.
-    pub(super) fn call(&self, at: usize, operation: Operation, arguments: Vec<Bound>) -> Outcome {
+    pub(super) fn call(&self, at: usize, operation: Operation, mut arguments: Vec<Bound>) -> Outcome {
+        self.infer(&operation, &mut arguments);
         if !self.rules.coerces_operands {
             return self.plain_call(at, operation, arguments);
         }
         if operation.function() == Some(&CONCAT_OPERATOR)
             && let Some((operation, types)) = self.json_concatenation(&arguments)
         {
+            let types = self.described_as_json("||", &arguments, types);
             return Ok(Bound { types, ..self.plain_call(at, operation, arguments)? });
         }
         if !self.has_declared(&arguments) {

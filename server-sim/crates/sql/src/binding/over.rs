@@ -14,6 +14,7 @@ use crate::values::declared::Scalar;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature;
+use hstreamdb_proto::sql_value::pg_type::Base;
 use sqlparser::ast::{self, Expr, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType};
 
 const MAX_CALLS: usize = 32;
@@ -98,7 +99,7 @@ impl Binder<'_> {
     ) -> Result<Bound, SqlError> {
         self.require(at, feature::NTILE)?;
         let buckets @ Expression::Constant(Value::Integer(1..) | Value::Null) =
-            self.bind(buckets)?.expression
+            self.bind(buckets).map(|count| self.expecting_constant(count, Base::Int4))?.expression
         else {
             return Err(self.error(at, "the number of buckets must be a constant of 1 or more"));
         };
@@ -171,7 +172,7 @@ impl Binder<'_> {
     }
 
     fn offset_rows(&mut self, at: usize, rows: &Expr) -> Result<i64, SqlError> {
-        match self.bind(rows)?.expression {
+        match self.bind(rows).map(|count| self.expecting_constant(count, Base::Int4))?.expression {
             Expression::Constant(Value::Integer(rows @ 0..=MAX_OFFSET_ROWS)) => Ok(rows),
             _ => {
                 Err(self

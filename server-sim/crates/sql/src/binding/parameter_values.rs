@@ -1,10 +1,16 @@
 //! Decodes the values of a statement's parameters, and counts their uses.
 
+use super::description::Findings;
+use super::scope::unbound;
 use crate::syntax::suggest::nearest;
 use crate::values::{Type, Value, json};
+use hstream_query::engine::{Context, SqlError};
+use hstream_query::internal::session;
 use hstreamdb_proto::label::{self, Label};
+use hstreamdb_proto::sql_value::pg_type::PgType;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 
 /// Maximum size of a statement's parameter values, counting each use.
 const MAX_BYTES: usize = 4 << 20;
@@ -31,11 +37,55 @@ pub(super) struct ParameterValues {
     pub(super) wall_clock_uses: usize,
     /// Whether [`ParameterValues::take`] returns a time without a zone as that time in UTC, as SQL reads it in a record.
     pub(super) gives_wall_clock: bool,
+    /// The types of a session's parameters.
+    pub(super) types: Vec<Option<PgType>>,
+    /// Set while a statement is described.
+    pub(super) findings: Option<Arc<Mutex<Findings>>>,
 }
 
 impl ParameterValues {
-    /// Decodes [`Context::parameters`](hstream_query::engine::Context::parameters).
-    pub(super) fn decode(text: &str) -> Result<ParameterValues, String> {
+    /// Decodes [`Context::parameters`].
+    pub(super) fn of_context(context: &Context) -> Result<ParameterValues, SqlError> {
+        let decode =
+            if context.rules().session { ParameterValues::of_session } else { ParameterValues::decode };
+        let decoded = decode(&context.parameters).map_err(unbound)?;
+        Ok(ParameterValues { findings: context.attachment.get().or(decoded.findings), ..decoded })
+    }
+
+    fn of_session(text: &str) -> Result<ParameterValues, String> {
+        let invalid = |error| format!("the parameters of the session are invalid: {error}");
+        let entries: BTreeMap<&str, &RawValue> = serde_json::from_str(text).map_err(invalid)?;
+        let entry = |name| entries.get(name).map(|json| json.get());
+        let oids: Vec<u32> = serde_json::from_str(entry(session::TYPES).unwrap_or("[]")).map_err(invalid)?;
+        let mut decoded = ParameterValues {
+            types: oids.into_iter().take(u16::MAX.into()).map(PgType::of_oid).collect(),
+            ..ParameterValues::default()
+        };
+        match entry(session::VALUES) {
+            Some(values) if values.len() > MAX_BYTES => return Err(too_large()),
+            Some(values) => decoded.set_values(serde_json::from_str(values).map_err(invalid)?)?,
+            None => decoded.findings = Some(Findings::new(&decoded.types, BTreeMap::new())),
+        }
+        Ok(decoded)
+    }
+
+    /// Replaces the values of a session's parameters.
+    pub(super) fn set_values(&mut self, values: Vec<&RawValue>) -> Result<(), String> {
+        self.values = decoded((1_usize..).map(|number| number.to_string()).zip(values).collect())?;
+        (self.findings, self.used_bytes) = (None, 0);
+        // JSON has no whole floats.
+        for (number, pg_type) in (1_usize..).zip(&self.types) {
+            if pg_type.is_some_and(|known| known.column_type().types().only() == Some(Type::Float))
+                && let Some(value) = self.values.get_mut(&number.to_string())
+                && let Some(float) = value.to_float()
+            {
+                *value = Value::Float(float);
+            }
+        }
+        Ok(())
+    }
+
+    fn decode(text: &str) -> Result<ParameterValues, String> {
         let invalid = |error| format!("the parameters must be a JSON array or object: {error}");
         let mut given: BTreeMap<String, &RawValue> = match text.trim_start().chars().next() {
             None => return Ok(ParameterValues::default()),

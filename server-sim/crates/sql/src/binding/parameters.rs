@@ -2,9 +2,11 @@
 //!
 //! Clients return some values as strings, and store some as strings. A parameter therefore adapts to the value that it is
 //! compared with, so that `field = $1` finds whatever a client has read or written. Literals do not adapt.
+//! In a PostgreSQL session, a parameter instead has a type, or is read like a literal.
 
 use super::bound::Bound;
 use super::coercion::{scalar_of, structured};
+use super::inference::{is_unbound, stand_in};
 use super::json_operands::{json_literal, without_parentheses};
 use super::scope::Binder;
 use crate::expressions::Operation;
@@ -15,7 +17,8 @@ use crate::values::{Type, Types, Value};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hstream_query::engine::SqlError;
 use hstreamdb_proto::label::MAX_PLAIN_INTEGER;
-use sqlparser::ast::{self, Expr};
+use hstreamdb_proto::sql_value::pg_type::PgType;
+use sqlparser::ast::{self, DataType, Expr};
 
 type Outcome = Result<Bound, SqlError>;
 
@@ -40,11 +43,36 @@ impl Operand<'_> {
 impl Binder<'_> {
     /// Binds `$1`, `$name` or `:name`. The value becomes a constant, and is never parsed as SQL.
     pub(super) fn parameter(&mut self, at: usize, placeholder: &str) -> Outcome {
+        let index = index_of(placeholder).filter(|_| self.rules.session);
+        if let Some(unbound) = index.and_then(|index| self.unbound_parameter(index)) {
+            return Ok(unbound);
+        }
         let value = self.parameters.take(placeholder).map_err(|why| self.bind_error(at, &why))?;
+        if let Some(pg_type) = index.and_then(|index| *self.parameters.types.get(index)?) {
+            return Ok(Bound::constant(value).with_type(pg_type.static_type()));
+        }
         // Only PostgreSQL's rules tell 4.0 from 4.
         let float =
             self.parameters.whole_float(placeholder).filter(|_| self.is_postgres || self.has_declarations);
         Ok(Bound::constant(float.map_or(value, Value::Float)))
+    }
+
+    /// Infers the type of a parameter that is yet to be bound. Other expressions are ignored.
+    pub(super) fn expect(&self, expr: &Expr, pg_type: impl FnOnce() -> Option<PgType>) {
+        if let Some(bound) = placeholder(expr).and_then(|name| self.unbound_parameter(index_of(name)?))
+            && let Some(pg_type) = pg_type()
+        {
+            self.expecting(bound, pg_type);
+        }
+    }
+
+    /// Whether a parameter of a session has the type JSON. If its value is a string, that is not the text of a document.
+    pub(super) fn is_json_parameter(&self, mut expr: &Expr) -> bool {
+        while let Expr::Cast { expr: inner, data_type: DataType::JSON | DataType::JSONB, .. } = expr {
+            expr = inner;
+        }
+        let pg_type = placeholder(expr).and_then(|name| *self.parameters.types.get(index_of(name)?)?);
+        pg_type.is_some_and(|known| known.column_type() == Scalar::Json.into())
     }
 
     /// The value with which a record stores `expr`, if that is a parameter with a time without a zone.
@@ -68,6 +96,12 @@ impl Binder<'_> {
         value: &Located,
         column: &DeclaredColumn,
     ) -> Result<Value<'static>, SqlError> {
+        if self.parameters.findings.is_some() {
+            self.expect(&value.expr, || column.data_type.map(PgType::from));
+            if is_unbound(&self.without_columns(value)?.expression) {
+                return Ok(stand_in(column.types()));
+            }
+        }
         let kind = column.types().only();
         // A number in a JSON column stays a plain number.
         let outer = std::mem::replace(&mut self.is_postgres, kind.is_some());
@@ -78,9 +112,14 @@ impl Binder<'_> {
             self.wall_clock(&value.expr).filter(|_| scalar_of(column.types()) != Some(Scalar::TimestampTz));
         let evaluated = wall_clock.cloned().unwrap_or(evaluated);
         // A parameter for a JSON column is a value, not the text of one.
-        let is_value = kind.is_none() && placeholder(&value.expr).is_some();
+        let is_value = match self.rules.session {
+            true => self.is_json_parameter(&value.expr),
+            false => kind.is_none() && placeholder(&value.expr).is_some(),
+        };
         let read = match (column.data_type, &evaluated) {
-            (Some(data_type), Value::Text(text)) if !is_value => structured(data_type, text),
+            (Some(data_type), Value::Text(text)) if !is_value => {
+                structured(data_type, &self.array_literal(data_type, text))
+            }
             _ => None,
         };
         let read = read.unwrap_or(Ok(evaluated)).map_err(|why| format!("column {}: {why}", column.name));
@@ -131,7 +170,10 @@ impl Binder<'_> {
         let is_given = |operand: &Operand<'_>| operand.has_wall_clock || placeholder(operand.expr).is_some();
         // `$1 = field`
         let position = usize::from(matches!(&operands[..], [first, _] if is_given(first) && !is_list));
-        if !operands.iter().any(is_given) || placeholder(operands[position].expr).is_some() {
+        if self.rules.session
+            || !operands.iter().any(is_given)
+            || placeholder(operands[position].expr).is_some()
+        {
             return Ok(operands.into_iter().map(|operand| operand.bound).collect());
         }
         let subject = &operands[position].bound;
@@ -192,6 +234,11 @@ fn placeholder(expr: &Expr) -> Option<&str> {
         Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => Some(name),
         _ => None,
     }
+}
+
+/// The index of `$1` is 0. The PostgreSQL protocol counts parameters in 16 bits.
+fn index_of(placeholder: &str) -> Option<usize> {
+    usize::from(placeholder.strip_prefix('$')?.parse::<u16>().ok()?).checked_sub(1)
 }
 
 /// The values that a comparison takes from a parameter.

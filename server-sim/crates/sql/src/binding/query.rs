@@ -32,25 +32,26 @@ impl Binder<'_> {
         purpose: Purpose,
     ) -> Result<(Blocks, Options), SqlError> {
         self.choose_rules(select);
-        let (root, options) = self.block(select, purpose, true)?;
+        let (mut root, options) = self.block(select, purpose, true)?;
+        self.name_results(&mut root)?;
         let change_key = self.take_change_key(&root)?;
         let ((subqueries, root), change_column) =
             (self.without_placeholders(root, purpose)?, self.change_column.take());
         let (newest_function, features) = (self.newest_function.get(), self.features.clone());
         let surprises = self.surprises.take();
-        Ok((
-            Blocks {
-                subqueries,
-                root,
-                change_column,
-                change_key,
-                newest_function,
-                features,
-                surprises,
-                table: None,
-            },
-            options,
-        ))
+        let table = None;
+        let blocks = Blocks {
+            subqueries,
+            root,
+            change_column,
+            change_key,
+            newest_function,
+            features,
+            surprises,
+            table,
+        };
+        self.note_result(&blocks);
+        Ok((blocks, options))
     }
 
     fn block(
@@ -73,6 +74,7 @@ impl Binder<'_> {
         self.named.truncate(outer);
         let (block, options) = self.select(select, purpose, is_root)?;
         self.check_aggregates(select.tokens.start, &block)?;
+        self.check_set_functions(select.tokens.start, &block)?;
         self.check_selected_series(select.tokens.start, &block)?;
         Ok((self.expand_sets(select, block, purpose)?, options))
     }
@@ -88,6 +90,9 @@ impl Binder<'_> {
 
     /// Binds what a table reads. The array of an `UNNEST` is left to the scope of its `SELECT`.
     pub(super) fn resolve(&mut self, table: &ast::Table, purpose: Purpose) -> Result<Resolved, SqlError> {
+        if let Some(resolved) = self.catalog_table(table, purpose)? {
+            return Ok(resolved);
+        }
         match &table.rows {
             ast::Rows::Named(name) if table.has_schema => self.source_table(table.at, name, purpose),
             ast::Rows::Named(name) => self.named_table(table.at, name, purpose),
@@ -277,7 +282,11 @@ impl Binder<'_> {
                 Bound { types: declared.map_or(bound.types, ColumnType::types), ..bound }
             });
             let unified = self.unified(table.at, bounds.collect())?;
-            types.push(common_types(unified.iter().map(|bound| bound.types)));
+            let common = common_types(unified.iter().map(|bound| bound.types));
+            for (_, values) in rows {
+                self.expect(&values[types.len()].expr, || ColumnType::of_types(common).map(Into::into));
+            }
+            types.push(common);
             for ((cell, _), Bound { expression, .. }) in column.iter_mut().zip(unified) {
                 *cell = expression.evaluate(&[]).map_err(|why| self.bind_error(table.at, &why))?.into_owned();
             }

@@ -43,7 +43,7 @@ impl Binder<'_> {
         let function =
             DECLARED_PARTS.iter().find(|part| is_of_document && *part == function).unwrap_or(function);
         let arguments = self.declared_arguments(at, function.name, of)?;
-        let types = result(function, &arguments);
+        let types = self.described_as_json(function.name, &arguments, result(function, &arguments));
         let call = self.plain_call(at, Operation::Function(function), arguments)?;
         match function.name {
             // These return an INTEGER if the result is whole.
@@ -67,7 +67,11 @@ impl Binder<'_> {
             "GREATEST" | "LEAST" => self.unified(at, of),
             // An array may also mix its types.
             "{}" => self.unified(at, of.clone()).or(Ok(of)),
-            "= ANY" if !of.first().is_some_and(is_untyped) => {
+            "= ANY"
+                if !of.first().is_some_and(is_untyped)
+                    || (self.rules.session && of.iter().all(is_untyped)) =>
+            {
+                of[0] = self.coerced(at, of[0].clone(), first)?;
                 let array = ColumnType::of_types(first).map_or(Types::ANY, |column| column.array().types());
                 of.into_iter().map(|argument| self.coerced(at, argument, array)).collect()
             }

@@ -42,6 +42,7 @@ impl<'s> Sources<'s> {
     fn add_table(&mut self, table: &'s ast::Table) {
         self.tables += 1 + usize::from(!table.columns.is_empty());
         match &table.rows {
+            ast::Rows::Named(_) if table.catalog.is_some() => {}
             ast::Rows::Named(name) if table.has_schema => self.names.push((name, false)),
             ast::Rows::Named(name) if !self.named.contains(&name.as_str()) => {
                 self.names.push((name, self.named.iter().any(|known| known.eq_ignore_ascii_case(name))));
@@ -114,7 +115,8 @@ impl Binder<'_> {
         self.has_undeclared_sources = !own().all(is_declared);
         (self.has_declarations, self.is_postgres) = (has_declarations, is_postgres || self.rules.strict);
         // A plain read of one view resolves its names itself.
-        self.uses_view_names = self.rules.knows_columns && (sources.tables > 1 || sources.selects > 1);
+        self.uses_view_names =
+            self.rules.knows_columns && (self.rules.session || sources.tables > 1 || sources.selects > 1);
     }
 
     pub(super) fn declaration_of(&self, source: usize) -> Option<&Schema> {
@@ -148,7 +150,9 @@ impl Binder<'_> {
         let mut columns: Vec<Known> = names.iter().flatten().map(plain).collect();
         match rows {
             Rows::Source(source) => {
-                let Some(schema) = self.declaration_of(*source) else { return Ok(columns) };
+                let Some(schema) = self.declaration_of(*source) else {
+                    return Ok(self.with_view_types(*source, columns));
+                };
                 for (known, column) in columns.iter_mut().zip(&schema.columns) {
                     let declared =
                         DeclaredColumn::try_from(column).map_err(|why| self.bind_error(at, &why))?;
@@ -157,19 +161,29 @@ impl Binder<'_> {
                         known.column = Column::Declared(Arc::new(declared));
                     }
                 }
+                return Ok(self.with_view_types(*source, columns));
             }
             // Other columns keep an unknown type, so that a type check cannot refuse a statement that an earlier release accepts.
             Rows::Blocks(members) => {
                 let results =
                     members.first().and_then(|member| self.results.get(member)).into_iter().flatten();
-                for (known, result) in
-                    columns.iter_mut().zip(results).filter(|(_, result)| result.is_declared)
+                for (known, result) in columns
+                    .iter_mut()
+                    .zip(results)
+                    .filter(|(_, result)| result.is_declared || self.parameters.findings.is_some())
                 {
-                    (known.types, known.is_declared) = (result.types, true);
+                    (known.types, known.is_declared) =
+                        (result.types, known.is_declared || result.is_declared);
+                    known.label = result.label.clone().filter(|_| known.name == result.name);
                 }
             }
             Rows::Values(_, types) => {
                 columns.iter_mut().zip(types).for_each(|(known, types)| known.types = *types);
+            }
+            Rows::Catalog(scan) => {
+                for (known, column) in columns.iter_mut().zip(&scan.relation.columns) {
+                    (known.types, known.is_declared) = (column.pg_type.static_type().types(), true);
+                }
             }
             Rows::Unnest(..) => {}
         }

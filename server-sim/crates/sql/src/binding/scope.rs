@@ -1,6 +1,7 @@
 //! The binder's state: the columns, aliases, aggregates and parameters of a statement.
 
 use super::bound::Bound;
+use super::catalog::CatalogState;
 use super::parameter_values::ParameterValues;
 use super::subqueries::placeholder::Placeholders;
 use super::visible::{Frame, Known, Named, Scope};
@@ -99,6 +100,7 @@ pub(super) struct Binder<'a> {
     pub(super) reads_only_tables: bool,
     /// Whether the schemas of undeclared views give the names of their columns.
     pub(super) uses_view_names: bool,
+    pub(super) catalog: CatalogState,
     operations: Cell<usize>,
     computed_bytes: Cell<usize>,
     patterns: Cell<usize>,
@@ -106,7 +108,7 @@ pub(super) struct Binder<'a> {
 
 impl<'a> Binder<'a> {
     pub(super) fn new(source: &'a Source<'a>, context: &Context) -> Result<Binder<'a>, SqlError> {
-        let parameters = ParameterValues::decode(&context.parameters).map_err(unbound)?;
+        let parameters = ParameterValues::of_context(context)?;
         Ok(Binder {
             source,
             rules: context.rules(),
@@ -144,6 +146,7 @@ impl<'a> Binder<'a> {
             has_declarations: false,
             reads_only_tables: false,
             uses_view_names: false,
+            catalog: CatalogState { session: context.session.clone(), scans: Vec::new() },
             operations: Cell::new(0),
             computed_bytes: Cell::new(0),
             patterns: Cell::new(0),
@@ -301,6 +304,6 @@ fn size(expression: &Expression) -> usize {
     }
 }
 
-fn unbound(text: String) -> SqlError {
+pub(super) fn unbound(text: String) -> SqlError {
     SqlError { class: "Bind", at: None, text }
 }

@@ -19,6 +19,7 @@ use crate::syntax::ast::{self, Emit, Located};
 use crate::values::Value;
 use hstream_query::engine::{Options, Query, SqlError};
 use hstream_query::internal::{Feature, feature};
+use hstreamdb_proto::sql_value::pg_type::Base;
 use std::collections::HashMap;
 
 /// A condition and its text.
@@ -407,8 +408,10 @@ impl Binder<'_> {
 
     fn row_count(&mut self, clause: &str, count: Option<&Located>) -> Result<Option<u64>, SqlError> {
         let Some(count) = count else { return Ok(None) };
+        self.expect(&count.expr, || Some(Base::Int8.into()));
         match self.evaluated(count)? {
             Value::Null => Ok(None),
+            Value::Text(text) if self.rules.session && text.parse::<u64>().is_ok() => Ok(text.parse().ok()),
             value => {
                 match value.as_integer().and_then(|count| u64::try_from(count).ok()) {
                     None => Err(self

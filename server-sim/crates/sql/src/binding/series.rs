@@ -2,7 +2,7 @@
 
 use super::bound::Bound;
 use super::call::plain_arguments;
-use super::coercion::scalar_of;
+use super::coercion::{common_types, scalar_of};
 use super::scope::Binder;
 use crate::expressions::{Expression, Operation};
 use crate::logical::query::Block;
@@ -54,9 +54,18 @@ impl Binder<'_> {
         };
         self.at = at;
         let arguments = self.bind_all(written)?;
+        self.series_of(at, arguments)
+    }
+
+    /// Like [`Binder::series`], with two or three bound arguments.
+    pub(super) fn series_of(&self, at: usize, mut arguments: Vec<Bound>) -> Result<Bound, SqlError> {
+        self.infer(&Operation::Function(&BOUNDS), &mut arguments);
         let are_all = |kinds: Types| arguments.iter().all(|argument| kinds.or(argument.types) == kinds);
         let types = if are_all(Types::of(Type::Integer)) {
-            Types::of(Type::Integer)
+            match self.rules.session {
+                true => common_types(arguments.iter().map(|argument| argument.types)),
+                false => Types::of(Type::Integer),
+            }
         } else if are_all(Types::NUMBER) {
             Types::of(Type::Integer).or(Types::of(Type::Decimal))
         } else if arguments.get(2).is_some_and(|step| !step.types.may_be(Type::Integer)) {

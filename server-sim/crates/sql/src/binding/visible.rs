@@ -28,11 +28,19 @@ pub(super) struct Known {
     pub(super) types: Types,
     /// Whether PostgreSQL's rules apply to its name and its values.
     pub(super) is_declared: bool,
+    /// The name that a PostgreSQL session shows for a result column.
+    pub(super) label: Option<String>,
 }
 
 impl Known {
     pub(super) fn new(name: &str, types: Types, is_declared: bool) -> Known {
-        Known { name: name.to_owned(), column: Column::Field(name.to_owned()), types, is_declared }
+        Known {
+            name: name.to_owned(),
+            column: Column::Field(name.to_owned()),
+            types,
+            is_declared,
+            label: None,
+        }
     }
 }
 
@@ -112,6 +120,8 @@ pub(super) struct Scope {
     pub(super) has_schema: bool,
     /// The position of the `GENERATE_SERIES` in the select list that has become a table.
     pub(super) series_call: Option<usize>,
+    /// In a PostgreSQL session, the position and the types of each set function in the select list.
+    pub(super) set_calls: Vec<(usize, Types)>,
     /// Unqualified names cannot refer to earlier tables. It is 0 except in the condition of a join.
     pub(super) first_visible: usize,
     /// The names and aliases of the tables in `FROM`.

@@ -11,6 +11,7 @@ use crate::syntax::ast::{self, Located};
 use crate::values::interval::Interval;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_value::pg_type::Base;
 use sqlparser::ast::{DataType, Expr};
 use std::ops::Range;
 
@@ -141,7 +142,8 @@ impl Binder<'_> {
             self.needs_standard_syntax(at, "a length that is not written as INTERVAL")?;
         }
         self.at = at;
-        let Bound { expression, .. } = self.bind(expr)?;
+        let Bound { expression, .. } =
+            self.bind(expr).map(|length| self.expecting_constant(length, Base::Interval))?;
         let value = match expression {
             Expression::Constant(Value::Text(text)) => {
                 Type::Interval.read(&text).map_err(|why| self.error(at, &why))?

@@ -278,8 +278,8 @@ impl Binder<'_> {
         text: String,
         parameters: Parameters,
     ) -> Result<Stored, SqlError> {
-        let context = || self.clause_context(&parameters);
-        let bound = match parameters.values.is_empty() {
+        let context = || self.clause_context(scope, &parameters);
+        let bound = match parameters.values.is_empty() && !self.rules.session {
             true => cached_row_expression(scope.table, clause, &text, self.rules.strict, context),
             false => typed_row_expression(scope.table, clause, &text, context()),
         };
@@ -288,7 +288,10 @@ impl Binder<'_> {
     }
 
     /// The context for a text that [`Binder::spelled`] has built.
-    pub(super) fn clause_context(&self, parameters: &Parameters) -> Context {
+    pub(super) fn clause_context(&self, scope: RowScope<'_>, parameters: &Parameters) -> Context {
+        if self.rules.session {
+            return scope.context.clone();
+        }
         let mut context = Context::latest().with_parameters(parameters.to_json().unwrap_or_default());
         context.is_strict = self.rules.strict;
         context

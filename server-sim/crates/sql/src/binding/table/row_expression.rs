@@ -77,7 +77,7 @@ pub(super) fn cached_row_expression(
 }
 
 /// The number of nodes and of bytes in constants. Binding can make both far larger than the text. A compiled call has an unknown size.
-fn size(expression: &Expression) -> usize {
+pub(crate) fn size(expression: &Expression) -> usize {
     match expression {
         Expression::Constant(value) => 1 + value.text_bytes(),
         Expression::Column(_) => 1,

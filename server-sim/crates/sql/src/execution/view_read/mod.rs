@@ -13,7 +13,7 @@ pub(crate) use output::memory_error;
 
 use super::field_watch::missing_in_view;
 use super::surprises::with_surprises;
-use crate::binding::{self, Purpose};
+use crate::binding;
 use crate::logical::select::Select;
 use crate::operators::results::refused;
 use crate::operators::view_rows::{RowVisitor, Source};
@@ -53,15 +53,14 @@ pub(crate) fn read(
     rows: &dyn Source,
     max_bytes: usize,
 ) -> Result<Box<dyn RowSet>, SqlError> {
-    let blocks = binding::blocks(query, context, Purpose::Read)?;
-    let select = blocks.root.select;
+    let (select, surprises) = binding::view_read(query, context)?;
     match select.grouping.as_ref().and_then(|grouping| grouping.window.as_ref()) {
         Some(_) => Err(refused("a view read cannot use TUMBLE, HOP or SESSION: use GROUP BY DATE_TRUNC(…)")),
         None => {
             let schema = query.sources.first().and_then(|name| context.schemas.get(name));
             let result = run_over(select, Some(rows), schema.map(|schema| &**schema), max_bytes)?;
             let result = if context.streams_rows { result } else { completed(result)? };
-            Ok(with_surprises(result, &blocks.surprises))
+            Ok(with_surprises(result, &surprises))
         }
     }
 }
