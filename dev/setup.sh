@@ -32,6 +32,9 @@ system_test_tools() {
     # DuckDB needs pytz for times with a zone. tests/protocol uses protoc and reflection, and tests/capture packs the server's wheel.
     pip install "$nats" duckdb==2.0.1 pytz 'grpcio-tools>=1.60,<2' 'grpcio-reflection>=1.60,<2' 'hatchling>=1.24,<2'
     pip install 'psycopg[binary]>=3.2,<4' 'pymysql>=1.1,<2'
+    # The clients of tests/postgresql. Byte-compiling all of pandas would take longer than its tests.
+    pip install --no-compile 'asyncpg>=0.30,<1' 'psycopg2-binary>=2.9,<3' 'sqlalchemy>=2,<3' 'pandas>=2.2,<4'
+    [ -d .setup/node-postgres/node_modules/pg-cursor ] || npm install --silent --ignore-scripts --no-audit --prefix .setup/node-postgres pg@8 pg-cursor@2
     dev/test-servers.sh pgbouncer
     dev/helm.sh tools
 
@@ -60,7 +63,7 @@ demo)
     ;;
 lint)
     dev/system-packages.sh "${languages[@]}" erlang-tools erlang-edoc git shellcheck shfmt
-    pip install 'ruff>=0.17,<0.18'
+    pip install 'ruff>=0.17,<0.18' 'rumdl>=0.3,<0.4'
     # The check of the licence notices reads the crates of every platform.
     cargo fetch -q --locked
     ;;

@@ -73,8 +73,8 @@ class Postgres:
 
 
 @contextmanager
-def started() -> Iterator[Postgres]:
-    """Starts a server that listens only on a Unix socket in a temporary folder."""
+def serving(*settings: str, host: str = "", port: int = 5432) -> Iterator[list[str]]:
+    """Starts a server, and yields psql's arguments for it. Without a host, it listens only on a Unix socket."""
     with TemporaryDirectory(prefix="hstream-pg-") as folder:
         options: dict[str, Any] = {"cwd": folder, "stdout": subprocess.DEVNULL}
         # PostgreSQL refuses to run as root.
@@ -85,9 +85,9 @@ def started() -> Iterator[Postgres]:
         data = ["-D", f"{folder}/data"]
         create = ["-U", "tester", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"]
         subprocess.run([program("initdb"), *data, *create], check=True, **options)
-        settings = ["fsync=off", "timezone=UTC", "statement_timeout=60s", "client_min_messages=error", "jit=off"]
-        serve = ["-h", "", "-k", folder, "-p", "5432", *(f"--{setting}" for setting in settings)]
-        address = ["-h", folder, "-p", "5432", "-U", "tester", "-d", "postgres"]
+        settings = ("fsync=off", "timezone=UTC", "jit=off", *settings)
+        serve = ["-h", host, "-k", folder, "-p", str(port), *(f"--{setting}" for setting in settings)]
+        address = ["-h", folder, "-p", str(port), "-U", "tester", "-d", "postgres"]
         with subprocess.Popen([program("postgres"), *data, *serve], stderr=subprocess.DEVNULL, **options) as server:
 
             def is_ready() -> bool | None:
@@ -97,12 +97,15 @@ def started() -> Iterator[Postgres]:
 
             try:
                 poll("PostgreSQL to start", is_ready)
-                pipes: dict[str, Any] = {
-                    "stdin": subprocess.PIPE,
-                    "stdout": subprocess.PIPE,
-                    "stderr": subprocess.STDOUT,
-                }
-                with subprocess.Popen([program("psql"), "-XqAt", *address], encoding="utf-8", **pipes) as session:
-                    yield Postgres(session)
+                yield address
             finally:
                 server.send_signal(signal.SIGQUIT)
+
+
+@contextmanager
+def started() -> Iterator[Postgres]:
+    """Starts a server with one session."""
+    pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    with serving("statement_timeout=60s", "client_min_messages=error") as address:
+        with subprocess.Popen([program("psql"), "-XqAt", *address], encoding="utf-8", **pipes) as session:
+            yield Postgres(session)
