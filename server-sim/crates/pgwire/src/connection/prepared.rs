@@ -9,8 +9,11 @@ use std::sync::Arc;
 
 const MAX_STATEMENTS: usize = 10_000;
 /// An estimate of a parsed statement's memory: a fixed part, and a multiple of its text.
-const STATEMENT_BYTES: usize = 1024;
+const STATEMENT_BYTES: usize = 3072;
 const TEXT_FACTOR: usize = 2;
+/// A plan takes 30 to 110 times the size of its text. A longer text than this consists mostly of literals.
+const PLAN_FACTOR: usize = 64;
+const MAX_PLAN_TEXT: usize = 64 * 1024;
 
 /// A statement of the session or of the engine. With neither, it is the empty statement.
 #[derive(Default)]
@@ -122,7 +125,9 @@ impl Connection<'_> {
             return Err(Error::new(code::PROGRAM_LIMIT_EXCEEDED, message)
                 .with_hint("Close statements after use, or run DEALLOCATE ALL."));
         }
-        let memory = self.retain(&name, prepared.bytes(sql))?;
+        // The unnamed statement must keep working when named ones have used up the memory.
+        let plan = if name.is_empty() { 0 } else { PLAN_FACTOR * sql.len().min(MAX_PLAN_TEXT) };
+        let memory = self.retain(&name, prepared.bytes(sql) + plan)?;
         self.statements.insert(name, Arc::new(Prepared { _memory: memory, ..prepared }));
         Ok(())
     }
