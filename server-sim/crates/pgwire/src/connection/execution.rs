@@ -82,7 +82,7 @@ impl Connection<'_> {
                 let memory = self.admit_portal(name, prepared.bytes(&query.sql))?;
                 let formats = Vec::from_iter(binary.then_some(Format::Binary));
                 let cursor = self.new_portal(Arc::new(prepared), parameters, formats);
-                self.portals.insert(name.clone(), Portal { hold: *hold, memory, ..cursor });
+                self.portals.insert(name.clone(), Portal { hold: *hold, _memory: memory, ..cursor });
                 self.start_cursor(name).await.map_err(|error| query.locate(error))?;
                 done("DECLARE CURSOR")
             }

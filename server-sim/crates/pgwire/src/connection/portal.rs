@@ -23,7 +23,7 @@ pub(super) struct Portal {
     pub epoch: u64,
     /// Whether it outlasts a commit.
     pub hold: bool,
-    pub memory: Option<Memory>,
+    pub _memory: Option<Memory>,
 }
 
 pub(super) enum Progress {
@@ -47,7 +47,7 @@ impl Connection<'_> {
         formats: Vec<Format>,
     ) -> Portal {
         let progress = Progress::Bound(parameters);
-        Portal { prepared, formats, progress, epoch: self.state.epoch(), hold: false, memory: None }
+        Portal { prepared, formats, progress, epoch: self.state.epoch(), hold: false, _memory: None }
     }
 
     /// Checks that a portal can be added, and reserves its memory.

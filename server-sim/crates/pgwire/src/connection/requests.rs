@@ -97,7 +97,7 @@ impl Connection<'_> {
         let formats = formats(codes, columns, "columns")?;
         let name = bind.portal_name.unwrap_or_default();
         let memory = self.admit_portal(&name, portal::bytes_of(&parameters))?;
-        let portal = Portal { memory, ..self.new_portal(prepared, parameters, formats) };
+        let portal = Portal { _memory: memory, ..self.new_portal(prepared, parameters, formats) };
         self.portals.insert(name, portal);
         self.wire.output.send(BindComplete::new());
         Ok(())

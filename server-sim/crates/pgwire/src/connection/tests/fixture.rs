@@ -20,18 +20,18 @@ pub struct Server {
     /// The size of each batch.
     pub batches: Arc<Mutex<Vec<usize>>>,
     /// Each reservation and open result has a clone.
-    held: Arc<Arc<()>>,
+    held: Arc<Mutex<Arc<()>>>,
     pub draining: CancellationToken,
     pub revoked: CancellationToken,
 }
 
 impl Server {
     fn hold(&self) -> Memory {
-        Box::new(Arc::clone(&*self.held))
+        Box::new(Arc::clone(&self.held.lock()))
     }
 
     pub fn held(&self) -> usize {
-        Arc::strong_count(&*self.held) - 1
+        Arc::strong_count(&self.held.lock()) - 1
     }
 }
 

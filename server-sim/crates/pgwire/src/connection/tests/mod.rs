@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[tokio::test(start_paused = true)]
 async fn pipelined_runs_share_a_batch_that_ends_at_the_first_error() {
-    let cases: [(&[Vec<u8>], &str, &[usize]); 7] = [
+    let cases: [(&[_], &str, &[usize]); 7] = [
         (&[runs("123")], "12nC2nC2nCZ", &[3]),
         (&[runs("1"), parse("", "insert"), runs("2")], "12nC12nCZ", &[2]),
         (&[runs("1"), parse("a", "select"), runs("2")], "12nC12nCZ", &[1, 1]),
