@@ -5,15 +5,19 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::{
     env, fs,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
     os::unix::{fs::chown, process::CommandExt as _},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 use tempfile::TempDir;
 
 /// The environment variable that names the folder of the executables. The default is the PATH, then Debian's location.
 const VARIABLE: &str = "HSTREAM_POSTGRES_BIN";
+/// [`Postgres::PASSWORD`] as the server stores it, with 2 iterations. The usual 4,096 make each login of an unoptimised client slow.
+const VERIFIER: &str = "SCRAM-SHA-256$2:c2FsdA==$wF4CXJtYRtoH5RD4pm4mgxseK/6pi6+AS7hoZVk7qdk=:Iy51lGpZYMUxXwZvE34CbQFhrq3JqZ4jSLrZsm7qNYg=";
 /// The column and row separators for `psql`. Neither occurs in values.
 const SEPARATORS: [char; 2] = ['\x1f', '\x1e'];
 
@@ -45,8 +49,7 @@ impl Postgres {
     /// As [`Postgres::start`], and those of the closure.
     pub fn start_with(settings: impl FnOnce(&Path) -> Result<Vec<String>>) -> Result<Postgres> {
         let folder = tempfile::tempdir()?;
-        let password = folder.path().join("password");
-        fs::write(&password, Postgres::PASSWORD)?;
+        fs::write(folder.path().join("password"), VERIFIER)?;
         let settings = settings(folder.path())?;
         if let Some((user, group)) = owner()? {
             chown(folder.path(), Some(user), Some(group))?;
@@ -54,10 +57,7 @@ impl Postgres {
                 chown(file?.path(), Some(user), Some(group))?;
             }
         }
-        let mut initdb = command("initdb", folder.path())?;
-        initdb.arg("--pwfile").arg(&password).args(["-U", "tester", "-A", "scram-sha-256"]);
-        initdb.args(["-E", "UTF8", "--locale=C", "--no-sync"]);
-        ensure!(initdb.status()?.success(), "initdb has failed");
+        create_data_directory(folder.path())?;
 
         let port = free_port();
         let process = launch(folder.path(), port, &settings)?;
@@ -163,6 +163,37 @@ impl Drop for Postgres {
     }
 }
 
+/// Runs `initdb`, or copies its result from an earlier test process, which is several times faster.
+fn create_data_directory(folder: &Path) -> Result<()> {
+    const OPTIONS: &str = "--pwfile password -U tester -A scram-sha-256 -E UTF8 --locale=C --no-sync";
+    static IS_FIRST: AtomicBool = AtomicBool::new(true);
+    let initdb = || {
+        ensure!(command("initdb", folder)?.args(OPTIONS.split(' ')).status()?.success(), "initdb has failed");
+        Ok(())
+    };
+    // Copies have the same system identifier, and the servers of one test must differ in it.
+    if !IS_FIRST.swap(false, Ordering::Relaxed) {
+        return initdb();
+    }
+    let (program, mut inputs) = (binary("initdb")?, DefaultHasher::new());
+    (&program, program.metadata()?.modified()?, owner()?, OPTIONS, VERIFIER).hash(&mut inputs);
+    let template = env::current_exe()?.with_file_name(format!("postgres-{:x}", inputs.finish()));
+    if template.exists() {
+        return copy_data_directory(&template, folder);
+    }
+    initdb()?;
+    let draft = tempfile::tempdir_in(template.with_file_name(""))?;
+    copy_data_directory(folder, draft.path())?;
+    // This fails if another process was faster.
+    let _ = fs::rename(&draft, template);
+    Ok(())
+}
+
+fn copy_data_directory(from: &Path, to: &Path) -> Result<()> {
+    ensure!(Command::new("cp").arg("-a").arg(from.join("data")).arg(to).status()?.success(), "cp has failed");
+    Ok(())
+}
+
 /// Prepares one of the server's programs for the data directory in `folder`.
 fn command(program: &str, folder: &Path) -> Result<Command> {
     let mut command = Command::new(binary(program)?);
@@ -211,7 +242,9 @@ fn binary(name: &str) -> Result<PathBuf> {
         Some(folder) => vec![folder],
         None => env::split_paths(&path).chain(debian.into_iter().rev()).collect(),
     };
-    let found = folders.iter().map(|folder| folder.join(name)).find(|path| path.is_file());
+    // Debian's `psql` on the PATH is a slow wrapper script.
+    let installations = folders.iter().filter(|folder| folder.join("initdb").is_file());
+    let found = installations.map(|folder| folder.join(name)).find(|path| path.is_file());
     found.with_context(|| {
         format!(
             "there is no {name}: `make setup` installs PostgreSQL, or {VARIABLE}=FOLDER names where it is"
