@@ -10,7 +10,7 @@ tools=.setup/py
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
 
 links() {
-    [ -x "$tools/bin/rumdl" ] || "$tools/bin/pip" install -q 'rumdl>=0.3,<0.4'
+    [ -x "$tools/bin/rumdl" ] || dev/setup.sh lint
     "$tools/bin/rumdl" check --quiet --no-cache --enable MD051,MD057 .
     python3 -B dev/links/test_links.py -q
     python3 -B dev/links

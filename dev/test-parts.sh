@@ -68,6 +68,7 @@ part_sql_engine() {
 part_sql_comparison() {
     build
     suite sql-duckdb tests/sql/test.sh
+    suite postgresql tests/postgresql/test.sh
 }
 
 part_jetstream() {

@@ -86,6 +86,7 @@ run_test_system() {
     suite failover-jetstream target/debug/failover-jetstream --rounds 3
     suite sql-duckdb tests/sql/test.sh
     suite capture tests/capture/test.sh
+    suite postgresql tests/postgresql/test.sh
     suite guides tests/guides/test.sh
     suite published tests/compat/python/test.sh
     suite protocol tests/protocol/test.sh

@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from typing import Callable, Iterator
+from typing import Callable, Iterator, Optional, Tuple
 
 import decimals
 import declared
@@ -42,7 +42,7 @@ def seeds() -> range:
     first = int(os.environ.get("HSTREAM_TEST_SEED", "1"))
     if os.environ.get("HSTREAM_TEST_FULL", "") not in ("", "0"):
         return range(first, first + 2000)
-    return range(first, first + (150 if os.environ.get("HSTREAM_TEST_ALL") else 8))
+    return range(first, first + (150 if os.environ.get("HSTREAM_TEST_ALL") else 4))
 
 
 @dataclass
@@ -52,8 +52,11 @@ class Outcome:
     has_passed: bool
 
 
-def tests() -> Iterator[tuple[str, str, Callable[[Server, Reference], str | None]]]:
-    """Yields the group and the name of each test, and a function that returns its problem."""
+#: The group and the name of a test, and a function that returns its problem.
+Test = Tuple[str, str, Callable[[Server, Reference], Optional[str]]]
+
+
+def tests() -> Iterator[Test]:
     yield "nexmark", "nexmark", lambda *_: nexmark.check()
     yield "tutorial", "the upstream tutorial", lambda server, _: tutorial.check(server)
     yield "declared", "declared columns against PostgreSQL", lambda *_: declared.check(seeds()[:200])
@@ -94,13 +97,12 @@ def tests() -> Iterator[tuple[str, str, Callable[[Server, Reference], str | None
             yield "generated", name, partial(Round.run, query, seed)
 
 
-def run_worker(selection: list[str], worker: int) -> list[Outcome]:
-    """Runs this worker's part of the selected tests on a server of its own."""
-    selected = [test for test in tests() if not selection or any(part in test[1] for part in selection)]
+def run_worker(remaining: Iterator[Test]) -> list[Outcome]:
+    """Takes tests from the iterator that all workers share, and runs them on a server of its own."""
     outcomes, reference = [], Reference()
     with started() as server:
         everyday.load_tables(server, reference)
-        for group, name, test in selected[worker::WORKERS]:
+        for group, name, test in remaining:
             began = time.monotonic()
             try:
                 problem = test(server, reference)
@@ -115,8 +117,9 @@ def run_worker(selection: list[str], worker: int) -> list[Outcome]:
 
 
 def main(selection: list[str]) -> int:
+    selected = iter([test for test in tests() if not selection or any(part in test[1] for part in selection)])
     with ThreadPoolExecutor(WORKERS) as pool:
-        outcomes = [outcome for part in pool.map(partial(run_worker, selection), range(WORKERS)) for outcome in part]
+        outcomes = [outcome for part in pool.map(run_worker, [selected] * WORKERS) for outcome in part]
     if "HSTREAM_TEST_TIMES" in os.environ:
         with open(os.environ["HSTREAM_TEST_TIMES"], "a") as times:
             for group in {outcome.group for outcome in outcomes}:

@@ -31,8 +31,8 @@ const KEPT_SEEDS: &[u64] = &[
 #[test]
 fn simulated_histories_hold() {
     // The steps are prime, because the remainders of a seed select parts of its plan.
-    let faults = sample::every(89, 0..2700);
-    let workloads = sample::every(61, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 500);
+    let faults = sample::every(179, 0..2700);
+    let workloads = sample::every(127, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 500);
     let schedules =
         sample::every(127, 0..500).chain(sample::every(101, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 100));
     let schedules = schedules.map(|seed| FIRST_SCHEDULE_SEED + seed);

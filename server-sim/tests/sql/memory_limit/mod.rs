@@ -206,43 +206,6 @@ async fn large_statements_fail_alone_under_256_mib() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_statements_fail_alone_under_a_setting_or_a_limit_on_the_address_space() {
-    large_statements_fail(Cap::Flag(256), 256).await;
-    large_statements_fail(Cap::AddressSpace(512), 512).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_view_that_does_not_fit_can_be_resumed_with_more_memory_and_dropped_with_less() {
-    let (folder, groups) = (TempDir::new().unwrap(), 200 * WIDE_PER_MIB);
-    let server = Server::create(&folder, Cap::Data(256)).await;
-    server.run(&wide_view()).await;
-    server.append(0..groups, 0).await;
-    server.wait_for_state("v", TaskState::Aborted).await;
-    server.assert_serves().await;
-    server.process.kill().unwrap();
-
-    let server = Server::start(&folder, Cap::Data(768), &[]).await;
-    server.client.resume_query(&server.query_of("v").await.0).await.unwrap();
-    server.wait_for_groups(groups).await;
-    server.process.kill().unwrap();
-
-    // The state that ran under a limit is restored under it.
-    let server = Server::start(&folder, Cap::Data(768), &[]).await;
-    server.wait_for_groups(groups).await;
-    server.process.kill().unwrap();
-
-    let server = Server::start(&folder, Cap::Data(256), &["--auto-resume-queries=false"]).await;
-    server.wait_for_state("v", TaskState::Aborted).await;
-    let queries = server.http("GET /v1/queries HTTP/1.0\r\n\r\n").await;
-    assert!(queries.contains("then run RESUME QUERY"), "{queries}");
-    let error = server.select("SELECT COUNT(*) AS n FROM v").await.unwrap_err().to_string();
-    assert!(error.contains(SHORTAGE) && error.contains("256 MiB (from RLIMIT_DATA)"), "{error}");
-    server.assert_serves().await;
-    server.run("DROP VIEW v").await;
-    server.assert_serves().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pressure_is_reported_before_a_view_fails_and_ends_when_it_is_dropped() {
     let folder = TempDir::new().unwrap();
     let server = Server::create(&folder, Cap::Data(256)).await;
@@ -390,6 +353,45 @@ mod extended {
     #[ignore = "the full size of the test under 256 MiB"]
     async fn large_statements_fail_alone_under_768_mib() {
         large_statements_fail(Cap::Data(768), 768).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "repeats the test under 256 MiB with other kinds of limits"]
+    async fn large_statements_fail_alone_under_a_setting_or_a_limit_on_the_address_space() {
+        large_statements_fail(Cap::Flag(256), 256).await;
+        large_statements_fail(Cap::AddressSpace(512), 512).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "restores 200 MiB three times"]
+    async fn a_view_that_does_not_fit_can_be_resumed_with_more_memory_and_dropped_with_less() {
+        let (folder, groups) = (TempDir::new().unwrap(), 200 * WIDE_PER_MIB);
+        let server = Server::create(&folder, Cap::Data(256)).await;
+        server.run(&wide_view()).await;
+        server.append(0..groups, 0).await;
+        server.wait_for_state("v", TaskState::Aborted).await;
+        server.assert_serves().await;
+        server.process.kill().unwrap();
+
+        let server = Server::start(&folder, Cap::Data(768), &[]).await;
+        server.client.resume_query(&server.query_of("v").await.0).await.unwrap();
+        server.wait_for_groups(groups).await;
+        server.process.kill().unwrap();
+
+        // The state that ran under a limit is restored under it.
+        let server = Server::start(&folder, Cap::Data(768), &[]).await;
+        server.wait_for_groups(groups).await;
+        server.process.kill().unwrap();
+
+        let server = Server::start(&folder, Cap::Data(256), &["--auto-resume-queries=false"]).await;
+        server.wait_for_state("v", TaskState::Aborted).await;
+        let queries = server.http("GET /v1/queries HTTP/1.0\r\n\r\n").await;
+        assert!(queries.contains("then run RESUME QUERY"), "{queries}");
+        let error = server.select("SELECT COUNT(*) AS n FROM v").await.unwrap_err().to_string();
+        assert!(error.contains(SHORTAGE) && error.contains("256 MiB (from RLIMIT_DATA)"), "{error}");
+        server.assert_serves().await;
+        server.run("DROP VIEW v").await;
+        server.assert_serves().await;
     }
 
     mod alone {

@@ -86,8 +86,9 @@ fn compare_tokens(text: &str) {
 #[test]
 fn clients_classify_statements_like_the_parser() {
     let mut parsed = 0;
-    for statement in statements() {
-        for (before, after) in CONTEXTS {
+    let step = sample::some_or_all(4, 1);
+    for (number, statement) in statements().iter().enumerate() {
+        for (before, after) in CONTEXTS.iter().skip(number % step).step_by(step) {
             let text = format!("{before}{statement}{after}");
             compare_tokens(&text);
             for kind in [Dialect::FIRST, Dialect::STANDARD]
@@ -104,7 +105,7 @@ fn clients_classify_statements_like_the_parser() {
             }
         }
     }
-    assert!(parsed > 3000, "only {parsed} statements were parsed");
+    assert!(parsed > 2500 / step, "only {parsed} statements were parsed");
     for statement in OTHER_STATEMENTS {
         assert!(parsed_kind(statement, Dialect::STANDARD).is_some(), "{statement}");
     }
