@@ -49,6 +49,12 @@ class Cluster(unittest.TestCase):
         cls.nodes = [Endpoint(port), Endpoint(port + 10)]
         cls.nodes[0].execute("CREATE STREAM s (n INT)")
 
+    def test_every_node_joins_the_catalog_and_its_session_with_a_table(self) -> None:
+        self.nodes[0].execute("CREATE TABLE names (name TEXT PRIMARY KEY); INSERT INTO names VALUES ('names')")
+        for node in self.nodes:
+            self.assertEqual(node.execute("SELECT relnatts FROM names JOIN pg_class ON relname = name"), [(1,)])
+            self.assertEqual(node.execute("SELECT user FROM names WHERE name <> current_user"), [(node.user,)])
+
     def test_results_and_errors_are_the_same_on_the_owner_and_elsewhere(self) -> None:
         self.nodes[0].execute("CREATE TABLE t (k INT PRIMARY KEY, v TEXT)")
         for key, node in enumerate(self.nodes):

@@ -133,7 +133,9 @@ fn field_of(name: &str, column_type: ColumnType, extent: Extent, is_exact: bool)
         Scalar::Real | Scalar::Double => DataType::Float64,
         Scalar::Decimal { precision, scale } => DataType::Decimal128(precision, scale.cast_signed()),
         Scalar::Numeric => DataType::Decimal128(DECIMAL128_MAX_PRECISION, extent.scale()),
-        Scalar::Text | Scalar::VarChar(_) | Scalar::Char(_) | Scalar::Uuid => DataType::Utf8,
+        Scalar::Text | Scalar::VarChar(_) | Scalar::Char(_) | Scalar::Uuid | Scalar::System(_) => {
+            DataType::Utf8
+        }
         Scalar::Bytes => DataType::Binary,
         Scalar::Date => DataType::Date32,
         Scalar::Time => DataType::Time64(TimeUnit::Microsecond),

@@ -98,7 +98,7 @@ impl ColumnType {
 
     /// The type of an array's elements.
     pub fn element(self) -> Option<ColumnType> {
-        Some(ColumnType { levels: self.levels.checked_sub(1)?, ..self })
+        self.vector_element().or(Some(ColumnType { levels: self.levels.checked_sub(1)?, ..self }))
     }
 }
 
@@ -173,6 +173,7 @@ impl Scalar {
             Scalar::Time => Type::Time,
             Scalar::Timestamp | Scalar::TimestampTz => Type::Timestamp,
             Scalar::Interval => Type::Interval,
+            Scalar::System(base) => base.held_as().kind(),
         }
     }
 }
@@ -184,6 +185,7 @@ impl fmt::Display for ColumnType {
             Scalar::Decimal { precision, scale } => write!(out, "DECIMAL({precision},{scale})"),
             Scalar::VarChar(length) => write!(out, "VARCHAR({length})"),
             Scalar::Char(length) => write!(out, "CHAR({length})"),
+            Scalar::System(base) => write!(out, "{}", ColumnType::from(base.held_as())),
             scalar => out.write_str(
                 NAMES.iter().find(|(known, _)| *known == scalar).map_or("", |(_, names)| names[0]),
             ),

@@ -102,6 +102,7 @@ impl Scalar {
             Scalar::Char(length) => Value::Text(within(without_padding(text(value)?), length)?),
             Scalar::Uuid => Value::text(uuid(value)?),
             Scalar::Json => value.clone(),
+            Scalar::System(base) => base.held_as().converted(value)?,
             Scalar::Boolean => Value::Boolean(boolean(value)?),
             Scalar::Timestamp | Scalar::TimestampTz => Value::Timestamp(instant(value)?),
             Scalar::Date => {

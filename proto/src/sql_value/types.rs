@@ -75,6 +75,8 @@ pub enum Scalar {
     Timestamp,
     TimestampTz,
     Interval,
+    /// A type of PostgreSQL's catalog, such as `oid`. Only expressions have it: no column can be declared with it.
+    System(super::pg_type::Base),
 }
 
 impl From<Scalar> for ColumnType {

@@ -125,7 +125,10 @@ pub struct Definition {
 
 /// The columns of a query's result, once they are computed. A clone is empty, because definitions are cloned to be changed.
 #[derive(Debug, Default)]
-pub(crate) struct CachedSchema(pub OnceLock<Option<Arc<Schema>>>);
+pub(crate) struct CachedSchema(
+    pub OnceLock<Option<Arc<Schema>>>,
+    pub OnceLock<Option<Arc<hstream_query::internal::Relation>>>,
+);
 
 impl Clone for CachedSchema {
     fn clone(&self) -> CachedSchema {

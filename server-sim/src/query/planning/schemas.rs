@@ -13,7 +13,7 @@ use crate::query::definitions::inputs::Schemas;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
 use crate::stream::Stream;
-use hstream_query::internal::{Schema, SchemaKind, Words};
+use hstream_query::internal::{Relation, Schema, SchemaKind, Words};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl Queries {
     }
 
     /// Returns the declared columns of a stream. The mark on the stream of a table is no declaration.
-    pub(super) fn declaration_of(&self, stream: &Stream) -> Option<Arc<Schema>> {
+    pub(crate) fn declaration_of(&self, stream: &Stream) -> Option<Arc<Schema>> {
         self.context.streams.schema(stream).filter(|schema| schema.kind == SchemaKind::Stream)
     }
 
@@ -98,6 +98,15 @@ impl Queries {
             None => engine.result_schema(&query, &context).map_err(|error| invalid_sql(&error))?,
         };
         Ok(definition.result_schema.0.get_or_init(|| schema.map(Arc::new)).clone())
+    }
+
+    /// Returns a table or a view as PostgreSQL's catalog shows it, or `None` if this release cannot read its statement.
+    pub(crate) fn relation_of(&self, view: &Definition) -> Option<Arc<Relation>> {
+        let relation = view.result_schema.1.get_or_init(|| {
+            let (query, context) = self.stored(view).ok()?;
+            self.context.engine().ok()?.relation(&view.result.name, &query, &context).map(Arc::new)
+        });
+        relation.clone()
     }
 
     /// Returns the declaration for the stream that a query creates, if the types of all its columns are known.

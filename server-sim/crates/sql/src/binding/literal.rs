@@ -140,6 +140,10 @@ impl Binder<'_> {
     }
 
     pub(super) fn cast(&mut self, value: &Expr, data_type: &DataType) -> Result<Bound, SqlError> {
+        if let Some(to) = self.system_type(data_type) {
+            let value = self.bind(value)?;
+            return self.system_cast(self.at, value, to);
+        }
         let target = self.target(data_type)?;
         // A FLOAT would lose digits of `2.50::DECIMAL`.
         let exact = match value {

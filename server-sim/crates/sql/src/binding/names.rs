@@ -27,7 +27,9 @@ impl Binder<'_> {
             Aliases::Visible(aliases) => (self.alias_among(aliases, name), false),
             Aliases::Hidden => (None, false),
         };
-        let Some((spelling, alias)) = alias else { return self.column(name) };
+        let Some((spelling, alias)) = alias else {
+            return self.session_word(at, name).unwrap_or_else(|| self.column(name));
+        };
         let column =
             self.scope.visible().find_map(|table| table.find(name)).filter(|column| column.is_declared);
         let is_column = match (column, is_fallback) {

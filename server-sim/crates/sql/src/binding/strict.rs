@@ -41,7 +41,7 @@ impl Binder<'_> {
     /// Whether the operands of a subscript or a slice begin with an array, which counts from 1. JSON counts from 0.
     pub(super) fn counts_from_one(&self, operands: &[Bound]) -> bool {
         let [whole, index, ..] = operands else { return false };
-        array_of(whole.types).is_some()
+        array_of(whole.types).is_some_and(|array| !array.is_vector())
             || (self.is_undeclared(whole) && !is_part(&whole.expression) && index.types.may_be(Type::Integer))
     }
 

@@ -155,6 +155,19 @@ impl Function {
         Function { reference: Reference { example: (call, result), ..self.reference }, ..self }
     }
 
+    /// Checks the number of arguments of a call that was written with `name`.
+    pub(crate) fn check_count(&self, name: &str, found: usize) -> Result<(), String> {
+        let (min, max) = self.arguments;
+        let (takes, last) = match max {
+            _ if (min..=max).contains(&found) => return Ok(()),
+            usize::MAX => (format!("at least {min}"), min),
+            _ if min == max => (min.to_string(), min),
+            _ => (format!("{min} to {max}"), max),
+        };
+        let plural = if last == 1 { "" } else { "s" };
+        Err(format!("{name} takes {takes} argument{plural}, not {found}"))
+    }
+
     /// Calls the function with a valid number of arguments.
     pub(crate) fn run<'a>(&self, arguments: &[Value<'a>]) -> Outcome<'a> {
         match self.body {
@@ -180,8 +193,8 @@ impl fmt::Debug for Function {
 /// A function with the kernel for the constant arguments of one call.
 #[derive(Clone)]
 pub(crate) struct Compiled {
-    pub(super) function: &'static Function,
-    pub(super) kernel: Kernel,
+    pub(crate) function: &'static Function,
+    pub(crate) kernel: Kernel,
 }
 
 impl PartialEq for Compiled {

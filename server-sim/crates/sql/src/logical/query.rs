@@ -1,5 +1,6 @@
 //! The logical plan of a whole query: one block for each `SELECT`, with its tables, joins and window functions.
 
+use crate::catalog::CatalogScan;
 use crate::expressions::Expression;
 use crate::expressions::sort_key::SortKey;
 use crate::logical::feature_use::FeatureUse;
@@ -10,6 +11,7 @@ use crate::values::Types;
 use crate::values::record::Column;
 use bytes::Bytes;
 use hstream_query::internal::Release;
+use std::sync::Arc;
 
 /// In the expressions of a block, the column with this index plus `n` is the value of [`Block::calls`]`[n]`.
 pub(crate) const FIRST_CALL: usize = 1 << 24;
@@ -44,7 +46,8 @@ pub(crate) struct Blocks {
 impl Blocks {
     /// Whether the query is one `SELECT` over one name, which a single operator can run if the name is a stream.
     pub(crate) fn is_simple(&self) -> bool {
-        let is_plain = matches!(self.root.tables[..], [] | [Table { rows: Rows::Source(_), .. }]);
+        // Without `FROM`, the only table can be the semi-join of an `EXISTS`.
+        let is_plain = matches!(self.root.tables[..], [] | [Table { rows: Rows::Source(_), join: None, .. }]);
         is_plain
             && self.table.is_none()
             && self.subqueries.is_empty()
@@ -155,6 +158,8 @@ pub(crate) enum Rows {
     Blocks(Vec<usize>),
     /// Encoded records, and the types of the columns if the statement follows PostgreSQL.
     Values(Vec<Bytes>, Vec<Types>),
+    /// A relation of PostgreSQL's catalog.
+    Catalog(Arc<CatalogScan>),
     /// An array over the earlier tables, and its text. The columns are the element and its optional position.
     Unnest(Expression, String),
 }

@@ -205,7 +205,7 @@ fn is_updating(rows: &Rows, subqueries: &[bool], context: &Context) -> bool {
             matches!(context.sources.get(*index), Some(Source::View { .. } | Source::TableLog { .. }))
         }
         Rows::Blocks(members) => members.iter().all(|member| subqueries.get(*member) == Some(&true)),
-        Rows::Values(..) | Rows::Unnest(..) => true,
+        Rows::Values(..) | Rows::Catalog(_) | Rows::Unnest(..) => true,
     }
 }
 

@@ -239,6 +239,7 @@ impl Builder<'_> {
         match rows {
             Rows::Source(index) => self.source(index),
             Rows::Values(records, _) => self.values(records),
+            Rows::Catalog(scan) => self.values(scan.records(self.context.session.as_deref())?),
             Rows::Unnest(..) => self.values(Vec::new()),
             Rows::Blocks(blocks) if blocks.len() == 1 => self.subquery(blocks[0], limits),
             // A query of `WITH` may be read twice, and its UNION is then planned twice over the same members.

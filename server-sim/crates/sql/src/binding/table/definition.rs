@@ -69,7 +69,7 @@ pub(crate) fn blocks(query: &Query, context: &Context) -> Result<Blocks, SqlErro
 }
 
 /// Parses the stored statement of a table.
-pub(super) fn with_definition<T>(
+pub(crate) fn with_definition<T>(
     text: &str,
     read: impl FnOnce(&CreateTable, &Source<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {

@@ -1,0 +1,224 @@
+//! The state of a PostgreSQL session, and the relations that it may see, as one statement reads them.
+
+use hstream_records::internal::Schema;
+use hstreamdb_proto::sql_value::declared::ColumnType;
+use hstreamdb_proto::sql_value::pg_type::PgType;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Lower OIDs are those of built-in objects.
+const FIRST_OID: u32 = 16_384;
+/// Each relation reserves this many OIDs: its own, that of its index and that of its constraint. The last is for defaults.
+const OIDS_PER_RELATION: u32 = 4;
+/// Some drivers read an OID as a signed 32-bit integer.
+const SLOTS: u32 = (i32::MAX.cast_unsigned() - FIRST_OID) / OIDS_PER_RELATION;
+/// Maximum total size of the names and values that one statement passes to `set_config`.
+const MAX_CHANGED_BYTES: usize = 64 << 10;
+
+/// The part of a [`Session`] that a statement may read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SessionUse {
+    /// Any node can run the statement.
+    #[default]
+    None,
+    /// The [`SessionFacts`].
+    Facts,
+    /// Also the relations.
+    Relations,
+}
+
+/// The properties of a connection.
+#[derive(Debug, Clone, Default)]
+pub struct SessionFacts {
+    /// The user name that the client gave.
+    pub user: String,
+    /// The database name that the client gave.
+    pub database: String,
+    /// The result of `pg_backend_pid()`.
+    pub process_id: i32,
+    /// The name and the value of each setting.
+    pub settings: Vec<(String, String)>,
+}
+
+/// The kinds of relations that PostgreSQL distinguishes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RelationKind {
+    /// A table or a stream.
+    Table,
+    /// A view.
+    View,
+    /// The index of a primary key.
+    Index,
+}
+
+/// A stream, a table or a view as PostgreSQL's catalog shows it.
+#[derive(Debug)]
+pub struct Relation {
+    /// Its schema.
+    pub namespace: &'static str,
+    /// Its name.
+    pub name: String,
+    /// Its kind.
+    pub kind: RelationKind,
+    /// Empty if they depend on the records, or if the caller may not see them.
+    pub columns: Vec<RelationColumn>,
+    /// The indexes of the primary key's columns.
+    pub primary_key: Vec<usize>,
+    /// The `SELECT` of a view.
+    pub definition: Option<String>,
+}
+
+/// A column of a [`Relation`].
+#[derive(Debug, Clone)]
+pub struct RelationColumn {
+    /// The name that `SELECT *` gives it.
+    pub name: String,
+    /// The type that `SELECT *` gives it.
+    pub pg_type: PgType,
+    /// Whether it is `NOT NULL`.
+    pub not_null: bool,
+    /// The expression after `DEFAULT`.
+    pub default: Option<String>,
+}
+
+/// A relation with the rights of the caller.
+#[derive(Debug, Clone)]
+pub struct VisibleRelation {
+    /// The relation.
+    pub relation: Arc<Relation>,
+    /// Whether the caller may select its rows.
+    pub may_read: bool,
+    /// Whether the caller may change its rows.
+    pub may_write: bool,
+}
+
+/// The input of the catalog's relations and functions for one run of a statement.
+#[derive(Debug, Default)]
+pub struct Session {
+    /// The properties of the connection when the statement began.
+    pub facts: SessionFacts,
+    /// The relations and their indexes, by OID.
+    pub relations: BTreeMap<u32, VisibleRelation>,
+    oids: BTreeMap<String, u32>,
+    changes: Mutex<Vec<(String, String, bool)>>,
+}
+
+impl Relation {
+    /// Creates a relation in the schema `public`, without columns.
+    pub fn new(name: &str, kind: RelationKind) -> Relation {
+        let (columns, primary_key) = (Vec::new(), Vec::new());
+        Relation { namespace: "public", name: name.to_owned(), kind, columns, primary_key, definition: None }
+    }
+
+    /// Like [`Relation::new`], with the columns of a schema. One without a type is `text`.
+    pub fn of_schema(name: &str, kind: RelationKind, schema: Option<&Schema>) -> Relation {
+        let Some(schema) = schema else { return Relation::new(name, kind) };
+        let columns = schema.columns.iter().map(|column| RelationColumn {
+            name: column.name.clone(),
+            pg_type: ColumnType::parse(&column.data_type).map_or(PgType::TEXT, PgType::from),
+            not_null: column.not_null || schema.primary_key.contains(&column.name),
+            default: None,
+        });
+        let primary_key = schema.primary_key.iter().filter_map(|name| schema.position(name, true)).collect();
+        Relation { columns: columns.collect(), primary_key, ..Relation::new(name, kind) }
+    }
+
+    /// Returns the name of the primary key's index and constraint.
+    pub fn key_name(&self) -> String {
+        format!("{}_pkey", self.name)
+    }
+
+    /// Returns the columns of the primary key.
+    pub fn key_columns(&self) -> impl Iterator<Item = &RelationColumn> {
+        self.primary_key.iter().filter_map(|index| self.columns.get(*index))
+    }
+
+    /// Returns the OID of a column's default.
+    pub fn default_oid(&self, column: &RelationColumn) -> u32 {
+        derived_oid(&format!("{}.{}", self.name, column.name), 0) + OIDS_PER_RELATION - 1
+    }
+
+    fn index(&self) -> Option<Relation> {
+        let plain =
+            |column: &RelationColumn| RelationColumn { not_null: false, default: None, ..column.clone() };
+        (!self.primary_key.is_empty()).then(|| Relation {
+            columns: self.key_columns().map(plain).collect(),
+            ..Relation::new(&self.key_name(), RelationKind::Index)
+        })
+    }
+}
+
+/// Hashes a name with FNV-1a, which is the same on every node and in every release.
+fn derived_oid(name: &str, collisions: u32) -> u32 {
+    let hash =
+        name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    FIRST_OID + hash.wrapping_add(collisions) % SLOTS * OIDS_PER_RELATION
+}
+
+impl Session {
+    /// The distance from the OID of a table to that of its index.
+    pub const INDEX: u32 = 1;
+    /// The distance from the OID of a table to that of its primary key constraint.
+    pub const CONSTRAINT: u32 = 2;
+
+    /// Numbers the relations. If two names have the same hash, the later one in the alphabet gets the next free OID.
+    pub fn new(facts: SessionFacts, by_name: BTreeMap<String, VisibleRelation>) -> Session {
+        let mut session = Session { facts, ..Session::default() };
+        for (name, visible) in by_name {
+            let mut candidates = (0..SLOTS).map(|collisions| derived_oid(&name, collisions));
+            let Some(oid) = candidates.find(|oid| !session.relations.contains_key(oid)) else { break };
+            if let Some(index) = visible.relation.index() {
+                session.oids.insert(index.name.clone(), oid + Session::INDEX);
+                session
+                    .relations
+                    .insert(oid + Session::INDEX, VisibleRelation { relation: Arc::new(index), ..visible });
+            }
+            session.oids.insert(name, oid);
+            session.relations.insert(oid, visible);
+        }
+        session
+    }
+
+    /// Returns the OID of a relation in the schema `public`.
+    pub fn oid_of(&self, name: &str) -> Option<u32> {
+        self.oids.get(name).copied()
+    }
+
+    /// Returns the value of a setting, after the changes of this statement.
+    pub fn setting(&self, name: &str) -> Option<String> {
+        let changes = self.changes.lock();
+        let changed = changes.iter().rev().map(|(name, value, _)| (name, value));
+        let mut all = changed.chain(self.facts.settings.iter().map(|(name, value)| (name, value)));
+        all.find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.clone())
+    }
+
+    /// Notes a call of `set_config`. The connection validates and applies it.
+    ///
+    /// # Errors
+    /// The statement changes too much.
+    pub fn change(&self, name: &str, value: &str, is_local: bool) -> Result<(), String> {
+        let mut changes = self.changes.lock();
+        changes.retain(|change| change.0 != name || change.2 != is_local);
+        let bytes: usize = changes.iter().map(|(name, value, _)| name.len() + value.len()).sum();
+        if bytes + name.len() + value.len() > MAX_CHANGED_BYTES {
+            return Err(format!("a statement can change at most {MAX_CHANGED_BYTES} bytes of settings"));
+        }
+        changes.push((name.to_owned(), value.to_owned(), is_local));
+        Ok(())
+    }
+
+    /// Takes the calls of `set_config`: the name, the value, and whether it is local to the transaction.
+    pub fn take_changes(&self) -> Vec<(String, String, bool)> {
+        std::mem::take(&mut *self.changes.lock())
+    }
+}
+
+// The released `Context` has this trait.
+impl std::panic::RefUnwindSafe for Session {}
+
+impl PartialEq for Session {
+    fn eq(&self, other: &Session) -> bool {
+        std::ptr::eq(self, other)
+    }
+}

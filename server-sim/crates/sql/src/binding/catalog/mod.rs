@@ -1,0 +1,28 @@
+//! Binds the relations, functions and types of PostgreSQL's [catalog](crate::catalog).
+
+mod calls;
+mod casts;
+mod relations;
+
+pub(crate) use relations::relation;
+
+use crate::catalog::{CatalogScan, ONLY_IN_READS};
+use hstream_query::engine::{Command, SqlError, Statement};
+use hstream_query::internal::{Cause, Session, SessionUse};
+use std::sync::Arc;
+
+/// The binder's state for the catalog.
+#[derive(Debug)]
+pub(super) struct CatalogState {
+    /// `None` until the statement is run.
+    pub(super) session: Option<Arc<Session>>,
+    pub(super) scans: Vec<Arc<CatalogScan>>,
+}
+
+/// Refuses a statement that needs the session and may run on another node.
+pub(super) fn check_use(needs: SessionUse, command: &Command) -> Result<(), SqlError> {
+    match (needs, command) {
+        (SessionUse::None, _) | (_, Command::Statement(Statement::Select { emits: false, .. })) => Ok(()),
+        _ => Err(Cause::Plan.error(format!("reading the catalog, a setting or the user {ONLY_IN_READS}"))),
+    }
+}

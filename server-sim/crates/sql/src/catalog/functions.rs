@@ -1,0 +1,351 @@
+//! The functions that exist only in a PostgreSQL session.
+
+use super::objects::{self, PG_CATALOG, PUBLIC, ROLE};
+use super::pg_catalog::UTF8;
+use super::rows::{TRUE, number};
+use super::{ONLY_IN_READS, names};
+use crate::expressions::Operation;
+use crate::expressions::function_entry::{Compiled, Function, Kernel, Outcome};
+use crate::values::{Types, Value, quoted};
+use hstream_query::internal::{Relation, Session, SessionUse};
+use hstreamdb_proto::sql_value::pg_type::Base::{
+    self, Bool, Int4, Int8, Name, NodeTree, Oid, RegClass, RegNamespace, RegProc, RegRole, RegType, Text,
+    Unknown, Void,
+};
+use hstreamdb_proto::sql_value::pg_type::PgType;
+use std::sync::Arc;
+
+type Run = fn(&Session, &[Value<'_>]) -> Outcome<'static>;
+
+#[derive(Debug)]
+pub(crate) struct CatalogFunction {
+    /// It stands for the call while there is no session, as when a statement is only described.
+    pub(crate) function: Function,
+    /// [`Unknown`] takes any type.
+    pub(crate) parameters: &'static [Base],
+    pub(crate) returns: PgType,
+    pub(crate) needs: SessionUse,
+    run: Run,
+}
+
+const fn pure(name: &'static str, parameters: &'static [Base], returns: Base, run: Run) -> CatalogFunction {
+    let mut function = Function::new(name, &[Types::ANY], Types::ANY, |_| Err(format!("it {ONLY_IN_READS}")));
+    function.arguments = (parameters.len(), parameters.len());
+    CatalogFunction { function, parameters, returns: PgType::of(returns), needs: SessionUse::None, run }
+}
+
+const fn of_facts(
+    name: &'static str,
+    parameters: &'static [Base],
+    returns: Base,
+    run: Run,
+) -> CatalogFunction {
+    CatalogFunction { needs: SessionUse::Facts, ..pure(name, parameters, returns, run) }
+}
+
+const fn of_relations(
+    name: &'static str,
+    parameters: &'static [Base],
+    returns: Base,
+    run: Run,
+) -> CatalogFunction {
+    CatalogFunction { needs: SessionUse::Relations, ..pure(name, parameters, returns, run) }
+}
+
+impl CatalogFunction {
+    const fn alias(self, aliases: &'static [&'static str]) -> CatalogFunction {
+        CatalogFunction { function: self.function.alias(aliases), ..self }
+    }
+
+    const fn optional(self, count: usize) -> CatalogFunction {
+        CatalogFunction { function: self.function.optional(count), ..self }
+    }
+
+    const fn accepting_null(self) -> CatalogFunction {
+        CatalogFunction { function: self.function.accepting_null(), ..self }
+    }
+
+    const fn volatile(self) -> CatalogFunction {
+        CatalogFunction { function: self.function.volatile(), ..self }
+    }
+
+    const fn returning_array(self) -> CatalogFunction {
+        CatalogFunction { returns: self.returns.array(), ..self }
+    }
+
+    pub(crate) fn operation(&'static self, session: Option<Arc<Session>>) -> Operation {
+        let Some(session) = session else { return Operation::Function(&self.function) };
+        let kernel: Kernel = Arc::new(move |arguments| (self.run)(&session, arguments));
+        Operation::Compiled(Compiled { function: &self.function, kernel })
+    }
+}
+
+/// The result for comments, sequences, rules and other objects that do not exist here, and for sizes, which are unknown.
+const ABSENT: Run = |_, _| Ok(Value::Null);
+
+static FUNCTIONS: &[CatalogFunction] = &[
+    pure("version", &[], Text, |_, _| {
+        Ok(Value::text(concat!("PostgreSQL 15.0 (HStreamDB ", env!("CARGO_PKG_VERSION"), ")")))
+    }),
+    pure("current_schema", &[], Name, |_, _| Ok(Value::text(PUBLIC))),
+    pure("current_schemas", &[Bool], Name, |_, of| {
+        Ok(Value::array([PG_CATALOG, PUBLIC].into_iter().skip(usize::from(of[0] != TRUE)).map(quoted)))
+    })
+    .returning_array(),
+    of_facts("current_database", &[], Name, |session, _| text(session.facts.database.clone()))
+        .alias(&["current_catalog"]),
+    of_facts("current_user", &[], Name, |session, _| text(session.facts.user.clone())).alias(&[
+        "session_user",
+        "current_role",
+        "user",
+    ]),
+    of_facts("pg_backend_pid", &[], Int4, |session, _| Ok(number(session.facts.process_id))),
+    of_facts("current_setting", &[Text, Bool], Text, |session, of| match session.setting(&of[0].to_text()) {
+        None if of.get(1) != Some(&TRUE) => {
+            Err(format!("unrecognized configuration parameter \"{:.200}\"", of[0].to_text()))
+        }
+        value => text(value),
+    })
+    .optional(1)
+    .volatile(),
+    of_facts("set_config", &[Text, Text, Bool], Text, |session, of| match of {
+        [Value::Text(name), Value::Text(value), is_local] => {
+            session.change(name, value, *is_local == TRUE).and_then(|()| text(value.to_string()))
+        }
+        _ => Err("the name and the value cannot be NULL: use RESET for the default".to_owned()),
+    })
+    .accepting_null()
+    .volatile(),
+    of_facts("pg_get_userbyid", &[Oid], Name, |session, of| match oid(&of[0])? {
+        ROLE => text(session.facts.user.clone()),
+        other => text(format!("unknown (OID={other})")),
+    }),
+    pure("pg_is_in_recovery", &[], Bool, |_, _| Ok(Value::Boolean(false))),
+    // No function takes such a lock.
+    pure("pg_advisory_unlock_all", &[], Void, |_, _| text(String::new())),
+    pure("pg_my_temp_schema", &[], Oid, |_, _| Ok(number(0))),
+    pure("pg_client_encoding", &[], Name, |_, _| Ok(Value::text("UTF8"))).alias(&["getdatabaseencoding"]),
+    pure("pg_encoding_to_char", &[Int4], Name, |_, of| match oid(&of[0])? {
+        UTF8 => Ok(Value::text("UTF8")),
+        _ => Err(format!("the only encoding is UTF8, with the number {UTF8}")),
+    }),
+    pure("quote_ident", &[Text], Text, |_, of| text(names::identifier(&of[0].to_text()))),
+    pure("quote_literal", &[Text], Text, |_, of| {
+        let escaped = of[0].to_text().replace('\'', "''").replace('\\', "\\\\");
+        text(format!("{}'{escaped}'", if escaped.contains('\\') { "E" } else { "" }))
+    }),
+    pure("parse_ident", &[Text, Bool], Text, |_, of| match names::parts(&of[0].to_text()) {
+        Some((parts, rest)) if rest.is_empty() || of.get(1).is_some_and(|is_strict| *is_strict != TRUE) => {
+            Ok(Value::array(parts.iter().map(|part| quoted(part))))
+        }
+        _ => Err(of[0].type_error("a valid identifier")),
+    })
+    .optional(1)
+    .returning_array(),
+    pure(
+        "array_lower",
+        &[Unknown, Int4],
+        Int4,
+        |_, of| Ok(dimension(of)?.map_or(Value::Null, |_| number(1))),
+    ),
+    pure("array_upper", &[Unknown, Int4], Int4, |_, of| Ok(dimension(of)?.map_or(Value::Null, number))),
+    pure("format_type", &[Oid, Int4], Text, format_type).accepting_null(),
+    pure("pg_size_pretty", &[Int8], Text, |_, of| text(of[0].as_integer().map(pretty_size))),
+    of_relations("to_regclass", &[Text], RegClass, |session, of| find(session, RegClass, of)),
+    of_facts("to_regrole", &[Text], RegRole, |session, of| find(session, RegRole, of)),
+    pure("to_regtype", &[Text], RegType, |session, of| find(session, RegType, of)),
+    pure("to_regproc", &[Text], RegProc, |session, of| find(session, RegProc, of)),
+    pure("to_regnamespace", &[Text], RegNamespace, |session, of| find(session, RegNamespace, of)),
+    of_relations("pg_table_is_visible", &[Oid], Bool, |session, of| {
+        Ok(objects::relation(session, oid(&of[0])?)
+            .map(objects::is_on_search_path)
+            .map_or(Value::Null, Value::Boolean))
+    }),
+    pure("pg_type_is_visible", &[Oid], Bool, |_, _| Ok(TRUE))
+        .alias(&["pg_function_is_visible", "pg_collation_is_visible"]),
+    of_relations("pg_relation_is_publishable", &[RegClass], Bool, |_, _| Ok(Value::Boolean(false))),
+    pure("pg_get_expr", &[NodeTree, Oid, Bool], Text, |_, of| Ok(of[0].clone().into_owned())).optional(1),
+    of_relations("pg_get_viewdef", &[RegClass, Unknown], Text, |session, of| {
+        text(objects::relation(session, oid(&of[0])?).and_then(|view| view.definition.clone()))
+    })
+    .optional(1),
+    of_relations("pg_get_indexdef", &[Oid, Int4, Bool], Text, index_definition).optional(2),
+    of_relations("pg_get_constraintdef", &[Oid, Bool], Text, |session, of| {
+        let table = keyed_table(session, oid(&of[0])?, Session::CONSTRAINT);
+        text(table.map(|table| format!("PRIMARY KEY ({})", names::key_list(table))))
+    })
+    .optional(1),
+    of_relations("has_table_privilege", &[Unknown; 3], Bool, has_privilege)
+        .optional(1)
+        .alias(&["has_any_column_privilege"]),
+    of_facts("has_schema_privilege", &[Unknown; 3], Bool, |session, of| {
+        let (schema, privilege) = after_role(session, of)?;
+        reference(session, RegNamespace, schema).and_then(|_| common_privilege(&privilege, "USAGE"))
+    })
+    .optional(1),
+    of_facts("has_database_privilege", &[Unknown; 3], Bool, |session, of| {
+        common_privilege(&after_role(session, of)?.1, "CONNECT")
+    })
+    .optional(1),
+    pure("pg_database_size", &[Unknown], Int8, ABSENT),
+    pure("obj_description", &[Oid, Name], Text, ABSENT).optional(1).alias(&["shobj_description"]),
+    pure("col_description", &[Oid, Int4], Text, ABSENT),
+    pure("pg_get_serial_sequence", &[Text, Text], Text, ABSENT),
+    pure("pg_get_ruledef", &[Oid, Bool], Text, ABSENT).optional(1).alias(&["pg_get_triggerdef"]),
+    pure("pg_get_partkeydef", &[Oid], Text, ABSENT).alias(&[
+        "pg_get_statisticsobjdef_columns",
+        "pg_get_function_result",
+        "pg_get_function_arguments",
+    ]),
+    of_relations("pg_table_size", &[RegClass], Int8, ABSENT).alias(&[
+        "pg_relation_size",
+        "pg_total_relation_size",
+        "pg_indexes_size",
+    ]),
+];
+
+/// Casts a number or a name to `oid` or to a type such as `regclass`. The second argument is the OID of that type.
+pub(crate) static TO_OID: CatalogFunction = pure("CAST TO OID", &[Unknown, Oid], Oid, |session, of| {
+    let kind = kind(&of[1])?;
+    each_element(&of[0], &|value| reference(session, kind, value).map(number))
+});
+
+/// The reverse of [`TO_OID`].
+pub(crate) static TO_NAME: CatalogFunction = pure("CAST TO NAME", &[Unknown, Oid], Text, |session, of| {
+    let kind = kind(&of[1])?;
+    each_element(&of[0], &|value| text(names::name_of(session, kind, oid(value)?)))
+});
+
+/// Looks up a name in any case.
+pub(crate) fn named(name: &str) -> Option<&'static CatalogFunction> {
+    FUNCTIONS.iter().find(|CatalogFunction { function, .. }| {
+        function.aliases.iter().chain([&function.name]).any(|known| known.eq_ignore_ascii_case(name))
+    })
+}
+
+fn text(text: impl Into<Option<String>>) -> Outcome<'static> {
+    Ok(text.into().map_or(Value::Null, Value::text))
+}
+
+pub(crate) fn oid(value: &Value<'_>) -> Result<u32, String> {
+    let oid = match value {
+        Value::Text(digits) => digits.trim().parse().ok(),
+        other => other.as_integer().and_then(|number| number.try_into().ok()),
+    };
+    oid.ok_or_else(|| value.type_error("an OID"))
+}
+
+fn kind(value: &Value<'_>) -> Result<Base, String> {
+    Ok(PgType::of_oid(oid(value)?).map_or(Oid, |pg_type| pg_type.base))
+}
+
+fn each_element(value: &Value<'_>, convert: &dyn Fn(&Value<'_>) -> Outcome<'static>) -> Outcome<'static> {
+    let Value::Json(_) = value else { return convert(value) };
+    let elements = value.elements()?.into_iter().map(|json| match Value::of_json(json) {
+        None | Some(Value::Null) => Ok(Value::Null.to_json()),
+        Some(element) => convert(&element).map(|converted| converted.to_json()),
+    });
+    Ok(Value::array(elements.collect::<Result<Vec<_>, _>>()?))
+}
+
+fn reference(session: &Session, kind: Base, value: &Value<'_>) -> Result<u32, String> {
+    match (oid(value), value) {
+        (Err(_), Value::Text(name)) if kind.is_reference() => {
+            names::oid_of(session, kind, name).ok_or_else(|| names::missing(kind, name))
+        }
+        (oid, _) => oid,
+    }
+}
+
+fn find(session: &Session, kind: Base, of: &[Value<'_>]) -> Outcome<'static> {
+    Ok(names::oid_of(session, kind, &of[0].to_text()).map_or(Value::Null, number))
+}
+
+/// The length of an array in a dimension, unless it is empty or lacks that dimension.
+fn dimension(of: &[Value<'_>]) -> Result<Option<usize>, String> {
+    let (mut elements, level) = (of[0].elements()?, of[1].as_integer().unwrap_or(0));
+    for _ in 1..level {
+        let Some(inner) = elements.first().copied().filter(|first| first.starts_with('[')) else {
+            return Ok(None);
+        };
+        elements = crate::values::json::elements(inner).collect();
+    }
+    Ok(Some(elements.len()).filter(|length| *length > 0 && level > 0))
+}
+
+fn format_type(_: &Session, of: &[Value<'_>]) -> Outcome<'static> {
+    if of[0].is_null() {
+        return Ok(Value::Null);
+    }
+    let modifier = of[1].as_integer().and_then(|modifier| modifier.try_into().ok()).unwrap_or(-1);
+    text(match oid(&of[0])? {
+        0 => "-".to_owned(),
+        oid => PgType::of_oid(oid)
+            .map_or_else(|| "???".to_owned(), |known| PgType { modifier, ..known }.to_string()),
+    })
+}
+
+/// Uses the smallest unit in which the rounded size is below 10,240.
+fn pretty_size(bytes: i64) -> String {
+    let rounded = |power: u32| (bytes.unsigned_abs() + 1024_u64.pow(power) / 2) / 1024_u64.pow(power);
+    let mut units = (0..).zip(["bytes", "kB", "MB", "GB", "TB"]);
+    let (power, unit) = units.find(|(power, _)| rounded(*power) < 10 << 10).unwrap_or((5, "PB"));
+    format!("{}{} {unit}", if bytes < 0 { "-" } else { "" }, rounded(power))
+}
+
+/// Returns the table of an index or a constraint.
+fn keyed_table(session: &Session, oid: u32, distance: u32) -> Option<&Relation> {
+    objects::relation(session, oid.checked_sub(distance)?).filter(|table| !table.primary_key.is_empty())
+}
+
+fn index_definition(session: &Session, of: &[Value<'_>]) -> Outcome<'static> {
+    let Some(table) = keyed_table(session, oid(&of[0])?, Session::INDEX) else { return Ok(Value::Null) };
+    text(match of.get(1).and_then(Value::as_integer).unwrap_or(0) {
+        0 => names::index_definition(table, of.get(2) == Some(&TRUE)),
+        wanted => {
+            let column = table.key_columns().zip(1..).find(|(_, position)| *position == wanted);
+            column.map(|(column, _)| names::identifier(&column.name)).unwrap_or_default()
+        }
+    })
+}
+
+/// Checks the optional role of a question about privileges. Returns the object, and the privileges in upper case.
+fn after_role<'a>(session: &Session, of: &'a [Value<'a>]) -> Result<(&'a Value<'a>, String), String> {
+    let [role @ .., object, privileges] = of else { return Err("wrong number of arguments".to_owned()) };
+    match role.iter().find(|role| role.to_text() != session.facts.user && oid(role) != Ok(ROLE)) {
+        Some(other) => Err(names::missing(RegRole, &other.to_text())),
+        None => Ok((object, privileges.to_text().to_ascii_uppercase())),
+    }
+}
+
+/// Answers for a schema or a database, on which every token has the same privilege.
+fn common_privilege(asked: &str, common: &str) -> Outcome<'static> {
+    match asked.split(',').any(|privilege| privilege.trim() == common) {
+        true => Ok(TRUE),
+        false => Err(format!(
+            "it is supported only for {common}: a token's other rights depend on the relation's name"
+        )),
+    }
+}
+
+/// Any of the listed privileges suffices.
+fn has_privilege(session: &Session, of: &[Value<'_>]) -> Outcome<'static> {
+    let (relation, privileges) = after_role(session, of)?;
+    let oid = reference(session, RegClass, relation)?;
+    let Some(relation) = objects::relation(session, oid) else { return Ok(Value::Null) };
+    let (may_read, may_write) =
+        session.relations.get(&oid).map_or((true, false), |own| (own.may_read, own.may_write));
+    let mut has_any = false;
+    for privilege in privileges.split(',') {
+        has_any |= match privilege.trim() {
+            "SELECT" => may_read,
+            "INSERT" => may_write,
+            "UPDATE" | "DELETE" | "TRUNCATE" => may_write && !relation.primary_key.is_empty(),
+            other if matches!(other, "REFERENCES" | "TRIGGER") || other.ends_with(" WITH GRANT OPTION") => {
+                false
+            }
+            other => return Err(format!("unrecognized privilege type: \"{other:.40}\"")),
+        };
+    }
+    Ok(Value::Boolean(has_any))
+}

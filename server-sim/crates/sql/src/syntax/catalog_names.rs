@@ -1,0 +1,38 @@
+//! Recognises the relations of PostgreSQL's catalog in `FROM`.
+
+use super::cursor::Cursor;
+use crate::catalog::objects::{INFORMATION_SCHEMA, PG_CATALOG, declared};
+use hstream_query::engine::SqlError;
+use hstream_query::internal::Relation;
+use sqlparser::tokenizer::Token;
+
+/// PostgreSQL has it both as a view and as a function. Its declaration begins with the function's columns.
+const ALSO_A_FUNCTION: &str = "pg_available_extensions";
+
+impl Cursor<'_> {
+    fn folded_word(&self, ahead: usize) -> Option<String> {
+        let Token::Word(word) = self.peek(ahead) else { return None };
+        Some(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() })
+    }
+
+    /// Consumes the name of a catalog relation. As in PostgreSQL, `pg_catalog` is searched before `public`.
+    pub(super) fn catalog_relation(&mut self) -> Result<Option<&'static Relation>, SqlError> {
+        let Some(first) = self.rules.session.then(|| self.folded_word(0)).flatten() else { return Ok(None) };
+        let has_schema = *self.peek(1) == Token::Period;
+        let found = match self.folded_word(2) {
+            _ if !has_schema => declared(PG_CATALOG, &first),
+            Some(name) if first == PG_CATALOG || first == INFORMATION_SCHEMA => {
+                let missing = || self.refused(&format!("there is no relation {first}.{name:.100}"));
+                Some(declared(&first, &name).ok_or_else(missing)?)
+            }
+            _ => None,
+        };
+        let Some((_, relation)) = found else { return Ok(None) };
+        self.schemas += usize::from(has_schema);
+        self.skip(if has_schema { 3 } else { 1 });
+        if relation.name == ALSO_A_FUNCTION && self.take("(") {
+            self.expect(")")?;
+        }
+        Ok(Some(relation))
+    }
+}

@@ -1,0 +1,188 @@
+"""The catalog as psql, SQLAlchemy, pandas and asyncpg read it, and statements in the forms of Grafana's."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from contextlib import closing
+from tempfile import NamedTemporaryFile
+from typing import Any
+
+import asyncpg
+import pandas
+import psycopg
+import sqlalchemy
+from harness import Comparison, Endpoint, both, ours, started, theirs
+from psycopg import errors
+
+SETUP = """
+CREATE TABLE cat_items (
+    id BIGINT PRIMARY KEY, name TEXT NOT NULL, price NUMERIC(10,2) DEFAULT 1, at TIMESTAMPTZ DEFAULT now(),
+    tags TEXT[]);
+CREATE TABLE "cat_Lines" (
+    "Line No" SMALLINT, "order" INT, a VARCHAR(5), b CHAR(2), c REAL, d FLOAT8, e NUMERIC, f BOOL, g BYTEA, h DATE,
+    i TIME, j TIMESTAMP, k INTERVAL, l UUID, m JSONB, PRIMARY KEY ("order", "Line No"));
+CREATE VIEW cat_totals AS SELECT name, count(*) AS n, sum(price) AS total FROM cat_items GROUP BY name;
+INSERT INTO cat_items VALUES (1, 'a', 2.5, '2026-01-01 10:00:10Z', '{x}'), (2, 'b', 4, '2026-01-01 10:01:10Z', NULL);
+"""
+
+PSQL = r"""
+\dt cat_*
+\dv cat_*
+\di cat_*
+\d cat_(items|events|totals|items_pkey)
+\d+ "cat_Lines"
+\d cat_missing
+\df cat_*
+\dT cat_*
+\dp cat_*
+\dx cat_*
+\dn pg_catalog
+"""
+
+PATH = "string_to_array(current_setting('search_path'), ',')"
+ON_PATH = f"""quote_ident(table_schema) IN (SELECT CASE WHEN trim(s[i]) = '"$user"' THEN user ELSE trim(s[i]) END
+    FROM generate_series(array_lower({PATH}, 1), array_upper({PATH}, 1)) AS i, {PATH} s)"""
+
+GRAFANA = [
+    "SELECT current_setting('server_version_num')::int / 100 > 1000 AS version",
+    "SELECT extversion FROM pg_extension WHERE extname = 'timescaledb'",
+    "SELECT schema_name FROM information_schema.schemata WHERE schema_name !~ '^pg_t' ORDER BY 1",
+    f"""SELECT CASE WHEN {ON_PATH} THEN quote_ident(table_name) END AS "table" FROM information_schema.tables
+        WHERE table_name ~ '^cat_' ORDER BY CASE WHEN {ON_PATH} THEN 0 ELSE 1 END, 1""",
+    f"""SELECT quote_ident(column_name) AS "column", data_type FROM information_schema.columns
+        WHERE CASE WHEN array_length(parse_ident('cat_items'), 1) = 2 THEN false
+        ELSE table_name = (parse_ident('cat_items'))[1] AND {ON_PATH} END ORDER BY 1""",
+    """SELECT floor(extract(epoch from at) / 60) * 60 AS "time", name AS metric, avg(price) FROM cat_items
+        WHERE at BETWEEN '2026-01-01T00:00:00Z' AND '2026-01-02T00:00:00.5Z' GROUP BY 1, 2 ORDER BY 1""",
+]
+
+STATEMENTS = [
+    *(
+        f"SELECT * FROM information_schema.{name} WHERE table_name ~ '^cat_[iLt]' ORDER BY 3, 4, 6, 7"
+        for name in ["tables", "columns", "key_column_usage", "constraint_column_usage"]
+    ),
+    "SELECT * FROM information_schema.table_constraints WHERE constraint_name = 'cat_items_pkey'",
+    "SELECT * FROM pg_tables NATURAL LEFT JOIN pg_indexes WHERE tablename ~ '^cat_' ORDER BY 2",
+    "SELECT indexdef FROM pg_indexes WHERE tablename ~ '^cat_' ORDER BY 1",
+    """SELECT indrelid::regclass, indkey, indkey::text AS t, indkey[0] AS a, (indkey::int2[])[0] AS b,
+        array_upper(indkey, 1) FROM pg_index WHERE indrelid = 'public."cat_Lines"'::regclass""",
+    """SELECT attrelid::regclass, array_agg(atttypid::regtype ORDER BY attnum) FROM pg_attribute
+        WHERE attrelid = to_regclass('CAT_items') AND attnum > 0 GROUP BY 1""",
+    "SELECT DISTINCT relnamespace::regnamespace FROM pg_class WHERE relname ~ '^cat_' ORDER BY 1",
+    "SELECT name, relkind, current_user FROM cat_totals, pg_class WHERE oid = 'cat_totals'::regclass ORDER BY 1",
+    "SELECT id, current_database() FROM cat_items WHERE id = 1",
+    "WITH pg_am AS (SELECT 2 AS n) SELECT b FROM pg_am JOIN pg_catalog.pg_am x (a, b) ON a = n",
+    "SELECT to_regclass('cat_missing'), 'int4[]'::regtype, pg_typeof(1.5), format_type(1043, 9), 0::regclass",
+    "SELECT current_schemas(true), quote_literal('a''\\'), parse_ident('A . \"b\"\"C\"'), pg_size_pretty(10240::int8)",
+    "SELECT array_upper(ARRAY[ARRAY[1, 2, 3]], 2), array_lower('{}'::int[], 1), current_setting('no.such', true)",
+    "SELECT format('%s', 23::regtype), jsonb_agg(23::regtype), has_schema_privilege('public', 'usage')",
+    "SELECT quote_literal(1)",
+    "SELECT c FROM pg_available_extensions() e (a, c, comment) WHERE a = 'none'",
+    "SELECT set_config('application_name', 'cat', false), current_setting('application_name')",
+    "SELECT setting FROM pg_settings WHERE name = 'application_name'",
+    "SELECT set_config('statement_timeout', 'soon', false)",
+    "SELECT current_setting('no_such')",
+    "SELECT inhseqno FROM pg_inherits WHERE inhrelid = 'cat_missing'::regclass",
+    "SELECT * FROM pg_catalog.cat_items",
+    "SELECT missing FROM pg_class",
+    "SELECT format_type(true, 1)",
+]
+
+
+def outcome(connection: psycopg.Connection[Any], sql: str) -> object:
+    try:
+        cursor = connection.execute(sql)
+    except psycopg.Error as error:
+        return error.sqlstate
+    return [(column.name, column.type_code) for column in cursor.description or []], cursor.fetchall()
+
+
+def reflect(endpoint: Endpoint, driver: str) -> list[object]:
+    url = endpoint.url.replace("postgresql", f"postgresql+{driver}", 1)
+    with sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool).connect() as connection:
+        metadata = sqlalchemy.MetaData()
+        metadata.reflect(connection, views=True, only=lambda name, _: name.startswith("cat_"))
+        tables = [str(sqlalchemy.schema.CreateTable(table).compile(connection)) for table in metadata.sorted_tables]
+        frames = [pandas.read_sql(source, connection) for source in ["cat_items", "SELECT * FROM cat_totals"]]
+    return [*tables, *((str(frame.dtypes), frame.sort_values("name").to_csv(index=False)) for frame in frames)]
+
+
+class Catalog(Comparison):
+    @classmethod
+    def setUpClass(cls) -> None:
+        for endpoint, kind in zip(both(), ["STREAM", "TABLE"]):
+            endpoint.execute(f"{SETUP} CREATE {kind} cat_events (at TIMESTAMPTZ NOT NULL, n INT)")
+
+    def same_outcomes(self, statements: list[str]) -> None:
+        with ours().connect() as actual, theirs().connect() as expected:
+            for sql in statements:
+                with self.subTest(sql):
+                    self.assertEqual(outcome(expected, sql), outcome(actual, sql))
+
+    def test_psql_describes_streams_tables_and_views(self) -> None:
+        self.same(lambda endpoint: endpoint.psql(PSQL))
+        shown = ours().psql("\\l+\n\\du\n\\d+\n\\d+ cat_totals\n", "-v", "ON_ERROR_STOP=1")
+        self.assertIn("FROM cat_items GROUP BY name;", shown)
+
+    def test_sqlalchemy_reflects_and_pandas_reads(self) -> None:
+        self.same(lambda endpoint: reflect(endpoint, "psycopg"))
+        if os.environ.get("HSTREAM_TEST_ALL"):
+            self.same(lambda endpoint: reflect(endpoint, "psycopg2"))
+
+    def test_the_forms_of_grafana(self) -> None:
+        self.same_outcomes(GRAFANA)
+
+    def test_relations_functions_and_casts(self) -> None:
+        self.same_outcomes(STATEMENTS)
+
+    def test_types_have_the_properties_that_postgresql_gives_them(self) -> None:
+        oids = ", ".join(str(oid) for (oid,) in ours().execute("SELECT oid FROM pg_type"))
+        columns = "oid::regtype, typname, typlen, typbyval, typtype, typcategory, typarray, typalign, typstorage"
+        self.same_outcomes([f"SELECT {columns}, typcollation FROM pg_type WHERE oid IN ({oids}) ORDER BY typname"])
+
+    def test_asyncpg_looks_up_array_types(self) -> None:
+        async def program(endpoint: Endpoint) -> object:
+            connection = await asyncpg.connect(endpoint.url)
+            sql = "SELECT atttypid::regtype FROM pg_attribute WHERE attrelid = $1::regclass AND attnum = ANY($2)"
+            rows = await connection.fetch(sql, "cat_items", [1, 3])
+            await connection.close()
+            return sorted(map(tuple, rows))
+
+        self.same(lambda endpoint: asyncio.run(program(endpoint)))
+
+    def test_only_a_finite_select_reads_the_catalog(self) -> None:
+        for sql in [
+            "CREATE VIEW cat_refused AS SELECT relkind, count(*) FROM pg_class GROUP BY 1",
+            "INSERT INTO cat_items (id, name) SELECT oid, relname FROM pg_class",
+            "UPDATE cat_items SET name = current_user",
+            "SELECT n, current_user FROM cat_events EMIT CHANGES",
+        ]:
+            with self.subTest(sql):
+                self.assertRaisesRegex(errors.FeatureNotSupported, "only in a SELECT", ours().execute, sql)
+
+    def test_a_token_sees_only_its_relations(self) -> None:
+        with NamedTemporaryFile("w") as tokens:
+            print("root\nsecret name=app read:raw", file=tokens, flush=True)
+            with started("--token-path", tokens.name) as node, closing(node.connect(password="secret")) as app:
+                sql = """SELECT relname, has_table_privilege(oid, 'SELECT'), has_table_privilege(oid, 'INSERT'),
+                    attname, atttypid::regtype FROM pg_class LEFT JOIN pg_attribute ON attrelid = oid
+                    WHERE relnamespace = 'public'::regnamespace ORDER BY 1, attnum"""
+                self.assertEqual(app.execute(sql, prepare=True).fetchall(), [])
+                with node.connect(password="root") as root:
+                    root.execute(f"{SETUP} CREATE STREAM raw")
+                    root.execute("CREATE VIEW sums AS SELECT k, sum(v) AS v FROM raw GROUP BY k")
+                    lookup = "SELECT 'cat_totals'::regclass::oid"
+                    [(oid,)] = root.execute(lookup).fetchall()
+                self.assertEqual(ours().execute(lookup), [(oid,)])
+                self.assertEqual(
+                    app.execute(sql, prepare=True).fetchall(),
+                    [
+                        ("raw", True, False, None, None),
+                        ("sums", True, False, "k", "text"),
+                        ("sums", True, False, "v", "numeric"),
+                    ],
+                )
+                self.assertRaises(errors.UndefinedTable, app.execute, lookup)
+                hidden = app.execute(f"SELECT {oid}::regclass, pg_get_viewdef({oid})")
+                self.assertEqual(hidden.fetchall(), [(str(oid), None)])
