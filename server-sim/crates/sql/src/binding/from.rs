@@ -149,7 +149,7 @@ impl Binder<'_> {
                 qualifiers.push(own.clone());
             }
         }
-        let ast::Rows::Unnest { array, is_item, is_series, .. } = &table.rows else {
+        let ast::Rows::Unnest { array, is_item, is_series, is_call, .. } = &table.rows else {
             let index = self.push_table(name, qualifiers, resolved, true)?;
             return self.rename_columns(table, index);
         };
@@ -162,11 +162,16 @@ impl Binder<'_> {
         if !table.join.as_ref().is_none_or(is_allowed) {
             return Err(self.error(table.at, "UNNEST takes only CROSS JOIN or LEFT JOIN … ON TRUE"));
         }
-        let bound = if *is_series { self.series(array)? } else { self.located(array)? };
-        let (types, is_declared) = self.element_types(&bound, *is_series);
+        let bound = match (is_series, is_call) {
+            (true, _) => self.series(array)?,
+            (_, true) => self.function_rows(array)?,
+            _ => self.located(array)?,
+        };
+        let (types, is_declared) = self.element_types(&bound, *is_series || *is_call);
         resolved.0 = Rows::Unnest(bound.expression, self.source.text(&array.tokens).to_owned());
         // Without a column list, the alias is the element, so `item.sku` is one of its fields.
-        qualifiers.retain(|_| !table.columns.is_empty() || *is_series);
+        let is_table = *is_series || *is_call || (self.rules.session && !types.may_be(Type::Json));
+        qualifiers.retain(|_| !table.columns.is_empty() || is_table);
         let index = self.push_table(name, qualifiers, resolved, !is_item)?;
         let columns = self.scope.tables[index].known.iter_mut().zip([types, Types::of(Type::Integer)]);
         columns

@@ -74,6 +74,8 @@ impl Binder<'_> {
             let is_selected = has_all || items.iter().any(|item| item.expression() == Some(&expression));
             match expression {
                 Expression::Constant(_) if item.is_some() => {}
+                // PostgreSQL refuses only a literal.
+                Expression::Constant(_) if self.rules.session && !matches!(key.expr, Expr::Value(_)) => {}
                 Expression::Constant(_) => {
                     return Err(self.error(
                         *at,

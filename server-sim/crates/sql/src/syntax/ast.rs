@@ -112,6 +112,8 @@ pub(crate) struct Table {
     pub(crate) begins_nesting: bool,
     /// Whether its name follows `public.`, so that it is no query of `WITH`.
     pub(crate) has_schema: bool,
+    /// The relation of PostgreSQL's catalog that has its name.
+    pub(crate) catalog: Option<&'static hstream_query::internal::Relation>,
 }
 
 impl Table {
@@ -125,6 +127,7 @@ impl Table {
             is_lateral: false,
             begins_nesting: false,
             has_schema: false,
+            catalog: None,
         }
     }
 }
@@ -145,6 +148,8 @@ pub(crate) enum Rows {
         is_item: bool,
         /// Whether `array` is a call of `GENERATE_SERIES` that gives rows.
         is_series: bool,
+        /// Whether `array` is the call of a function in `FROM`, or a tuple of the set functions in a select list.
+        is_call: bool,
     },
 }
 

@@ -148,7 +148,7 @@ impl Cursor<'_> {
     /// Parses the value of `DEFAULT`. It ends before `NOT NULL`, which an expression would take for a test.
     fn default_value(&mut self) -> Result<Located, SqlError> {
         let start = self.at();
-        let precedence = Hooks::new(&[], true).prec_value(Precedence::Between);
+        let precedence = Hooks::new(&[], self.rules).prec_value(Precedence::Between);
         let expr = self.standard(|parser| parser.parse_subexpr(precedence))?;
         Ok(Located { expr, tokens: start..self.at() })
     }
@@ -181,6 +181,6 @@ impl Cursor<'_> {
 
     pub(super) fn column_name(&mut self) -> Result<ColumnName, SqlError> {
         let is_quoted = matches!(self.peek(0), Token::Word(word) if word.quote_style.is_some());
-        Ok(ColumnName { at: self.at(), name: self.resource("a column")?, is_quoted })
+        Ok(ColumnName { at: self.at(), name: self.checked_name("a column")?, is_quoted })
     }
 }

@@ -58,6 +58,8 @@ pub(crate) struct Cursor<'a> {
     pub(crate) rules: Rules,
     /// The number of names so far that had a schema.
     pub(super) schemas: usize,
+    /// If set, it collects the positions of the names and aliases of relations.
+    pub(super) relations: Option<BTreeSet<usize>>,
 }
 
 impl<'a> Cursor<'a> {
@@ -69,7 +71,7 @@ impl<'a> Cursor<'a> {
     ) -> Cursor<'a> {
         let parser =
             Parser::new(hooks).with_recursion_limit(MAX_LEVELS + 1).with_tokens_with_locations(tokens);
-        Cursor { parser, hooks, source, expected: Vec::new(), depth: 0, rules, schemas: 0 }
+        Cursor { parser, hooks, source, expected: Vec::new(), depth: 0, rules, schemas: 0, relations: None }
     }
 
     pub(super) fn has_standard_syntax(&self) -> bool {
@@ -182,8 +184,13 @@ impl<'a> Cursor<'a> {
         Ok(name)
     }
 
-    /// Like [`Cursor::name`], with an optional schema, and with advice for a name that needs quotes.
+    /// Parses the name of a relation, a query, a connector or a token.
     pub(super) fn resource(&mut self, what: &'static str) -> Result<String, SqlError> {
+        self.checked_name(what).inspect(|_| self.note_relation())
+    }
+
+    /// Like [`Cursor::name`], with an optional schema, and with advice for a name that needs quotes.
+    pub(super) fn checked_name(&mut self, what: &'static str) -> Result<String, SqlError> {
         self.take_schema();
         let (at, name) = (self.at(), self.name(what)?);
         match self.peek(0) {

@@ -81,10 +81,14 @@ impl Cursor<'_> {
             let has_names = is_natural || !join.using.is_empty();
             let is_tested = |on: &Located| !self.source.text(&on.tokens).eq_ignore_ascii_case("TRUE");
             match &mut from.tables[first..] {
-                [table @ Table { rows: Rows::Unnest { is_series: true, .. }, .. }]
-                    if has_names
-                        || join.on.as_ref().is_some_and(is_tested)
-                        || matches!(kind, JoinKind::Right | JoinKind::Full) =>
+                [
+                    table @ Table {
+                        rows: Rows::Unnest { is_series: true, .. } | Rows::Unnest { is_call: true, .. },
+                        ..
+                    },
+                ] if has_names
+                    || join.on.as_ref().is_some_and(is_tested)
+                    || matches!(kind, JoinKind::Right | JoinKind::Full) =>
                 {
                     isolate_series(table);
                 }
@@ -159,17 +163,23 @@ impl Cursor<'_> {
     fn table(&mut self) -> Result<(Table, Option<Window>), SqlError> {
         let (at, schemas) = (self.at(), self.schemas);
         let is_function = is_word(self.peek(1), "UNNEST")
+            || self.is_function_at(1)
             || (is_word(self.peek(1), SERIES) && *self.peek(2) == Token::LParen);
         let has_lateral = (is_function || *self.peek(1) == Token::LParen) && self.take_words(&["LATERAL"]);
         let is_lateral = has_lateral && !is_function;
         let is_call = *self.peek(1) == Token::LParen;
         let is_series = is_call && self.has_standard_syntax() && is_word(self.peek(0), SERIES);
-        let (rows, window) = if self.has_standard_syntax() && *self.peek(0) == Token::LParen {
+        let catalog = self.catalog_relation()?;
+        let (rows, window) = if let Some(relation) = catalog {
+            (Rows::Named(relation.name.clone()), None)
+        } else if self.has_standard_syntax() && *self.peek(0) == Token::LParen {
             (self.rows_in_parentheses()?, None)
         } else if is_series || (is_call && self.take_words(&["UNNEST"])) {
             let array = Box::new(if is_series { self.expression()? } else { self.unnest_argument()? });
             let has_ordinal = self.take_words(&["WITH", "ORDINALITY"]);
-            (Rows::Unnest { array, has_ordinal, is_item: false, is_series }, None)
+            (Rows::Unnest { array, has_ordinal, is_item: false, is_series, is_call: false }, None)
+        } else if self.is_function_at(0) {
+            (self.function_rows()?, None)
         } else if is_call {
             let is_wrapped = self.take_words(&["TABLE"]) && self.take("(");
             let (rows, window) = self.window_function()?;
@@ -190,13 +200,26 @@ impl Cursor<'_> {
             )
             && !(is_any_word(self.peek(0), &["INTERSECT", "EXCEPT"]) && self.is_member_ahead());
         let mut alias = if has_columns { Some(self.name("a name")?) } else { self.alias()? };
+        if alias.is_some() {
+            self.note_relation();
+        }
         let mut columns =
             if alias.is_some() && self.has_standard_syntax() { self.column_names()? } else { Vec::new() };
-        if is_series && columns.is_empty() {
-            columns.push(alias.get_or_insert_with(|| SERIES.to_owned()).clone());
+        if (is_series || matches!(rows, Rows::Unnest { is_call: true, .. })) && columns.is_empty() {
+            let function = self.source.token(at + usize::from(has_lateral));
+            columns.push(alias.get_or_insert_with(|| function.to_ascii_lowercase()).clone());
         }
         let has_schema = matches!(rows, Rows::Named(_)) && self.schemas > schemas;
-        Ok((Table { alias, columns, is_lateral, has_schema, ..Table::new(at, rows) }, window))
+        Ok((Table { alias, columns, is_lateral, has_schema, catalog, ..Table::new(at, rows) }, window))
+    }
+
+    /// Whether a PostgreSQL session calls a function other than a window this many tokens ahead.
+    fn is_function_at(&self, ahead: usize) -> bool {
+        let name = self.peek(ahead);
+        self.rules.session
+            && *self.peek(ahead + 1) == Token::LParen
+            && bare(name).is_some()
+            && !(is_any_word(name, &WINDOWS) || is_word(name, "TABLE"))
     }
 
     /// Whether the parenthesis after the next word starts a query. `(select, b)` is a list of columns.

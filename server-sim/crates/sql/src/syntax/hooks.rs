@@ -3,9 +3,11 @@
 use super::keywords::{bare, begins_operand, interval_unit, is_any_word, is_reserved, is_word, units};
 use super::subquery;
 use crate::syntax::suggest::listed;
+use hstream_query::internal::Rules;
+use hstreamdb_proto::sql_value::pg_type::PgType;
 use sqlparser::ast::{
-    AccessExpr, Array, BinaryOperator, CastKind, DateTimeField, Expr, Ident, Interval, Map, MapEntry,
-    ObjectName, Subscript, TypedString, UnaryOperator, Value,
+    AccessExpr, Array, BinaryOperator, CastKind, DataType, DateTimeField, Expr, Ident, Interval, Map,
+    MapEntry, ObjectName, Subscript, TypedString, UnaryOperator, Value,
 };
 use sqlparser::dialect::{Dialect, Precedence};
 use sqlparser::parser::{Parser, ParserError};
@@ -43,6 +45,8 @@ const STANDARD_LITERAL_TYPES: [&str; 6] = ["TIMESTAMPTZ", "DATETIME", "DECIMAL",
 #[derive(Debug)]
 pub(super) struct Hooks {
     pub(super) standard_syntax: bool,
+    /// See [`Rules::session`].
+    session: bool,
     /// Whether the statement has the words of a `CASE` expression. Otherwise `case - 1` is about a column.
     has_case: bool,
     /// Whether `OVERLAY` is written with keywords instead of commas.
@@ -151,11 +155,18 @@ impl Dialect for Hooks {
 }
 
 impl Hooks {
-    pub(super) fn new(tokens: &[TokenWithSpan], standard_syntax: bool) -> Hooks {
+    pub(super) fn new(tokens: &[TokenWithSpan], Rules { standard_syntax, session, .. }: Rules) -> Hooks {
         let has = |word: &&str| tokens.iter().any(|token| is_word(&token.token, word));
         let attempts_left = Cell::new(tokens.len() * MAX_ATTEMPTS_PER_TOKEN);
         let (has_case, has_placing) = (["WHEN", "THEN", "END"].iter().all(has), has(&"PLACING"));
-        Hooks { standard_syntax, has_case, has_placing, attempts_left, subqueries: RefCell::default() }
+        Hooks {
+            standard_syntax,
+            session,
+            has_case,
+            has_placing,
+            attempts_left,
+            subqueries: RefCell::default(),
+        }
     }
 
     /// Parses an operand with its prefix and postfix operators.
@@ -197,11 +208,8 @@ impl Hooks {
                 (Some(_), _) if *peek(parser, 0) == Token::Minus => {
                     return refuse(parser, "a negative index is not supported: use ELEMENT_AT(array, -1)");
                 }
-                (Some(op), _) => Expr::BinaryOp { left: root, op, right: Box::new(self.operand(parser)?) },
-                (None, Token::DoubleColon) => {
-                    let data_type = parser.parse_data_type()?;
-                    Expr::Cast { kind: CastKind::DoubleColon, expr: root, data_type, format: None }
-                }
+                (Some(op), _) => Expr::BinaryOp { left: root, op, right: Box::new(self.key(parser)?) },
+                (None, Token::DoubleColon) => cast(root, parser.parse_data_type()?),
                 (None, Token::LBracket) => Expr::CompoundFieldAccess {
                     root,
                     access_chain: vec![AccessExpr::Subscript(subscript(parser)?)],
@@ -214,11 +222,23 @@ impl Hooks {
         }
     }
 
+    /// Parses the operand after `->`. In a PostgreSQL session, a cast belongs to it: drivers write `a -> $1::TEXT`.
+    fn key(&self, parser: &mut Parser<'_>) -> Parsed {
+        let mut key = self.operand(parser)?;
+        while self.session && parser.consume_token(&Token::DoubleColon) {
+            key = cast(Box::new(key), parser.parse_data_type()?);
+        }
+        Ok(key)
+    }
+
     fn operand(&self, parser: &mut Parser<'_>) -> Parsed {
         match peek(parser, 0) {
             _ if self.standard_syntax
                 && parser.get_current_token().token == Token::LParen
-                && is_query(parser, 0) =>
+                && (is_query(parser, 0)
+                    || (self.session
+                        && is_word(peek(parser, 0), "VALUES")
+                        && *peek(parser, 1) == Token::LParen)) =>
             {
                 self.skip_subquery(parser, subquery::VALUE)
             }
@@ -302,6 +322,10 @@ impl Hooks {
             "CASE" if self.standard_syntax && is_case => {
                 parser.advance_token();
                 parser.parse_case_expr()
+            }
+            _ if self.session && is_string && PgType::named(&word.to_ascii_lowercase()).is_some() => {
+                let data_type = parser.parse_data_type()?;
+                Ok(cast(Box::new(Expr::Value(parser.parse_value()?)), data_type))
             }
             "LAMBDA"
                 if bare(next).is_some_and(|_| !is_reserved(next)) && *peek(parser, 2) == Token::Colon =>
@@ -401,6 +425,10 @@ fn name(parser: &mut Parser<'_>) -> Parsed<Ident> {
         Token::Word(_) => parser.parse_identifier(),
         _ => parser.expected_ref("a column", parser.peek_token_ref()),
     }
+}
+
+fn cast(expr: Box<Expr>, data_type: DataType) -> Expr {
+    Expr::Cast { kind: CastKind::DoubleColon, expr, data_type, format: None }
 }
 
 fn negative_number(parser: &mut Parser<'_>) -> Expr {

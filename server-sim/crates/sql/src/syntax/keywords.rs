@@ -96,7 +96,7 @@ pub(crate) fn interval_unit(word: &str) -> Option<&'static str> {
 /// Turns keywords into names where `sqlparser` would take them as keywords before it asks the dialect for an operand.
 pub(super) fn mark_names(
     tokens: &mut [TokenWithSpan],
-    Rules { standard_syntax, signed_quantifiers, .. }: Rules,
+    Rules { standard_syntax, signed_quantifiers, session, .. }: Rules,
 ) {
     for index in 0..tokens.len() {
         let at = |index: Option<usize>| {
@@ -121,6 +121,7 @@ pub(super) fn mark_names(
             }
             Keyword::BOTH | Keyword::LEADING | Keyword::TRAILING => is_modifier || is_word(next, "FROM"),
             Keyword::WITH => is_modifier || is_any_word(next, &["TIME", "LOCAL"]),
+            Keyword::VALUES if session => false,
             Keyword::VALUES | Keyword::TABLE => is_modifier,
             // The statement layer parses subqueries.
             Keyword::SELECT => false,

@@ -5,6 +5,7 @@
 
 mod alter;
 pub(crate) mod ast;
+mod catalog_names;
 #[cfg(test)]
 mod client_tests;
 pub(crate) mod columns;
@@ -15,13 +16,17 @@ mod hooks;
 mod insert;
 mod keywords;
 mod lexer;
+pub(crate) mod long_insert;
+pub(crate) mod postgres_operators;
 pub(crate) mod public_schema;
 mod query;
 mod select;
 mod series;
 mod server_options;
+pub(crate) mod set_functions;
 mod sets;
 mod source;
+pub(crate) mod spelling;
 mod statement;
 pub(crate) mod statement_ast;
 pub(crate) mod subquery;
@@ -32,6 +37,8 @@ pub(crate) mod text_cache;
 mod unsupported;
 mod view_columns;
 
+pub(crate) use cursor::Cursor;
+pub(crate) use insert::NEEDS_TABLE;
 pub(crate) use keywords::interval_unit;
 pub(crate) use series::SERIES_VALUE;
 pub(crate) use server_options::{HOLD_RECORDS, SERVER_OPTIONS, add_options, take_dialect, take_options};
@@ -39,7 +46,6 @@ pub(crate) use source::{Source, position};
 pub(crate) use unsupported::SUBQUERIES;
 
 use crate::expressions::MAX_LEVELS;
-use cursor::Cursor;
 use hooks::Hooks;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Rules;
@@ -52,14 +58,27 @@ const STACK_BYTES_PER_TOKEN: usize = 1 << 10;
 /// Calls `read` with a cursor at the start of a text, on a stack that is large enough. Syntax trees must not outlive the call.
 pub(crate) fn with_cursor<T>(
     text: &str,
+    rules: Rules,
+    read: impl FnOnce(&mut Cursor<'_>, &Source<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    with_portion(text, None, rules, read)
+}
+
+/// Like [`with_cursor`], for a portion of a long `INSERT`.
+pub(crate) fn with_portion<T>(
+    text: &str,
+    portion: Option<&long_insert::Portion>,
     rules @ Rules { standard_syntax, .. }: Rules,
     read: impl FnOnce(&mut Cursor<'_>, &Source<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
-    let (mut tokens, source) = lexer::tokens(text, standard_syntax)?;
+    let (mut tokens, mut source) = lexer::portion_tokens(text, portion, standard_syntax)?;
+    if rules.session {
+        postgres_operators::merge(&mut tokens, &mut source);
+    }
     keywords::mark_names(&mut tokens, rules);
     let stack = tokens.len().min(MAX_LEVELS + query::MAX_DEPTH) * STACK_BYTES_PER_LEVEL
         + tokens.len() * STACK_BYTES_PER_TOKEN;
-    let hooks = Hooks::new(&tokens, standard_syntax);
+    let hooks = Hooks::new(&tokens, rules);
     stacker::maybe_grow(stack, stack, || read(&mut Cursor::new(&hooks, tokens, &source, rules), &source))
 }
 

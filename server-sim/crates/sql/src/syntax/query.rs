@@ -3,6 +3,7 @@
 use super::ast::{Rows, Select, Table};
 use super::cursor::Cursor;
 use super::keywords::is_word;
+use super::sets::all_from;
 use super::unsupported::AFTER_WITH;
 use hstream_query::engine::SqlError;
 use sqlparser::tokenizer::Token;
@@ -65,7 +66,10 @@ impl Cursor<'_> {
             return self.expect(")").map(|()| *select);
         }
         let start = self.at();
-        let mut select = self.clauses()?;
+        let mut select = match self.rules.session && self.take_words(&["VALUES"]) {
+            true => all_from(Table::new(start, self.listed_rows()?)),
+            false => self.clauses()?,
+        };
         self.subqueries(start, &mut select)?;
         select.tokens = start..self.at();
         Ok(select)
@@ -94,12 +98,15 @@ impl Cursor<'_> {
     pub(super) fn rows_in_parentheses(&mut self) -> Result<Rows, SqlError> {
         self.expect("(")?;
         let rows = match self.take_words(&["VALUES"]) {
-            true => {
-                Rows::Values(self.list(|cursor| Ok((cursor.at(), cursor.parenthesised(Self::expression)?)))?)
-            }
+            true => self.listed_rows()?,
             false => Rows::Selects(vec![*self.select()?]),
         };
         self.expect(")").map(|()| rows)
+    }
+
+    /// Parses what follows `VALUES`.
+    fn listed_rows(&mut self) -> Result<Rows, SqlError> {
+        self.list(|cursor| Ok((cursor.at(), cursor.parenthesised(Self::expression)?))).map(Rows::Values)
     }
 
     /// Parses an optional list of names in parentheses.

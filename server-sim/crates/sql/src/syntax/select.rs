@@ -38,7 +38,12 @@ impl Cursor<'_> {
         if select.distinct.is_some() && *self.peek(1) == Token::LParen && self.take_words(&["ON"]) {
             (select.distinct, select.distinct_on) = (None, self.parenthesised(Self::sort_key)?);
         }
-        select.items = self.list(Self::item)?;
+        let is_test =
+            self.rules.session && self.source.token(start.saturating_sub(2)).eq_ignore_ascii_case("EXISTS");
+        select.items = match is_test && is_word(self.peek(0), "FROM") {
+            true => vec![Item::All { at: start, qualifier: None }],
+            false => self.list(Self::item)?,
+        };
         if select.items.len() > MAX_ITEMS {
             return Err(self.refused_at(start, &format!("a query has at most {MAX_ITEMS} columns")));
         }
@@ -63,6 +68,9 @@ impl Cursor<'_> {
         }
         if self.take_words(&["QUALIFY"]) {
             select.qualify = Some(self.expression()?);
+        }
+        if self.rules.session {
+            return self.move_set_functions(&mut select).map(|()| select);
         }
         if self.has_standard_syntax() {
             self.move_unnest(&mut select)?;
@@ -94,8 +102,13 @@ impl Cursor<'_> {
         }
         alias.get_or_insert_with(|| "unnest".to_owned());
         let at = array.tokens.start;
-        let rows =
-            Rows::Unnest { array: Box::new(array), has_ordinal: false, is_item: true, is_series: false };
+        let rows = Rows::Unnest {
+            array: Box::new(array),
+            has_ordinal: false,
+            is_item: true,
+            is_series: false,
+            is_call: false,
+        };
         let tables = &mut select.from.get_or_insert_default().tables;
         let join = (!tables.is_empty()).then(|| Join::new(JoinKind::Inner));
         tables.push(Table { alias: Some(ELEMENT.to_owned()), join, ..Table::new(at, rows) });

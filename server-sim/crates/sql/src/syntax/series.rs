@@ -35,7 +35,7 @@ impl Cursor<'_> {
                 "a select list cannot have both UNNEST and GENERATE_SERIES: move one to FROM",
             ));
         }
-        let rows = Rows::Unnest { array, has_ordinal: false, is_item: true, is_series: true };
+        let rows = Rows::Unnest { array, has_ordinal: false, is_item: true, is_series: true, is_call: false };
         let join = (!tables.is_empty()).then(|| Join::new(JoinKind::Inner));
         tables.push(Table { alias: Some(SERIES_VALUE.to_owned()), join, ..Table::new(at, rows) });
         Ok(())

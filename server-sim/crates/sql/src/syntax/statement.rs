@@ -62,10 +62,10 @@ impl Cursor<'_> {
             let kind = if self.take_view_synonym() { Kind::View } else { self.one_of(&kinds)? };
             return Ok(Statement::Plain(Command::Refresh(kind, self.resource("a name")?)));
         }
-        self.refuse(&STATEMENTS)?;
-        if self.is_query() {
+        if self.is_query() || (self.rules.session && is_word(self.peek(0), "VALUES")) {
             return self.select().map(Statement::Select);
         }
+        self.refuse(&STATEMENTS)?;
         self.expecting("SELECT");
         if self.take("CREATE") {
             return self.create();

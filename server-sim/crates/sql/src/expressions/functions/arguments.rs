@@ -80,7 +80,7 @@ pub(super) fn join<T: AsRef<str>>(
 }
 
 /// Builds an array from JSON-encoded elements, and stops at the size limit.
-pub(super) fn array<'a, T: AsRef<str>>(elements: impl IntoIterator<Item = T>) -> Outcome<'a> {
+pub(crate) fn array<'a, T: AsRef<str>>(elements: impl IntoIterator<Item = T>) -> Outcome<'a> {
     Ok(Value::Json(format!("[{}]", join(elements, ",")?).into()))
 }
 

@@ -29,7 +29,7 @@ mod urls;
 
 pub(crate) use crate::expressions::cast;
 pub(crate) use crate::expressions::function_entry::{Function, MAX_BYTES};
-pub(crate) use arguments::number;
+pub(crate) use arguments::{array as bounded_array, number};
 pub(crate) use corrections::{
     CORRECTED, DATE_BYTES, INTERVAL_KEY, LITERAL_AS_JSON, LONG_TEXT_AS_TIME, TEXT_AS_TIME, iso_timestamp,
 };
@@ -104,15 +104,8 @@ pub(crate) fn build(name: &str, mut arguments: Vec<Expression>) -> Option<Result
         ("UNIX_TIMESTAMP", 0) => arguments.push(now()?),
         _ => {}
     }
-    let ((min, max), found) = (function.arguments, arguments.len());
-    if !(min..=max).contains(&found) {
-        let (takes, last) = match max {
-            usize::MAX => (format!("at least {min}"), min),
-            _ if min == max => (min.to_string(), min),
-            _ => (format!("{min} to {max}"), max),
-        };
-        let plural = if last == 1 { "" } else { "s" };
-        return Some(Err(format!("{name} takes {takes} argument{plural}, not {found}")));
+    if let Err(why) = function.check_count(name, arguments.len()) {
+        return Some(Err(why));
     }
     let call = match function.body {
         Body::Expands(Expansion::Coalesce) => Expression::call(Operation::Coalesce, arguments),

@@ -1,0 +1,161 @@
+//! Binds the functions that give rows in a PostgreSQL session as arrays for `UNNEST`.
+//!
+//! The calls of one select list advance together, so they share an array. Each of its elements has a value for every call.
+
+use super::bound::Bound;
+use super::call::{name_of, plain_arguments};
+use super::scope::Binder;
+use crate::expressions::functions::{ARRAY, Function, ITEM, bounded_array};
+use crate::expressions::{Expression, Operation};
+use crate::logical::query::Block;
+use crate::logical::series::{BOUNDS, Series, is_series};
+use crate::syntax::ast::Located;
+use crate::syntax::position;
+use crate::syntax::set_functions::{SET_ROW, SetFunction};
+use crate::values::declared::Scalar;
+use crate::values::{Type, Types, Value};
+use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
+use sqlparser::ast::{self, AccessExpr, Expr, Ident};
+
+type Outcome = Result<Bound, SqlError>;
+
+const MISPLACED: &str = "a function that gives rows is supported only in FROM, or in a select list without OVER and outside of \
+    aggregates, CASE, COALESCE and other such functions";
+const JSON: Types = Types::of(Type::Json);
+
+/// Pairs the elements of arrays by position. A shorter array continues with NULLs.
+static ZIP: Function = Function::new("UNNEST", &[JSON], JSON, |of| {
+    let arrays = of.iter().map(|array| if array.is_null() { Ok(Vec::new()) } else { array.elements() });
+    let arrays = arrays.collect::<Result<Vec<_>, _>>()?;
+    bounded_array((0..arrays.iter().map(Vec::len).max().unwrap_or(0)).map(|index| {
+        let row: Vec<&str> = arrays.iter().map(|array| array.get(index).copied().unwrap_or("null")).collect();
+        format!("[{}]", row.join(","))
+    }))
+})
+.variadic()
+.accepting_null();
+
+/// Lists the values that a result of [`BOUNDS`] describes.
+static SERIES_VALUES: Function =
+    Function::new("GENERATE_SERIES beside another set function", &[JSON], JSON, |of| {
+        let series = Series::of_array(&of[0].to_text());
+        bounded_array(series.iter().flat_map(|series| series.values(0)).map(|value| value.to_json()))
+    });
+
+static EXPANDED: Function = Function::new("_PG_EXPANDARRAY", &[JSON], JSON, |of| {
+    bounded_array((1..).zip(of[0].elements()?).map(|(n, x)| format!(r#"{{"n":{n},"x":{x}}}"#)))
+});
+
+/// Whether an expression is `(_pg_expandarray(…)).n`.
+pub(super) fn is_element_position(root: &Expr, path: &[AccessExpr]) -> bool {
+    let (Expr::Nested(inner), [AccessExpr::Dot(Expr::Identifier(field))]) = (root, path) else {
+        return false;
+    };
+    field.value == "n"
+        && matches!(&**inner, Expr::Function(call) if SetFunction::named(&name_of(call)) == Some(SetFunction::ExpandArray))
+}
+
+impl Binder<'_> {
+    /// Binds a call in `FROM`, or the tuple of the calls in a select list. The types of the result are those of the elements.
+    pub(super) fn function_rows(&mut self, calls: &Located) -> Outcome {
+        let at = calls.tokens.start;
+        match (&calls.expr, SetFunction::named(self.source.token(at))) {
+            (Expr::Tuple(calls), _) => self.zipped_rows(at, calls),
+            (_, Some(SetFunction::ExpandArray)) => {
+                Err(self.error(at, "_PG_EXPANDARRAY is not supported in FROM: use UNNEST(…) WITH ORDINALITY"))
+            }
+            (Expr::Function(call), Some(_)) => self.elements(at, call),
+            _ => {
+                let value = self.located(calls)?;
+                Ok(Bound {
+                    types: value.types,
+                    ..self.plain_call(at, Operation::Function(&ARRAY), vec![value])?
+                })
+            }
+        }
+    }
+
+    fn zipped_rows(&mut self, at: usize, calls: &[Expr]) -> Outcome {
+        let (mut arrays, mut known) = (Vec::new(), Vec::new());
+        for call in calls {
+            let Expr::Function(call) = call else { continue };
+            let at = call.name.0.first().and_then(|name| position(name.as_ident()?.span)).unwrap_or(at);
+            let array = self.elements(at, call)?;
+            known.push((at, array.types));
+            arrays.push(array);
+        }
+        self.scope.set_calls = known;
+        if arrays.len() == 1 {
+            return Ok(arrays.swap_remove(0));
+        }
+        let listed = arrays.into_iter().map(|array| Bound { types: JSON, ..array }).map(|array| {
+            match is_series(&array.expression) {
+                true => self.plain_call(at, Operation::Function(&SERIES_VALUES), vec![array]),
+                false => Ok(array),
+            }
+        });
+        self.plain_call(at, Operation::Function(&ZIP), listed.collect::<Result<_, _>>()?)
+    }
+
+    /// Binds a set function as an array that has the types of its elements.
+    fn elements(&mut self, at: usize, call: &ast::Function) -> Outcome {
+        let name = name_of(call);
+        let is_plain = call.over.is_none() && call.filter.is_none();
+        self.at = at;
+        let of = self.bind_all(plain_arguments(call).filter(|_| is_plain).unwrap_or_default())?;
+        let of_array = |array: Bound| Bound { types: self.element_types(&array, false).0, ..array };
+        match (SetFunction::named(&name), &of[..]) {
+            (Some(SetFunction::Series), [_, _] | [_, _, _]) => self.series_of(at, of),
+            (Some(SetFunction::Unnest), [array]) => Ok(of_array(array.clone())),
+            (Some(SetFunction::ElementsOf(function)), _) => self.scalar(at, function, of).map(of_array),
+            (Some(SetFunction::ExpandArray), [_]) => self.plain_call(at, Operation::Function(&EXPANDED), of),
+            (Some(SetFunction::Subscripts), [_, _]) => {
+                let end = |name| self.scalar(at, name, of.clone()).map(|end| end.expression);
+                let series = Expression::call(
+                    Operation::Function(&BOUNDS),
+                    vec![end("ARRAY_LOWER")?, end("ARRAY_UPPER")?],
+                );
+                Ok(Bound {
+                    expression: series.ok_or_else(|| self.too_deep(at))?,
+                    types: Scalar::Integer.types(),
+                })
+            }
+            // No table is partitioned.
+            (Some(SetFunction::PartitionAncestors), [_]) => {
+                Ok(Bound::constant(Value::Null).with_type(PgType::of(Base::RegClass).static_type()))
+            }
+            _ => Err(self.error(at, &format!("there is no function {name} with these arguments"))),
+        }
+    }
+
+    /// Binds a call in an expression as its value in the current row. `GROUP BY` and `ORDER BY` can repeat a selected call.
+    pub(super) fn selected_element(&mut self, at: usize) -> Outcome {
+        let calls = &self.scope.set_calls;
+        let text = |at: usize| self.source.compact(at..self.source.after_parentheses(at));
+        let found = calls.iter().position(|(call, _)| *call == at);
+        let found = found.or_else(|| calls.iter().position(|(call, _)| text(*call) == text(at)));
+        let is_allowed = self.no_aggregates.is_none() || self.scope.group_by.is_some_and(|start| at >= start);
+        let Some(index) = found.filter(|_| is_allowed && !self.is_conditional) else {
+            return Err(self.error(at, MISPLACED));
+        };
+        let (types, is_alone) = (calls[index].1, calls.len() == 1);
+        let row = self.qualified(SET_ROW, &Ident::with_quote('"', SET_ROW))?;
+        if is_alone {
+            return Ok(row);
+        }
+        let operands = vec![row, Bound::constant(Value::Integer(index as i64))];
+        Ok(Bound { types, ..self.plain_call(at, Operation::Function(&ITEM), operands)? })
+    }
+
+    /// Refuses a selected set function beside `OVER`, which PostgreSQL computes before it adds the rows.
+    pub(super) fn check_set_functions(&self, at: usize, block: &Block) -> Result<(), SqlError> {
+        match self.rules.session
+            && !block.calls.is_empty()
+            && block.tables.iter().any(|table| table.alias == SET_ROW)
+        {
+            true => Err(self.error(at, MISPLACED)),
+            false => Ok(()),
+        }
+    }
+}

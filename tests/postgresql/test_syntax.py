@@ -1,0 +1,88 @@
+"""The SQL forms that only the PostgreSQL port accepts."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import psycopg
+from harness import Comparison, Endpoint, both, ours
+
+SETUP = r"""
+CREATE TABLE Forms (id INT PRIMARY KEY, name TEXT, tags TEXT[], doc JSONB);
+INSERT INTO FORMS VALUES (1, 'a', '{a,"b c"}', '{"k": [5, 6]}'), (2, 'b c', NULL, NULL), (3, 'C', '{}', '{}');
+INSERT INTO forms SELECT 4, 'd', '{"x\n",y}';
+UPDATE Forms F SET tags = '{z,"1,2",NULL}' WHERE F.id IN (SELECT MAX(id) FROM FORMS);
+CREATE VIEW Forms_Names AS SELECT id, pg_catalog.upper(Forms.name) || $x$'$x$ AS name, doc -> 'k'::text AS k
+FROM Public.Forms
+"""
+
+SPELLINGS = r"""
+SELECT * FROM "forms" ORDER BY name COLLATE "C" DESC
+SELECT * FROM "forms_names" ORDER BY id
+WITH Few AS (SELECT id FROM Forms) SELECT FEW.id FROM FEW ORDER BY 1
+SELECT pg_catalog.count(*), 1::pg_catalog.int8, CAST(2 AS pg_catalog.text) FROM forms
+SELECT E'\x41\101\u00e9\U0001F600\xc3\xa9\47\134n', $a$x'$$y$a$ /* a /* ' */ c */, 1
+SELECT text 'a', int4 '1', bool 't', uuid 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11'
+SELECT '{ a b ,"NULL",null,"x\"y\n",\,,""}'::text[], '{{a,b},{c,d}}'::text[][], 'b c' = ANY('{a,"b c"}')
+SELECT 2 OPERATOR(*) 3 + 1, name OPERATOR(pg_catalog.~) '^a', name ~~ 'b_c', name !~~* 'c' FROM forms ORDER BY id
+SELECT doc -> 'k'::text ->> 1::int, doc ? ('k') FROM forms ORDER BY id
+VALUES (1, 'a'), (2, 'b') ORDER BY 1 DESC
+SELECT id FROM forms WHERE id IN (VALUES (1), (3)) UNION VALUES (7) ORDER BY 1
+SELECT EXISTS (SELECT FROM forms WHERE id = 9)
+SELECT 1 WHERE NOT EXISTS (SELECT FROM forms WHERE id = 9)
+SELECT 1 WHERE 2 IN (SELECT id FROM forms)
+SELECT id FROM forms ORDER BY 1 + 1, id LIMIT '2'
+"""
+
+SET_FUNCTIONS = """
+SELECT id, unnest(tags), generate_subscripts(tags, 1), generate_series(1, id) FROM forms ORDER BY 1, 4, 3
+SELECT unnest(ARRAY[1.50, 2]), generate_series(TIMESTAMP '2024-01-01', '2024-01-03', '1 day') ORDER BY 2
+SELECT upper(unnest(tags)) FROM forms ORDER BY 1
+SELECT generate_series(1, (SELECT MAX(id) FROM forms)) * 2 ORDER BY 1
+SELECT unnest(tags), count(*) FROM forms GROUP BY unnest(tags) ORDER BY 1
+SELECT (information_schema._pg_expandarray(tags)).n FROM forms ORDER BY 1
+SELECT id, u, u.u FROM forms, upper(name) u ORDER BY 1
+SELECT * FROM lower(NULL::text), regexp_split_to_table('a,b', ',') WITH ORDINALITY ORDER BY 3
+SELECT s[i] FROM string_to_array('a,b', ',') s, LATERAL generate_subscripts(s, 1) i ORDER BY 1
+SELECT id, w FROM forms LEFT JOIN string_to_table('a,C', ',') w ON w = name ORDER BY 1
+SELECT x.x FROM unnest(ARRAY[1, 2]) x ORDER BY 1
+"""
+
+
+def result(sql: str, endpoint: Endpoint) -> Any:
+    with endpoint.connect() as connection:
+        cursor = connection.execute(sql)
+        return [(column.name, column.type_code) for column in cursor.description or []], cursor.fetchall()
+
+
+class Syntax(Comparison):
+    @classmethod
+    def setUpClass(cls) -> None:
+        for endpoint in both():
+            endpoint.execute(SETUP)
+
+    def compare(self, statements: str) -> None:
+        for sql in statements.strip().splitlines():
+            with self.subTest(sql):
+                self.same(partial(result, sql))
+
+    def test_spellings(self) -> None:
+        self.compare(SPELLINGS)
+
+    def test_set_functions(self) -> None:
+        self.compare(SET_FUNCTIONS)
+
+    def test_forms_that_would_give_another_result_are_refused(self) -> None:
+        for sql in [
+            "SELECT unnest(tags), row_number() OVER (ORDER BY id) FROM forms",
+            "SELECT count(unnest(tags)) FROM forms",
+            "SELECT CASE WHEN id = 1 THEN unnest(tags) END FROM forms",
+            'SELECT name FROM forms ORDER BY name COLLATE "de_DE"',
+        ]:
+            with self.subTest(sql), self.assertRaises(psycopg.errors.FeatureNotSupported):
+                ours().execute(sql)
+
+    def test_fields_of_records_keep_their_case(self) -> None:
+        ours().execute("CREATE STREAM Forms_Events; INSERT INTO FORMS_EVENTS (userId) VALUES ('a')")
+        self.assertEqual(ours().execute('SELECT E.userId, userid FROM "forms_events" e'), [("a", None)])
