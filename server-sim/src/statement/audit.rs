@@ -25,7 +25,7 @@ pub(super) fn change(node: &Access, command: &Command, sql: &str) -> Option<Chan
             Some(Change::new("alter_query", name).with("sql", sql))
         }
         Command::Catalog(command) => of_catalog(command).map(|change| change.with("sql", sql)),
-        Command::Describe(..) | Command::ShowFunctions => None,
+        Command::AppendSelected(_) | Command::Describe(..) | Command::ShowFunctions => None,
         _ => Some(Change::new("sql", "")),
     }
 }

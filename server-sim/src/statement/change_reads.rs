@@ -70,7 +70,7 @@ impl Inputs {
         Ok(())
     }
 
-    async fn grow(&mut self, bytes: usize) -> Result<()> {
+    pub(super) async fn grow(&mut self, bytes: usize) -> Result<()> {
         self.bytes += bytes;
         if self.bytes > step_limit(MAX_BYTES) {
             let why = format!(

@@ -63,6 +63,7 @@ pub(super) async fn run(
         }
         Command::IfNotExists(statement) => create_if_missing(node, &statement, text, context).await,
         Command::InsertRows { stream, records } => insert::insert(node, &stream, &records, context).await,
+        Command::AppendSelected(statement) => Box::pin(insert::insert_selected(node, &statement)).await,
         Command::Describe(kind, name) => catalog::describe(node, kind, &name).await,
         Command::AlterTable { name, statement, previous, dropped, widened } => {
             let reply = Reply::row("altered_table", name.as_str());

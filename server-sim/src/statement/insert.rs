@@ -1,35 +1,60 @@
-//! `INSERT … VALUES`: appends the rows with one batch per shard.
+//! `INSERT` that appends records to a stream.
 
+use super::audit;
+use super::change_reads::read_inputs;
 use super::outcome::Reply;
+use super::row_batches::RowBatches;
 use crate::auth::Right;
-use crate::error::{Class, Code, Result, ServerError};
-use crate::node_state::access::{Access, no_shard};
-use crate::operations::append::append;
+use crate::error::{Class, Result, ServerError};
+use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::records::encoder::{Batch, added_len};
-use crate::store::ShardId;
-use futures::StreamExt as _;
+use crate::stream::Stream;
 use hstream_query::engine::{Context, Output};
-use hstream_query::internal::SchemaKind;
+use hstream_query::internal::{Schema, SchemaKind, TableStatement};
 use hstreamdb_proto::api::RecordId;
-use std::collections::BTreeMap;
+use hstreamdb_proto::parse::sql::{RowChange, code};
+use std::sync::Arc;
 
-/// Maximum number of shards with an append in progress.
-const MAX_CONCURRENT_SHARDS: usize = 32;
-
-/// A batch, and the position in the statement of each of its rows.
-#[derive(Default)]
-struct RowBatch {
-    batch: Batch,
-    positions: Vec<usize>,
+/// A stream or a table to which the caller may add rows.
+pub(crate) struct InsertTarget {
+    pub stream: Arc<Stream>,
+    pub schema: Option<Arc<Schema>>,
 }
 
-/// Appends the rows, and returns their record ids in statement order. The shards are not written atomically.
+impl InsertTarget {
+    /// `relation` is SQL text. A refusal is audited like that of an `INSERT`.
+    pub(crate) async fn find(node: &Access, relation: &str) -> Result<InsertTarget> {
+        let (queries, sql) = (queries(node)?, format!("INSERT INTO {relation}"));
+        let is_public = code(relation).nth(1).is_none()
+            || code(relation).next().and_then(|first| first.name()).is_some_and(|schema| schema == "public");
+        let change = RowChange::of(&sql).filter(|_| is_public && code(relation).count() <= 3);
+        let name =
+            change.ok_or_else(|| ServerError::new(Class::StreamNotFound, relation.replace('"', "")))?.target;
+        queries.refresh_names().await;
+        let stream =
+            session_target(node, &name).await.inspect_err(|error| audit::refused(node, &sql, error))?;
+        let schema = match queries.table_of_stream(&name) {
+            Some(table) => queries.schema_of(&table)?,
+            None => node.stream(Right::Write, &name)?.streams.schema(&stream),
+        };
+        Ok(InsertTarget { stream, schema })
+    }
+}
+
+async fn writable(node: &Access, name: &str) -> Result<Arc<Stream>> {
+    let found = node.stream(Right::Write, name)?.streams.find(name).await?;
+    found.ok_or_else(|| ServerError::new(Class::StreamNotFound, name))
+}
+
+/// Like [`writable`], with a separate error for a view.
+async fn session_target(node: &Access, name: &str) -> Result<Arc<Stream>> {
+    let queries = queries(node)?;
+    writable(node, name).await.map_err(|error| queries.explain_missing_target(node.caller(), name, error))
+}
+
+/// Appends the rows of `VALUES`. Returns their record ids in statement order, or only their number to a PostgreSQL session.
 pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: &Context) -> Result<Reply> {
-    let streams = &node.stream(Right::Write, name)?.streams;
-    let Some(stream) = streams.find(name).await? else {
-        return Err(ServerError::new(Class::StreamNotFound, name));
-    };
+    let (streams, stream) = (&node.stream(Right::Write, name)?.streams, writable(node, name).await?);
     // The first dialect knows no columns, so the engine has not checked the values.
     if !context.rules().knows_columns
         && let Some(schema) = streams.schema(&stream).filter(|schema| schema.kind == SchemaKind::Stream)
@@ -39,58 +64,32 @@ pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: 
         checked.map_err(|why| ServerError::new(Class::InvalidQuerySql, why))?;
     }
     queries(node)?.check_copies_can_apply(node.caller(), name, rows)?;
-    let max_bytes = node.config.max_record_size as usize;
-    let mut by_shard: BTreeMap<ShardId, Vec<RowBatch>> = BTreeMap::new();
-    for (position, Output { key, record }) in rows.iter().enumerate() {
-        let (record, shard) = (record.as_ref(), stream.shard_of_key(key).ok_or_else(|| no_shard(0))?);
-        let bytes = added_len(&record);
-        // Refuse the statement before any of its rows is stored.
-        if Batch::len_alone(bytes) > max_bytes {
-            return Err(ServerError::new(Class::InvalidRecordSize, Batch::len_alone(bytes)));
-        }
-        let batches = by_shard.entry(shard.id).or_default();
-        let mut last = batches.pop_if(|last| last.batch.has_room(bytes, max_bytes)).unwrap_or_default();
-        last.batch.push(&record);
-        last.positions.push(position);
-        batches.push(last);
-    }
-    let appends = by_shard.into_iter().map(|(shard, batches)| append_all(node, shard, batches));
-    let outcomes: Vec<_> =
-        futures::stream::iter(appends.collect::<Vec<_>>()).buffered(MAX_CONCURRENT_SHARDS).collect().await;
-    let (stored, errors): (Vec<_>, Vec<_>) = outcomes.into_iter().unzip();
-    let stored: BTreeMap<usize, RecordId> = stored.into_iter().flatten().collect();
-    // An error without a class may have been applied, so it takes precedence.
-    match errors.into_iter().flatten().min_by_key(|error| error.class().is_some()) {
-        None => Ok(Reply::rows("record_id", stored.values().map(RecordId::to_string))
-            .with_warnings(queries(node)?.unapplied_warning(name))),
-        Some(error) if stored.is_empty() => Err(error),
-        Some(error) => {
-            // No JSON body, because a body tells clients that nothing was applied.
-            let text = format!(
-                "{} of {} rows were stored, and an append of the others failed: {error}",
-                stored.len(),
-                rows.len()
-            );
-            Err(ServerError::plain(Code::Unavailable, text))
-        }
-    }
+    let mut batches = RowBatches::new(node, stream);
+    rows.iter().try_for_each(|Output { key, record }| batches.push(key, record))?;
+    let stored = batches.append(node).await.complete()?;
+    let reply = match context.rules().session {
+        true => Reply::applied(Some(rows.len() as u64), None),
+        false => Reply::rows("record_id", stored.ids().values().map(RecordId::to_string)),
+    };
+    Ok(reply.with_warnings(queries(node)?.unapplied_warning(name)))
 }
 
-/// Appends the batches of one shard in order, up to the first failure.
-async fn append_all(
-    node: &Access,
-    shard: ShardId,
-    batches: Vec<RowBatch>,
-) -> (Vec<(usize, RecordId)>, Option<ServerError>) {
-    let mut stored = Vec::new();
-    for RowBatch { batch, positions } in batches {
-        match append(node, shard, Some(batch.finish().bytes), Ok(None)).await {
-            Ok(appended) => {
-                let id = |batch_index| RecordId { shard_id: shard, batch_id: appended.lsn, batch_index };
-                stored.extend(positions.into_iter().zip((0..).map(id)));
-            }
-            Err(error) => return (stored, Some(error)),
-        }
+/// Appends the results of a `SELECT`, once all of them are known to fit.
+pub(super) async fn insert_selected(node: &Access, statement: &TableStatement) -> Result<Reply> {
+    let (queries, mut batches) =
+        (queries(node)?, RowBatches::new(node, session_target(node, &statement.table).await?));
+    let (engine, mut read, mut fields) =
+        (queries.context().engine()?, read_inputs(node, statement).await?, Vec::new());
+    for result in std::mem::take(&mut read.rows).into_iter().flatten() {
+        fields.clear();
+        let key = engine
+            .write_selected(statement, &result, &mut fields)
+            .map_err(|error| queries.sql_error(&error))?;
+        batches.push_fields(&key, &fields)?;
+        // The record replaces the result in memory.
+        read.grow(fields.len().saturating_sub(result.len())).await?;
+        tokio::task::consume_budget().await;
     }
-    (stored, None)
+    let count = batches.append(node).await.complete()?.count();
+    Ok(Reply::applied(Some(count as u64), None).with_warnings(read.warnings))
 }

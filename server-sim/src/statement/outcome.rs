@@ -80,6 +80,22 @@ impl Reply {
         Reply { row_count, returned, ..shown }
     }
 
+    /// Adds the row count of each of several statements that have run together.
+    pub(crate) fn with_counts(self, counts: Vec<u64>) -> Reply {
+        if counts.is_empty() {
+            return self;
+        }
+        Reply { column: ROW_COUNT.to_owned(), values: counts.into_iter().map(Value::from).collect(), ..self }
+    }
+
+    /// The row count of each statement. It is empty if the caller may not know it.
+    pub(crate) fn counts(&self) -> Vec<u64> {
+        match &self.values[..] {
+            [] | [_] => Vec::from_iter(self.row_count),
+            all => all.iter().filter_map(Value::as_f64).map(|count| count as u64).collect(),
+        }
+    }
+
     pub(super) fn row(column: &str, value: impl Into<Value>) -> Reply {
         Reply::rows(column, [value])
     }
@@ -116,12 +132,12 @@ impl Reply {
 
     /// Reverses [`Reply::into_response`], for the response of another node.
     pub(super) fn from_response(response: ExecuteResponse) -> Reply {
-        let ExecuteResponse { rows, columns, row_count, warnings } = response;
-        let reply = match columns.is_empty() {
-            true => Reply::from_rows(&Vec::from_iter(rows.into_iter().flat_map(Struct::decode))),
-            false => Reply::applied(row_count, Some(Returned { columns, rows })),
-        };
-        Reply { row_count, warnings, ..reply }
+        let ExecuteResponse { mut rows, columns, row_count, warnings } = response;
+        let returned_rows =
+            if columns.is_empty() { 0 } else { row_count.map_or(usize::MAX, |count| count as usize) };
+        let labelled = rows.split_off(returned_rows.min(rows.len())).into_iter().flat_map(Struct::decode);
+        let returned = (!columns.is_empty()).then_some(Returned { columns, rows });
+        Reply { row_count, warnings, returned, ..Reply::from_rows(&Vec::from_iter(labelled)) }
     }
 
     /// Reverses [`Reply::into_rows`] for a statement without `RETURNING`.

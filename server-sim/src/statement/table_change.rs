@@ -13,7 +13,7 @@ use crate::operations::query::queries;
 use crate::query::SqlText;
 use crate::routing::call::Call;
 use hstream_query::engine::Command;
-use hstream_query::internal::{Applied, StatementRequest, TableStatement};
+use hstream_query::internal::{Applied, StatementRequest, TableStatement, Verb, session};
 use hstreamdb_proto::extension::{EXECUTE, ExecuteRequest};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -59,6 +59,9 @@ async fn attempt(
         Err(denied) if statement.returning.is_some() || statement.reads_table => return Err(denied),
         checked => checked.is_ok(),
     };
+    // A session gets here without the right to read only if the count of its `INSERT` tells nothing about stored rows.
+    let shows_count =
+        shows_values || (statement.verb == Verb::Insert && session::is_session(text.parameters));
     let Some(table) = queries.table_of_stream(&statement.table) else { return Ok(None) };
     let draining = &node.statements.draining;
     if draining.is_cancelled() {
@@ -78,9 +81,10 @@ async fn attempt(
     let request = StatementRequest { statement, inputs, shows_values };
     let warning = queries.backlog_warning(&table);
     let applied = queries.change_table(&table, request, deadline + reads_begun.elapsed(), draining).await?;
-    Ok(applied.map(|Applied { row_count, rows, is_truncation }| {
+    Ok(applied.map(|Applied { row_count, counts, rows, is_truncation }| {
         entry.add("rows", row_count);
-        Reply::applied(shows_values.then_some(row_count), columns.map(|columns| Returned { columns, rows }))
+        Reply::applied(shows_count.then_some(row_count), columns.map(|columns| Returned { columns, rows }))
+            .with_counts(counts.into_iter().map(|count| if shows_count { count } else { 0 }).collect())
             .with_warnings(read.warnings)
             .with_warnings(warning.or_else(|| queries.backlog_warning(&table)).filter(|_| !is_truncation))
     }))

@@ -171,6 +171,9 @@ pub enum Command {
     /// Internal. A change of a table whose caller waits for the outcome.
     #[doc(hidden)]
     ChangeTable(TableStatement),
+    /// Internal. An `INSERT … SELECT` that appends the results of its one read to a stream, which stands in for the table.
+    #[doc(hidden)]
+    AppendSelected(TableStatement),
     /// Internal. A further statement that changes or reads only the catalog.
     #[doc(hidden)]
     Catalog(CatalogCommand),

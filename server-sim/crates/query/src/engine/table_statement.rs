@@ -15,7 +15,8 @@ pub struct TableStatement {
     pub verb: Verb,
     /// The names of the columns of `RETURNING`.
     pub returning: Option<Vec<String>>,
-    /// Whether it evaluates a `SELECT` over the table, for which the caller needs the right to read it.
+    /// Whether it evaluates a `SELECT` over the table, or must report a count that depends on its rows. The caller then
+    /// needs the right to read it.
     pub reads_table: bool,
     /// The reads of other sources. The server runs them first, as the caller.
     pub reads: Vec<StatementRead>,
@@ -56,6 +57,8 @@ pub struct StatementRead {
 pub struct Applied {
     /// The number of inserted, updated or deleted rows.
     pub row_count: u64,
+    /// If it was bound as several statements, the share in `row_count` of each that was applied.
+    pub counts: Vec<u64>,
     /// The rows of `RETURNING`, each an encoded `google.protobuf.Struct`.
     pub rows: Vec<Bytes>,
     /// Whether it removes all rows, as a truncate record does.

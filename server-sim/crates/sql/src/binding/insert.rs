@@ -2,6 +2,7 @@
 
 use super::declaration::check_record;
 use super::scope::Binder;
+use crate::logical::assignment::assign;
 use crate::syntax::ast::Located;
 use crate::syntax::columns::ColumnName;
 use crate::syntax::statement_ast::Insert;
@@ -15,8 +16,8 @@ use sqlparser::ast::Expr;
 pub(super) type DeclaredRow = (Option<String>, Vec<(String, Value<'static>)>);
 
 impl Binder<'_> {
-    pub(super) fn insert(&mut self, insert: Insert) -> Result<Command, SqlError> {
-        let Insert { stream, columns, rows } = insert;
+    pub(super) fn insert(&mut self, insert: &Insert) -> Result<Command, SqlError> {
+        let (Insert { columns, rows, .. }, stream) = (insert, insert.stream.clone());
         let schema = self.schemas.get(&stream).filter(|schema| schema.is_declared()).cloned();
         let records = rows.iter().map(|(at, values)| match (&schema, columns.as_deref()) {
             (Some(schema), columns) => self.declared_record(*at, &stream, schema, columns, values),
@@ -58,6 +59,9 @@ impl Binder<'_> {
         let fields = schema.columns.iter().zip(given).map(|(column, value)| {
             let column = DeclaredColumn::try_from(column).map_err(|why| self.bind_error(at, &why))?;
             let value = match value.filter(|value| !is_default(&value.expr)) {
+                Some(value) if self.rules.session => assign(&column, self.constant_for(value, &column)?)
+                    .and_then(|cast| column.fit(cast))
+                    .map_err(|why| self.bind_error(value.tokens.start, &why))?,
                 Some(value) => self.assigned(value, &column)?,
                 None => column.fit(Value::Null).map_err(|why| self.bind_error(at, &why))?,
             };

@@ -1,6 +1,7 @@
 //! Lists the words of a statement from its tokens alone.
 
-use crate::syntax::with_cursor;
+use crate::syntax::long_insert::last_portion;
+use crate::syntax::with_portion;
 use hstream_query::internal::{Rules, Words};
 
 /// The tokens after which `*` stands for all columns. `)` ends `DISTINCT ON (…)`.
@@ -11,7 +12,7 @@ const QUERY_STARTS: [&str; 4] = ["SELECT", "WITH", "VALUES", "("];
 /// Returns the words of a statement of the standard dialect.
 pub(crate) fn words(text: &str) -> Words {
     let is_any = |token: &str, words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(token));
-    let words = with_cursor(text, Rules::LATEST, |_, source| {
+    let words = with_portion(text, last_portion(text).as_ref(), Rules::LATEST, |_, source| {
         let first = usize::from(is_any(source.token(0), &["DESCRIBE"]));
         let mut words = Words { is_read: is_any(source.token(first), &QUERY_STARTS), ..Words::default() };
         let mut previous = "";

@@ -4,6 +4,7 @@ use super::key_ranges::prefixes;
 use super::table::TablePlan;
 use crate::expressions::Expression;
 use crate::values::Value;
+use crate::values::declared::DeclaredColumn;
 use hstream_query::engine::{Context, Query};
 
 /// Columns of the table, each with its new value.
@@ -15,6 +16,18 @@ pub(crate) struct ChangePlan {
     pub(crate) action: ChangeAction,
     /// The items of `RETURNING`, over the new row or the deleted one.
     pub(crate) returning: Vec<(String, Expression)>,
+    /// The same statement with further sets of parameters. Each sees the effects of those before it.
+    pub(crate) further: Vec<ChangePlan>,
+}
+
+/// A bound `INSERT … SELECT` that appends to a stream once.
+#[derive(Debug)]
+pub(crate) struct StreamInsert {
+    pub(crate) selection: Box<Selection>,
+    /// Each column, and its value over the columns of a result.
+    pub(crate) columns: Vec<(DeclaredColumn, Expression)>,
+    /// The index of the column that is the record's key instead of a field.
+    pub(crate) key: Option<usize>,
 }
 
 #[derive(Debug)]

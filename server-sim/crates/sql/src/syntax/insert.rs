@@ -7,6 +7,9 @@ use super::statement_ast::{Insert, Statement};
 use hstream_query::engine::SqlError;
 use sqlparser::tokenizer::Token;
 
+pub(crate) const NEEDS_TABLE: &str =
+    "ON CONFLICT and RETURNING are not supported for a stream, which INSERT appends to: they need a table";
+
 impl Cursor<'_> {
     /// Parses what follows `INSERT`.
     pub(super) fn insert(&mut self) -> Result<Statement, SqlError> {
@@ -37,9 +40,7 @@ impl Cursor<'_> {
         let row = |cursor: &mut Self| cursor.inserted_row(columns.is_some());
         let rows = if self.has_standard_syntax() { self.list(row)? } else { vec![row(self)?] };
         if is_word(self.peek(0), "ON") || is_word(self.peek(0), "RETURNING") {
-            return Err(self.refused(
-                "ON CONFLICT and RETURNING are not supported for a stream, which INSERT appends to: they need a table",
-            ));
+            return Err(self.refused(NEEDS_TABLE));
         }
         Ok(Statement::Insert(Insert { stream, columns, rows }))
     }

@@ -3,6 +3,7 @@
 //! The rest of the statement is valid in every release that has its dialect, so any node can take over a query that stores it.
 
 use super::lexer;
+use super::long_insert::last_portion;
 use super::source::{Source, error_at};
 use hstream_query::engine::{Dialect, SqlError};
 use hstream_query::internal::{RequestDefaults, ServerOptions, StatePolicy};
@@ -31,7 +32,9 @@ const HOLD: ServerOption = ServerOption {
 };
 const STRICT: ServerOption = ServerOption {
     name: "STRICT",
-    accepts: |source| stores_query(source) || changes_rows(source) || selects(source),
+    accepts: |source| {
+        stores_query(source) || changes_rows(source) || selects(source) || begins(source, &["VALUES"])
+    },
     statements: "the whole of a SELECT, an INSERT, an UPDATE, a DELETE, a view, a query or a table",
 };
 const WAIT: ServerOption =
@@ -131,7 +134,8 @@ fn mentions(text: &str, option: &str) -> bool {
 
 /// The parser reports a text that has no tokens in either dialect.
 fn tokenised(text: &str) -> Option<Source<'_>> {
-    lexer::tokens(text, true).or_else(|_| lexer::tokens(text, false)).ok().map(|(_, source)| source)
+    let standard = lexer::portion_tokens(text, last_portion(text).as_ref(), true);
+    standard.or_else(|_| lexer::tokens(text, false)).ok().map(|(_, source)| source)
 }
 
 /// Whether a statement, or the subject of an `EXPLAIN`, begins with these words.

@@ -97,7 +97,9 @@ impl Cursor<'_> {
         } else if self.take_words(&["DELETE"]) {
             self.expect("FROM")?;
             |cursor, names| cursor.action(Vec::new(), "USING", names, false).map(Body::Change)
-        } else if self.take_words(&["INSERT", "INTO"]) && self.is_at_table(is_table) {
+        } else if self.take_words(&["INSERT", "INTO"])
+            && (self.is_at_table(is_table) || self.is_at_session_select())
+        {
             |cursor, names| cursor.insert_into_table(names).map(Body::Insert)
         } else {
             return Ok(None);
@@ -114,6 +116,13 @@ impl Cursor<'_> {
         matches!(self.peek(0), Token::Word(name) if is_table(&name.value))
     }
 
+    /// Whether a target and a query are next in a PostgreSQL session, which inserts results into a stream as into a table.
+    fn is_at_session_select(&self) -> bool {
+        let after_columns = || self.source.after_parentheses(self.at()) - self.at();
+        self.rules.session
+            && (self.is_query_at(1) || (*self.peek(1) == Token::LParen && self.is_query_at(after_columns())))
+    }
+
     pub(super) fn target(&mut self) -> Result<Target, SqlError> {
         Ok(Target { at: self.at(), name: self.resource("a table")? })
     }
@@ -122,7 +131,9 @@ impl Cursor<'_> {
         let is_bare = matches!(self.peek(0), Token::Word(_))
             && !is_any_word(self.peek(0), &["SET", "WHERE", "SELECT"])
             && is_any_word(self.peek(1), &["SET", "WHERE", "USING", "RETURNING"]);
-        (self.take_words(&["AS"]) || is_bare).then(|| self.name("a name")).transpose()
+        (self.take_words(&["AS"]) || is_bare)
+            .then(|| self.name("a name").inspect(|_| self.note_relation()))
+            .transpose()
     }
 
     fn truncate(&mut self) -> Result<ChangeStatement, SqlError> {
@@ -152,6 +163,11 @@ impl Cursor<'_> {
             let key = (*self.peek(0) == Token::LParen)
                 .then(|| self.parenthesised(Self::column_name))
                 .transpose()?;
+            if self.take_words(&["ON", "CONSTRAINT"]) {
+                return Err(
+                    self.refused("ON CONSTRAINT is not supported: list the columns of the primary key")
+                );
+            }
             self.expect("DO")?;
             let action = match self.one_of(&[("NOTHING", false), ("UPDATE", true)])? {
                 true => self.update_action(names, true)?,

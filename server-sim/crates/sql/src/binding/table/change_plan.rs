@@ -53,13 +53,16 @@ impl Binder<'_> {
         };
         let returning = statement.returning.as_ref().map(|text| self.returning(scope, text)).transpose()?;
         let names = returning.as_ref().map(|items| items.iter().map(|(name, _)| name.clone()).collect());
-        let plan = ChangePlan { action, returning: returning.unwrap_or_default() };
+        let plan = ChangePlan { action, returning: returning.unwrap_or_default(), further: Vec::new() };
+        // The command tag of a session has the count.
+        let reveals_rows =
+            verb != Verb::Truncate && !matches!(plan.action, ChangeAction::Insert(_, Conflict::Fail));
         Ok(Command::ChangeTable(TableStatement {
             table: scope.table.name.clone(),
             definition: definition.to_owned(),
             verb,
             returning: names,
-            reads_table: plan.searches(scope.table),
+            reads_table: (self.rules.session && reveals_rows) || plan.searches(scope.table),
             reads: Vec::new(),
             bound: Arc::new(plan),
         }))
@@ -72,7 +75,7 @@ impl Binder<'_> {
     ) -> Result<Vec<(String, Expression)>, SqlError> {
         let mut parameters = Parameters::default();
         let text = self.spelled(scope, written, &mut parameters)?;
-        let items = row_items(scope.table, &text, self.clause_context(&parameters))
+        let items = row_items(scope.table, &text, self.clause_context(scope, &parameters))
             .map_err(|why| self.bind_error(written.at, &why))?;
         Ok(items.into_iter().map(|(name, value)| (name, value.at(scope.now))).collect())
     }
@@ -113,7 +116,7 @@ impl Binder<'_> {
         })
     }
 
-    fn new_rows(&mut self, scope: RowScope<'_>, insert: &Insert) -> Result<NewRows, SqlError> {
+    pub(super) fn new_rows(&mut self, scope: RowScope<'_>, insert: &Insert) -> Result<NewRows, SqlError> {
         let listed = self.inserted_columns(scope.table, insert)?;
         match &insert.rows {
             Inserted::Select(select, text) => self.selected_rows(scope, listed.as_deref(), select, text),
@@ -136,6 +139,11 @@ impl Binder<'_> {
             "this INSERT runs once, so its SELECT takes neither EMIT nor the options of a continuous query";
         if let Some((at, _)) = select.emit {
             return Err(self.error(at, continuous));
+        }
+        for (position, item) in select.items.iter().enumerate() {
+            let ast::Item::Named { value, .. } = item else { break };
+            let column = listed.map_or(Some(&position), |listed| listed.get(position));
+            self.expect(&value.expr, || Some(scope.table.columns.get(*column?)?.declared.data_type?.into()));
         }
         let (at, mut parameters, (blocks, options)) =
             (written.at, Parameters::default(), self.query(select, Purpose::Read)?);
@@ -167,7 +175,8 @@ impl Binder<'_> {
                 (Some(Item::Field(_, Expression::Constant(literal @ Value::Text(text)))), Some(to))
                     if self.result[position].types.declared().is_none() =>
                 {
-                    let value = structured(to, text).unwrap_or_else(|| Ok(literal.clone()));
+                    let value =
+                        structured(to, &self.array_literal(to, text)).unwrap_or_else(|| Ok(literal.clone()));
                     Expression::Constant(value.map_err(|why| self.bind_error(at, &why))?)
                 }
                 _ => {
@@ -270,7 +279,10 @@ impl Binder<'_> {
 }
 
 fn select_context(scope: RowScope<'_>, parameters: &Parameters) -> Context {
-    scope.context.clone().with_parameters(parameters.to_json().unwrap_or_default())
+    match scope.context.rules().session {
+        true => scope.context.clone(),
+        false => scope.context.clone().with_parameters(parameters.to_json().unwrap_or_default()),
+    }
 }
 
 /// Returns the table with a second set of columns, for `EXCLUDED`.

@@ -12,10 +12,11 @@ mod definition;
 mod row_expression;
 mod source_columns;
 mod source_options;
+mod stream_insert;
 
 pub(crate) use change_record::deletion_record;
-pub(crate) use definition::{blocks, is_table, plan};
-pub(crate) use row_expression::{Clause, is_volatile, quoted, row_expression};
+pub(crate) use definition::{blocks, is_table, plan, with_definition};
+pub(crate) use row_expression::{Clause, is_volatile, quoted, row_expression, size};
 pub(crate) use source_columns::{migrated, source_schema};
 
 use super::scope::Binder;
@@ -74,13 +75,16 @@ fn stored_text<'c>(
 
 impl Binder<'_> {
     /// Returns `None` for a continuous `INSERT … SELECT`.
-    fn change(
+    pub(super) fn change(
         &mut self,
         statement: &ChangeStatement,
         context: &Context,
     ) -> Result<Option<Command>, SqlError> {
         let ChangeStatement { target, body, returning, .. } = statement;
         let rule = match body {
+            Body::Insert(insert) if !context.tables.contains_key(&target.name) => {
+                return self.stream_insert(statement, insert, context);
+            }
             Body::Truncate => {
                 "TRUNCATE is not supported for a view or a stream; `hstream stream trim` empties a stream"
             }

@@ -154,6 +154,16 @@ impl<'a> Draft<'a> {
         self.old_bytes + self.new_bytes + self.echoes.len() * ROW_OVERHEAD_BYTES
     }
 
+    /// The limits that this statement leaves to a further one.
+    pub(super) fn remaining<'e>(&self, execution: Execution<'e>) -> Execution<'e> {
+        Execution {
+            max_growth: execution.max_growth.saturating_sub(self.new_bytes.saturating_sub(self.old_bytes)),
+            max_changed_bytes: execution.max_changed_bytes.saturating_sub(self.changed_bytes()),
+            max_returned_bytes: execution.max_returned_bytes.saturating_sub(self.returned_bytes),
+            ..execution
+        }
+    }
+
     pub(super) fn check_growth(&self) -> Result<(), SqlError> {
         let state = match self.limits.execution.max_growth {
             room if self.new_bytes.saturating_sub(self.old_bytes) <= room => return Ok(()),

@@ -5,6 +5,8 @@ mod echo;
 mod evaluation;
 mod operator;
 mod selection;
+mod stream_insert;
 
 pub(crate) use operator::OwnedTable;
 pub(crate) use selection::with_reads;
+pub(crate) use stream_insert::write_selected;

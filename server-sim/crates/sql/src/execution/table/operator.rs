@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 
 /// Minimum interval between steps that no caller waits for. Each step journals a changed row once.
 const MIN_STEP_INTERVAL: Duration = Duration::from_millis(50);
+/// After this time, a statement leaves its further sets of parameters to a later call, so that other callers get a turn.
+const MAX_BATCH_DURATION: Duration = Duration::from_millis(20);
 
 pub(crate) struct OwnedTable {
     table: Table,
@@ -51,6 +53,22 @@ impl OwnedTable {
             uncommitted_bytes: 0,
             watermark_ms: None,
         }
+    }
+
+    /// Applies one statement completely or not at all, and deducts its size from the limits.
+    fn apply(&mut self, plan: &ChangePlan, remaining: &mut Execution<'_>) -> Result<Applied, SqlError> {
+        let (table, rows, execution) = (&self.table.plan, self.table.store(), *remaining);
+        let draft =
+            Evaluation { table, rows, limits: Limits { execution: &execution, started: Instant::now() } }
+                .run(plan)?;
+        self.uncommitted_bytes += draft.changed_bytes();
+        *remaining = draft.remaining(execution);
+        let Draft { rows, echoes, applied, .. } = draft;
+        for (key, fields) in rows {
+            self.table.write(&key, fields.as_deref(), execution.time_ms, &mut self.outcome.changes);
+        }
+        self.effects.echoes.extend(echoes);
+        Ok(applied)
     }
 
     fn current_rows(&self) -> CurrentRows {
@@ -96,16 +114,18 @@ impl TableOperator for OwnedTable {
             self.table.truncate(execution.time_ms, &mut self.outcome.changes);
             self.effects.truncations.push(self.effects.echoes.len());
             self.effects.echoes.push(record);
-            return Ok(Applied { row_count, rows: Vec::new(), is_truncation: true });
+            return Ok(Applied { row_count, is_truncation: true, ..Applied::default() });
         }
-        let draft =
-            Evaluation { table, rows, limits: Limits { execution, started: Instant::now() } }.run(plan)?;
-        self.uncommitted_bytes += draft.changed_bytes();
-        let Draft { rows, echoes, applied, .. } = draft;
-        for (key, fields) in rows {
-            self.table.write(&key, fields.as_deref(), execution.time_ms, &mut self.outcome.changes);
+        let (mut execution, begun) = (*execution, Instant::now());
+        let mut applied = self.apply(plan, &mut execution)?;
+        applied.counts.extend((!plan.further.is_empty()).then_some(applied.row_count));
+        for plan in plan.further.iter().take_while(|_| begun.elapsed() < MAX_BATCH_DURATION) {
+            // The caller sends a failed statement again, and then gets its error.
+            let Ok(Applied { row_count, rows, .. }) = self.apply(plan, &mut execution) else { break };
+            applied.row_count += row_count;
+            applied.counts.push(row_count);
+            applied.rows.extend(rows);
         }
-        self.effects.echoes.extend(echoes);
         Ok(applied)
     }
 

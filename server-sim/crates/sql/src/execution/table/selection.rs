@@ -6,7 +6,7 @@
 use super::draft::Limits;
 use crate::binding::table::quoted;
 use crate::execution::{stored_read, view_fetch};
-use crate::logical::table_change::{ChangePlan, Selection};
+use crate::logical::table_change::{ChangePlan, Selection, StreamInsert};
 use crate::operators::current_rows::CurrentRows;
 use crate::values::change::{fields_of, find};
 use crate::values::{Value, record};
@@ -29,6 +29,10 @@ type EachResult<'e> = dyn FnMut(&[Value<'_>]) -> Result<(), SqlError> + 'e;
 pub(crate) fn with_reads(mut command: Command) -> Result<Command, SqlError> {
     if let Command::ChangeTable(statement) = &mut command
         && let Some(selection) = statement.bound.downcast_ref().and_then(ChangePlan::selection)
+    {
+        statement.reads = reads(selection)?;
+    } else if let Command::AppendSelected(statement) = &mut command
+        && let Some(StreamInsert { selection, .. }) = statement.bound.downcast_ref()
     {
         statement.reads = reads(selection)?;
     }
@@ -116,7 +120,7 @@ fn take_records(rows: &mut &[Bytes]) -> Vec<Bytes> {
     lengths.into_iter().map(|length| buffer.split_to(length)).collect()
 }
 
-fn decoded<'r>(columns: &[String], result: &'r [u8]) -> Result<Vec<Value<'r>>, String> {
+pub(super) fn decoded<'r>(columns: &[String], result: &'r [u8]) -> Result<Vec<Value<'r>>, String> {
     let fields = fields_of(result)?;
     columns
         .iter()

@@ -1,0 +1,162 @@
+//! Runs a change of rows for several sets of parameters, which share their appends or their commit.
+
+use crate::error::{Class, ServerError};
+use crate::node_state::access::Access;
+use crate::postgres::errors::{pg_error, write_error};
+use crate::postgres::failover::Failover;
+use crate::postgres::reply::page;
+use crate::routing::call::Call;
+use crate::statement::{Described, Options, Reply};
+use hstream_pgwire::{Error, Outcome, Page, Parameters, Result, code};
+use hstream_query::engine::{Command, Statement};
+use hstream_query::internal::{Holder, ParameterSets, Repetition, StateMemory, Verb, session};
+use hstreamdb_proto::sql_value::pg_type::PgType;
+
+/// The limits of the sets that run together.
+const MAX_SETS: usize = 1024;
+const MAX_SET_BYTES: usize = 256 << 10;
+/// A longer statement has enough rows by itself.
+const MAX_GATHERED_SQL_BYTES: usize = 32 << 10;
+/// An estimate of the memory for bound rows and their records, per byte of the statement and of its parameters.
+const MEMORY_PER_BYTE: usize = 16;
+
+/// Whether [`run_many`] runs this statement.
+pub(in crate::postgres) fn changes_rows(command: &Command) -> bool {
+    appended_rows(command).is_some()
+        || matches!(command, Command::ChangeTable(_) | Command::AppendSelected(_))
+}
+
+/// The number of rows of an `INSERT … VALUES` into a stream.
+fn appended_rows(command: &Command) -> Option<usize> {
+    match command {
+        Command::Statement(Statement::Insert { .. }) => Some(1),
+        Command::InsertRows { records, .. } => Some(records.len()),
+        _ => None,
+    }
+}
+
+/// Returns the outcomes of one or more leading sets, or the error of the first.
+pub(in crate::postgres) async fn run_many(
+    node: &Access,
+    statement: &Described,
+    sets: &[Parameters],
+    types: &[&[Option<PgType>]],
+) -> Vec<Result<Outcome>> {
+    let mut limit = if statement.sql.len() > MAX_GATHERED_SQL_BYTES { 1 } else { MAX_SETS };
+    loop {
+        let (parameters, count) = encoded(sets, types, limit);
+        let _memory = match reserve((statement.sql.len() + parameters.len()) * MEMORY_PER_BYTE).await {
+            Ok(memory) => memory,
+            Err(error) => return vec![Err(error)],
+        };
+        match Box::pin(apply(node, statement, &parameters)).await {
+            Ok(reply) => return outcomes(statement, reply),
+            // Nothing was stored, and the record may be that of a later set.
+            Err(Failure::Run(error)) if count > 1 && error.class() == Some(Class::InvalidRecordSize) => {
+                limit = count / 2
+            }
+            Err(failure) => {
+                let mut error = failure.into_error(&statement.sql);
+                if error.has_written && count > 1 {
+                    error = error.with_detail(format!(
+                        "The next {} statements may also have been applied.",
+                        count - 1
+                    ));
+                }
+                return vec![Err(error)];
+            }
+        }
+    }
+}
+
+/// Encodes at most `limit` leading sets, and returns their number.
+fn encoded(sets: &[Parameters], types: &[&[Option<PgType>]], limit: usize) -> (String, usize) {
+    let mut bytes = 0;
+    let fitting = sets.iter().take(limit).take_while(|set| {
+        bytes += set.iter().map(|value| size_of_val(value) + value.text_bytes()).sum::<usize>();
+        bytes <= MAX_SET_BYTES
+    });
+    let count = fitting.count();
+    if count <= 1 {
+        return (
+            session::parameters(
+                types.first().copied().unwrap_or_default(),
+                Some(sets.first().map_or(&[], Vec::as_slice)),
+            ),
+            1,
+        );
+    }
+    let mut all = ParameterSets::new(Repetition::Statements);
+    sets.iter().zip(types).take(count).for_each(|(set, types)| all.push(types, set));
+    (all.as_str().to_owned(), count)
+}
+
+/// Divides a reply among the sets that it covers.
+fn outcomes(statement: &Described, reply: Reply) -> Vec<Result<Outcome>> {
+    if reply.returned.as_ref().is_some_and(|returned| !statement.fits(&returned.columns)) {
+        let text =
+            "the rows were changed, but cannot be returned, because the table was altered at the same time";
+        return vec![Err(Error::new(code::STATEMENT_COMPLETION_UNKNOWN, text).after_write())];
+    }
+    let (mut counts, mut all) = (reply.counts(), page(reply));
+    let (mut rows, mut outcomes) = (all.rows.into_iter(), Vec::new());
+    if counts.is_empty() {
+        counts.push(0);
+    }
+    let is_truncate =
+        matches!(&statement.command, Command::ChangeTable(change) if change.verb == Verb::Truncate);
+    for count in counts {
+        let (rows, warnings) =
+            (rows.by_ref().take(count as usize).collect(), std::mem::take(&mut all.warnings));
+        let page = Page { rows, warnings, ..Page::default() };
+        outcomes.push(Ok(Outcome { count: (!is_truncate).then_some(count), page, more: None }));
+    }
+    outcomes
+}
+
+/// The reason why a change has no reply.
+pub(super) enum Failure {
+    Bind(ServerError),
+    ResultChanged,
+    Run(ServerError),
+}
+
+impl Failure {
+    pub(super) fn into_error(self, sql: &str) -> Error {
+        match self {
+            Failure::Bind(error) => pg_error(&error, sql),
+            Failure::ResultChanged => Error::result_type_changed(),
+            Failure::Run(error) => write_error(&error, sql),
+        }
+    }
+}
+
+/// Runs a change, and waits for the next owner if its table has none. The reply has one count for each statement.
+pub(super) async fn apply(node: &Access, statement: &Described, parameters: &str) -> Result<Reply, Failure> {
+    let failover = Failover::begin();
+    loop {
+        let bound = statement.bind_encoded(node, parameters.to_owned()).await.map_err(Failure::Bind)?;
+        let prepared = bound.ok_or(Failure::ResultChanged)?;
+        let appended = match (appended_rows(prepared.parts().0), appended_rows(&statement.command)) {
+            // A stream has replaced the table, so the rows of one set are unknown.
+            (Some(_), None) => return Err(Failure::ResultChanged),
+            (all, of_one) => all.zip(of_one),
+        };
+        let outcome = Box::pin(prepared.run(&Call::default(), Options::default())).await;
+        match (outcome.and_then(|outcome| outcome.into_reply()), appended) {
+            (Ok(reply), Some((all, of_one))) => {
+                return Ok(reply.with_counts(vec![of_one as u64; all / of_one.max(1)]));
+            }
+            (Ok(reply), None) => return Ok(reply),
+            (Err(error), _) if failover.retries(node, &error).await => {}
+            (Err(error), _) => return Err(Failure::Run(error)),
+        }
+    }
+}
+
+/// Counts memory against the node's limit until the result is dropped.
+pub(super) async fn reserve(bytes: usize) -> Result<StateMemory> {
+    let mut memory = StateMemory::new(Holder::Statement);
+    memory.resize(bytes).await.map_err(|error| Error::new(code::OUT_OF_MEMORY, error.text))?;
+    Ok(memory)
+}

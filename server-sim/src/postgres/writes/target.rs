@@ -1,0 +1,39 @@
+//! The interface between `COPY … FROM` and the stream or table that it fills.
+
+use crate::node_state::access::Access;
+use crate::statement::Diagnosis;
+use futures::future::BoxFuture;
+use hstream_pgwire::{Error, Result};
+use hstreamdb_proto::sql_value::Value;
+
+/// Buffers rows, and stores them in parts.
+pub(super) trait Target: Send {
+    /// Buffers a row, whose values already have the types of their columns.
+    fn push(&mut self, row: &[Value<'_>]) -> Result<()>;
+
+    /// The approximate size that the buffered rows have when they are stored.
+    fn bytes(&self) -> usize;
+
+    /// Takes the buffered rows. The future stores them, and returns the warnings.
+    fn take(&mut self, node: Access) -> BoxFuture<'static, Result<Vec<String>, FailedPart>>;
+}
+
+/// A part that was not stored completely. If [`Error::has_written`] is set, more rows may have been stored than these.
+pub(super) struct FailedPart {
+    pub error: Error,
+    /// The number of stored rows at its start.
+    pub leading: u64,
+    /// The number of later rows that other shards have stored.
+    pub scattered: u64,
+}
+
+impl From<Error> for FailedPart {
+    fn from(error: Error) -> FailedPart {
+        FailedPart { error, leading: 0, scattered: 0 }
+    }
+}
+
+/// Converts the message for a value that does not fit its column.
+pub(super) fn misfit(why: String) -> Error {
+    Error::new(Diagnosis::of(&why).code, why)
+}
