@@ -40,6 +40,7 @@ COMPARISONS = {
     "network": "network",
     "capture": "capture",
     "tables": "tables",
+    "postgresql": "postgresql_port",
 }
 
 
@@ -299,6 +300,7 @@ def main() -> None:
     parser.add_argument("--nexmark", action="store_true", help="Nexmark beside Flink (not with --only hstream)")
     parser.add_argument("--queries", help="the queries of Nexmark: q0,q5 (default: all)")
     parser.add_argument("--stored", action="store_true", help="SELECT over stored records beside DuckDB")
+    parser.add_argument("--postgresql", action="store_true", help="the PostgreSQL port beside PostgreSQL")
     parser.add_argument("--tables", action="store_true", help="a table and its views, and updates beside PostgreSQL")
     parser.add_argument("--capture", action="store_true", help="change capture beside pg_recvlogical and COPY")
     parser.add_argument(

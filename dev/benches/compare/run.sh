@@ -31,9 +31,9 @@ if [[ " $* " =~ \ --(sql|nexmark|stored)\  ]]; then
     exec .setup/py/bin/python dev/benches/compare/compare.py --sql-server target/release/hstream-server --flink .setup/bench/flink "${programs[@]}" "$@"
 fi
 
-if [[ " $* " = *" --capture "* ]]; then
+if [[ " $* " =~ \ --(capture|postgresql)\  ]]; then
     build_server
-    cargo build -q --release --locked -p hstream-source
+    [[ " $* " != *" --capture "* ]] || cargo build -q --release --locked -p hstream-source
     # The tests' module starts PostgreSQL.
     PYTHONPATH=tests/capture:tests/sql exec python3 -B dev/benches/compare/compare.py --server target/release/hstream-server "$@"
 fi
