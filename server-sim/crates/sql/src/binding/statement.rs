@@ -75,7 +75,7 @@ impl Binder<'_> {
                 self.check_results(at, &stream, &plan)?;
                 Statement::InsertSelect { stream, query: plan.root.select.query, options }
             }
-            ast::Statement::Insert(insert) => return self.insert(insert),
+            ast::Statement::Insert(insert) => return self.insert(&insert),
         };
         Ok(Command::Statement(statement))
     }
