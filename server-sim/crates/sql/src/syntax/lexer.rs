@@ -2,12 +2,13 @@
 //!
 //! Its own tokenizer does not fit the released dialect: `//` starts a comment there, and `a<-1` is `a < -1`.
 
+use super::long_insert::Portion;
 use super::source::{Source, error_at, span};
 use hstream_query::engine::SqlError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Maximum size of a statement.
-const MAX_BYTES: usize = 64 * 1024;
+pub(super) const MAX_BYTES: usize = 64 * 1024;
 
 /// The symbols that every dialect has.
 const SYMBOLS: [(&str, Token); 27] = [
@@ -65,12 +66,28 @@ pub(super) fn tokens(
     text: &str,
     standard_syntax: bool,
 ) -> Result<(Vec<TokenWithSpan>, Source<'_>), SqlError> {
-    if text.len() > MAX_BYTES {
+    portion_tokens(text, None, standard_syntax)
+}
+
+/// Like [`tokens`], and omits the rows outside a portion.
+pub(super) fn portion_tokens<'t>(
+    text: &'t str,
+    portion: Option<&Portion>,
+    standard_syntax: bool,
+) -> Result<(Vec<TokenWithSpan>, Source<'t>), SqlError> {
+    if text.len() > MAX_BYTES && portion.is_none() {
         let message = format!("the text has {} bytes, but the limit is {MAX_BYTES}", text.len());
         return Err(SqlError { class: "Parse", at: None, text: message });
     }
     let (mut tokens, mut ranges, mut start, mut question_marks) = (Vec::new(), Vec::new(), 0, 0);
+    let mut omitted = portion.into_iter().flatten().peekable();
     while let Some(first) = text[start..].chars().next() {
+        if tokens.len() > MAX_BYTES || omitted.peek().is_some_and(|rows| rows.start < start) {
+            return Err(error_at(text, start, "this row is too long, or its quotes are ambiguous"));
+        } else if let Some(rows) = omitted.next_if(|rows| rows.start == start) {
+            start = rows.end;
+            continue;
+        }
         let rest = &text[start..];
         if first.is_whitespace() || (standard_syntax && first == '\u{feff}') {
             start += first.len_utf8();
