@@ -6,6 +6,8 @@ import re
 from contextlib import closing
 from tempfile import NamedTemporaryFile
 from typing import Any, Sequence
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
 
 import psycopg
 from harness import Comparison, Endpoint, ours, started
@@ -163,6 +165,16 @@ class Writes(Comparison):
             session.execute("INSERT INTO w_plain (@key, a) SELECT 'k', 4")
             rows = session.execute("SELECT a::INT, @key, split_part(@id, '-', 1) FROM w_plain ORDER BY 1").fetchall()
             self.assertEqual([rows[0][0], *rows[1:]], [1, *((a, "k", rows[1][2]) for a in (2, 3, 4))])
+
+    def test_another_port_cannot_run_a_statement_that_is_only_described(self) -> None:
+        server = ours().server
+        assert server
+        server.execute("CREATE STREAM w_described (k INT)")
+        request = b'{"sql":"INSERT INTO w_described (k) VALUES ($1)","params":{"@session":[]}}'
+        url = re.findall(r"http://\S+/", server.log)[0] + "v1/sql"
+        with self.assertRaises(HTTPError) as refusal:
+            urlopen(Request(url, request, {"Content-Type": "application/json"}))
+        self.assertIn(b"@session is reserved", refusal.exception.read())
 
     def test_a_count_that_reveals_rows_needs_the_right_to_read(self) -> None:
         with NamedTemporaryFile("w") as tokens:

@@ -7,7 +7,8 @@ use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::{Definition, SqlText};
-use hstream_query::engine::{Command, Context, Statement};
+use bytes::Bytes;
+use hstream_query::engine::{Command, Context, Output, Statement};
 use hstream_query::internal::{Description, RequestDefaults, ResultColumn, SessionUse, session};
 use hstreamdb_proto::parse::sql::RowChange;
 use hstreamdb_proto::sql_value::Value;
@@ -20,7 +21,7 @@ pub(crate) struct Described {
     pub parameters: Vec<PgType>,
     /// The columns of a `SELECT` or of `RETURNING`.
     pub columns: Vec<ResultColumn>,
-    /// The statement with stand-ins for its values. It must not be run.
+    /// The statement with stand-ins for its values and without the contents of its rows. It must not be run.
     pub command: Command,
     /// The text with the option `STRICT`. Release 0.7 refuses that, whereas it would ignore the session.
     pub sql: String,
@@ -80,6 +81,7 @@ impl Described {
         }
         let has_session = prepared.takes_parameters();
         let (command, mut context) = prepared.into_parts();
+        let command = without_rows(command);
         let views = queries.views_of(&command);
         let described = match has_session {
             true => queries.describe_statement(node.caller(), &sql, (&command, &context), &views).await,
@@ -145,7 +147,33 @@ impl Described {
     }
 }
 
+/// Frees the bound rows of a change. With all columns of their target, they can be hundreds of times larger than their text.
+fn without_rows(mut command: Command) -> Command {
+    match &mut command {
+        Command::InsertRows { records, .. } => {
+            records.fill(Output { key: String::new(), record: Bytes::new() })
+        }
+        Command::ChangeTable(statement) => statement.bound = Arc::new(()),
+        _ => {}
+    }
+    command
+}
+
 /// A session has the latest dialect, whatever the default of its node is.
 fn text<'a>(sql: &'a str, parameters: &'a str) -> SqlText<'a> {
     SqlText { parameters, ..SqlText::new(sql, None) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_described_insert_keeps_only_the_number_of_its_rows() {
+        let insert = |record: &'static str| Command::InsertRows {
+            stream: "s".to_owned(),
+            records: vec![Output { key: String::new(), record: record.into() }; 2],
+        };
+        assert_eq!(without_rows(insert("row")), insert(""));
+    }
 }

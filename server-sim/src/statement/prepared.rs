@@ -14,7 +14,7 @@ use crate::query::SqlText;
 use crate::routing::call::Call;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Command, Context, Statement};
-use hstream_query::internal::CatalogCommand;
+use hstream_query::internal::{CatalogCommand, session};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -119,6 +119,11 @@ impl Prepared {
                 Class::InvalidSqlStatement,
                 "this kind of statement takes no parameters",
             ));
+        }
+        // The statement then has stand-ins for its values.
+        if self.context.rules().session && !self.context.parameters.contains(session::VALUES) {
+            let text = format!("the parameter name {} is reserved; choose another", session::TYPES);
+            return Err(ServerError::new(Class::InvalidSqlStatement, text));
         }
         let has_reply = self.kind() == OutcomeKind::Reply;
         let Prepared { node, sql, namespace, command, context, .. } = self;

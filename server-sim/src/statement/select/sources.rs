@@ -48,7 +48,10 @@ impl Selection {
             || (matches!(&named[..], [ScanSource::View(view)] if !queries.runs_here(view))
                 && self.context.rules().session
                 && queries.node_without_holds().is_some());
-        if !must_scan && matches!(named[..], [ScanSource::View(_)]) && engine.is_view_read(&self.query, &self.context) {
+        if !must_scan
+            && matches!(named[..], [ScanSource::View(_)])
+            && engine.is_view_read(&self.query, &self.context)
+        {
             return self.read_view(node, call).await;
         }
         let scan = call.await_store(self.scan(node, call, &named)).await?;
