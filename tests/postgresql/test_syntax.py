@@ -13,8 +13,8 @@ CREATE TABLE Forms (id INT PRIMARY KEY, name TEXT, tags TEXT[], doc JSONB);
 INSERT INTO FORMS VALUES (1, 'a', '{a,"b c"}', '{"k": [5, 6]}'), (2, 'b c', NULL, NULL), (3, 'C', '{}', '{}');
 INSERT INTO forms SELECT 4, 'd', '{"x\n",y}';
 UPDATE Forms F SET tags = '{z,"1,2",NULL}' WHERE F.id IN (SELECT MAX(id) FROM FORMS);
-CREATE VIEW Forms_Names AS SELECT id, pg_catalog.upper(Forms.name) || $x$'$x$ AS name, doc -> 'k'::text AS k
-FROM Public.Forms
+CREATE VIEW Forms_Names AS SELECT id, pg_catalog.upper(Forms.name) || $x$'$x$ AS name, doc -> 'k'::text AS k,
+doc -> 'k'::varchar ->> 1::int AS item FROM Public.Forms
 """
 
 SPELLINGS = r"""
@@ -33,6 +33,8 @@ SELECT EXISTS (SELECT FROM forms WHERE id = 9)
 SELECT 1 WHERE NOT EXISTS (SELECT FROM forms WHERE id = 9)
 SELECT 1 WHERE 2 IN (SELECT id FROM forms)
 SELECT id FROM forms ORDER BY 1 + 1, id LIMIT '2'
+SELECT '2024-01-01 10:00+02'::timestamp, DATE '2024-01-15T00:00+01:00', '10:00-02'::time, '{2024-01-15 +01}'::date[]
+SELECT TIMESTAMP '2024-01-01' = '2024-01-01 00:00+02', to_timestamp(0) = '1970-01-01 02:00+02'
 """
 
 SET_FUNCTIONS = """
@@ -47,6 +49,7 @@ SELECT * FROM lower(NULL::text), regexp_split_to_table('a,b', ',') WITH ORDINALI
 SELECT s[i] FROM string_to_array('a,b', ',') s, LATERAL generate_subscripts(s, 1) i ORDER BY 1
 SELECT id, w FROM forms LEFT JOIN string_to_table('a,C', ',') w ON w = name ORDER BY 1
 SELECT x.x FROM unnest(ARRAY[1, 2]) x ORDER BY 1
+SELECT * FROM unnest(ARRAY[1, 2], '{a}'::text[], ARRAY(SELECT MAX(id) FROM forms)) AS t(x, y, z) ORDER BY 1
 """
 
 
@@ -82,6 +85,17 @@ class Syntax(Comparison):
         ]:
             with self.subTest(sql), self.assertRaises(psycopg.errors.FeatureNotSupported):
                 ours().execute(sql)
+
+    def test_a_date_begins_with_its_year(self) -> None:
+        with self.assertRaises(psycopg.errors.InvalidDatetimeFormat):
+            ours().execute("SELECT '01-02-03'::date")
+
+    def test_times_of_a_long_insert(self) -> None:
+        rows = ",".join(f"({id}, '2024-01-01 10:00+02', now(){' ' * 20_000})" for id in range(4))
+        for endpoint in both():
+            endpoint.execute("CREATE TABLE forms_times (id INT PRIMARY KEY, a TIMESTAMP, b TIMESTAMPTZ)")
+            endpoint.execute(f"INSERT INTO forms_times VALUES {rows}")
+        self.compare("SELECT MAX(a), COUNT(DISTINCT b) FROM forms_times")
 
     def test_fields_of_records_keep_their_case(self) -> None:
         ours().execute("CREATE STREAM Forms_Events; INSERT INTO FORMS_EVENTS (userId) VALUES ('a')")

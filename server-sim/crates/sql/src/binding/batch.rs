@@ -61,6 +61,7 @@ fn of_portions(text: &str, context: &Context, portions: &[Portion]) -> Result<Co
     // The parameters are decoded once, and pass from binder to binder.
     let without_values = context.clone().with_parameters(session::parameters(&[], Some(&[])));
     let (mut batch, mut parameters) = (Batch::default(), ParameterValues::of_context(context)?);
+    let now = Some(chrono::Utc::now());
     for portion in portions {
         parameters = with_portion(text, Some(portion), context.rules(), |cursor, source| {
             let (mut change, mut binder) =
@@ -71,7 +72,7 @@ fn of_portions(text: &str, context: &Context, portions: &[Portion]) -> Result<Co
             {
                 (insert.conflict, change.returning) = (None, None);
             }
-            binder.parameters = parameters;
+            (binder.parameters, binder.now) = (parameters, now);
             batch.add(change.bind(&mut binder, context)?, Repetition::Rows).map(|()| binder.parameters)
         })?;
     }

@@ -111,7 +111,7 @@ impl Binder<'_> {
             return Ok(Bound { types: column.types(), ..bound });
         };
         let unlimited = column.unlimited();
-        let value = read_literal(unlimited, &self.array_literal(unlimited, text))
+        let value = read_literal(unlimited, &self.literal_text(at, unlimited, text)?)
             .map_err(|why| self.bind_error(at, &why))?;
         Ok(match (value, unlimited.scalar) {
             (value @ Value::Integer(_), Scalar::BigInt) => typed(Bound::constant(value)),
@@ -208,8 +208,10 @@ impl Binder<'_> {
                 return Ok(value.with_type(ColumnType::CAST_VECTOR));
             }
             (1.., Type::Text) if array_of(value.types).is_some() => self.with_names(at, value)?,
-            (1.., _) => match &value.expression {
-                Expression::Constant(Value::Text(text)) => Bound::text(self.array_literal(to, text)),
+            (1.., _) | (0, Type::Date | Type::Time | Type::Timestamp) => match &value.expression {
+                Expression::Constant(Value::Text(text)) if self.rules.session => {
+                    Bound::text(self.literal_text(at, to, text)?)
+                }
                 _ => value,
             },
             _ => value,

@@ -94,7 +94,7 @@ impl Binder<'_> {
             let value = if ColumnType::of_types(types).is_some() { stand_in(types) } else { Value::Null };
             return Ok((value, types.declared()));
         }
-        let expression = expression.at(chrono::Utc::now());
+        let expression = expression.at(self.now.unwrap_or_else(chrono::Utc::now));
         // The value of a subquery is a column of a join.
         if !expression.columns().is_empty() {
             return Err(self.error(value.tokens.start, "a subquery is not supported here: give a constant"));

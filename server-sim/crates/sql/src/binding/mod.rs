@@ -53,6 +53,7 @@ mod subqueries;
 mod surprises;
 pub(crate) mod table;
 mod tables;
+mod time_literal;
 mod visible;
 mod window;
 

@@ -118,7 +118,9 @@ impl Binder<'_> {
         };
         let read = match (column.data_type, &evaluated) {
             (Some(data_type), Value::Text(text)) if !is_value => {
-                structured(data_type, &self.array_literal(data_type, text))
+                let plain = self.literal_text(value.tokens.start, data_type, text)?;
+                structured(data_type, &plain)
+                    .or_else(|| (plain.len() != text.len()).then(|| Ok(Value::text(plain.to_string()))))
             }
             _ => None,
         };

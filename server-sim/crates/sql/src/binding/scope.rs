@@ -13,6 +13,7 @@ use crate::logical::select::Aggregate;
 use crate::syntax::{Source, position};
 use crate::values::record::Column;
 use crate::values::{Type, Value};
+use chrono::{DateTime, Utc};
 use hstream_query::engine::{Context, SqlError};
 use hstream_query::internal::{Release, Rules, Schema};
 use sqlparser::ast::Ident;
@@ -101,6 +102,8 @@ pub(super) struct Binder<'a> {
     /// Whether the schemas of undeclared views give the names of their columns.
     pub(super) uses_view_names: bool,
     pub(super) catalog: CatalogState,
+    /// In a PostgreSQL session, the value of `NOW()` for all rows of a change.
+    pub(super) now: Option<DateTime<Utc>>,
     operations: Cell<usize>,
     computed_bytes: Cell<usize>,
     patterns: Cell<usize>,
@@ -147,6 +150,7 @@ impl<'a> Binder<'a> {
             reads_only_tables: false,
             uses_view_names: false,
             catalog: CatalogState { session: context.session.clone(), scans: Vec::new() },
+            now: context.rules().session.then(Utc::now),
             operations: Cell::new(0),
             computed_bytes: Cell::new(0),
             patterns: Cell::new(0),

@@ -174,6 +174,8 @@ impl Cursor<'_> {
             (Rows::Named(relation.name.clone()), None)
         } else if self.has_standard_syntax() && *self.peek(0) == Token::LParen {
             (self.rows_in_parentheses()?, None)
+        } else if let Some(rows) = self.zipped_arrays()? {
+            (rows, None)
         } else if is_series || (is_call && self.take_words(&["UNNEST"])) {
             let array = Box::new(if is_series { self.expression()? } else { self.unnest_argument()? });
             let has_ordinal = self.take_words(&["WITH", "ORDINALITY"]);

@@ -76,7 +76,7 @@ impl Cursor<'_> {
     }
 
     /// Parses the subqueries that the expressions since `start` have skipped.
-    fn subqueries(&mut self, start: usize, select: &mut Select) -> Result<(), SqlError> {
+    pub(super) fn subqueries(&mut self, start: usize, select: &mut Select) -> Result<(), SqlError> {
         let end = self.at();
         let skipped = self.skipped_subqueries(start);
         if let Some(at) = skipped.iter().nth(MAX_SUBQUERIES) {

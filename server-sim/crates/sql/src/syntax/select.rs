@@ -10,7 +10,7 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 /// Maximum number of select items.
-const MAX_ITEMS: usize = 1000;
+pub(super) const MAX_ITEMS: usize = 1000;
 /// The column for the elements of an `UNNEST` in the select list.
 const ELEMENT: &str = "UNNEST(…)";
 

@@ -2,8 +2,11 @@
 
 use super::ast::{Item, Join, JoinKind, Located, Rows, Select, Table};
 use super::cursor::Cursor;
+use super::keywords::is_word;
+use super::select::MAX_ITEMS;
+use super::source::span;
 use hstream_query::engine::SqlError;
-use sqlparser::ast::Expr;
+use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName};
 
 /// The name of the table for the calls in a select list, and of its column.
 pub(crate) const SET_ROW: &str = "set function";
@@ -42,7 +45,57 @@ fn rows_of(calls: Located, has_ordinal: bool, is_item: bool) -> Rows {
     Rows::Unnest { array: Box::new(calls), has_ordinal, is_item, is_series: false, is_call: true }
 }
 
+fn add_table(select: &mut Select, calls: Vec<Located>) {
+    let Some((first, last)) = calls.first().zip(calls.last()) else { return };
+    let (at, tokens) = (first.tokens.start, first.tokens.start..last.tokens.end);
+    let expr = Expr::Tuple(calls.into_iter().map(|call| call.expr).collect());
+    let tables = &mut select.from.get_or_insert_default().tables;
+    let join = (!tables.is_empty()).then(|| Join::new(JoinKind::Inner));
+    let table = Table::new(at, rows_of(Located { expr, tokens }, false, true));
+    tables.push(Table { alias: Some(SET_ROW.to_owned()), join, ..table });
+}
+
 impl Cursor<'_> {
+    /// Parses `UNNEST(a, b)` in `FROM` as `(SELECT UNNEST(a), UNNEST(b))`. Consumes nothing unless it has several arrays.
+    pub(super) fn zipped_arrays(&mut self) -> Result<Option<Rows>, SqlError> {
+        let start = self.at();
+        if !self.rules.session || !is_word(self.peek(0), "UNNEST") || self.source.token(start + 1) != "(" {
+            return Ok(None);
+        }
+        self.skip(1);
+        let (arrays, end) = (self.parenthesised(Self::expression)?, self.at());
+        self.seek(start);
+        if arrays.len() == 1 {
+            return Ok(None);
+        } else if arrays.len() > MAX_ITEMS {
+            return Err(self.refused(&format!("UNNEST takes at most {MAX_ITEMS} arrays")));
+        }
+        let Expr::Function(mut call) = self.call()?.expr else { return Err(self.refused("expected arrays")) };
+        self.seek(end);
+        if self.take_words(&["WITH", "ORDINALITY"]) {
+            return Err(self.refused_at(
+                end,
+                "WITH ORDINALITY is not supported for several arrays: add an array of positions",
+            ));
+        }
+        let calls = Vec::from_iter(arrays.into_iter().map(|Located { expr, tokens }| {
+            // The binder tells the calls apart by their positions.
+            call.name = ObjectName::from(vec![Ident::with_span(span(tokens.start), "unnest")]);
+            if let FunctionArguments::List(list) = &mut call.args {
+                list.args = vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(expr))];
+            }
+            Located { expr: Expr::Function(call.clone()), tokens }
+        }));
+        let items = calls.iter().map(|Located { expr, tokens }| Item::Named {
+            value: Located { expr: expr.clone(), tokens: tokens.clone() },
+            alias: None,
+        });
+        let mut select = Select { items: items.collect(), tokens: start..end, ..Select::default() };
+        add_table(&mut select, calls);
+        self.subqueries(start, &mut select)?;
+        Ok(Some(Rows::Selects(vec![select])))
+    }
+
     /// Parses a call in `FROM`.
     pub(super) fn function_rows(&mut self) -> Result<Rows, SqlError> {
         let call = self.call()?;
@@ -68,13 +121,7 @@ impl Cursor<'_> {
             }
         }
         self.seek(end);
-        let Some((first, last)) = calls.first().zip(calls.last()) else { return Ok(()) };
-        let (at, tokens) = (first.tokens.start, first.tokens.start..last.tokens.end);
-        let expr = Expr::Tuple(calls.into_iter().map(|call| call.expr).collect());
-        let tables = &mut select.from.get_or_insert_default().tables;
-        let join = (!tables.is_empty()).then(|| Join::new(JoinKind::Inner));
-        let table = Table::new(at, rows_of(Located { expr, tokens }, false, true));
-        tables.push(Table { alias: Some(SET_ROW.to_owned()), join, ..table });
+        add_table(select, calls);
         Ok(())
     }
 }

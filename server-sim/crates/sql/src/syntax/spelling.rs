@@ -155,17 +155,29 @@ fn qualifiers_and_collations(text: &str) -> Edits {
     edits
 }
 
-/// Removes the cast of `a -> 'b'::text`, as PostgreSQL prints it in views. A stored definition would apply it to the result.
+/// Removes the cast of `a -> 'b'::text`, as PostgreSQL prints it in views. A stored definition would apply it to the result, so
+/// other casts of keys get parentheses there.
 fn key_casts(text: &str) -> Edits {
     if !text.contains("->") {
         return Edits::new();
     }
+    let is_stored = code(text).any(|token| token.is("CREATE") || token.is("ALTER") || token.is("EMIT"));
     let casts = code(text).filter(|token| text[token.start..].starts_with("->")).filter_map(|arrow| {
-        let ahead: Vec<_> = code(&text[arrow.start..]).skip(2).take(5).collect();
+        let rest = &text[arrow.start..];
+        let ahead: Vec<_> = code(rest).skip(if rest.starts_with("->>") { 3 } else { 2 }).take(5).collect();
         let [key, first, second, name, ..] = &ahead[..] else { return None };
-        let is_cast = key.kind == TokenKind::Text && first.is(":") && second.is(":") && name.is("text");
-        (is_cast && !ahead.get(4).is_some_and(|next| next.is("[")))
-            .then(|| (arrow.start + first.start..arrow.start + name.start + name.text.len(), String::new()))
+        if !first.is(":") || !second.is(":") {
+            return None;
+        }
+        let end = name.start + name.text.len();
+        let (start, new) = match key.kind == TokenKind::Text
+            && name.is("text")
+            && !ahead.get(4).is_some_and(|next| next.is("["))
+        {
+            true => (first.start, String::new()),
+            false => is_stored.then(|| (key.start, format!("({})", &rest[key.start..end])))?,
+        };
+        Some((arrow.start + start..arrow.start + end, new))
     });
     casts.collect()
 }

@@ -172,11 +172,11 @@ impl Binder<'_> {
             let mut items = blocks.root.select.items.iter().filter(|item| !matches!(item, Item::Key(_)));
             values.push(match (items.nth(position), column.declared.data_type) {
                 // A string literal takes the type of its column.
-                (Some(Item::Field(_, Expression::Constant(literal @ Value::Text(text)))), Some(to))
+                (Some(Item::Field(_, Expression::Constant(Value::Text(text)))), Some(to))
                     if self.result[position].types.declared().is_none() =>
                 {
-                    let value =
-                        structured(to, &self.array_literal(to, text)).unwrap_or_else(|| Ok(literal.clone()));
+                    let plain = self.literal_text(at, to, text)?;
+                    let value = structured(to, &plain).unwrap_or_else(|| Ok(Value::text(plain.to_string())));
                     Expression::Constant(value.map_err(|why| self.bind_error(at, &why))?)
                 }
                 _ => {

@@ -111,7 +111,7 @@ impl Binder<'_> {
             return self.check_selected(table, select).map(|()| None);
         }
         self.is_postgres = true;
-        let now = Utc::now().trunc_subsecs(6);
+        let now = self.now.unwrap_or_else(Utc::now).trunc_subsecs(6);
         let scope = RowScope { table, context, now, excluded: None, is_qualified: false, has_outcome: false };
         if !waits
             && returning.is_none()
