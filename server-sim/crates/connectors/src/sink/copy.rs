@@ -129,11 +129,17 @@ impl StreamContext {
         generation.has_position || generation.timeline.is_some()
     }
 
+    /// The subject of the warning that an idle sink cannot reach its table.
+    pub fn watch_subject(&self) -> String {
+        format!("check of {}", self.stream.name)
+    }
+
     /// Handles the destination's report of its table.
     ///
     /// # Errors
     /// The next run replaces the rows, the sink may not do so, or the store fails.
     pub async fn writes_to(&self, mut target: Target) -> Result<(), Failure> {
+        self.run.progress.resolve(&self.watch_subject());
         let (known, keeps_position) = (self.generation(), self.run.settings.keep_position);
         // Nothing identifies a filled SQLite table of the user.
         if target.id.as_deref() == Some("") && known.target.is_some() {

@@ -31,6 +31,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 const SAMPLE_LINGER: Duration = Duration::from_secs(1);
 /// Maximum duration of the sampling before a program starts.
 const MAX_SAMPLE_TIME: Duration = Duration::from_secs(10);
+/// The first and the longest pause before an idle sink tries again to reach its table.
+const FIRST_WATCH_PAUSE: Duration = Duration::from_secs(1);
+const MAX_WATCH_PAUSE: Duration = Duration::from_secs(300);
 
 impl StreamContext {
     /// Delivers the stream until the run is stopped. Only the records for the destination are read through `log`.
@@ -50,7 +53,10 @@ impl StreamContext {
         let mut throttle = SchemaThrottle::default();
         let mut is_replaced = false;
         let mut must_watch = self.watches_destination() && !self.has_confirmed_nothing();
+        let mut watch_pause = FIRST_WATCH_PAUSE;
         loop {
+            let is_watch_optional =
+                must_watch && !self.run.settings.keep_position && self.run.settings.view.is_none();
             self.suggest_key().await;
             let replacement = if is_replaced { None } else { self.replacement().await? };
             self.check_copy().await?;
@@ -80,7 +86,15 @@ impl StreamContext {
                 return Ok(());
             }
             let (blank, shards) = (schema.blank(), self.shards(log, BULK_READ_LIMITS)?);
-            let end = session(self, blank.as_ref().unwrap_or(&schema), shards, replacement).await?;
+            let start = self.confirmed.pending_states().offsets().clone();
+            let end = match session(self, blank.as_ref().unwrap_or(&schema), shards, replacement).await {
+                Err(failure) if is_watch_optional => {
+                    self.tolerate_while_idle(failure, &start, watch_pause).await?;
+                    (must_watch, watch_pause) = (true, MAX_WATCH_PAUSE.min(watch_pause * 2));
+                    continue;
+                }
+                end => end?,
+            };
             // Such a process ends with its last row, even if the view has none to confirm.
             is_replaced |= end == FeedEnd::Rotated && replacement.is_some_and(|one| one.by_generation);
             match end {
@@ -111,6 +125,31 @@ impl StreamContext {
                 }
             }
         }
+    }
+
+    /// Returns `failure` if the stream has records after `start`. Otherwise warns, and waits up to `pause` for a record.
+    async fn tolerate_while_idle(
+        &self,
+        failure: Failure,
+        start: &Offsets,
+        pause: Duration,
+    ) -> Result<(), Failure> {
+        let mut shards = self.shards_after(start, &self.run.records, SAMPLE_READ_LIMITS)?;
+        if self.run.claim.lost().is_cancelled() || !matches!(shards.try_next().await, Ok(None)) {
+            return Err(failure);
+        }
+        let text =
+            format!("table {} cannot be checked while the sink is idle: {failure}", self.exported_name());
+        self.run.log.line(Level::WARN, &text);
+        self.run.progress.warn(&self.watch_subject(), text);
+        self.waits(Some(Wait::NoRecords(None)));
+        tokio::select! {
+            ready = shards.ready() => ready.map_err(|error| self.unreadable(error))?,
+            () = sleep(pause) => {}
+            () = self.stop.cancelled() => {}
+        }
+        self.waits(None);
+        Ok(())
     }
 
     /// Finds out whether the table is the copy of a captured one, and reports it if the stream has lost its start.

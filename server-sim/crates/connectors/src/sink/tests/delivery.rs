@@ -1,6 +1,7 @@
 //! Tests that every record is delivered, however the destination echoes states.
 
 use super::*;
+use crate::sink::generations::Generation;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 
@@ -253,4 +254,24 @@ async fn lost_records_are_reported() {
     assert_eq!(node.numbers(), [0, 1, 2, 6, 7, 8]);
     assert!(notes.len() == 1 && notes[0].contains("are lost"), "{notes:?}");
     assert!(node.streams.by_name("refused").is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreachable_table_fails_the_sink_only_once_it_has_records() {
+    let node = Node::new().await;
+    let stream = node.stream("s", 1).await;
+    node.fill(&stream, 0..1, 1).await;
+    let run = node.run(json!({}), settings());
+    run.confirms(1).await;
+    run.stop().await;
+    let watched = Generation { timeline: Some("1".to_owned()), ..Generation::default() };
+    watched.save(&node.saved(), "s").await.unwrap();
+    let event = json!({"at": 0, "do": "exit", "code": 1, "error": "no login", "kind": "config_error"});
+    let run = node.run(json!({"events": [event]}), settings());
+    eventually("a warning", HANG_TIMEOUT, async || {
+        run.progress.health().warnings.into_values().find(|text| text.contains("no login"))
+    })
+    .await;
+    node.fill(&stream, 1..2, 1).await;
+    assert!(run.fails().await.final_);
 }
