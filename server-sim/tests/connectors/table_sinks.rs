@@ -108,6 +108,7 @@ async fn change_records_of_a_producer_are_applied() {
     until_rows(&postgres, "items", "n + 1", "6").await;
     append(&[TRUNCATE, r#"{"key":{"id":3},"value":{"id":3,"note":"c"}}"#]).await;
     until_rows(&postgres, "items", "id, note", "3 c").await;
+    node.until("out", "warned", |now| now.docker_status.contains("has a truncate record")).await;
 
     postgres.query("DROP TABLE items");
     append(&[r#"{"key":{"id":4},"value":{"id":4,"note":"d"}}"#]).await;

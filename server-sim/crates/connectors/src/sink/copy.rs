@@ -8,6 +8,7 @@ use crate::run::Failure;
 use crate::task_log::Level;
 use hstream_store::FIRST_LSN;
 use hstream_task::{TableHealth, TableState};
+use hstreamdb_proto::change::payload::Input;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -60,6 +61,19 @@ impl StreamContext {
         };
         let (table, stream) = (self.exported_name().name, self.stream.name.clone());
         self.keeps_table().then_some(TableHealth { table, stream, state, reason })
+    }
+
+    /// Warns of a truncate record, unless the stream is known to have changes.
+    pub fn report_truncation(&self) {
+        let (settings, name) = (&self.run.settings, &self.stream.name);
+        if self.keeps_table() && !self.is_copy() && settings.view.is_none() && settings.input == Input::Auto {
+            let text = format!(
+                "stream {name:?} has a truncate record, with which any producer can empty the table; set \"input\" to \
+                 \"rows\" to store such records as rows, or to \"changes\" if they are intended"
+            );
+            self.run.log.line(Level::WARN, &text);
+            self.run.progress.warn(&format!("truncation of {name}"), text);
+        }
     }
 
     pub fn begin_renewal(&self) {

@@ -64,6 +64,9 @@ impl Feed<'_> {
                 if is_refused || needs_check {
                     break;
                 }
+                if truncates {
+                    context.report_truncation();
+                }
                 let attributes =
                     if follows_snapshots { Attributes::of(record) } else { Attributes::default() };
                 let is_deferred = truncates
