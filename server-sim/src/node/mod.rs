@@ -1,5 +1,6 @@
 //! A server node: start-up, its stores, services and listeners, and graceful shutdown.
 
+mod copied_directory;
 mod credential_reload;
 mod grpc_only;
 mod health;

@@ -1,5 +1,6 @@
 //! Opens the log store and the metadata store of a node.
 
+use super::copied_directory::warn_if_copied;
 use super::start_error::StartError;
 use crate::cluster::ownership::end_sessions;
 use crate::node_state::config::NodeConfig;
@@ -76,6 +77,7 @@ pub(crate) async fn open_own(config: &NodeConfig) -> Result<OwnStore, StartError
                 Ok(Arc::new(disk?) as _)
             };
             let store = open_embedded(config, open).await?;
+            warn_if_copied(&config.data_dir, &*store.meta()).await;
             if let Err(error) = store.serve_exports(&config.data_dir) {
                 let directory = config.data_dir.display();
                 tracing::warn!(%error, "cannot create a socket in {directory}; `hstream-server backup` works only while the server is stopped");
