@@ -33,6 +33,24 @@ pub fn warn_of_parents(connection: &mut Connection, layout: &Layout) -> Result<(
     output::warn(&format!("foreign keys of {table}"), &message)
 }
 
+/// For a sink without a stored position, if its records fill several unique keys.
+pub fn warn_of_repeats(layout: &Layout) -> Result<()> {
+    let (plan, table) = (&layout.plan, &layout.sql);
+    let filled = plan
+        .constraints
+        .unique
+        .iter()
+        .filter(|key| key.iter().all(|name| plan.columns.of_name(name).is_some()));
+    if !plan.identity.is_key() || filled.count() < 2 {
+        return Ok(());
+    }
+    let message = format!(
+        "{table} has several unique keys, so changes that are repeated after a crash can conflict with newer rows; set \
+         \"keep_position\" to apply each change once"
+    );
+    output::warn(&format!("unique keys of {table}"), &message)
+}
+
 /// Warns of the columns of a mirrored table that may store other values than the source's. Returns whether it has.
 pub fn report_columns(
     connection: &mut Connection,

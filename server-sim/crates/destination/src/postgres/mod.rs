@@ -97,6 +97,9 @@ impl<'a> Database<'a> {
         let (mut tables, mut replacing) = (Vec::new(), Vec::new());
         for stream in &catalog.streams {
             let table = Table::open(&mut connection, options, stream, None)?;
+            if options.is_included && !options.runtime.keep_position {
+                hazards::warn_of_repeats(&table.layout)?;
+            }
             replacing.push(generations::replacement(&mut connection, &table.layout.location, stream.older)?);
             tables.push(table);
         }

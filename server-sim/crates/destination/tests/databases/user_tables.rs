@@ -147,7 +147,7 @@ fn rows_exchange_unique_values(database: &Database) {
         .chain(filler)
         .chain([json!({"id": 2, "rank": 1})])
         .collect();
-    setup.write_all(&catalog, &lines(&catalog, &records));
+    assert!(setup.write_all(&catalog, &lines(&catalog, &records)).text.contains("several unique keys"));
     assert_eq!(database.rows("SELECT id, rank FROM ranks WHERE id < 10 ORDER BY 1"), ["1 2", "2 1"]);
 }
 
