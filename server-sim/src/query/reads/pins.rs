@@ -8,6 +8,8 @@ use tokio::time::sleep;
 
 /// The readers of one table or view can always keep this much.
 const FREE_BYTES: usize = 64 << 20;
+/// They can keep this much, or twice the size of their rows, unless the node is short of memory.
+const SPARE_BYTES: usize = 1 << 30;
 /// A shorter read is never ended.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -27,8 +29,8 @@ impl Pins {
             for rows in self.0.iter().filter_map(Weak::upgrade) {
                 // One reader cannot keep more than its own rows, so only a lack of memory ends it.
                 let pinned = rows.pinned_bytes();
-                if pinned > scaled(FREE_BYTES)
-                    && (pinned / 2 > rows.held_bytes() || MemoryUsage::now().is_under_pressure())
+                let allowed = rows.held_bytes().saturating_mul(2).max(scaled(SPARE_BYTES));
+                if pinned > scaled(FREE_BYTES) && (pinned > allowed || MemoryUsage::now().is_under_pressure())
                 {
                     let text = format!(
                         "slow readers kept {} MiB of rows that have changed since, so the server has released the rest of \
@@ -74,7 +76,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn readers_end_once_they_keep_several_versions_of_a_large_table() {
-        for (held, pinned, ends) in [(1, 1000, false), (1 << 30, 1 << 30, false), (1 << 30, 3 << 30, true)] {
+        for (held, pinned, ends) in [
+            (1, 1000, false),
+            (40 << 20, 120 << 20, false),
+            (1 << 30, 1 << 30, false),
+            (1 << 30, 3 << 30, true),
+        ] {
             let rows: Arc<dyn RowSnapshot> = Arc::new(Sizes(held, pinned));
             assert_eq!(timeout(10 * CHECK_INTERVAL, Pins::of([&rows]).exceeded()).await.is_ok(), ends);
         }
