@@ -9,6 +9,7 @@
 //! | `statement` | describes a statement, and runs it |
 //! | `results` | the pages of `SELECT`, with and without `EMIT CHANGES` |
 //! | `reply` | the tags, columns and rows of other statements |
+//! | `definitions`, `stream_columns` | the defaults and checks of `CREATE`, `ALTER` and `DROP` |
 //! | `writes` | `INSERT`, `UPDATE`, `DELETE` and `COPY … FROM` |
 //! | `failover` | repeats a change that found no owner |
 //! | `errors` | SQLSTATE and position |
@@ -16,6 +17,7 @@
 
 mod caller;
 pub(crate) mod cancel;
+mod definitions;
 mod errors;
 mod failover;
 mod login;
@@ -24,6 +26,7 @@ mod reply;
 mod results;
 mod session;
 mod statement;
+mod stream_columns;
 mod writes;
 
 pub(crate) use login::PostgresContext;

@@ -6,6 +6,7 @@
 use super::errors::pg_error;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Budget, MAX_UNCHARGED_RESPONSE_BYTES};
+use crate::query::warnings::check_complete;
 use crate::statement::{Changes, MAX_STALL, Opened, Pages, failure_to_error, stalled_client};
 use crate::store::background;
 use async_trait::async_trait;
@@ -32,6 +33,7 @@ pub(super) struct Read {
     pub sql: Arc<str>,
     /// It collects the calls of `set_config`.
     pub session: Option<Arc<Session>>,
+    pub is_strict: bool,
     pub budget: Arc<Budget>,
     /// Ends the session.
     pub stalled: CancellationToken,
@@ -40,14 +42,15 @@ pub(super) struct Read {
 }
 
 impl Read {
-    pub(super) async fn rows(self, (first, rest): Opened) -> Outcome {
+    pub(super) async fn rows(self, (first, rest): Opened) -> pgwire::Result<Outcome> {
+        self.check(&first.warnings).map_err(|error| pg_error(&error, &self.sql))?;
         let mut reported = Reported::default();
         let page = reported.page(first);
-        let Some(pages) = rest else { return self.single(page).await };
+        let Some(pages) = rest else { return Ok(self.single(page).await) };
         let (page, charge) = self.charged(page).await;
         let ((sender, receiver), sql) = (mpsc::channel(1), self.sql.clone());
         let task = background::spawn(self.send_pages(pages, reported, sender));
-        Outcome { count: None, page, more: Some(Box::new(ReadAhead { sql, receiver, task, charge })) }
+        Ok(Outcome { count: None, page, more: Some(Box::new(ReadAhead { sql, receiver, task, charge })) })
     }
 
     /// Returns a result that is already complete.
@@ -63,6 +66,10 @@ impl Read {
             more: Some(Box::new(ReadAhead { sql, receiver, task, charge: None })),
             ..Outcome::default()
         }
+    }
+
+    fn check(&self, warnings: &[QueryWarning]) -> Result<()> {
+        if self.is_strict { check_complete(warnings) } else { Ok(()) }
     }
 
     async fn charged(&self, mut page: Page) -> ChargedPage {
@@ -82,6 +89,7 @@ impl Read {
     ) -> Result<()> {
         while let Ok(slot) = pages.wait_for(sender.reserve()).await? {
             let response = pages.next().await?;
+            self.check(&response.warnings)?;
             let is_last = response.end;
             slot.send(self.charged(reported.page(response)).await);
             if is_last {
@@ -94,6 +102,10 @@ impl Read {
     async fn send_changes(self, changes: Box<Changes>, sender: mpsc::Sender<ChargedPage>) -> Result<()> {
         let Changes { mut query, warnings, ended } = *changes;
         let (mut reported, mut warnings_due) = (Reported::default(), Instant::now());
+        let checked_warnings = || {
+            let all = warnings();
+            self.check(&all).map(|()| all)
+        };
         let follow = async {
             loop {
                 // A step must not be cancelled.
@@ -104,11 +116,14 @@ impl Read {
                         () = sleep_until(warnings_due) => warnings_due = Instant::now() + WARNING_INTERVAL,
                         results = &mut step => break results.map_err(|failure| failure_to_error(&failure))?,
                     }
-                    let page = reported.page(SelectResponse { warnings: warnings(), ..Default::default() });
+                    let page =
+                        reported.page(SelectResponse { warnings: checked_warnings()?, ..Default::default() });
                     self.send(page, &sender).await?;
                 };
+                // No row may follow a gap.
+                let warnings = checked_warnings()?;
                 if results.is_empty() {
-                    let last = SelectResponse { warnings: warnings(), end: true, ..Default::default() };
+                    let last = SelectResponse { warnings, end: true, ..Default::default() };
                     return self.send(reported.page(last), &sender).await;
                 }
                 let rows = results.into_iter().map(|result| payload(result.record)).collect::<Result<_>>()?;

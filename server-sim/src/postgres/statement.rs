@@ -1,13 +1,15 @@
 //! A prepared statement of a session.
 
 use super::caller::Caller;
+use super::definitions::{self, Amendments};
 use super::errors::{pg_error, write_error};
 use super::failover::Failover;
 use super::reply::{self, Listing};
 use super::results::Read;
-use super::writes;
+use super::{stream_columns, writes};
 use crate::error::{Code, ServerError};
 use crate::node_state::access::Access;
+use crate::query::SqlText;
 use crate::routing::call::Call;
 use crate::statement::{self, Described, Options, Prepared};
 use async_trait::async_trait;
@@ -85,14 +87,15 @@ impl SessionStatement {
             prepared =
                 prepared.with_session(session.insert(Box::pin(self.session(&node, settings)).await?).clone());
         }
+        let is_strict = prepared.parts().1.is_strict;
         let outcome = prepared.run(&Call::default(), Options::default()).await;
         let (budget, stalled) = (node.responses.clone(), self.caller.stalled.clone());
-        let read = Read { sql: self.sql.clone(), session, budget, stalled, _permit };
+        let read = Read { sql: self.sql.clone(), session, is_strict, budget, stalled, _permit };
         match outcome.map_err(|error| pg_error(&error, &self.sql))? {
             statement::Outcome::Rows(rows) if !self.described.fits(&rows.0.columns) => {
                 Err(Error::result_type_changed())
             }
-            statement::Outcome::Rows(rows) => Ok(read.rows(*rows).await),
+            statement::Outcome::Rows(rows) => read.rows(*rows).await,
             statement::Outcome::Changes(changes) => Ok(read.changes(changes)),
             statement::Outcome::Reply(reply) => {
                 Ok(read.single(self.listing.map(|listing| listing.page(reply)).unwrap_or_default()).await)
@@ -100,8 +103,26 @@ impl SessionStatement {
         }
     }
 
+    async fn check_definition(&self, node: &Access, parameters: &Parameters) -> Result<Amendments> {
+        let prepared = self.bind(node, parameters).await?;
+        let check = definitions::check(node, &prepared, &self.described.sql, self.description.tag);
+        let late = |_| {
+            let message =
+                format!("the statement was not applied, because its check took over {DEFINITION_TIMEOUT:?}");
+            Err(Error::new(pgwire::code::QUERY_CANCELED, message)
+                .with_hint("hstream sql checks only the newest records."))
+        };
+        timeout(DEFINITION_TIMEOUT, check)
+            .await
+            .unwrap_or_else(late)
+            .inspect_err(|_| prepared.audit_refusal())
+    }
+
     async fn change_definition(&self, parameters: &Parameters) -> Result<Outcome> {
-        let ((node, _permit), failover) = (self.caller.begin(Kind::Write)?, Failover::begin());
+        let (node, _permit) = self.caller.begin(Kind::Write)?;
+        let Amendments { sql, readers } = Box::pin(self.check_definition(&node, parameters)).await?;
+        let (text, failover) =
+            (SqlText::new(sql.as_ref().unwrap_or(&self.described.sql), None), Failover::begin());
         let late = |_| {
             Err(ServerError::plain(
                 Code::DeadlineExceeded,
@@ -109,10 +130,14 @@ impl SessionStatement {
             ))
         };
         loop {
-            let (prepared, call) = (self.bind(&node, parameters).await?, Call::default());
+            let prepared = Prepared::new(&node, text).await.map_err(|error| pg_error(&error, &self.sql))?;
+            let call = Call::default();
             let outcome = timeout(DEFINITION_TIMEOUT, prepared.run(&call, Options::default())).await;
             match outcome.unwrap_or_else(late).and_then(statement::Outcome::into_reply) {
-                Ok(reply) => return Ok(Outcome { page: reply::page(reply), ..Outcome::default() }),
+                Ok(mut reply) => {
+                    stream_columns::refresh(&node, &readers, &mut reply).await?;
+                    return Ok(Outcome { page: reply::page(reply), ..Outcome::default() });
+                }
                 Err(error) if failover.retries(&node, &error).await => {}
                 Err(error) => return Err(write_error(&error, &self.sql)),
             }

@@ -26,6 +26,7 @@ pub(crate) use definitions::statement::{NewQuery, invalid_sql};
 pub(crate) use definitions::table_statement::TableStatement;
 pub(crate) use lifecycle::dependents::Dependency;
 pub(crate) use lifecycle::push::{PushId, PushResults};
+pub(crate) use lifecycle::stream_readers::AffectedReader;
 pub(crate) use lifecycle::tables::TableChange;
 pub(crate) use planning::dialects::SqlText;
 pub(crate) use planning::view_copies::OUTDATED_READERS;

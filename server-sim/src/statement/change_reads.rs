@@ -4,6 +4,7 @@ use super::select::{ReadOrigin, Selection, Streams};
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
+use crate::query::warnings::check_complete;
 use crate::query::{SqlText, is_own_failure, is_stale_source};
 use crate::routing::call::Call;
 use bytes::Bytes;
@@ -19,13 +20,19 @@ pub(super) struct Inputs {
     pub rows: Vec<Vec<Bytes>>,
     /// The warnings about the sources.
     pub warnings: Vec<String>,
+    /// Whether the statement belongs to a PostgreSQL session.
+    is_session: bool,
     bytes: usize,
     memory: Option<StateMemory>,
 }
 
 /// Runs the reads as the caller. After an error, nothing was applied.
-pub(super) async fn read_inputs(node: &Access, statement: &TableStatement) -> Result<Inputs> {
-    let mut inputs = Inputs::default();
+pub(super) async fn read_inputs(
+    node: &Access,
+    statement: &TableStatement,
+    is_session: bool,
+) -> Result<Inputs> {
+    let mut inputs = Inputs { is_session, ..Inputs::default() };
     for read in &statement.reads {
         Box::pin(inputs.add(node, statement.verb, read)).await?;
     }
@@ -51,6 +58,10 @@ impl Inputs {
         let ((mut page, mut rest), mut rows) =
             (selection.open(node, &origin, Streams::Scan).await?, Vec::new());
         loop {
+            if self.is_session && selection.context.is_strict {
+                check_complete(&page.warnings)
+                    .map_err(|error| not_applied(Class::TableNotRunning, &error.detail()))?;
+            }
             if let Some(failure) = page.warnings.iter().find(|warning| is_own_failure(warning)) {
                 return Err(not_applied(Class::InvalidQuerySql, &failure.message));
             }

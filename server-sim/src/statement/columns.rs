@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// Maximum number of names in a warning.
 const MAX_NAMED: usize = 5;
+/// Begins the warning about the readers of an altered stream.
+pub(crate) const EARLIER_COLUMNS: &str = "the stream is read as before by";
 
 pub(super) fn columns_json(schema: Option<&Schema>) -> Value {
     let columns = schema.iter().flat_map(|schema| &schema.columns);
@@ -74,7 +76,7 @@ async fn consequences(
     });
     warnings.extend(listed(readers).map(|readers| {
         format!(
-            "the stream is read as before by {readers}; to apply the change, run the statement from SHOW CREATE as CREATE OR \
+            "{EARLIER_COLUMNS} {readers}; to apply the change, run the statement from SHOW CREATE as CREATE OR \
              REPLACE, or drop and create it"
         )
     }));

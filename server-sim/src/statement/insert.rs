@@ -79,7 +79,7 @@ pub(super) async fn insert_selected(node: &Access, statement: &TableStatement) -
     let (queries, mut batches) =
         (queries(node)?, RowBatches::new(node, session_target(node, &statement.table).await?));
     let (engine, mut read, mut fields) =
-        (queries.context().engine()?, read_inputs(node, statement).await?, Vec::new());
+        (queries.context().engine()?, read_inputs(node, statement, true).await?, Vec::new());
     for result in std::mem::take(&mut read.rows).into_iter().flatten() {
         fields.clear();
         let key = engine

@@ -53,12 +53,13 @@ mod view_feeds;
 mod view_sinks;
 
 pub(crate) use changes::{Changes, failure_to_error, follows_streams};
+pub(crate) use columns::EARLIER_COLUMNS;
 pub(crate) use described::Described;
 pub(crate) use diagnosis::Diagnosis;
 pub(crate) use insert::InsertTarget;
 pub(crate) use outcome::{Outcome, OutcomeKind, Reply};
 pub(crate) use pg_catalog::{session, supported_form};
-pub(crate) use prepared::{Options, Prepared, follow_sources};
+pub(crate) use prepared::{Options, Prepared, follow_sources, run_step};
 pub(crate) use row_batches::RowBatches;
 pub(crate) use select::{MAX_STALL, Opened, Pages, Streams, stalled_client};
 pub(crate) use view_feeds::ClusterFeeds;

@@ -6,7 +6,7 @@ use super::refresh::Readers;
 use super::select::{ReadOrigin, Selection, Streams};
 use super::{audit, cascade, owner, source_tables, table_change};
 use crate::audit::Entry;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
 use crate::operations::query::queries;
@@ -14,7 +14,7 @@ use crate::query::SqlText;
 use crate::routing::call::Call;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Command, Context, Statement};
-use hstream_query::internal::{CatalogCommand, session};
+use hstream_query::internal::{CatalogCommand, Schema, session};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -72,6 +72,19 @@ impl Prepared {
     pub(crate) fn with_session(mut self, session: Arc<hstream_query::internal::Session>) -> Prepared {
         self.context.session = Some(session);
         self
+    }
+
+    /// Lets a finite `SELECT` read a stream with other columns than the declared ones.
+    pub(crate) fn with_columns(mut self, stream: &str, schema: Schema) -> Prepared {
+        self.context.schemas.insert(stream.to_owned(), Arc::new(schema));
+        self.context.attachment = Default::default();
+        self
+    }
+
+    /// Writes the audit line of a change that its protocol refuses to run.
+    pub(crate) fn audit_refusal(&self) {
+        let entry = Entry::begin(&self.node, audit::change(&self.node, &self.command, &self.sql));
+        entry.finish::<()>(&Call::default(), &Err(ServerError::plain(Code::FailedPrecondition, "refused")));
     }
 
     /// Returns the kind of the outcome, so that a protocol can refuse the statement or choose its limits.
@@ -208,7 +221,7 @@ pub(crate) fn follow_sources(node: &Arc<NodeContext>) {
 }
 
 /// Runs one step of a larger change like a statement of the caller. The future is boxed, because statements call this.
-pub(super) fn run_step(node: &Access, sql: String) -> BoxFuture<'_, Result<Reply>> {
+pub(crate) fn run_step(node: &Access, sql: String) -> BoxFuture<'_, Result<Reply>> {
     Box::pin(async move {
         let statement = Prepared::with_defaults(node, &sql, "").await?;
         statement.run(&Call::default(), Options::default()).await?.into_reply()

@@ -75,7 +75,9 @@ async fn attempt(
         return call.forward(node, owner, EXECUTE, request).await.map(Reply::from_response).map(Some);
     }
     let (columns, reads_begun) = (statement.returning.clone(), Instant::now());
-    let read = draining.run_until_cancelled(read_inputs(node, &statement)).await;
+    let read = draining
+        .run_until_cancelled(read_inputs(node, &statement, session::is_session(text.parameters)))
+        .await;
     let mut read = read.ok_or_else(|| stopping(call))?.map_err(not_begun)?;
     let inputs = std::mem::take(&mut read.rows);
     let request = StatementRequest { statement, inputs, shows_values };

@@ -35,6 +35,7 @@ pub use crate::memory::{Holder, MemoryUsage, StateMemory, check_restored_bytes, 
 pub use crate::notice::Notice;
 pub use crate::run::{RunHooks, SourceLog, flush_journal};
 pub use crate::scan::paging::advance_read;
+pub use crate::scan::read_ahead::GONE_AT_START;
 pub use crate::scan::threads::in_parallel;
 pub use crate::serve::serve_with_hold;
 pub use crate::status::Fullness;

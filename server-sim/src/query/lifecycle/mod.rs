@@ -13,6 +13,7 @@ mod refreshing;
 pub(super) mod replacing;
 pub(super) mod seeding;
 mod state_policy;
+pub(super) mod stream_readers;
 pub(super) mod supervision;
 pub(super) mod table_readers;
 mod table_writers;

@@ -2,6 +2,7 @@
 //! outdated copies.
 
 use super::views::ViewRows;
+use crate::error::{Code, Result, ServerError};
 use crate::query::definitions::captured::MISFIT_REMEDY;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
@@ -12,13 +13,14 @@ use crate::query::running::manager::Queries;
 use crate::stream::holds::RemovedUnread;
 use hstream_query::QueryStats;
 use hstream_query::engine::RowSet;
-use hstream_query::internal::quoted_name;
+use hstream_query::internal::{GONE_AT_START, quoted_name};
 use hstreamdb_proto::api::TaskStatusPb;
 use hstreamdb_proto::change::TableState;
 use hstreamdb_proto::extension::QueryWarning;
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
+const LAST_ROWS: &str = "To read the last rows, add WITH (STRICT = FALSE)";
 
 /// Builds the warning for the rows that `subject`, such as `view v`, has dropped for one reason.
 pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
@@ -54,6 +56,29 @@ pub(crate) fn is_stale_source(warning: &QueryWarning) -> bool {
     ["paused", "terminated", "aborted", "stalled", "waiting", BACKLOG].contains(&warning.reason.as_str())
         || warning.reason == STOPPED_SOURCE
         || TableState::parse(&warning.reason).is_some()
+}
+
+/// Fails if a read has missed records, or if one of its views or tables is aborted or terminated.
+///
+/// A strict read of a PostgreSQL session needs this, because drivers hide warnings. Those of other nodes have only a reason and a text.
+pub(crate) fn check_complete(warnings: &[QueryWarning]) -> Result<()> {
+    let has_ended =
+        |text: &str| ["is aborted", "is terminated", "has stopped"].iter().any(|end| text.starts_with(end));
+    for warning @ QueryWarning { reason, message, .. } in warnings {
+        let remedy = match reason.as_str() {
+            "aborted" | "terminated" => LAST_ROWS,
+            "waiting" if message.split_once(", which ").is_some_and(|(_, state)| has_ended(state)) => {
+                LAST_ROWS
+            }
+            GONE if message.ends_with(GONE_AT_START) => continue,
+            GONE | "lost" | "unreadable" if is_own_failure(warning) || message.starts_with("the query ") => {
+                "The result is incomplete: run the statement again, or add WITH (STRICT = FALSE) to skip such records"
+            }
+            _ => continue,
+        };
+        return Err(ServerError::plain(Code::FailedPrecondition, format!("{message}. {remedy}")));
+    }
+    Ok(())
 }
 
 /// Like [`dropped_rows`] for a view or a table, without the rows whose warning was cleared.

@@ -161,13 +161,20 @@ impl SessionState {
         Err(Error::new(code::IN_FAILED_SQL_TRANSACTION, message))
     }
 
-    /// Refuses a write with this command tag in a read-only transaction.
+    /// Refuses a write with this command tag in a read-only transaction, and `DROP` in a block.
     pub(crate) fn admit_write(&self, tag: &str) -> Result<()> {
-        if !self.settings().is_read_only() {
-            return Ok(());
+        if self.settings().is_read_only() {
+            let message = format!("cannot execute {} in a read-only transaction", tag.trim_end_matches(" 0"));
+            return Err(Error::new(code::READ_ONLY_SQL_TRANSACTION, message));
         }
-        let message = format!("cannot execute {} in a read-only transaction", tag.trim_end_matches(" 0"));
-        Err(Error::new(code::READ_ONLY_SQL_TRANSACTION, message))
+        // Tools replace a table with DROP and CREATE, and rely on a rollback if CREATE fails.
+        if self.is_explicit() && tag.starts_with("DROP") {
+            let message =
+                format!("{tag} cannot run inside a transaction block, because ROLLBACK cannot undo it");
+            return Err(Error::new(code::ACTIVE_SQL_TRANSACTION, message)
+                .with_hint("To replace only the rows of a table, use TRUNCATE or DELETE. To drop it, run DROP outside the block."));
+        }
+        Ok(())
     }
 
     /// Refuses a cursor that would close with the statement that declares it.

@@ -15,7 +15,7 @@
 mod key_placement;
 mod merge;
 pub(crate) mod paging;
-mod read_ahead;
+pub(crate) mod read_ahead;
 mod span;
 #[cfg(test)]
 mod tests;

@@ -23,6 +23,8 @@ const INPUT_BYTES: usize = 1 << 20;
 const FIRST_INPUT_BYTES: usize = 16 * 1024;
 /// Maximum shards that are merged if the query does not need an order. Each buffers at least one batch.
 const MAX_MERGED_SHARDS: usize = 64;
+/// Ends the message for a gap that precedes all records of a scan. A store may notice an expiry only when it is read.
+pub const GONE_AT_START: &str = "were trimmed before the read began";
 
 /// The input of one step of a [`Scan`](super::Scan). The default is no input.
 #[derive(Debug, Default)]
@@ -122,7 +124,8 @@ impl ReadAhead {
         let ((chunks, stored), (unpacked, inputs)) = (mpsc::channel(1), mpsc::channel(1));
         let spans_left = sources.iter().map(|(source, spans)| (*source, spans.len())).collect();
         let reader = Reader { log, chunks, spans_left, max_bytes, buffered_bytes: buffered_bytes.clone() };
-        let unpacker = Unpacker { placement, misplaced: HashSet::new(), items: VecDeque::new() };
+        let unpacker =
+            Unpacker { placement, misplaced: HashSet::new(), items: VecDeque::new(), has_read: false };
         let tasks = [
             background::spawn(reader.run(groups(sources, ordered))),
             background::spawn(unpacker.run(stored, unpacked)),
@@ -247,6 +250,7 @@ struct Unpacker {
     /// The shards in which this scan has found a key of another shard.
     misplaced: HashSet<ShardId>,
     items: VecDeque<Merged>,
+    has_read: bool,
 }
 
 impl Unpacker {
@@ -283,11 +287,13 @@ impl Unpacker {
         {
             match item {
                 Merged::Batch { span, batch, watermark_ms } => {
+                    self.has_read = true;
                     input.watermark_ms = watermark_ms;
                     input.bytes += self.add(&mut input, &span, &batch);
                 }
                 Merged::Gap(shard, gap) => {
                     let (reason, fate) = match gap.kind {
+                        GapKind::Trimmed if !self.has_read => ("gone", GONE_AT_START),
                         GapKind::Trimmed => ("gone", "were trimmed before they were read"),
                         GapKind::DataLoss => ("lost", "are lost"),
                     };

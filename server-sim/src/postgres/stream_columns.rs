@@ -1,0 +1,94 @@
+//! Keeps `ALTER STREAM` from breaking the reads of the stream and the queries over it.
+
+use super::errors::pg_error;
+use crate::error;
+use crate::node_state::access::Access;
+use crate::query::{AffectedReader, Definition, Queries, SqlText};
+use crate::routing::call::Call;
+use crate::statement::{EARLIER_COLUMNS, Options, Prepared, Reply, run_step};
+use hstream_pgwire::{Error, Result, code};
+use hstream_query::internal::{ColumnChange, Schema, SchemaColumn, SchemaKind, changed_schema, quoted_name};
+use std::sync::Arc;
+
+/// Refuses changes that a stored record or a reader does not fit. Returns the readers to [`refresh`].
+pub(super) async fn check(
+    node: &Access,
+    queries: &Queries,
+    name: &str,
+    changes: &[ColumnChange],
+) -> Result<Vec<Arc<Definition>>> {
+    let streams = &node.as_server().streams;
+    // The statement itself reports a missing stream, a table, and an invalid change.
+    let Some(stream) = streams.by_name(name) else { return Ok(Vec::new()) };
+    let old = streams.schema(&stream);
+    let is_table = old.as_ref().is_some_and(|old| old.kind == SchemaKind::Table);
+    let (Ok((new, _)), false) = (changed_schema(old.as_deref(), changes), is_table) else {
+        return Ok(Vec::new());
+    };
+    let readers =
+        queries.affected_readers(name, old.as_deref(), new.as_ref()).map_err(|error| pg_error(&error, ""))?;
+    let obstacle =
+        readers.iter().find(|reader| !reader.can_follow || reader.query.check_create(node.caller()).is_err());
+    if let Some(AffectedReader { query, column, .. }) = obstacle {
+        let reader = match query.check_see(node.caller()) {
+            Ok(()) => query.reader_id().to_string(),
+            Err(_) => "a query that this token cannot list".to_owned(),
+        };
+        let message =
+            format!("cannot change column {column} of stream \"{name}\", because {reader} depends on it");
+        return Err(Error::new(code::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(
+            "Drop that reader first. Or run TERMINATE QUERY for it, and CREATE OR REPLACE after the change.",
+        ));
+    }
+    let is_stricter = |column: &SchemaColumn| {
+        let before = old.as_ref().and_then(|old| old.clash(column));
+        before.is_none_or(|before| {
+            before.data_type != column.data_type || (column.not_null && !before.not_null)
+        })
+    };
+    // A `SELECT` cannot read a stream that has the name of a view.
+    let is_hidden = queries.context().catalog.read().view(name).is_some();
+    if let Some(mut checked) = new.filter(|new| !is_hidden && new.columns.iter().any(is_stricter)) {
+        checked.columns.retain(is_stricter);
+        Box::pin(read_all(node, name, checked)).await.map_err(|error| {
+            let Error { code, message, .. } = pg_error(&error, "");
+            Error::new(
+                code,
+                format!(
+                    "stream \"{name}\" was not altered, because the check of its records failed: {message}"
+                ),
+            )
+        })?;
+    }
+    Ok(readers.into_iter().map(|reader| reader.query).collect())
+}
+
+/// Converts every stored record to these columns.
+async fn read_all(node: &Access, name: &str, schema: Schema) -> error::Result<()> {
+    let sql = format!("SELECT COUNT(*) FROM \"{}\" WITH (STRICT = TRUE)", name.replace('"', "\"\""));
+    let read = Prepared::new(node, SqlText::new(&sql, None)).await?.with_columns(name, schema);
+    if let (_, Some(mut pages)) = read.run(&Call::default(), Options::default()).await?.into_rows()? {
+        while !pages.next().await?.end {}
+    }
+    Ok(())
+}
+
+/// Gives the readers the new declaration. They keep their state.
+pub(super) async fn refresh(node: &Access, readers: &[Arc<Definition>], reply: &mut Reply) -> Result<()> {
+    let mut failures = Vec::new();
+    for reader in readers {
+        let step = format!("REFRESH QUERY {} WITH (STATE = KEEP)", quoted_name(&reader.id));
+        reply.warnings.retain(|warning| !warning.starts_with(EARLIER_COLUMNS));
+        match run_step(node, step.clone()).await {
+            Ok(refreshed) => reply.warnings.extend(refreshed.warnings),
+            Err(error) => failures.push(format!("{step} failed: {}", error.detail())),
+        }
+    }
+    if failures.is_empty() {
+        return Ok(());
+    }
+    let message = format!("the stream was altered, but {}", failures.join("; "));
+    Err(Error::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_hint("Refresh or replace that query, because new records can abort it.")
+        .after_write())
+}
