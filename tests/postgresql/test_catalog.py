@@ -139,6 +139,7 @@ class Catalog(Comparison):
     def test_types_have_the_properties_that_postgresql_gives_them(self) -> None:
         oids = ", ".join(str(oid) for (oid,) in ours().execute("SELECT oid FROM pg_type"))
         columns = "oid::regtype, typname, typlen, typbyval, typtype, typcategory, typarray, typalign, typstorage"
+        columns += ", typinput, typoutput, typreceive, typsend"
         self.same_outcomes([f"SELECT {columns}, typcollation FROM pg_type WHERE oid IN ({oids}) ORDER BY typname"])
 
     def test_asyncpg_looks_up_array_types(self) -> None:

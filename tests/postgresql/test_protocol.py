@@ -73,6 +73,11 @@ CASES = {
     "COPY FROM": [run(COPY), SYNC, *(message("d", piece) for piece in (b"1", b"", b"0\n11")), message("c")],
     "a failed COPY": [query(COPY), message("d", b"x\n"), message("d", b"12\n"), message("c")],
     "an abandoned COPY": [run(COPY), SYNC, message("f", "no file"), run(ALL)],
+    "a stale plan fails at Bind": [
+        parse("SELECT * FROM wire", "read") + parse("DELETE FROM wire RETURNING *", "write") + SYNC,
+        query("ALTER TABLE wire ADD COLUMN more int"),
+        *(bind(name=name) + message("D", "P") + execute() + SYNC for name in ("read", "write")),
+    ],
 }
 
 

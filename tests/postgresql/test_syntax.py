@@ -35,6 +35,9 @@ SELECT 1 WHERE 2 IN (SELECT id FROM forms)
 SELECT id FROM forms ORDER BY 1 + 1, id LIMIT '2'
 SELECT '2024-01-01 10:00+02'::timestamp, DATE '2024-01-15T00:00+01:00', '10:00-02'::time, '{2024-01-15 +01}'::date[]
 SELECT TIMESTAMP '2024-01-01' = '2024-01-01 00:00+02', to_timestamp(0) = '1970-01-01 02:00+02'
+TABLE Forms ORDER BY id FETCH FIRST ROW ONLY
+SELECT f.id FROM ONLY forms f JOIN (TABLE ONLY forms) g USING (id) ORDER BY 1 OFFSET 1 FETCH NEXT ROWS ONLY
+SELECT doc::text, (doc -> 'k')::text, '"12"'::json::jsonb::text, to_jsonb(name)::text FROM forms ORDER BY id
 """
 
 SET_FUNCTIONS = """
@@ -48,6 +51,7 @@ SELECT id, u, u.u FROM forms, upper(name) u ORDER BY 1
 SELECT * FROM lower(NULL::text), regexp_split_to_table('a,b', ',') WITH ORDINALITY ORDER BY 3
 SELECT s[i] FROM string_to_array('a,b', ',') s, LATERAL generate_subscripts(s, 1) i ORDER BY 1
 SELECT id, w FROM forms LEFT JOIN string_to_table('a,C', ',') w ON w = name ORDER BY 1
+SELECT x, unnest('{{a},{b}}'::text[][]) FROM unnest(ARRAY[ARRAY[1, 2], ARRAY[3, 4]]) x ORDER BY 1, 2
 SELECT x.x FROM unnest(ARRAY[1, 2]) x ORDER BY 1
 SELECT * FROM unnest(ARRAY[1, 2], '{a}'::text[], ARRAY(SELECT MAX(id) FROM forms)) AS t(x, y, z) ORDER BY 1
 """
@@ -82,6 +86,13 @@ class Syntax(Comparison):
             "SELECT count(unnest(tags)) FROM forms",
             "SELECT CASE WHEN id = 1 THEN unnest(tags) END FROM forms",
             'SELECT name FROM forms ORDER BY name COLLATE "de_DE"',
+            "CREATE VIEW forms_bad AS SELECT id, '2024-01-01 10:00+02'::timestamp AS a FROM forms",
+            "CREATE VIEW forms_bad AS SELECT id, doc::text AS a FROM forms",
+            "CREATE TABLE forms_bad (id INT PRIMARY KEY, a BYTEA DEFAULT 'abcd')",
+            "ALTER TABLE forms ADD COLUMN a BYTEA DEFAULT 'abcd'",
+            """UPDATE forms SET doc = '{"$numberLong": "5"}'""",
+            """UPDATE forms SET doc = doc || '{"a": {"$numberLong": "5"}}'""",
+            """SELECT ('{"$numberLong": "' || id || '"}')::jsonb FROM forms""",
         ]:
             with self.subTest(sql), self.assertRaises(psycopg.errors.FeatureNotSupported):
                 ours().execute(sql)
@@ -96,6 +107,11 @@ class Syntax(Comparison):
             endpoint.execute("CREATE TABLE forms_times (id INT PRIMARY KEY, a TIMESTAMP, b TIMESTAMPTZ)")
             endpoint.execute(f"INSERT INTO forms_times VALUES {rows}")
         self.compare("SELECT MAX(a), COUNT(DISTINCT b) FROM forms_times")
+
+    def test_a_column_that_is_selected_in_lower_case_has_that_name(self) -> None:
+        for endpoint in both():
+            endpoint.execute("CREATE TABLE forms_case (UserName TEXT PRIMARY KEY)")
+        self.compare("SELECT username FROM forms_case")
 
     def test_fields_of_records_keep_their_case(self) -> None:
         ours().execute("CREATE STREAM Forms_Events; INSERT INTO FORMS_EVENTS (userId) VALUES ('a')")

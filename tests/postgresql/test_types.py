@@ -92,6 +92,29 @@ class Types(Comparison):
             with self.subTest(name):
                 self.same(partial(program, column, inputs))
 
+    def test_a_text_has_one_value_however_it_is_written(self) -> None:
+        def program(name: str, text: str, endpoint: Endpoint) -> list[Any]:
+            column = next(column for column, (known, _) in COLUMNS.items() if known == name)
+            literal, found = f"'{text}'", []
+            with endpoint.connect() as connection:
+                for value in [literal, f"{literal}::{name}", "$1", *["id / 3.0"] * (name == "real")]:
+                    sql = f"UPDATE every_type SET {column} = {value} WHERE id = 1 RETURNING {column} = {literal}"
+                    found.append(call(connection, sql, text.encode() if value == "$1" else None))
+            return found
+
+        for name, text in [
+            ("bytea", "abcd"),
+            ("bytea[]", r"{abcd,a\\001}"),
+            ("real", "0.3333333333333333"),
+            ("real[]", "{0.3333333333333333}"),
+            ("date", "2020-01-01T23:00:00-05:00"),
+            ("time", "10:00:00.1234567"),
+            ("timestamptz", "2020-01-01 23:59:59.9999999+02"),
+            ("jsonb", '{"id": {"$oid": "a"}, "at": {"$date": "2020-01-01T00:00:00Z"}}'),
+        ]:
+            with self.subTest(name):
+                self.same(partial(program, name, text))
+
     def test_values_that_sql_lacks_are_refused(self) -> None:
         with ours().connect() as connection:
             for name, text, code in [
@@ -101,6 +124,7 @@ class Types(Comparison):
                 ("time", b"24:00", b"22008"),
                 ("date", b"01/02/2024", b"22007"),
                 ("int[]", b"[0:1]={1,2}", b"0A000"),
+                ("jsonb", b'[{"$numberLong": "5"}]', b"0A000"),
             ]:
                 self.assertEqual(call(connection, f"SELECT $1::{name}", text), code, name)
 

@@ -388,3 +388,10 @@ impl NodeContext {
 pub(crate) fn no_shard(shard: ShardId) -> ServerError {
     ServerError::plain(Code::Unavailable, format!("shard {shard} is not found; nothing was stored"))
 }
+
+/// Whether [`no_shard`] has built this error.
+pub(crate) fn is_no_shard(error: &ServerError) -> bool {
+    let detail = error.detail();
+    let shard = detail.split(' ').nth(1).and_then(|shard| shard.parse().ok());
+    shard.is_some_and(|shard| no_shard(shard).detail() == detail)
+}

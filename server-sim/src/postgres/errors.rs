@@ -1,6 +1,7 @@
 //! Gives each server error its SQLSTATE and its position.
 
 use crate::error::{Class, Code, ServerError};
+use crate::node_state::access::is_no_shard;
 use crate::statement::Diagnosis;
 use hstream_pgwire::{Error, code};
 use hstreamdb_proto::parse::sql;
@@ -33,6 +34,9 @@ fn relation_offset(text: &str, name: &str) -> Option<usize> {
 
 /// Converts the error of a change. A lost store or node, which has no class, leaves the outcome open.
 pub(super) fn write_error(error: &ServerError, sql: &str) -> Error {
+    if is_no_shard(error) {
+        return Error::new(code::UNDEFINED_TABLE, "the stream was dropped during the statement");
+    }
     let is_lost = matches!(
         error.code(),
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Internal | Code::Unknown
@@ -113,6 +117,7 @@ mod tests {
         for (error, expected) in [
             (ServerError::plain(Code::Unavailable, "the node is down"), ("40003", true)),
             (ServerError::new(Class::ServerNotAvailable, "not applied"), ("57P03", false)),
+            (crate::node_state::access::no_shard(7), ("42P01", false)),
             (ServerError::plain(Code::ResourceExhausted, "the disk is full"), ("53000", false)),
         ] {
             let converted = write_error(&error, "");

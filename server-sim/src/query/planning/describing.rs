@@ -61,7 +61,7 @@ impl Queries {
         }
         let text = self.choose(SqlText::parsed_as(text, context), &KnownNames::default())?.text;
         let engine = self.context.engine()?;
-        without_stalling(text.len(), || engine.describe(&text, context, &untyped))
+        without_stalling(&text, context, || engine.describe(&text, context, &untyped))
             .map_err(|error| self.sql_error(&error))
     }
 

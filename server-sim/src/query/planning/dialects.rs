@@ -250,12 +250,10 @@ impl Queries {
                 }
             }
         }
-        let error =
-            match without_stalling(text.len() + sql.parameters.len(), || engine.parse(text, &choice.context))
-            {
-                Ok(command) => return Ok((command, choice)),
-                Err(error) => error,
-            };
+        let error = match without_stalling(text, &choice.context, || engine.parse(text, &choice.context)) {
+            Ok(command) => return Ok((command, choice)),
+            Err(error) => error,
+        };
         // Tools send statements such as `SHOW FUNCTIONS` without regard to the default, and these have only one meaning.
         let latest = context(self.dialect());
         if !choice.has_option
@@ -276,7 +274,7 @@ impl Queries {
         let sets_hold = |(command, choice): (Command, Choice<'_>)| {
             choice.options.holds_records.is_some() || matches!(command, Command::SetHold { .. })
         };
-        if self.nodes_lacking(|known| known.holds).contains(&to)
+        if self.context.nodes_lacking(|known| known.holds).contains(&to)
             && self.parse_chosen(caller, sql).is_ok_and(sets_hold)
         {
             let text = format!(
@@ -313,9 +311,14 @@ impl Queries {
     }
 }
 
-/// Moves the other tasks of this thread elsewhere while a statement with this many bytes of text and parameters is bound.
-pub(super) fn without_stalling<T>(bytes: usize, bind: impl FnOnce() -> T) -> T {
+/// Moves the other tasks of this thread elsewhere while a large statement is bound.
+pub(super) fn without_stalling<T>(text: &str, context: &Context, bind: impl FnOnce() -> T) -> T {
     const MAX_INLINE_BYTES: usize = 64 << 10;
+    const BYTES_PER_VALUE: usize = 8;
+    // A row gets all columns of its target, however short its text is.
+    let rows = text.matches('(').count() + context.parameters.matches('[').count();
+    let columns = context.schemas.values().map(|schema| schema.columns.len()).max().unwrap_or(0);
+    let bytes = (text.len() + context.parameters.len()).max(rows.saturating_mul(columns * BYTES_PER_VALUE));
     let has_threads =
         || Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
     if bytes > MAX_INLINE_BYTES && has_threads() { tokio::task::block_in_place(bind) } else { bind() }

@@ -31,6 +31,8 @@ pub(super) struct Batch {
     origins: Vec<Arc<dyn Statement>>,
     /// For each set, the offset of its result in the output.
     places: Vec<usize>,
+    /// For each set, the bytes before its place that answer its Bind.
+    bind_bytes: Vec<usize>,
     /// The memory of the sets.
     bytes: usize,
     /// One reservation for each full chunk.
@@ -79,7 +81,7 @@ impl Connection<'_> {
     }
 
     /// Adds a portal's run to a batch, if it is suitable. Runs any other batch first.
-    pub(super) async fn gather(&mut self, name: &str, limit: u64) -> Result<bool> {
+    pub(super) async fn gather(&mut self, name: &str, limit: u64, bind_bytes: usize) -> Result<bool> {
         let (statement, belongs) = self.gatherable(name, limit).unzip();
         if self.batch.is_some() && belongs != Some(true) {
             Box::pin(self.run_batch()).await?;
@@ -98,6 +100,7 @@ impl Connection<'_> {
             sets: Vec::new(),
             origins: Vec::new(),
             places: Vec::new(),
+            bind_bytes: Vec::new(),
             bytes: 0,
             memory: Vec::new(),
             deadline: Instant::now() + LINGER,
@@ -105,6 +108,7 @@ impl Connection<'_> {
         batch.bytes += portal::bytes_of(&parameters);
         batch.sets.push(parameters);
         batch.origins.push(statement);
+        batch.bind_bytes.push(bind_bytes);
         batch.places.push(self.wire.output.bytes.len());
         Ok(true)
     }
@@ -161,6 +165,8 @@ impl Connection<'_> {
             }
             results.iter().flatten().for_each(|outcome| self.state.note_write(outcome.count));
             for result in results {
+                let result =
+                    result.inspect_err(|error| self.wire.output.retract_bind(batch.bind_bytes[done], error));
                 let outcome = result.map_err(Error::without_offset)?;
                 portal.progress = Progress::Started(self.open_rows(batch.statement.description(), outcome)?);
                 self.advance("", &mut portal, ALL).await?;

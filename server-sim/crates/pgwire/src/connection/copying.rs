@@ -8,6 +8,10 @@ use crate::copy::{Options, Reader, Writer};
 use crate::error::{Error, Result, code};
 use crate::wire::{CHUNK_BYTES, COPY_PIECE_BYTES, decode, tag};
 use pgwire::messages::copy::{CopyDone, CopyFail, CopyInResponse, CopyOutResponse};
+use std::time::Duration;
+
+/// A `COPY FROM` holds memory that other statements need, so it waits only this long for a message.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Connection<'_> {
     /// Returns the number of rows.
@@ -74,6 +78,10 @@ impl Connection<'_> {
                     biased;
                     error = self.interrupts.in_statement(false) => return Err(error),
                     frame = self.wire.receive(None) => frame?,
+                    () = tokio::time::sleep(IDLE_TIMEOUT) => {
+                        let message = format!("COPY received no data for {IDLE_TIMEOUT:?}");
+                        return Err(Error::new(code::QUERY_CANCELED, message));
+                    }
                 }
             };
             match frame.tag {

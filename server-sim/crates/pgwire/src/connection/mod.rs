@@ -51,6 +51,8 @@ pub(crate) struct Connection<'w> {
     batch: Option<Batch>,
     /// Whether an extended query has failed, so that messages are ignored until Sync.
     is_skipping: bool,
+    /// The unsent bytes at the end of the output that answer the Bind of the unnamed portal, and its Describe.
+    bind_bytes: usize,
 }
 
 impl<'w> Connection<'w> {
@@ -61,7 +63,17 @@ impl<'w> Connection<'w> {
         interrupts: Interrupts,
     ) -> Self {
         let (statements, portals) = Default::default();
-        Connection { wire, backend, state, interrupts, statements, portals, batch: None, is_skipping: false }
+        Connection {
+            wire,
+            backend,
+            state,
+            interrupts,
+            statements,
+            portals,
+            batch: None,
+            is_skipping: false,
+            bind_bytes: 0,
+        }
     }
 
     /// Runs the session. The error that ends it is left in the output.
@@ -126,12 +138,17 @@ impl<'w> Connection<'w> {
     }
 
     async fn answer(&mut self, kind: u8, body: Result<BytesMut>) -> Result<()> {
+        let (bind_bytes, start) = (std::mem::take(&mut self.bind_bytes), self.wire.output.bytes.len());
         match kind {
             tag::QUERY => self.query(decode(body?, 1)?).await,
             tag::PARSE => self.parse(body?).await,
             tag::BIND => self.bind(decode(body?, 2)?),
-            tag::DESCRIBE => self.describe(decode(body?, 1)?),
-            tag::EXECUTE => self.execute(decode(body?, 1)?).await,
+            tag::DESCRIBE => self.describe(decode(body?, 1)?).map(|()| {
+                if bind_bytes > 0 {
+                    self.bind_bytes = bind_bytes + self.wire.output.bytes.len() - start;
+                }
+            }),
+            tag::EXECUTE => self.execute(decode(body?, 1)?, bind_bytes).await,
             tag::CLOSE => self.close(decode(body?, 1)?),
             tag::FUNCTION_CALL => Err(Error::new(
                 code::FEATURE_NOT_SUPPORTED,
@@ -193,6 +210,7 @@ impl<'w> Connection<'w> {
     }
 
     async fn flush(&mut self) -> Result<()> {
+        self.bind_bytes = 0;
         tokio::select! {
             biased;
             result = self.wire.flush() => result,

@@ -98,8 +98,12 @@ impl Connection<'_> {
         let name = bind.portal_name.unwrap_or_default();
         let memory = self.admit_portal(&name, portal::bytes_of(&parameters))?;
         let portal = Portal { _memory: memory, ..self.new_portal(prepared, parameters, formats) };
-        self.portals.insert(name, portal);
+        let start = self.wire.output.bytes.len();
         self.wire.output.send(BindComplete::new());
+        if name.is_empty() && portal.prepared.in_engine().is_some() {
+            self.bind_bytes = self.wire.output.bytes.len() - start;
+        }
+        self.portals.insert(name, portal);
         Ok(())
     }
 
@@ -118,17 +122,23 @@ impl Connection<'_> {
         Ok(())
     }
 
-    pub(super) async fn execute(&mut self, Execute { name, max_rows, .. }: Execute) -> Result<()> {
+    pub(super) async fn execute(
+        &mut self,
+        Execute { name, max_rows, .. }: Execute,
+        bind_bytes: usize,
+    ) -> Result<()> {
         let name = name.unwrap_or_default();
+        let bind_bytes = if name.is_empty() { bind_bytes } else { 0 };
         let limit = if max_rows > 0 { max_rows as u64 } else { ALL };
         let portal = self.portals.get(&name).ok_or_else(|| portal::missing("portal", &name))?;
         self.admit(&portal.prepared)?;
-        if self.gather(&name, limit).await? {
+        if self.gather(&name, limit, bind_bytes).await? {
             return Ok(());
         }
         let mut portal = self.portals.remove(&name).ok_or_else(|| portal::missing("portal", &name))?;
         self.interrupts.begin_statement(self.state.settings());
-        self.start(&mut portal).await.map_err(Error::without_offset)?;
+        let started = self.start(&mut portal).await.map_err(Error::without_offset);
+        started.inspect_err(|error| self.wire.output.retract_bind(bind_bytes, error))?;
         self.advance(&name, &mut portal, limit).await?;
         self.portals.entry(name).or_insert(portal);
         self.settle();

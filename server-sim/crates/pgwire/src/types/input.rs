@@ -1,12 +1,12 @@
 //! Reads a value of a PostgreSQL type.
 
 use super::buffer::take;
-use super::{Base, Format, PgType, array, bytea, datetime_input, json, number};
+use super::{Base, Format, PgType, array, datetime_input, json, number};
 use crate::error::{Error, Result, code};
-use hstreamdb_proto::sql_value::Value;
 use hstreamdb_proto::sql_value::decimal::MAX_DIGITS;
 use hstreamdb_proto::sql_value::interval::Interval;
 use hstreamdb_proto::sql_value::number::finite;
+use hstreamdb_proto::sql_value::{Value, pg_input};
 use hstreamdb_proto::structure::MAX_DEPTH;
 use std::num::IntErrorKind;
 
@@ -34,6 +34,10 @@ pub(crate) fn decode_column(pg_type: PgType, format: Format, bytes: &[u8]) -> Re
     if pg_type.levels > 0 || pg_type.base.vector_element().is_some() {
         return array::read(pg_type, format, bytes);
     }
+    if matches!(pg_type.base, Base::Json | Base::Jsonb) {
+        pg_input::check_unlabelled(utf8(bytes.strip_prefix(&[json::VERSION]).unwrap_or(bytes))?)
+            .map_err(|why| Error::new(code::FEATURE_NOT_SUPPORTED, why))?;
+    }
     match format {
         Format::Text => of_text(pg_type, bytes),
         Format::Binary => of_binary(pg_type, bytes),
@@ -56,8 +60,8 @@ fn of_text(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
             _ => Err(Refusal::OutOfRange),
         },
         Base::Float4 | Base::Float8 => match number::parse_float(trimmed)? {
-            wide if base == Base::Float4 && wide.is_finite() && number::narrowed(wide).is_none() => {
-                Err(Refusal::OutOfRange)
+            wide if base == Base::Float4 && wide.is_finite() => {
+                float(number::widened(number::narrowed(wide).ok_or(Refusal::OutOfRange)?))
             }
             wide => float(wide),
         },
@@ -75,7 +79,9 @@ fn of_text(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
             Interval::parse(trimmed.trim_start_matches('@')).map(Value::Interval).ok_or(Refusal::Malformed)
         }
         _ if memchr::memchr(0, bytes).is_some() => Err(Refusal::Encoding),
-        Base::Bytea => bytea::parse(text).map(|bytes| Value::Bytes(bytes.into())).ok_or(Refusal::Malformed),
+        Base::Bytea => {
+            pg_input::bytea(text).map(|bytes| Value::Bytes(bytes.into())).ok_or(Refusal::Malformed)
+        }
         Base::VarChar | Base::BpChar => converted(Refusal::TooLong),
         _ => Ok(Value::text(text)),
     }

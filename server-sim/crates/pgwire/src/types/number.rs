@@ -7,6 +7,7 @@ use bytes::BytesMut;
 use hstreamdb_proto::sql_value::Value;
 use hstreamdb_proto::sql_value::decimal::{Decimal, MAX_SCALE};
 use hstreamdb_proto::sql_value::declared::Scalar;
+pub(super) use hstreamdb_proto::sql_value::pg_input::{narrowed, widened};
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::ops::RangeInclusive;
@@ -80,16 +81,6 @@ pub(super) fn parse_float(text: &str) -> Result<f64, Refusal> {
         return Err(Refusal::OutOfRange);
     }
     Ok(number)
-}
-
-/// Converts by the shortest text, so that 0.1 equals the 0.1 of a statement.
-pub(super) fn widened(number: f32) -> f64 {
-    ryu::Buffer::new().format(number).parse().unwrap_or(number.into())
-}
-
-/// Returns `None` if the number is too large or too close to 0.
-pub(super) fn narrowed(number: f64) -> Option<f32> {
-    Some(number as f32).filter(|narrow| narrow.is_finite() && (*narrow != 0.0 || number == 0.0))
 }
 
 /// Writes any number with all its digits. Returns `None` for another value.

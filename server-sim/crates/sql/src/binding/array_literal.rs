@@ -1,51 +1,37 @@
 //! Reads PostgreSQL's array literals with quotes, escapes and several levels, such as `'{a,"b c",NULL}'`.
 
-use super::scope::Binder;
-use super::time_literal::{check_year, without_offset};
+use super::session_literal::scalar_text;
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::quoted;
-use hstream_query::engine::SqlError;
-use std::borrow::Cow;
 
-impl Binder<'_> {
-    /// In a PostgreSQL session, converts a literal for an array or a time to the text that casts read. Other text stays as it is.
-    pub(super) fn literal_text<'t>(
-        &self,
-        at: usize,
-        to: ColumnType,
-        text: &'t str,
-    ) -> Result<Cow<'t, str>, SqlError> {
-        if !self.rules.session {
-            return Ok(text.into());
-        }
-        check_year(to, text).map_err(|why| self.bind_error(at, &why))?;
-        let mut json = String::new();
-        Ok(match to.levels {
-            0 => without_offset(to.scalar, text).into(),
-            _ if read(text, to, &mut json) == Some("") => json.into(),
-            _ => text.into(),
-        })
-    }
+/// Converts a literal to a JSON array of strings. Returns `None` if it is malformed.
+pub(super) fn array_text(to: ColumnType, text: &str) -> Result<Option<String>, String> {
+    let mut json = Ok(String::new());
+    let is_complete = read(text, to, &mut json) == Some("");
+    json.map(|json| is_complete.then_some(json))
 }
 
+/// The array so far, or the reason why an element is refused.
+type Output = Result<String, String>;
+
 /// Converts one value, and returns the text after it.
-fn read<'t>(text: &'t str, to: ColumnType, json: &mut String) -> Option<&'t str> {
+fn read<'t>(text: &'t str, to: ColumnType, json: &mut Output) -> Option<&'t str> {
     let text = text.trim_ascii_start();
     let Some(element) = to.element() else { return read_element(text, to.scalar, json) };
     let mut rest = text.strip_prefix('{')?.trim_ascii_start();
-    json.push('[');
+    json.as_mut().ok()?.push('[');
     if !rest.starts_with('}') {
         rest = read(rest, element, json)?;
         while let Some(next) = rest.strip_prefix(',') {
-            json.push(',');
+            json.as_mut().ok()?.push(',');
             rest = read(next, element, json)?;
         }
     }
-    json.push(']');
+    json.as_mut().ok()?.push(']');
     rest.strip_prefix('}').map(str::trim_ascii_start)
 }
 
-fn read_element<'t>(text: &'t str, to: Scalar, json: &mut String) -> Option<&'t str> {
+fn read_element<'t>(text: &'t str, to: Scalar, json: &mut Output) -> Option<&'t str> {
     let is_quoted = text.starts_with('"');
     let mut chars = text.char_indices().skip(is_quoted.into());
     // `kept` excludes the spaces after an element without quotes.
@@ -64,8 +50,11 @@ fn read_element<'t>(text: &'t str, to: Scalar, json: &mut String) -> Option<&'t 
         }
     };
     match text[..end].trim_ascii_end().eq_ignore_ascii_case("NULL") {
-        true => json.push_str("null"),
-        false => json.push_str(&quoted(without_offset(to, &content[..kept]))),
+        true => json.as_mut().ok()?.push_str("null"),
+        false => match scalar_text(to, &content[..kept]) {
+            Ok(plain) => json.as_mut().ok()?.push_str(&quoted(&plain)),
+            Err(why) => *json = Err(why),
+        },
     }
     Some(text[end..].trim_ascii_start())
 }

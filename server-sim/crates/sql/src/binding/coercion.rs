@@ -90,7 +90,7 @@ pub(super) fn structured(to: ColumnType, text: &str) -> Option<Result<Value<'sta
 }
 
 /// Reads a string literal as a value of a type.
-fn read_literal(to: ColumnType, text: &str) -> Result<Value<'static>, String> {
+pub(super) fn read_literal(to: ColumnType, text: &str) -> Result<Value<'static>, String> {
     let literal = Value::text(text.to_owned());
     match (to.levels, to.scalar.kind()) {
         (0, kind @ (Type::Date | Type::Time | Type::Timestamp | Type::Interval)) => kind.read(text),
@@ -111,7 +111,7 @@ impl Binder<'_> {
             return Ok(Bound { types: column.types(), ..bound });
         };
         let unlimited = column.unlimited();
-        let value = read_literal(unlimited, &self.literal_text(at, unlimited, text)?)
+        let value = read_literal(unlimited, &self.literal_text(at, column, text)?)
             .map_err(|why| self.bind_error(at, &why))?;
         Ok(match (value, unlimited.scalar) {
             (value @ Value::Integer(_), Scalar::BigInt) => typed(Bound::constant(value)),
@@ -208,12 +208,14 @@ impl Binder<'_> {
                 return Ok(value.with_type(ColumnType::CAST_VECTOR));
             }
             (1.., Type::Text) if array_of(value.types).is_some() => self.with_names(at, value)?,
-            (1.., _) | (0, Type::Date | Type::Time | Type::Timestamp) => match &value.expression {
-                Expression::Constant(Value::Text(text)) if self.rules.session => {
-                    Bound::text(self.literal_text(at, to, text)?)
+            (1.., _) | (0, Type::Date | Type::Time | Type::Timestamp | Type::Bytes) => {
+                match &value.expression {
+                    Expression::Constant(Value::Text(text)) if self.rules.session => {
+                        Bound::text(self.literal_text(at, to, text)?)
+                    }
+                    _ => value,
                 }
-                _ => value,
-            },
+            }
             _ => value,
         };
         let modifier = match to.scalar {
@@ -229,6 +231,7 @@ impl Binder<'_> {
             _ => Modifier::None,
         };
         let target = Target { to: to.scalar.kind(), levels: to.levels, modifier };
-        Ok(self.plain_call(at, Operation::Cast(target), vec![value])?.with_type(to))
+        let cast = self.plain_call(at, Operation::Cast(target), vec![value])?.with_type(to);
+        Ok(Bound { expression: self.narrowed(at, Some(to), cast.expression)?, ..cast })
     }
 }

@@ -165,7 +165,7 @@ impl Binder<'_> {
         let bound = match (is_series, is_call) {
             (true, _) => self.series(array)?,
             (_, true) => self.function_rows(array)?,
-            _ => self.located(array)?,
+            _ => self.located(array).and_then(|array| self.flattened(table.at, array))?,
         };
         let (types, is_declared) = self.element_types(&bound, *is_series || *is_call);
         resolved.0 = Rows::Unnest(bound.expression, self.source.text(&array.tokens).to_owned());

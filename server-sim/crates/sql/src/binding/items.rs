@@ -38,7 +38,11 @@ impl Binder<'_> {
                     if alias.is_none() {
                         self.respell(&mut selected.item);
                         if let (Item::Field(name, _), Some(label)) = (&selected.item, &mut selected.label) {
-                            *label = self.inherited_label(name);
+                            let inherited = self.inherited_label(name);
+                            // A column that is selected in lower case is returned so.
+                            if *label != inherited.to_ascii_lowercase() {
+                                *label = inherited;
+                            }
                         }
                         self.qualify_repeat(&items, &mut selected.item);
                     }

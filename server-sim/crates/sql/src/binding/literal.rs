@@ -99,6 +99,9 @@ impl Binder<'_> {
         let ast::Value::SingleQuotedString(text) = &literal.value.value else {
             return Err(self.error(at, "expected a string in single quotes"));
         };
+        if target.to == Type::Json {
+            self.literal_text(at, Scalar::Json.into(), text)?;
+        }
         if self.follows_postgres() {
             return self.declared_cast(at, Bound::text(text), self.column_type(&literal.data_type)?);
         }
@@ -161,6 +164,13 @@ impl Binder<'_> {
         };
         let value = match exact {
             Some(number) => Bound::constant(number),
+            None if self.rules.session && matches!(target.to, Type::Text | Type::Json) => {
+                let bound = self.bind(value)?;
+                if target == Target::to(Type::Json) && self.is_jsonb(value, &bound) {
+                    return Ok(bound.with_type(Scalar::Json));
+                }
+                self.json_cast_operand(value, bound, self.column_type(data_type)?)?
+            }
             None => self.bind(value)?,
         };
         if self.is_declared(&value.expression) {

@@ -45,6 +45,8 @@ mod schemas;
 mod scope;
 mod select;
 mod series;
+mod session_literal;
+mod session_values;
 mod set_functions;
 mod sets;
 mod statement;

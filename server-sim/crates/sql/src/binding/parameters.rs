@@ -9,6 +9,7 @@ use super::coercion::{scalar_of, structured};
 use super::inference::{is_unbound, stand_in};
 use super::json_operands::{json_literal, without_parentheses};
 use super::scope::Binder;
+use super::session_values::is_json_conversion;
 use crate::expressions::Operation;
 use crate::expressions::functions::{self, DIGITS_AS_DECIMAL, PARAMETER_FOR};
 use crate::syntax::ast::Located;
@@ -113,18 +114,19 @@ impl Binder<'_> {
         let evaluated = wall_clock.cloned().unwrap_or(evaluated);
         // A parameter for a JSON column is a value, not the text of one.
         let is_value = match self.rules.session {
-            true => self.is_json_parameter(&value.expr),
+            true => self.is_json_parameter(&value.expr) || is_json_conversion(&value.expr),
             false => kind.is_none() && placeholder(&value.expr).is_some(),
         };
         let read = match (column.data_type, &evaluated) {
             (Some(data_type), Value::Text(text)) if !is_value => {
                 let plain = self.literal_text(value.tokens.start, data_type, text)?;
                 structured(data_type, &plain)
-                    .or_else(|| (plain.len() != text.len()).then(|| Ok(Value::text(plain.to_string()))))
+                    .or_else(|| (*plain != **text).then(|| Ok(Value::text(plain.to_string()))))
             }
             _ => None,
         };
-        let read = read.unwrap_or(Ok(evaluated)).map_err(|why| format!("column {}: {why}", column.name));
+        let read = read.unwrap_or(Ok(evaluated)).and_then(|read| self.narrowed_value(column, read));
+        let read = read.map_err(|why| format!("column {}: {why}", column.name));
         read.map_err(|why| self.bind_error(value.tokens.start, &why))
     }
 

@@ -3,6 +3,7 @@
 use super::bound::Bound;
 use super::catalog::CatalogState;
 use super::parameter_values::ParameterValues;
+use super::session_values::check_json_arguments;
 use super::subqueries::placeholder::Placeholders;
 use super::visible::{Frame, Known, Named, Scope};
 use crate::expressions::typing::{self, Types};
@@ -93,6 +94,8 @@ pub(super) struct Binder<'a> {
     pub(super) schemas: BTreeMap<String, Arc<Schema>>,
     /// See [`Binder::follows_postgres`].
     pub(super) is_postgres: bool,
+    /// Whether the statement is stored, and then bound without its session.
+    pub(super) is_definition: bool,
     /// Whether any source has declared columns.
     pub(super) has_declarations: bool,
     /// Whether any source lacks declared columns.
@@ -145,6 +148,7 @@ impl<'a> Binder<'a> {
             schemas: context.schemas.clone(),
             surprises: RefCell::default(),
             is_postgres: context.rules().strict,
+            is_definition: false,
             has_undeclared_sources: false,
             has_declarations: false,
             reads_only_tables: false,
@@ -185,6 +189,9 @@ impl<'a> Binder<'a> {
         operation: Operation,
         arguments: Vec<Bound>,
     ) -> Result<Bound, SqlError> {
+        if self.rules.session {
+            check_json_arguments(&operation, &arguments).map_err(|why| self.bind_error(at, &why))?;
+        }
         let (arguments, types): (Vec<_>, Vec<_>) =
             arguments.into_iter().map(|one| (one.expression, one.types)).unzip();
         self.count_patterns(at, usize::from(has_pattern(&operation, &arguments)))?;

@@ -4,6 +4,7 @@
 
 use super::bound::Bound;
 use super::call::{name_of, plain_arguments};
+use super::coercion::array_of;
 use super::scope::Binder;
 use crate::expressions::functions::{ARRAY, Function, ITEM, bounded_array};
 use crate::expressions::{Expression, Operation};
@@ -12,7 +13,7 @@ use crate::logical::series::{BOUNDS, Series, is_series};
 use crate::syntax::ast::Located;
 use crate::syntax::position;
 use crate::syntax::set_functions::{SET_ROW, SetFunction};
-use crate::values::declared::Scalar;
+use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
@@ -107,7 +108,7 @@ impl Binder<'_> {
         let of_array = |array: Bound| Bound { types: self.element_types(&array, false).0, ..array };
         match (SetFunction::named(&name), &of[..]) {
             (Some(SetFunction::Series), [_, _] | [_, _, _]) => self.series_of(at, of),
-            (Some(SetFunction::Unnest), [array]) => Ok(of_array(array.clone())),
+            (Some(SetFunction::Unnest), [array]) => self.flattened(at, array.clone()).map(of_array),
             (Some(SetFunction::ElementsOf(function)), _) => self.scalar(at, function, of).map(of_array),
             (Some(SetFunction::ExpandArray), [_]) => self.plain_call(at, Operation::Function(&EXPANDED), of),
             (Some(SetFunction::Subscripts), [_, _]) => {
@@ -127,6 +128,19 @@ impl Binder<'_> {
             }
             _ => Err(self.error(at, &format!("there is no function {name} with these arguments"))),
         }
+    }
+
+    /// In a session, `UNNEST` gives the elements of all dimensions.
+    pub(super) fn flattened(&self, at: usize, mut array: Bound) -> Outcome {
+        while let Some(inner) = array_of(array.types).and_then(ColumnType::element)
+            && inner.levels > 0
+            && !inner.is_vector()
+            && self.rules.session
+        {
+            self.refuse_in_definition(at, "UNNEST of a nested array", "use FLATTEN and a cast")?;
+            array = self.scalar(at, "FLATTEN", vec![array])?.with_type(inner);
+        }
+        Ok(array)
     }
 
     /// Binds a call in an expression as its value in the current row. `GROUP BY` and `ORDER BY` can repeat a selected call.

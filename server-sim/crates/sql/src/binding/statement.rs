@@ -70,6 +70,7 @@ impl Binder<'_> {
                 }
             }
             ast::Statement::InsertSelect { stream, select } => {
+                self.is_definition = true;
                 let at = select.tokens.start;
                 let (plan, options) = self.stored_query(*select, Purpose::Stream)?;
                 self.check_results(at, &stream, &plan)?;
@@ -130,6 +131,7 @@ impl Binder<'_> {
     }
 
     fn create(&mut self, create: Create) -> Result<Statement, SqlError> {
+        self.is_definition = true;
         let Create { kind, name, or_replace, options: settings, select, renamed_text, .. } = create;
         // The query's text starts at SELECT, so it cannot depend on anything before it.
         let is_for_query = |setting: &&Setting| {

@@ -2,6 +2,7 @@
 
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Value};
+use chrono::TimeDelta;
 
 /// Refuses a date such as `01-02-03`, whose order depends on PostgreSQL's `DateStyle`.
 pub(super) fn check_year(to: ColumnType, text: &str) -> Result<(), String> {
@@ -26,4 +27,22 @@ pub(super) fn without_offset(to: Scalar, text: &str) -> &str {
         Type::Timestamp.read(&format!("2000-01-01 00:00{offset}")).is_ok().then(|| local.trim_end())
     };
     matches!(to, Scalar::Date | Scalar::Time | Scalar::Timestamp).then(local).flatten().unwrap_or(text)
+}
+
+/// Rounds a time to microseconds, and removes the time of a date. Returns `None` if the text can stay.
+pub(super) fn rounded(kind: Type, text: &str) -> Option<String> {
+    if kind == Type::Date && text.contains(':') {
+        return Some(kind.read(text).ok()?.to_text().into_owned());
+    }
+    let (whole, rest) = text.split_once('.')?;
+    let digits = Some(rest.bytes().take_while(u8::is_ascii_digit).count()).filter(|digits| *digits > 6)?;
+    let fraction: f64 = text[whole.len()..][..=digits].parse().ok()?;
+    let micros = TimeDelta::microseconds((fraction * 1e6).round_ties_even() as i64);
+    let value = match kind.read(&format!("{whole}{}", &rest[digits..])).ok()? {
+        Value::Timestamp(time) => Value::Timestamp(time.checked_add_signed(micros)?),
+        Value::Time(time) if time + micros < time => Value::text("24:00:00"),
+        Value::Time(time) => Value::Time(time + micros),
+        _ => return None,
+    };
+    Some(value.to_text().into_owned())
 }

@@ -1,7 +1,7 @@
 //! Quotes and parses identifiers, and converts between names and OIDs.
 
 use super::objects::{self, NAMESPACES, PG_CATALOG, PUBLIC, ROLE};
-use super::pg_types::{ARRAY_IN, ARRAY_RECV};
+use super::pg_types::FUNCTIONS;
 use hstream_query::internal::{Relation, Session};
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use std::collections::BTreeSet;
@@ -69,7 +69,7 @@ pub(super) fn oid_of(session: &Session, kind: Base, text: &str) -> Option<u32> {
         (Base::RegNamespace, [name]) => objects::namespace_oid(name),
         (Base::RegRole, [name]) => (*name == session.facts.user).then_some(ROLE),
         (Base::RegProc, [name] | [PG_CATALOG, name]) => {
-            [ARRAY_IN, ARRAY_RECV].iter().find(|(_, known)| known == name).map(|(oid, _)| *oid)
+            FUNCTIONS.iter().find(|(_, known)| known.as_str() == *name).map(|(oid, _)| *oid)
         }
         _ => None,
     }
@@ -97,7 +97,7 @@ pub(super) fn name_of(session: &Session, kind: Base, oid: u32) -> String {
         Base::RegType => PgType::of_oid(oid).map(|pg_type| pg_type.to_string()),
         Base::RegNamespace => among(&NAMESPACES),
         Base::RegRole => among(&[(ROLE, &session.facts.user)]),
-        _ => among(&[ARRAY_IN, ARRAY_RECV]),
+        _ => FUNCTIONS.get(&oid).cloned(),
     };
     name.unwrap_or_else(|| oid.to_string())
 }

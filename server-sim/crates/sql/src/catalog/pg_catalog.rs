@@ -2,7 +2,7 @@
 
 use super::names::index_definition;
 use super::objects::{NAMESPACES, PG_CATALOG, PUBLIC, ROLE, namespace_oid, relations};
-use super::pg_types::{self, ARRAY_IN, ARRAY_RECV, C_COLLATION, DEFAULT_COLLATION};
+use super::pg_types::{self, C_COLLATION, DEFAULT_COLLATION};
 use super::rows::{Rows, TRUE, UNSET, number, text};
 use crate::values::Value;
 use hstream_query::internal::{Relation, RelationColumn, RelationKind, Session};
@@ -22,7 +22,7 @@ pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows) {
     match name {
         "pg_namespace" => add_all(&NAMESPACES),
         "pg_am" => add_all(&[(HEAP, "heap"), (BTREE, "btree")]),
-        "pg_proc" => add_all(&[ARRAY_IN, ARRAY_RECV]),
+        "pg_proc" => pg_types::FUNCTIONS.iter().for_each(|(oid, name)| add_all(&[(*oid, name)])),
         "pg_collation" => add_all(&[(DEFAULT_COLLATION, "default"), (C_COLLATION, "C")]),
         "pg_tablespace" => add_all(&[(TABLESPACE, "pg_default")]),
         "pg_database" => add_all(&[(DATABASE, &facts.database)]),
@@ -154,8 +154,9 @@ fn of_type(pg_type: PgType, column: &str) -> Value<'static> {
         "typtypmod" => number(-1),
         "typcategory" if is_array => text("A"),
         "typelem" if is_array => number(entry.oid),
-        "typinput" if is_array => number(ARRAY_IN.0),
-        "typreceive" if is_array => number(ARRAY_RECV.0),
+        "typinput" | "typoutput" | "typreceive" | "typsend" => {
+            pg_types::function(pg_type, column).map_or(UNSET, |(oid, _)| number(oid))
+        }
         _ if is_array => UNSET,
         "typcategory" => Value::text(entry.category.to_string()),
         "typelem" => entry.base.vector_element().map_or(UNSET, |element| number(element.entry().oid)),

@@ -1,16 +1,45 @@
 //! The properties of types that several relations of the catalog show.
 
 use hstreamdb_proto::sql_value::pg_type::{Base, ENTRIES, PgType};
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
-/// Drivers recognise array types by these two functions.
-pub(super) const ARRAY_IN: (u32, &str) = (750, "array_in");
-pub(super) const ARRAY_RECV: (u32, &str) = (2400, "array_recv");
+/// The columns of `pg_type` that name a function, each with the end of that name, and its OID for arrays.
+const FUNCTION_COLUMNS: [(&str, &str, u32); 4] = [
+    ("typinput", "in", 750),
+    ("typoutput", "out", 751),
+    ("typreceive", "recv", 2400),
+    ("typsend", "send", 2401),
+];
+/// The other functions are numbered from here, where PostgreSQL has none.
+const FIRST_FUNCTION: u32 = 8000;
 pub(super) const DEFAULT_COLLATION: u32 = 100;
 pub(super) const C_COLLATION: u32 = 950;
 
 pub(super) fn all() -> impl Iterator<Item = PgType> {
     ENTRIES.iter().flat_map(|entry| [entry.oid, entry.array_oid]).filter_map(PgType::of_oid)
 }
+
+/// The OID and the name of the function in a column of `pg_type`. Drivers recognise types by these names.
+pub(super) fn function(pg_type: PgType, column: &str) -> Option<(u32, String)> {
+    let (index, (_, end, array_oid)) = (0..).zip(FUNCTION_COLUMNS).find(|(_, (name, ..))| *name == column)?;
+    let Some(base) = scalar(pg_type) else { return Some((array_oid, format!("array_{end}"))) };
+    let separator = match base {
+        Base::AclItem if matches!(end, "recv" | "send") => return None,
+        Base::Json | Base::Jsonb | Base::NodeTree | Base::Numeric | Base::Uuid | Base::Void => "_",
+        _ if matches!(base.entry().category, 'D' | 'T') => "_",
+        _ => "",
+    };
+    Some((FIRST_FUNCTION + 4 * base as u32 + index, format!("{}{separator}{end}", base.entry().name)))
+}
+
+/// The rows of `pg_proc`.
+pub(super) static FUNCTIONS: LazyLock<BTreeMap<u32, String>> = LazyLock::new(|| {
+    all()
+        .flat_map(|pg_type| FUNCTION_COLUMNS.map(|(column, ..)| function(pg_type, column)))
+        .flatten()
+        .collect()
+});
 
 /// The base of a type other than an array.
 pub(super) fn scalar(pg_type: PgType) -> Option<Base> {

@@ -23,8 +23,8 @@ type Edits = Vec<(Range<usize>, String)>;
 
 /// Returns the statement in our spelling, or `None` if it has that already. Errors are left to the parser.
 pub(crate) fn plain_spelling(text: &str) -> Option<String> {
-    let steps: [fn(&str) -> Edits; 4] =
-        [strings_and_comments, qualifiers_and_collations, key_casts, relation_names];
+    let steps: [fn(&str) -> Edits; 5] =
+        [strings_and_comments, qualifiers_and_collations, key_casts, short_forms, relation_names];
     match steps.iter().fold(Cow::Borrowed(text), |text, step| edited(step(&text), text)) {
         Cow::Owned(plain) => Some(plain),
         Cow::Borrowed(_) => None,
@@ -180,6 +180,36 @@ fn key_casts(text: &str) -> Edits {
         Some((arrow.start + start..arrow.start + end, new))
     });
     casts.collect()
+}
+
+/// Expands `TABLE t` and `FETCH FIRST ROW ONLY`, and removes `ONLY` before a table, because no table inherits.
+fn short_forms(text: &str) -> Edits {
+    let is_any = |token: &str, words: &str| words.split(' ').any(|word| word.eq_ignore_ascii_case(token));
+    let (mut edits, mut previous) = (Edits::new(), ["", ""]);
+    for token in code(text) {
+        let [earlier, before] = previous;
+        previous = [before, token.text];
+        if !(token.is("TABLE") || token.is("ONLY") || token.is("ROW") || token.is("ROWS")) {
+            continue;
+        }
+        let next = code(&text[token.start..]).nth(1).map_or("", |next| next.text);
+        let has_name =
+            next.starts_with(|c: char| c.is_alphabetic() || "_\"".contains(c)) && !is_any(next, "FROM");
+        let begins_query = match before {
+            "" => true,
+            "(" => earlier.is_empty() || is_any(earlier, "FROM JOIN AS IN EXISTS"),
+            _ => is_any(before, ") AS UNION INTERSECT EXCEPT EXPLAIN") || is_any(earlier, "INTO UNION"),
+        };
+        let new = if token.is("TABLE") {
+            (has_name && begins_query).then_some("SELECT * FROM")
+        } else if token.is("ONLY") {
+            (has_name && is_any(before, "FROM JOIN USING UPDATE TRUNCATE TABLE EXISTS")).then_some("")
+        } else {
+            (is_any(earlier, "FETCH") && is_any(before, "FIRST NEXT")).then_some("1 ROW")
+        };
+        edits.extend(new.map(|new| (token.start..token.start + token.text.len(), new.to_owned())));
+    }
+    edits
 }
 
 /// Puts the unquoted names of relations in lower case. Other names stay, because the fields of records are case-sensitive.

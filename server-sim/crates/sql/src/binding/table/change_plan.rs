@@ -94,10 +94,18 @@ impl Binder<'_> {
         let assignments =
             columns.map(|((_, written), column)| match self.assigned_literal(scope, column, written)? {
                 Some(value) => Ok((column, Expression::Constant(value))),
-                None => Ok((
-                    column,
-                    self.assigned_expression(scope, column, &written.text)?.expression.at(scope.now),
-                )),
+                None => {
+                    let value =
+                        self.assigned_expression(scope, column, &written.text)?.expression.at(scope.now);
+                    Ok((
+                        column,
+                        self.narrowed(
+                            written.text.at,
+                            scope.table.columns[column].declared.data_type,
+                            value,
+                        )?,
+                    ))
+                }
             });
         assignments.collect()
     }

@@ -169,7 +169,10 @@ impl Binder<'_> {
                 (value.tokens.start, assign(&column.declared, self.constant_for(value, &column.declared)?))
             }
             None if column.default.is_none() => (at, Ok(Value::Null)),
-            None => (at, column.default_at(scope.now)),
+            None => (
+                at,
+                column.default_at(scope.now).and_then(|value| self.narrowed_value(&column.declared, value)),
+            ),
         };
         let checked = |value: Value<'static>| match value.is_null() && !scope.has_outcome {
             true => column.declared.fit(value),
@@ -253,8 +256,8 @@ impl Binder<'_> {
             Some(to) => self.declared_cast(at, result, to).map(|cast| cast.expression),
             None => column
                 .check_assignment(result.types)
-                .map(|()| result.expression)
-                .map_err(|why| self.bind_error(at, &why)),
+                .map_err(|why| self.bind_error(at, &why))
+                .and_then(|()| self.narrowed(at, column.data_type, result.expression)),
         }
     }
 

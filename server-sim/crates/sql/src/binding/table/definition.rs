@@ -173,13 +173,28 @@ impl Binder<'_> {
         value: &Located,
         column: &DeclaredColumn,
     ) -> Result<Expression, SqlError> {
-        self.is_postgres = true;
+        (self.is_postgres, self.is_definition) = (true, true);
         let (at, expression) = (value.tokens.start, self.without_columns(value)?.expression);
         if !expression.columns().is_empty() || is_volatile(&expression) {
             return Err(self.error(at, "a DEFAULT must be a constant, or be computed from NOW()"));
         }
         if !expression.uses_now() {
-            return self.assigned(value, column).map(Expression::Constant);
+            let constant = self.assigned(value, column)?;
+            if self.rules.session {
+                let mut stored = Binder::new(self.source, &Context::latest())?;
+                let stored = stored
+                    .assigned(value, column)
+                    .ok()
+                    .and_then(|stored| self.narrowed_value(column, stored).ok());
+                if stored.as_ref() != Some(&constant) {
+                    self.refuse_in_definition(
+                        at,
+                        "this DEFAULT",
+                        "write a plain literal, and bytes as '\\x…'",
+                    )?;
+                }
+            }
+            return Ok(Expression::Constant(constant));
         }
         let checked =
             TableColumn { declared: column.clone(), default: Some(expression.clone()), is_kept: true };

@@ -36,7 +36,13 @@ pub(super) fn statement(
     let mut binder = Binder::new(source, context)?;
     let command = match statement {
         TableStatement::Create { table, is_explained } => {
-            let (_, query, options) = definition::bind(&table, source)?;
+            let (plan, query, options) = definition::bind(&table, source)?;
+            // The defaults must mean the same in the session.
+            for (column, written) in plan.columns.iter().zip(&table.columns.columns) {
+                if let Some(default) = written.default.as_ref().filter(|_| binder.rules.session) {
+                    binder.column_default(default, &column.declared)?;
+                }
+            }
             if is_explained {
                 return Ok(Some(Command::Statement(Statement::Explain(query))));
             }
