@@ -164,6 +164,12 @@ async fn a_table_follows_the_changes_in_all_shards_of_a_stream() {
     assert_eq!(json!(letter), json!({"id": 2, "n": "two"}));
     assert_eq!(shown(&client, "t").await["rowsDropped"][0]["reason"], "wrong type");
     assert!(refusal(&client, "DELETE FROM t WHERE id = 1").await.contains("append the change to changes"));
+    let reader = "CREATE VIEW r AS SELECT id, 1 / n AS x FROM t WITH (DEAD_LETTER_STREAM = failed)";
+    run(&client, &["CREATE STREAM failed", reader, "INSERT INTO changes (id, n, extra) VALUES (4, 0, 1)"])
+        .await;
+    let letter =
+        eventually("the view's dead letter", TIMEOUT, async || results(&client, "failed").await.pop()).await;
+    assert_eq!(json!(letter), json!({"id": 4, "n": 0, "extra": 1}));
     let plan = client.execute_query("EXPLAIN CREATE VIEW v AS SELECT COUNT(*) AS n FROM t").await.unwrap();
     assert!(plan[0]["explain"].as_str().unwrap().contains("with the columns id,"), "{plan:?}");
 }

@@ -58,7 +58,7 @@ impl JetStreamStore {
             default_replicas: options.stream_replicas.map(count),
             min_replicas: count(options.min_stream_replicas),
             copies_interval: options.copies_interval,
-            max_batch_bytes: options.max_batch_bytes,
+            max_batch_bytes: options.max_batch_bytes.saturating_add(hstream_store::MAX_BATCH_EXCESS),
             timeout: options.timeout,
             ..LogSettings::new(connection.name()).scaled()
         };

@@ -4,7 +4,7 @@ use super::StoreUrl;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Bytes that a message needs in addition to the largest batch, for the NATS headers and the frame header.
+/// Bytes that a message needs in addition to the largest batch, for its excess, the NATS headers and the frame header.
 pub(crate) const FRAME_OVERHEAD: usize = 4096;
 
 /// Options for opening a store on a JetStream cluster.

@@ -127,6 +127,17 @@ impl<S: Clone> ShardBatcher<S> {
     /// # Errors
     /// Returns [`TooLarge`] if the record does not fit in any batch. The record is not added.
     pub fn push(&mut self, id: ShardQueueId, record: &impl Encode) -> Result<(), TooLarge> {
+        self.push_with_excess(id, record, 0)
+    }
+
+    /// Like [`ShardBatcher::push`], but a batch with only this record may exceed the limit by `excess` bytes.
+    #[doc(hidden)]
+    pub fn push_with_excess(
+        &mut self,
+        id: ShardQueueId,
+        record: &impl Encode,
+        excess: usize,
+    ) -> Result<(), TooLarge> {
         let Some(queue) = self.queues.get_mut(id.0) else { return Ok(()) };
         let len = added_len(record);
         let needed = |batch: &Batch| len + self.reserved * (batch.records() as usize + 2);
@@ -137,7 +148,7 @@ impl<S: Clone> ShardBatcher<S> {
         }
         if queue.open.is_none() {
             let bytes = Batch::len_alone(len);
-            if bytes > self.max_bytes {
+            if bytes.saturating_sub(excess) > self.max_bytes {
                 return Err(TooLarge { bytes });
             }
         }

@@ -49,7 +49,9 @@ mod tail_watch;
 pub mod varint;
 
 pub use backoff::Backoff;
-pub use batch::{Appended, Gap, GapKind, NewBatch, ProducerStamp, ReadChunk, ReadLimits, StoredBatch};
+pub use batch::{
+    Appended, Gap, GapKind, MAX_BATCH_EXCESS, NewBatch, ProducerStamp, ReadChunk, ReadLimits, StoredBatch,
+};
 pub use deprecated::*;
 pub use error::{Result, StampError, StoreError};
 pub use fault_link::{FaultLink, LINK_TIMEOUT};

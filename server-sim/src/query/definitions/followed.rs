@@ -22,6 +22,12 @@ pub(crate) struct LogInput {
     pub start: (Lsn, u32),
 }
 
+/// Whether a query over these inputs can copy all its tables. It cannot if a view follows one, or if release 0.7 could not run one.
+pub(crate) fn can_copy_tables(inputs: &[Input]) -> bool {
+    let mut copies = flatten(inputs).into_iter().filter_map(Input::as_view);
+    copies.all(|copy| if copy.is_table { copy.features.is_empty() } else { !follows_tables(&copy.features) })
+}
+
 /// Whether a query with these features follows the tables that it names.
 pub(crate) fn follows_tables(features: &FeatureNames) -> bool {
     features.contains(TABLE_LOG.0)

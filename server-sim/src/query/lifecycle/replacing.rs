@@ -37,7 +37,11 @@ impl Queries {
         after.set_statement(statement.sql.clone(), &statement.context);
         let mut resolved = self.resolve(caller, &statement.query, statement.context.rules()).await?;
         resolved.store_in(&mut after);
-        let plan_notice = self.choose_plan(&mut after, resolved.schemas(&statement.namespace))?;
+        let plan_notice = self.choose_plan(
+            &mut after,
+            resolved.schemas(&statement.namespace),
+            statement.options.dead_letters.is_some(),
+        )?;
         self.require_deletions(&mut after)?;
         after.dead_letters = self.dead_letters(caller, &statement).await?;
         after.check_create(caller)?;

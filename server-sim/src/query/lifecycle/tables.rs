@@ -208,7 +208,7 @@ impl Queries {
             return self.check_plan(table).map(|()| None);
         };
         self.check_no_copies(caller, &table.result.name)?;
-        self.choose_plan(table, table.context().schemas)?;
+        self.choose_plan(table, table.context().schemas, table.dead_letters.is_some())?;
         if !info.follows_source || table.follows_source() {
             return Ok(None);
         }

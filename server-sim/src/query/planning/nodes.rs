@@ -6,18 +6,19 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::capability::SqlCapability;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::release::StoredRelease;
+use crate::query::running::context::QueryContext;
 use crate::query::running::manager::Queries;
 use hstream_query::internal::{FeatureNames, Release, feature};
 
-impl Queries {
+impl QueryContext {
     /// Lists the present nodes whose published capabilities fail a test. A node that is starting has those of its last session.
     pub(super) fn nodes_lacking(&self, has: impl Fn(&SqlCapability) -> bool) -> Vec<NodeId> {
-        let ownership = &self.context.ownership;
+        let ownership = &self.ownership;
         if ownership.session().is_exclusive() {
             return Vec::new();
         }
         let present = ownership.present();
-        let catalog = self.context.catalog.read();
+        let catalog = self.catalog.read();
         let last = |node| catalog.capability(Candidate { node, session: None });
         present
             .into_iter()
@@ -26,10 +27,19 @@ impl Queries {
             .collect()
     }
 
+    /// Whether a present node of release 0.7 could take over a query.
+    pub(in crate::query) fn can_move_to_earlier_release(&self, id: &str) -> bool {
+        !self.nodes_lacking(|known| !known.sql || !known.features.is_empty()).is_empty()
+            && self.catalog.read().definition(id).is_some_and(|query| query.needed_features().is_empty())
+    }
+}
+
+impl Queries {
     /// Returns another present node that is starting, or runs a release before 0.8.
     pub(crate) fn node_without_holds(&self) -> Option<NodeId> {
         let me = self.context.ownership.me();
-        self.nodes_lacking(|known| known.holds)
+        self.context
+            .nodes_lacking(|known| known.holds)
             .into_iter()
             .find(|node| *node != me)
             .or_else(|| self.silent_node())
@@ -44,8 +54,11 @@ impl Queries {
         if ownership.session().is_exclusive() {
             return None;
         }
-        let earlier =
-            self.nodes_lacking(|known| known.annotations).into_iter().find(|node| *node != ownership.me());
+        let earlier = self
+            .context
+            .nodes_lacking(|known| known.annotations)
+            .into_iter()
+            .find(|node| *node != ownership.me());
         earlier
             .map(|node| format!("node {node}"))
             .or_else(|| ownership.have_earlier_release().then(|| "a node".into()))
@@ -65,7 +78,7 @@ impl Queries {
 
     /// Lists the present nodes with SQL that lack one of these features.
     pub(super) fn nodes_without(&self, features: &FeatureNames) -> Vec<NodeId> {
-        self.nodes_lacking(|known| !known.sql || features.is_subset(&known.features))
+        self.context.nodes_lacking(|known| !known.sql || features.is_subset(&known.features))
     }
 
     /// Checks that a table can take a statement that waits for its outcome. `owner` is its node, unless that is this one.
@@ -77,7 +90,7 @@ impl Queries {
             return Ok(());
         }
         let mut nodes =
-            self.nodes_lacking(|known| !known.sql || known.features.contains(feature::OUTCOMES.0));
+            self.context.nodes_lacking(|known| !known.sql || known.features.contains(feature::OUTCOMES.0));
         // Placement already keeps such a table from the nodes that have joined since.
         nodes.retain(|node| !table.has_echoes || Some(*node) == owner);
         if nodes.is_empty() {
@@ -99,7 +112,7 @@ impl Queries {
     /// Lists the present nodes with SQL that run an earlier release than this one.
     pub(in crate::query) fn nodes_before(&self, release: Release) -> Vec<NodeId> {
         let needed = StoredRelease::of(release);
-        self.nodes_lacking(|known| !known.sql || known.release >= needed)
+        self.context.nodes_lacking(|known| !known.sql || known.release >= needed)
     }
 
     /// Enters in a definition the release that its functions need, so that placement avoids earlier nodes that join later.

@@ -8,14 +8,18 @@
 use crate::cluster::NodeId;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
+use crate::query::definitions::followed::{can_copy_tables, follows_tables};
 use crate::query::definitions::inputs::Schemas;
 use crate::query::definitions::versions::fields::listed;
 use crate::query::running::manager::Queries;
 use hstream_query::internal::{FeatureNames, feature};
 
+const ROWS_AS_DEAD_LETTERS: &str = "the query follows a table, so the dead letter of a failed change has the new row instead of the \
+                                    key and payload of its record";
+
 impl Queries {
     /// Plans a new definition, whose sources are resolved, and enters its features. A query that has never used one gets the first
-    /// plan. Returns a warning if a node keeps it from using a feature.
+    /// plan. Returns a warning if a node keeps it from using a feature, or if its dead letters lack their records.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`] if the query is invalid; [`Class::QueryNeedsUpgrade`] if a present node cannot run it.
@@ -23,12 +27,20 @@ impl Queries {
         &self,
         definition: &mut Definition,
         schemas: Schemas,
+        has_dead_letters: bool,
     ) -> Result<Option<String>> {
         let had_features = definition.rules().plans_with_features;
         if !definition.try_allow_features(schemas) {
             return self.check_plan(definition).map(|()| None);
         }
-        let warning = self.choose_features(definition)?;
+        // A change log lacks the records that dead letters consist of. A replaced follower would lose its state with a copy.
+        let needs_records = has_dead_letters && !definition.is_strict();
+        let mut supported = self.context.engine()?.features();
+        if needs_records && !follows_tables(&definition.features) && can_copy_tables(&definition.inputs()) {
+            supported.remove(feature::TABLE_LOG.0);
+        }
+        let warning = self.choose_features(definition, supported)?;
+        let lacks_records = needs_records && follows_tables(&definition.features);
         if !had_features && definition.features.is_empty() {
             let (query, context) = self.stored(definition)?;
             if self.context.engine()?.second_plan_feature(&query, &context).is_none()
@@ -37,12 +49,16 @@ impl Queries {
                 *definition = first;
             }
         }
-        Ok(warning)
+        let warnings = warning.into_iter().chain(lacks_records.then(|| ROWS_AS_DEAD_LETTERS.to_owned()));
+        Ok(warnings.reduce(|first, second| format!("{first}; {second}")))
     }
 
     /// Enters the features that are stored by name. A replaced query may keep its own, whichever nodes are present.
-    fn choose_features(&self, definition: &mut Definition) -> Result<Option<String>> {
-        let supported = self.context.engine()?.features();
+    fn choose_features(
+        &self,
+        definition: &mut Definition,
+        supported: FeatureNames,
+    ) -> Result<Option<String>> {
         // The new statement has already entered strict mode.
         let kept = definition.features.iter().filter(|name| *name != feature::STRICT.0).cloned().collect();
         let allowed = &self.common_features(&supported) | &kept;

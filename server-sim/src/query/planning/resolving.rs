@@ -6,7 +6,7 @@
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, Source};
-use crate::query::definitions::followed::uses;
+use crate::query::definitions::followed::{can_copy_tables, uses};
 use crate::query::definitions::inputs::{
     Input, Schemas, StreamInput, context_sources, earliest_starts, flatten, stream_names,
 };
@@ -15,7 +15,7 @@ use crate::query::running::manager::Queries;
 use crate::store::FIRST_LSN;
 use crate::stream::{Stream, StreamId};
 use hstream_query::engine::{Context, Query, SqlError};
-use hstream_query::internal::{FeatureNames, Rules};
+use hstream_query::internal::{FeatureNames, Rules, feature};
 use hstream_query::{Seed, ViewState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -209,6 +209,9 @@ impl Queries {
         let mut context = context.clone();
         if is_continuous {
             context.features = self.common_features(&context.features);
+        }
+        if words.has("DEAD_LETTER_STREAM") && !context.is_strict && can_copy_tables(&resolved.inputs) {
+            context.features.remove(feature::TABLE_LOG.0);
         }
         let followed = if is_continuous { context.features.clone() } else { FeatureNames::new() };
         context.sources =

@@ -11,7 +11,7 @@ use crate::source::target::{EMITTED_AT_ATTRIBUTE, Target};
 use crate::source::truncation;
 use hstream_records::commit_log::MAX_COMMIT_BYTES;
 use hstream_records::encoder::{Batch, Header, NewRecord, added_len};
-use hstream_store::ShardId;
+use hstream_store::{MAX_BATCH_EXCESS, ShardId};
 use hstreamdb_proto::change::{Operation, Position, SnapshotMark, attribute, field};
 
 /// An upper bound of a batch's framing and of the attributes whose size does not depend on the source.
@@ -42,6 +42,10 @@ impl<'a> Change<'a> {
         if let Some(mark) = self.mark {
             header.add(attribute::SNAPSHOT, mark.name().as_bytes());
         }
+        self.with_header(header)
+    }
+
+    fn with_header(&self, header: &'a Header) -> NewRecord<'a> {
         let emitted_at = Some(self.emitted_at).filter(|time| !time.is_empty());
         let attributes = [(EMITTED_AT_ATTRIBUTE, emitted_at), (attribute::OLD_ROW, self.old)];
         NewRecord { header, attributes, key: self.key, payload: self.data.as_bytes() }
@@ -158,7 +162,7 @@ impl Capture<'_> {
         let (queue, before) = (target.queue(batcher, shard), batcher.pending_bytes());
         let record = change.encode(&mut self.header, target, &self.sequence.transaction);
         // The size of a row was checked before.
-        batcher.push(queue, &record).map_err(|_| truncation::too_large())?;
+        batcher.push_with_excess(queue, &record, MAX_BATCH_EXCESS).map_err(|_| truncation::too_large())?;
         self.tables[index].written.insert(shard, change.position);
         self.part_bytes += batcher.pending_bytes() - before;
         // Every record up to the position of an entry must be in its stream.
@@ -182,6 +186,7 @@ impl Capture<'_> {
         self.is_due = true;
     }
 
+    /// The attributes that [`Change::encode`] adds do not count, up to [`MAX_BATCH_EXCESS`].
     fn oversize(&mut self, change: &Change<'_>, target: &Target) -> Option<Defect<'static>> {
         let (transaction, table) = (&self.sequence.transaction, &self.tables[target.position].name);
         let texts = [
@@ -196,7 +201,9 @@ impl Capture<'_> {
         {
             return None;
         }
-        let bytes = Batch::len_alone(added_len(&change.encode(&mut self.header, target, transaction)));
+        let stored = Batch::len_alone(added_len(&change.encode(&mut self.header, target, transaction)));
+        let bytes = Batch::len_alone(added_len(&change.with_header(&target.header)))
+            .max(stored.saturating_sub(MAX_BATCH_EXCESS));
         (bytes > self.run.max_record_size).then_some(Defect::TooLarge(bytes))
     }
 

@@ -165,6 +165,14 @@ async fn a_skipped_row_makes_its_table_stale_until_the_whole_row_is_written() {
 }
 
 #[tokio::test]
+async fn the_attributes_of_a_change_do_not_count_towards_its_size() {
+    let mut harness = source(1).await;
+    harness.capture("timeline t 10 20; begin 20; change a 0 1 $(large 99810); change a 1 2; commit").await;
+    assert_eq!(harness.changes("a").await, "1 2");
+    assert!(prost::Message::encoded_len(&harness.records("a").await[0]) > harness.max_record_size);
+}
+
+#[tokio::test]
 async fn a_large_transaction_is_committed_in_parts() {
     let mut harness = source(1).await;
     harness.max_record_size = 1 << 20;

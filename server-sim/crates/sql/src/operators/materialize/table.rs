@@ -55,6 +55,8 @@ pub(crate) struct Table {
     pub(crate) check: Option<SourceCheck>,
     /// Whether it has no room to keep the earlier rows during a snapshot.
     pub(crate) is_full: bool,
+    /// Whether a new snapshot keeps the earlier rows until its end. Release 0.7 cannot continue every such snapshot.
+    defers_deletions: bool,
     has_json: bool,
     /// Whether it emits its changes. The id of an emitted row is its state key.
     is_copy: bool,
@@ -78,6 +80,7 @@ impl Table {
             plan,
             check,
             is_full: false,
+            defers_deletions: true,
             has_json,
             is_copy,
             rows,
@@ -193,7 +196,10 @@ impl Table {
                 && Attributes::find(records.record(row), SOURCE_STREAM).is_some());
         if is_truncation(&self.plan, &fields) {
             self.check.iter_mut().for_each(|check| check.restart(origin.position.0));
-            if captured.snapshot == Some(SnapshotMark::Begin) && !self.store().is_empty() {
+            if captured.snapshot == Some(SnapshotMark::Begin)
+                && self.defers_deletions
+                && !self.store().is_empty()
+            {
                 self.incomplete.resolve_all(&mut outcome.changes);
                 return self.truncation.defer(&mut outcome.changes);
             }
@@ -377,6 +383,10 @@ impl Node for Table {
         self.rows.part(part, each);
         self.truncation.part(part, each);
         self.incomplete.part(part, each);
+    }
+
+    fn observe_earlier_release(&mut self, is_present: bool) {
+        self.defers_deletions = !is_present;
     }
 
     fn is_busy(&self) -> bool {

@@ -74,6 +74,17 @@ impl Running {
 }
 
 #[test]
+fn a_snapshot_is_a_truncation_beside_an_earlier_release() {
+    let mut table = Running::new(TABLE);
+    table.feed(&[1, 2].map(|id| row(id, r#""n":1"#, "")));
+    for mut running in [table.reader("SELECT id, n FROM t"), table] {
+        running.operator.observe_earlier_release(true);
+        running.feed(&[begin(), row(1, r#""n":2"#, ""), begin(), row(2, r#""n":3"#, "")]);
+        assert_eq!(running.rows(), "2 3");
+    }
+}
+
+#[test]
 fn a_snapshot_changes_only_the_rows_that_differ_and_removes_the_missing_ones_at_its_end() {
     let mut table = Running::new(TABLE);
     table.feed(&[1, 2, 3].map(|id| row(id, r#""n":1"#, "")));
