@@ -75,9 +75,9 @@ impl Running {
 
 #[test]
 fn a_snapshot_is_a_truncation_beside_an_earlier_release() {
-    let mut table = Running::new(TABLE);
-    table.feed(&[1, 2].map(|id| row(id, r#""n":1"#, "")));
+    let table = Running::new(TABLE);
     for mut running in [table.reader("SELECT id, n FROM t"), table] {
+        running.feed(&[1, 2].map(|id| row(id, r#""n":1"#, "")));
         running.operator.observe_earlier_release(true);
         running.feed(&[begin(), row(1, r#""n":2"#, ""), begin(), row(2, r#""n":3"#, "")]);
         assert_eq!(running.rows(), "2 3");
