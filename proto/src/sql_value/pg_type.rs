@@ -108,7 +108,7 @@ pub struct PgType {
     pub base: Base,
     /// The nesting of arrays. Arrays of all depths share one OID.
     pub levels: u8,
-    /// `atttypmod`: a length, or a precision and a scale. -1 if there is none.
+    /// `atttypmod`: a length, or a precision and a scale. -1 means no modifier.
     pub modifier: i32,
 }
 

@@ -89,7 +89,7 @@ fn line(
     })
 }
 
-/// Quotes or escapes the field from `start`, or writes NULL if there is none. Then adds the delimiter.
+/// Quotes or escapes the field from `start`, or writes NULL for a missing value. Then adds the delimiter.
 #[inline]
 fn end_field(options: &Options, out: &mut BytesMut, start: Option<usize>, is_forced: bool, columns: usize) {
     let Options { delimiter, quote, .. } = *options;
