@@ -14,7 +14,10 @@ INSERT INTO FORMS VALUES (1, 'a', '{a,"b c"}', '{"k": [5, 6]}'), (2, 'b c', NULL
 INSERT INTO forms SELECT 4, 'd', '{"x\n",y}';
 UPDATE Forms F SET tags = '{z,"1,2",NULL}' WHERE F.id IN (SELECT MAX(id) FROM FORMS);
 CREATE VIEW Forms_Names AS SELECT id, pg_catalog.upper(Forms.name) || $x$'$x$ AS name, doc -> 'k'::text AS k,
-doc -> 'k'::varchar ->> 1::int AS item FROM Public.Forms
+doc -> 'k'::varchar ->> 1::int AS item FROM Public.Forms;
+CREATE TABLE jdoc (id INT PRIMARY KEY, doc JSONB, at TIMESTAMP, label TEXT);
+INSERT INTO jdoc VALUES (1, '{"z": null, "s": "12", "b": true, "a": [1, 0.12345678901234567891]}',
+'2020-01-01 10:00:00.5', '$numberLong'), (2, '{}', '1999-01-01 10:00:00.5', 'a')
 """
 
 SPELLINGS = r"""
@@ -38,6 +41,18 @@ SELECT TIMESTAMP '2024-01-01' = '2024-01-01 00:00+02', to_timestamp(0) = '1970-0
 TABLE Forms ORDER BY id FETCH FIRST ROW ONLY
 SELECT f.id FROM ONLY forms f JOIN (TABLE ONLY forms) g USING (id) ORDER BY 1 OFFSET 1 FETCH NEXT ROWS ONLY
 SELECT doc::text, (doc -> 'k')::text, '"12"'::json::jsonb::text, to_jsonb(name)::text FROM forms ORDER BY id
+"""
+
+VALUES = """
+SELECT doc -> 'z' IS NULL, jsonb_typeof(doc #> '{z}'), (doc -> 'z')::text, doc ->> 'z' FROM jdoc ORDER BY id
+SELECT doc -> 'z' = 'null', doc -> 's' <> 'null'::jsonb, COALESCE(NULLIF(doc -> 'z', 'null'), '1') FROM jdoc ORDER BY id
+SELECT jsonb_set(doc, '{s}', 'null'::jsonb), jsonb_set(doc, '{s}', doc -> 'z') FROM jdoc ORDER BY id
+SELECT jsonb_set(doc, '{z}', doc -> 's'), (doc || '{"n": 1.00000000000000000001}') ->> 'n' FROM jdoc ORDER BY id
+SELECT doc ->> 'b', doc ->> 'a', doc #>> '{a,-1}', doc @> '{"a": [0.123456789012345678910]}' FROM jdoc ORDER BY id
+SELECT to_jsonb(at), to_jsonb(ARRAY[at]), jsonb_build_object('a', at::timestamptz) ->> 'a' FROM jdoc ORDER BY id
+SELECT jsonb_agg(at ORDER BY id)::text, jsonb_build_array(1.5) = '[1.5]', jsonb_typeof('[null]'::jsonb -> 0) FROM jdoc
+SELECT at::timestamp(0), at::time(0), '2020-01-01 23:59:59.996'::timestamptz(2) FROM jdoc ORDER BY id
+INSERT INTO jdoc VALUES (3, '["1"]'::jsonb -> 0), (4, jsonb '"1"'), (5, jsonb_build_array(1 / 2)) RETURNING doc
 """
 
 SET_FUNCTIONS = """
@@ -77,6 +92,9 @@ class Syntax(Comparison):
     def test_spellings(self) -> None:
         self.compare(SPELLINGS)
 
+    def test_json_and_precisions(self) -> None:
+        self.compare(VALUES)
+
     def test_set_functions(self) -> None:
         self.compare(SET_FUNCTIONS)
 
@@ -93,6 +111,24 @@ class Syntax(Comparison):
             """UPDATE forms SET doc = '{"$numberLong": "5"}'""",
             """UPDATE forms SET doc = doc || '{"a": {"$numberLong": "5"}}'""",
             """SELECT ('{"$numberLong": "' || id || '"}')::jsonb FROM forms""",
+            "UPDATE jdoc SET doc = 'null'",
+            "UPDATE jdoc SET doc = doc -> 'z'",
+            "INSERT INTO jdoc SELECT 9, doc -> 'z' FROM jdoc WHERE id = 1",
+            "SELECT 'null'::jsonb",
+            "SELECT COALESCE(doc -> 'z', '1') FROM jdoc",
+            "SELECT jsonb_build_object(label, '5') FROM jdoc WHERE id = 1",
+            "SELECT jsonb_object_agg(label, '5') FROM jdoc WHERE id = 1",
+            "SELECT jsonb_set('{}', ARRAY[label], doc -> 's') FROM jdoc WHERE id = 1",
+            """SELECT '{"$numberLong": "5", "a": 1}'::jsonb - 'a'""",
+            """SELECT jsonb_strip_nulls('[{"$numberLong": "5", "a": null}]')""",
+            "SELECT x'1F'",
+            "SELECT 0.1::float(10)",
+            "SELECT INTERVAL '1.66' SECOND(1)",
+            "SELECT '25 hours'::interval day",
+            "CREATE TABLE forms_bad (id INT PRIMARY KEY, a TIMESTAMP(0))",
+            "CREATE VIEW forms_bad AS SELECT id, at::timestamp(0) AS a FROM jdoc",
+            "CREATE VIEW forms_bad AS SELECT id, to_jsonb(at) AS a FROM jdoc",
+            "CREATE VIEW forms_bad AS SELECT id FROM jdoc WHERE doc -> 'z' = 'null'",
         ]:
             with self.subTest(sql), self.assertRaises(psycopg.errors.FeatureNotSupported):
                 ours().execute(sql)
@@ -108,10 +144,16 @@ class Syntax(Comparison):
             endpoint.execute(f"INSERT INTO forms_times VALUES {rows}")
         self.compare("SELECT MAX(a), COUNT(DISTINCT b) FROM forms_times")
 
-    def test_a_column_that_is_selected_in_lower_case_has_that_name(self) -> None:
+    def test_new_columns_are_folded(self) -> None:
         for endpoint in both():
-            endpoint.execute("CREATE TABLE forms_case (UserName TEXT PRIMARY KEY)")
-        self.compare("SELECT username FROM forms_case")
+            endpoint.execute("""
+                CREATE TABLE forms_case (UserName TEXT, "Kept" INT, PRIMARY KEY (UserName));
+                ALTER TABLE forms_case ADD COLUMN Added INT;
+                CREATE VIEW forms_cases (Who) AS SELECT UserName, Added AS Two, 3 AS "Three" FROM forms_case""")
+        self.compare("""
+            SELECT *, UserName FROM forms_case
+            SELECT *, Two FROM forms_cases, (SELECT 1) AS t(One)
+            SELECT column_name::text FROM information_schema.columns WHERE table_name LIKE 'forms_case%' ORDER BY 1""")
 
     def test_fields_of_records_keep_their_case(self) -> None:
         ours().execute("CREATE STREAM Forms_Events; INSERT INTO FORMS_EVENTS (userId) VALUES ('a')")

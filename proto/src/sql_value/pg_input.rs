@@ -2,8 +2,11 @@
 
 use super::Value;
 use super::conversion::from_hex;
+use super::decimal::{Decimal, MAX_DIGITS};
 use crate::label::name;
 use serde_json::Value as Json;
+use serde_json::value::RawValue;
+use std::borrow::Cow;
 
 /// Reads `bytea` in the hex format or the escape format.
 pub fn bytea(text: &str) -> Option<Vec<u8>> {
@@ -41,16 +44,82 @@ pub fn narrowed(number: f64) -> Option<f32> {
     Some(number as f32).filter(|narrow| narrow.is_finite() && (*narrow != 0.0 || number == 0.0))
 }
 
+/// The error for a JSON value that is only `null`.
+pub const JSON_NULL: &str = "a JSON null outside of an object or an array is not supported, because it would become NULL: \
+    use NULL instead, as with NULLIF(value, 'null')";
+
+/// The error for an object that would be read back as a typed value.
+pub fn label_error(label: &str) -> String {
+    format!(
+        "a JSON object with the key {label} is not supported here, because records use it as a type label: \
+         rename the key, or store the document as text"
+    )
+}
+
+/// Converts JSON to the text from which [`Value::of_any_json`] reads the same value. Malformed text stays malformed.
+///
+/// # Errors
+/// SQL has no such value.
+pub fn json(text: &str) -> Result<Cow<'_, str>, String> {
+    if text.trim_ascii() == "null" { Err(JSON_NULL.to_owned()) } else { json_part(text) }
+}
+
+/// Like [`json()`], for a value that becomes part of a document, and so can be `null`.
+pub fn json_part(text: &str) -> Result<Cow<'_, str>, String> {
+    check_unlabelled(text)?;
+    let (mut exact, mut copied, mut at, mut is_in_string) = (String::new(), 0, 0, false);
+    while let Some(byte) = text.as_bytes().get(at) {
+        is_in_string ^= *byte == b'"';
+        at += match byte {
+            b'\\' => 2,
+            b'-' | b'0'..=b'9' if !is_in_string => {
+                let is_of_number = |byte: &u8| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E');
+                let length = text[at..].bytes().take_while(is_of_number).count();
+                if let Some(number) = exact_number(&text[at..at + length])? {
+                    exact.push_str(&text[copied..at]);
+                    number.write_json(&mut exact);
+                    copied = at + length;
+                }
+                length
+            }
+            _ => 1,
+        };
+    }
+    Ok(if copied == 0 { text.into() } else { (exact + &text[copied..]).into() })
+}
+
+/// The value of a JSON number whose digits would change if it were read as a double.
+fn exact_number(text: &str) -> Result<Option<Value<'static>>, String> {
+    fn digits(number: &str) -> impl Iterator<Item = u8> {
+        let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+        mantissa.trim_matches(['-', '0', '.']).bytes().filter(|byte| *byte != b'.')
+    }
+    if (text.len() <= f64::DIGITS as usize && !text.contains(['e', 'E']))
+        || text.parse::<i64>().is_ok()
+        || Value::of_json(text).is_some_and(|read| digits(&read.to_text()).eq(digits(text)))
+        || serde_json::from_str::<&RawValue>(text).is_err()
+    {
+        return Ok(None);
+    }
+    // Documents are compared by their text, so equal numbers need one form.
+    let shortest = Decimal::parse(text).and_then(|number| match number.scale() {
+        0 => Some(number),
+        _ => Decimal::parse(number.to_string().trim_end_matches('0').trim_end_matches('.')),
+    });
+    let number = shortest.map(Value::Decimal).ok_or_else(|| {
+        format!(
+            "the JSON number {text:.50} is not supported, because neither a double nor {MAX_DIGITS} digits can hold it: \
+             round it, or write it as a string"
+        )
+    })?;
+    Ok(Some(number.as_integer().map_or(number, Value::Integer)))
+}
+
 /// Refuses JSON with an object that would be read back as a typed value. Malformed text passes.
 pub fn check_unlabelled(json: &str) -> Result<(), String> {
     let may_have_label = json.contains("\"$") || json.contains("\"\\u0024");
-    match may_have_label.then(|| first_label(&serde_json::from_str(json).ok()?)).flatten() {
-        Some(label) => Err(format!(
-            "a JSON object with the single key {label} is not supported, because records use it as a type label: \
-             rename the key, or store the document as text"
-        )),
-        None => Ok(()),
-    }
+    let label = may_have_label.then(|| first_label(&serde_json::from_str(json).ok()?)).flatten();
+    label.map_or(Ok(()), |label| Err(label_error(label)))
 }
 
 fn first_label(json: &Json) -> Option<&'static str> {

@@ -35,8 +35,7 @@ pub(crate) fn decode_column(pg_type: PgType, format: Format, bytes: &[u8]) -> Re
         return array::read(pg_type, format, bytes);
     }
     if matches!(pg_type.base, Base::Json | Base::Jsonb) {
-        pg_input::check_unlabelled(utf8(bytes.strip_prefix(&[json::VERSION]).unwrap_or(bytes))?)
-            .map_err(|why| Error::new(code::FEATURE_NOT_SUPPORTED, why))?;
+        return json::read(pg_type, format, bytes);
     }
     match format {
         Format::Text => of_text(pg_type, bytes),
@@ -67,7 +66,6 @@ fn of_text(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
         },
         Base::Numeric => number::parse_numeric(trimmed, pg_type).map(Value::Decimal),
         Base::Bool | Base::Uuid => converted(Refusal::Malformed),
-        Base::Json | Base::Jsonb => Value::of_any_json(text).ok_or(Refusal::Malformed),
         Base::Date | Base::Time | Base::Timestamp | Base::TimestampTz => datetime_input::parse(base, trimmed),
         // PostgreSQL reads `1:30.5` as minutes and seconds, and SQL as hours and minutes.
         Base::Interval
@@ -106,7 +104,6 @@ fn of_binary(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
             datetime_input::of_count(base, i64::from_be_bytes(exactly(bytes)?))?
         }
         Base::Interval => Value::Interval(interval(bytes).ok_or(Refusal::Malformed)?),
-        Base::Jsonb => of_text(pg_type, bytes.strip_prefix(&[json::VERSION]).ok_or(Refusal::Malformed)?)?,
         Base::Char if exactly(bytes)? == [0] => Value::text(""),
         _ => of_text(pg_type, bytes)?,
     })

@@ -1,13 +1,25 @@
-//! Writes values as the text of `jsonb`, which has no type labels.
+//! Reads and writes the text of `jsonb`, which has no type labels.
 
 use super::buffer::{escape, put};
-use super::{Format, datetime, number, output};
+use super::input::{Refusal, utf8};
+use super::{Base, Format, PgType, datetime, number, output};
+use crate::error::{Error, Result, code};
 use bytes::{BufMut as _, BytesMut};
-use hstreamdb_proto::sql_value::{Value, json};
+use hstreamdb_proto::sql_value::{Value, json, pg_input};
 use std::borrow::Cow;
 
 /// Precedes the text in the binary form of `jsonb`.
 pub(super) const VERSION: u8 = 1;
+
+pub(super) fn read(pg_type: PgType, format: Format, bytes: &[u8]) -> Result<Value<'static>> {
+    let malformed = || Refusal::Malformed.error(pg_type, format, bytes);
+    let text = match (pg_type.base, format) {
+        (Base::Jsonb, Format::Binary) => bytes.strip_prefix(&[VERSION]).ok_or_else(malformed)?,
+        _ => bytes,
+    };
+    let exact = pg_input::json(utf8(text)?).map_err(|why| Error::new(code::FEATURE_NOT_SUPPORTED, why))?;
+    Value::of_any_json(&exact).ok_or_else(malformed)
+}
 
 /// Returns `None` if the value is damaged.
 pub(super) fn write(value: &Value<'_>, out: &mut BytesMut) -> Option<()> {

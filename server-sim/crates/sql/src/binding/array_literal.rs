@@ -2,9 +2,9 @@
 
 use super::session_literal::scalar_text;
 use crate::values::declared::{ColumnType, Scalar};
-use crate::values::quoted;
+use crate::values::{Value, quoted};
 
-/// Converts a literal to a JSON array of strings. Returns `None` if it is malformed.
+/// Converts a literal to a JSON array of strings, or of documents. Returns `None` if it is malformed.
 pub(super) fn array_text(to: ColumnType, text: &str) -> Result<Option<String>, String> {
     let mut json = Ok(String::new());
     let is_complete = read(text, to, &mut json) == Some("");
@@ -52,6 +52,10 @@ fn read_element<'t>(text: &'t str, to: Scalar, json: &mut Output) -> Option<&'t 
     match text[..end].trim_ascii_end().eq_ignore_ascii_case("NULL") {
         true => json.as_mut().ok()?.push_str("null"),
         false => match scalar_text(to, &content[..kept]) {
+            Ok(plain) if to == Scalar::Json => match Value::of_any_json(&plain) {
+                Some(document) => document.write_json(json.as_mut().ok()?),
+                None => *json = Err(Value::text(plain).type_error("JSON")),
+            },
             Ok(plain) => json.as_mut().ok()?.push_str(&quoted(&plain)),
             Err(why) => *json = Err(why),
         },

@@ -132,6 +132,7 @@ impl Binder<'_> {
             && let Some((expr, value)) = exprs.get(2).copied().zip(arguments.get_mut(2))
             && (matches!(expr, Expr::Function(inner) if name_of(inner) == "TO_JSONB")
                 || self.is_json_parameter(expr))
+            && !(self.rules.session && value.types.declared().is_some())
         {
             *value = self.default_scalar(at, "TO_JSON", vec![value.clone()])?;
         }
@@ -371,6 +372,9 @@ impl Binder<'_> {
             _ => self.shown_arguments(self.at, &name, arguments)?,
         };
         self.infer_for_aggregate(&name, &mut arguments);
+        if self.rules.session && name.starts_with("JSON") {
+            self.jsonb_members(self.at, &name, &mut arguments)?;
+        }
         let filter = modifiers.filter.map(|filter| self.condition(self.at, filter)).transpose()?;
         let order = self.bind_all(modifiers.order.iter().map(|key| &key.expr))?;
         let within_group = self.bind_all(function.within_group.iter().map(|key| &key.expr))?;

@@ -4,6 +4,7 @@ use super::bound::Bound;
 use super::inference::{is_unbound, stand_in};
 use super::lists::{all_patterns, listed};
 use super::scope::Binder;
+use super::session_json::refuse_null;
 use super::set_functions::is_element_position;
 use crate::expressions::functions::{self, Function};
 use crate::expressions::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operation};
@@ -89,7 +90,8 @@ impl Binder<'_> {
         &mut self,
         value: &Located,
     ) -> Result<(Value<'static>, Option<ColumnType>), SqlError> {
-        let Bound { expression, types } = self.without_columns(value)?;
+        let Bound { mut expression, types } = self.without_columns(value)?;
+        refuse_null(&mut expression);
         if is_unbound(&expression) {
             let value = if ColumnType::of_types(types).is_some() { stand_in(types) } else { Value::Null };
             return Ok((value, types.declared()));
@@ -523,7 +525,7 @@ impl Binder<'_> {
         if let (Op::HashArrow | Op::HashLongArrow, Some(path)) = (operator, operands.last_mut()) {
             self.expand_path(path);
         }
-        let bound = self.call(self.at, operation, operands)?;
+        let bound = self.call(self.at, self.jsonb_operator(operation, &operands[0]), operands)?;
         self.not_if(matches!(operator, Op::Spaceship | Op::PGRegexNotMatch | Op::PGRegexNotIMatch), bound)
     }
 

@@ -3,6 +3,7 @@
 use super::bound::Bound;
 use super::grouping::Selected;
 use super::scope::Binder;
+use super::session_json::refuse_null;
 use super::visible::{Known, Using};
 use crate::expressions::Expression;
 use crate::expressions::typing::Types;
@@ -184,7 +185,10 @@ impl Binder<'_> {
         value: &Located,
         item: impl FnOnce(Expression) -> Item,
     ) -> Result<Selected, SqlError> {
-        let Bound { expression, types } = self.located(value)?;
+        let Bound { mut expression, types } = self.located(value)?;
+        if self.parameters.is_written {
+            refuse_null(&mut expression);
+        }
         Ok(Selected { item: item(expression), types, tokens: value.tokens.clone(), label: None })
     }
 

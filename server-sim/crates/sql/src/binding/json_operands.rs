@@ -17,11 +17,15 @@ pub(super) fn without_parentheses(expr: &Expr) -> &Expr {
     if let Expr::Nested(inner) = expr { without_parentheses(inner) } else { expr }
 }
 
-/// The value of a string literal that is valid JSON.
-pub(super) fn json_literal(expr: &Expr) -> Option<Value<'static>> {
+pub(super) fn string_literal(expr: &Expr) -> Option<&str> {
     let Expr::Value(literal) = without_parentheses(expr) else { return None };
     let ast::Value::SingleQuotedString(text) = &literal.value else { return None };
-    Value::of_any_json(text)
+    Some(text)
+}
+
+/// The value of a string literal that is valid JSON.
+pub(super) fn json_literal(expr: &Expr) -> Option<Value<'static>> {
+    Value::of_any_json(string_literal(expr)?)
 }
 
 /// The value of a string literal or a string parameter that is valid JSON.
@@ -80,6 +84,10 @@ impl Binder<'_> {
             .iter()
             .all(|(_, bound)| is_untyped(bound) || ColumnType::of_types(bound.types).is_some());
         for (expr, bound) in alternatives {
+            if let Some(literal) = self.jsonb_literal(expr) {
+                *bound = literal;
+                continue;
+            }
             match json_literal(expr) {
                 // The conversion to the common type reads these.
                 Some(Value::Json(_) | Value::Text(_)) if has_common_type => {}

@@ -3,9 +3,11 @@
 use super::bound::Bound;
 use super::coercion::typed;
 use super::scope::Binder;
+use super::session_values::ROUNDED_TIME;
 use crate::expressions::functions::cast::{Modifier, Target};
 use crate::expressions::{Arithmetic, Expression, Operation};
 use crate::syntax::position;
+use crate::syntax::precision::{self, reduced_precision};
 use crate::syntax::suggest::nearest;
 use crate::values::column_type::MAX_ARRAY_LEVELS;
 use crate::values::conversion::from_hex;
@@ -68,6 +70,11 @@ impl Binder<'_> {
             ast::Value::Number(digits, _) => {
                 self.number(digits).ok_or_else(|| self.error(self.at, "this number is too large"))?
             }
+            ast::Value::HexStringLiteral(_) if self.rules.session => {
+                return Err(
+                    self.error(self.at, "bit strings are not supported: for bytes, write '\\x1F'::bytea")
+                );
+            }
             ast::Value::HexStringLiteral(digits) => {
                 let bytes = from_hex(digits);
                 Value::Bytes(
@@ -99,8 +106,8 @@ impl Binder<'_> {
         let ast::Value::SingleQuotedString(text) = &literal.value.value else {
             return Err(self.error(at, "expected a string in single quotes"));
         };
-        if target.to == Type::Json {
-            self.literal_text(at, Scalar::Json.into(), text)?;
+        if self.rules.session && target.to == Type::Json {
+            return self.jsonb_cast(at, Bound::text(text), Scalar::Json.into());
         }
         if self.follows_postgres() {
             return self.declared_cast(at, Bound::text(text), self.column_type(&literal.data_type)?);
@@ -117,6 +124,9 @@ impl Binder<'_> {
         // Every count fits, so the precision in `INTERVAL '90' DAY (3)` has no effect.
         if interval.leading_precision.is_some() && !self.features.try_use(feature::INTERVAL_PRECISION) {
             return Err(self.error(self.at, "an interval takes no precision here: remove it"));
+        }
+        if self.rules.session && interval.leading_precision.is_some_and(|digits| digits < 6) {
+            return Err(self.error(self.at, precision::UNSUPPORTED));
         }
         let count = self.bind(&interval.value)?;
         let at = match &*interval.value {
@@ -143,6 +153,20 @@ impl Binder<'_> {
     }
 
     pub(super) fn cast(&mut self, value: &Expr, data_type: &DataType) -> Result<Bound, SqlError> {
+        let cast = self.unrounded_cast(value, data_type)?;
+        let Some(digits) = self.rules.session.then(|| reduced_precision(&data_type.to_string())).flatten()
+        else {
+            return Ok(cast);
+        };
+        if !matches!(cast.types.only(), Some(Type::Time | Type::Timestamp)) {
+            return Err(self.error(self.at, precision::UNSUPPORTED));
+        }
+        self.refuse_in_definition(self.at, "the precision of a time", "use DATE_TRUNC")?;
+        let (types, arguments) = (cast.types, vec![cast, Bound::constant(Value::Integer(digits.into()))]);
+        Ok(Bound { types, ..self.plain_call(self.at, Operation::Function(&ROUNDED_TIME), arguments)? })
+    }
+
+    fn unrounded_cast(&mut self, value: &Expr, data_type: &DataType) -> Result<Bound, SqlError> {
         if let Some(to) = self.system_type(data_type) {
             let value = self.bind(value)?;
             return self.system_cast(self.at, value, to);
@@ -165,11 +189,16 @@ impl Binder<'_> {
         let value = match exact {
             Some(number) => Bound::constant(number),
             None if self.rules.session && matches!(target.to, Type::Text | Type::Json) => {
-                let bound = self.bind(value)?;
-                if target == Target::to(Type::Json) && self.is_jsonb(value, &bound) {
-                    return Ok(bound.with_type(Scalar::Json));
+                let (bound, to) = (self.bind(value)?, self.column_type(data_type)?);
+                match (to.scalar, to.levels == 0 && self.is_jsonb(value, &bound)) {
+                    (Scalar::Json, true) => return Ok(bound.with_type(to)),
+                    (Scalar::Json, false) => return self.jsonb_cast(self.at, bound, to),
+                    (Scalar::Uuid, _) | (_, false) => bound,
+                    (_, true) => {
+                        self.refuse_in_definition(self.at, "a cast of JSON to text", "use ->> or #>>")?;
+                        self.jsonb_text(self.at, bound)?
+                    }
                 }
-                self.json_cast_operand(value, bound, self.column_type(data_type)?)?
             }
             None => self.bind(value)?,
         };

@@ -45,6 +45,7 @@ mod schemas;
 mod scope;
 mod select;
 mod series;
+mod session_json;
 mod session_literal;
 mod session_values;
 mod set_functions;

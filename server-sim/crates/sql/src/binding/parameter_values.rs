@@ -18,6 +18,14 @@ const MAX_BYTES: usize = 4 << 20;
 /// The entry of the parameters' object that has the times without a zone. See `docs/reference/interfaces/protocol.md`.
 const WALL_CLOCK: &str = "@wall_clock";
 
+/// The entry of a session's parameters for [`ParameterValues::is_written`].
+const WRITTEN: &str = "@written";
+
+/// Adds [`WRITTEN`] to the parameters of a session.
+pub(super) fn marked_as_written(parameters: &str) -> String {
+    format!("{},\"{WRITTEN}\":true}}", parameters.strip_suffix('}').unwrap_or(parameters))
+}
+
 type ByName = BTreeMap<String, Value<'static>>;
 
 /// The values of a statement's parameters, by name or number.
@@ -39,6 +47,8 @@ pub(super) struct ParameterValues {
     pub(super) gives_wall_clock: bool,
     /// The types of a session's parameters.
     pub(super) types: Vec<Option<PgType>>,
+    /// Whether the statement is the `SELECT` of a session's `INSERT` or `UPDATE`.
+    pub(super) is_written: bool,
     /// Set while a statement is described.
     pub(super) findings: Option<Arc<Mutex<Findings>>>,
 }
@@ -59,6 +69,7 @@ impl ParameterValues {
         let oids: Vec<u32> = serde_json::from_str(entry(session::TYPES).unwrap_or("[]")).map_err(invalid)?;
         let mut decoded = ParameterValues {
             types: oids.into_iter().take(u16::MAX.into()).map(PgType::of_oid).collect(),
+            is_written: entry(WRITTEN).is_some(),
             ..ParameterValues::default()
         };
         match entry(session::VALUES) {
@@ -71,7 +82,7 @@ impl ParameterValues {
 
     /// Replaces the values of a session's parameters.
     pub(super) fn set_values(&mut self, values: Vec<&RawValue>) -> Result<(), String> {
-        self.values = decoded((1_usize..).map(|number| number.to_string()).zip(values).collect())?;
+        self.values = decoded((1_usize..).map(|number| number.to_string()).zip(values).collect(), true)?;
         (self.findings, self.used_bytes) = (None, 0);
         // JSON has no whole floats.
         for (number, pg_type) in (1_usize..).zip(&self.types) {
@@ -102,7 +113,7 @@ impl ParameterValues {
         };
         let (mut wall_clock, mut positional) = (ByName::new(), 0);
         if let Some(times) = given.remove(WALL_CLOCK) {
-            wall_clock = decoded(serde_json::from_str(times.get()).map_err(invalid)?)?;
+            wall_clock = decoded(serde_json::from_str(times.get()).map_err(invalid)?, false)?;
             if given.keys().all(|name| name.parse::<usize>().is_ok()) {
                 positional = given.len();
             }
@@ -113,7 +124,7 @@ impl ParameterValues {
     fn of(given: BTreeMap<String, &RawValue>) -> Result<ParameterValues, String> {
         let floats =
             given.iter().filter(|(_, json)| is_float(json.get())).map(|(name, _)| name.clone()).collect();
-        Ok(ParameterValues { values: decoded(given)?, floats, ..ParameterValues::default() })
+        Ok(ParameterValues { values: decoded(given, false)?, floats, ..ParameterValues::default() })
     }
 
     /// The value of a parameter that was given as a float without a fraction.
@@ -175,9 +186,10 @@ fn too_large() -> String {
     format!("the parameters have more than {MAX_BYTES} bytes")
 }
 
-fn decoded(given: BTreeMap<String, &RawValue>) -> Result<ByName, String> {
+/// The client of a session writes no labels, so an object that resembles one is a document.
+fn decoded(given: BTreeMap<String, &RawValue>, is_session: bool) -> Result<ByName, String> {
     let values = given.into_iter().map(|(name, text)| match Value::of_any_json(text.get()) {
-        Some(Value::Json(object)) if is_invalid_label(&object) => {
+        Some(Value::Json(object)) if !is_session && is_invalid_label(&object) => {
             Err(format!("the value of the parameter {name} is not valid for its type label"))
         }
         Some(value) => Ok((name, value)),

@@ -9,7 +9,7 @@ use super::coercion::{scalar_of, structured};
 use super::inference::{is_unbound, stand_in};
 use super::json_operands::{json_literal, without_parentheses};
 use super::scope::Binder;
-use super::session_values::is_json_conversion;
+use super::session_json::gives_json;
 use crate::expressions::Operation;
 use crate::expressions::functions::{self, DIGITS_AS_DECIMAL, PARAMETER_FOR};
 use crate::syntax::ast::Located;
@@ -105,16 +105,18 @@ impl Binder<'_> {
         }
         let kind = column.types().only();
         // A number in a JSON column stays a plain number.
-        let outer = std::mem::replace(&mut self.is_postgres, kind.is_some());
-        let evaluated = self.evaluated(value);
+        let is_computed = self.rules.session && !matches!(value.expr, Expr::Value(_) | Expr::UnaryOp { .. });
+        let is_typed = kind.is_some() || (is_computed && column.data_type.is_some());
+        let outer = std::mem::replace(&mut self.is_postgres, is_typed);
+        let evaluated = self.evaluated_with_type(value);
         self.is_postgres = outer;
-        let evaluated = evaluated?;
+        let (evaluated, declared) = evaluated?;
         let wall_clock =
             self.wall_clock(&value.expr).filter(|_| scalar_of(column.types()) != Some(Scalar::TimestampTz));
         let evaluated = wall_clock.cloned().unwrap_or(evaluated);
         // A parameter for a JSON column is a value, not the text of one.
         let is_value = match self.rules.session {
-            true => self.is_json_parameter(&value.expr) || is_json_conversion(&value.expr),
+            true => declared == Some(Scalar::Json.into()) || gives_json(&value.expr),
             false => kind.is_none() && placeholder(&value.expr).is_some(),
         };
         let read = match (column.data_type, &evaluated) {
@@ -169,7 +171,12 @@ impl Binder<'_> {
         is_list: bool,
     ) -> Result<Vec<Bound>, SqlError> {
         if !is_list && operands.iter().any(|operand| self.is_declared_json(operand.expr, &operand.bound)) {
-            operands.iter_mut().for_each(Operand::read_as_json);
+            for operand in &mut operands {
+                match self.jsonb_literal(operand.expr) {
+                    Some(literal) => operand.bound = literal,
+                    None => operand.read_as_json(),
+                }
+            }
         }
         let is_given = |operand: &Operand<'_>| operand.has_wall_clock || placeholder(operand.expr).is_some();
         // `$1 = field`

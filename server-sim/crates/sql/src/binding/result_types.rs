@@ -3,6 +3,7 @@
 use super::bound::Bound;
 use super::coercion::{array_of, common_types, is_untyped, scalar_of};
 use super::scope::Binder;
+use super::session_json::part_index;
 use crate::expressions::functions::{ARRAY, AT_TIME_ZONE, DECLARED_PARTS, Function};
 use crate::expressions::{Arithmetic, Expression, Operation};
 use crate::values::declared::{ColumnType, Scalar};
@@ -39,7 +40,8 @@ impl Binder<'_> {
             }
             _ => {}
         }
-        let is_of_document = of.first().is_some_and(|first| self.may_be_document(first));
+        let is_of_document =
+            part_index(function).is_none() && of.first().is_some_and(|first| self.may_be_document(first));
         let function =
             DECLARED_PARTS.iter().find(|part| is_of_document && *part == function).unwrap_or(function);
         let arguments = self.declared_arguments(at, function.name, of)?;

@@ -3,7 +3,7 @@
 use super::bound::Bound;
 use super::catalog::CatalogState;
 use super::parameter_values::ParameterValues;
-use super::session_values::check_json_arguments;
+use super::session_json::selects_null;
 use super::subqueries::placeholder::Placeholders;
 use super::visible::{Frame, Known, Named, Scope};
 use crate::expressions::typing::{self, Types};
@@ -186,11 +186,11 @@ impl<'a> Binder<'a> {
     pub(super) fn plain_call(
         &self,
         at: usize,
-        operation: Operation,
-        arguments: Vec<Bound>,
+        mut operation: Operation,
+        mut arguments: Vec<Bound>,
     ) -> Result<Bound, SqlError> {
         if self.rules.session {
-            check_json_arguments(&operation, &arguments).map_err(|why| self.bind_error(at, &why))?;
+            self.adapt_to_jsonb(at, &mut operation, &mut arguments)?;
         }
         let (arguments, types): (Vec<_>, Vec<_>) =
             arguments.into_iter().map(|one| (one.expression, one.types)).unzip();
@@ -202,7 +202,7 @@ impl<'a> Binder<'a> {
         let is_constant =
             !arguments.is_empty() && arguments.iter().all(|one| matches!(one, Expression::Constant(_)));
         let expression = Expression::call(operation, arguments).ok_or_else(|| self.too_deep(at))?;
-        if !is_constant {
+        if !is_constant || (self.rules.session && selects_null(&expression)) {
             return Ok(Bound { expression, types });
         }
         match expression.evaluate(&[]) {

@@ -32,7 +32,11 @@ impl Binder<'_> {
         let plain = plain.map_err(|why| self.bind_error(at, &why))?;
         let read = |text| read_literal(to.unlimited(), text).ok();
         if self.is_definition && read(&plain).is_some_and(|value| Some(value) != read(text)) {
-            self.refuse_in_definition(at, "this form of a literal", &format!("write '{plain:.200}'"))?;
+            let advice = match to.scalar {
+                Scalar::Json => "write long numbers as strings, and an array with ARRAY[…]".to_owned(),
+                _ => format!("write '{plain:.200}'"),
+            };
+            self.refuse_in_definition(at, "this form of a literal", &advice)?;
         }
         Ok(plain)
     }
@@ -61,7 +65,7 @@ pub(super) fn scalar_text(to: Scalar, text: &str) -> Result<Cow<'_, str>, String
             POSTGRES_TEXT.run(&[Value::Bytes(bytes.into()), Value::Boolean(false)]).map(owned)
         }
         Scalar::Real => real(&Value::text(text)).map(owned),
-        Scalar::Json => pg_input::check_unlabelled(text).map(|()| text.into()),
+        Scalar::Json => pg_input::json(text),
         _ => Ok(text.into()),
     }
 }

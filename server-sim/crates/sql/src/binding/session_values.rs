@@ -1,24 +1,33 @@
-//! The conversions that only a PostgreSQL session has: a `REAL` has 32 bits, and `jsonb` has its own text and no type labels.
+//! The rounding that only a PostgreSQL session has: a `REAL` has 32 bits, and a cast can give a time fewer digits.
 
 use super::bound::Bound;
-use super::call::name_of;
-use super::json_operands::without_parentheses;
 use super::scope::Binder;
-use crate::expressions::functions::{Function, POSTGRES_TEXT};
+use crate::expressions::functions::Function;
 use crate::expressions::{Expression, Operation};
 use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
-use crate::values::{Type, Types, Value, json, quoted};
+use crate::values::{Types, Value};
+use chrono::{Datelike as _, SubsecRound as _, TimeDelta};
 use hstream_query::engine::SqlError;
-use hstreamdb_proto::sql_value::pg_input::{check_unlabelled, narrowed, widened};
-use sqlparser::ast::{DataType, Expr};
-
-const TEXT: Types = Types::of(Type::Text);
+use hstreamdb_proto::sql_value::pg_input::{narrowed, widened};
 
 static AS_REAL: Function = Function::new("AS REAL", &[Types::ANY], Types::ANY, |of| real(&of[0]));
-static JSONB_TEXT: Function =
-    Function::new("JSONB AS TEXT", &[Types::ANY], TEXT, |of| jsonb_text(&of[0]).map(Value::text));
-static UNLABELLED: Function =
-    Function::new("AS JSONB", &[TEXT], TEXT, |of| check_unlabelled(&of[0].to_text()).map(|()| of[0].clone()));
+
+/// Rounds a time to a number of digits after the point.
+pub(super) static ROUNDED_TIME: Function = Function::new("PRECISION", &[Types::ANY; 2], Types::ANY, |of| {
+    let digits = of[1].as_integer().unwrap_or(0).clamp(0, 6) as u16;
+    let half = 500_000_000 / 10_i64.pow(digits.into());
+    let rounded = match of[0] {
+        // PostgreSQL rounds a tie away from the year 2000.
+        Value::Timestamp(time) => time
+            .checked_add_signed(TimeDelta::nanoseconds(half - i64::from(time.year() < 2000)))
+            .map(|later| Value::Timestamp(later.trunc_subsecs(digits))),
+        Value::Time(time) => Some(time + TimeDelta::nanoseconds(half))
+            .filter(|later| *later > time)
+            .map(|later| Value::Time(later.trunc_subsecs(digits))),
+        _ => None,
+    };
+    rounded.ok_or_else(|| format!("{} is out of range once it is rounded", of[0].shown()))
+});
 
 /// Rounds a number, or those of an array, to the digits that a session shows. Other values stay as they are.
 pub(super) fn real<'a>(value: &Value<'a>) -> Result<Value<'a>, String> {
@@ -33,58 +42,6 @@ pub(super) fn real<'a>(value: &Value<'a>) -> Result<Value<'a>, String> {
     narrowed(wide)
         .map(|narrow| Value::Float(widened(narrow)))
         .ok_or_else(|| format!("{wide:e} is out of range for REAL"))
-}
-
-fn jsonb_text(value: &Value<'_>) -> Result<String, String> {
-    let part = |text| jsonb_text(&Value::of_json(text).unwrap_or(Value::Null));
-    Ok(match value {
-        Value::Null | Value::Boolean(_) | Value::Text(_) => value.to_json(),
-        Value::Float(number) => number.to_string(),
-        _ if value.is_number() || value.oversized_decimal().is_some() => value.to_text().into_owned(),
-        Value::Json(text) if text.starts_with('[') => {
-            format!("[{}]", json::elements(text).map(part).collect::<Result<Vec<_>, _>>()?.join(", "))
-        }
-        Value::Json(text) => {
-            let mut fields = Vec::from_iter(json::fields(text));
-            fields.sort_by_key(|(name, _)| name.len());
-            let fields =
-                fields.into_iter().map(|(name, value)| Ok(format!("{}: {}", quoted(&name), part(value)?)));
-            format!("{{{}}}", fields.collect::<Result<Vec<_>, String>>()?.join(", "))
-        }
-        _ => {
-            let text = POSTGRES_TEXT.run(&[value.borrowed(), Value::Boolean(true)])?.to_text().into_owned();
-            quoted(&if value.kind() == Type::Timestamp { text.replace(' ', "T") + ":00" } else { text })
-        }
-    })
-}
-
-/// Whether an expression converts to JSON. If its value is a string, that is not the text of a document.
-pub(super) fn is_json_conversion(expr: &Expr) -> bool {
-    match without_parentheses(expr) {
-        Expr::Cast { data_type, .. } => matches!(data_type, DataType::JSON | DataType::JSONB),
-        Expr::Function(call) => {
-            ["TO_JSON", "TO_JSONB"].iter().any(|name| name.eq_ignore_ascii_case(&name_of(call)))
-        }
-        _ => false,
-    }
-}
-
-/// Refuses the literals from which an operation would make a type label.
-pub(super) fn check_json_arguments(operation: &Operation, arguments: &[Bound]) -> Result<(), String> {
-    let Some(function) = operation.function().filter(|function| function.returns.may_be(Type::Json)) else {
-        return Ok(());
-    };
-    arguments.iter().enumerate().try_for_each(|(index, argument)| match &argument.expression {
-        Expression::Constant(Value::Text(key))
-            if function.name.ends_with("_OBJECT") && (index, arguments.len()) == (0, 2) =>
-        {
-            check_unlabelled(&format!("{{{}:0}}", quoted(key)))
-        }
-        Expression::Constant(Value::Text(text)) if argument.types.declared().is_none() => {
-            check_unlabelled(text)
-        }
-        _ => Ok(()),
-    })
 }
 
 impl Binder<'_> {
@@ -113,29 +70,5 @@ impl Binder<'_> {
         }
         let value = Bound { expression, types: Types::ANY };
         Ok(self.plain_call(at, Operation::Function(&AS_REAL), vec![value])?.expression)
-    }
-
-    /// Whether an operand has the type `jsonb` in PostgreSQL.
-    pub(super) fn is_jsonb(&self, expr: &Expr, value: &Bound) -> bool {
-        is_json_conversion(expr) || self.is_declared_json(expr, value)
-    }
-
-    /// Prepares the operand of a session's cast between JSON and text.
-    pub(super) fn json_cast_operand(
-        &self,
-        expr: &Expr,
-        value: Bound,
-        to: ColumnType,
-    ) -> Result<Bound, SqlError> {
-        let is_json = self.is_jsonb(expr, &value);
-        let function = match (to.levels, to.scalar) {
-            (0, Scalar::Text | Scalar::VarChar(_) | Scalar::Char(_)) if is_json => {
-                self.refuse_in_definition(self.at, "a cast of JSON to text", "use ->> or #>>")?;
-                &JSONB_TEXT
-            }
-            (0, Scalar::Json) if value.types.only() == Some(Type::Text) => &UNLABELLED,
-            _ => return Ok(value),
-        };
-        self.plain_call(self.at, Operation::Function(function), vec![value])
     }
 }

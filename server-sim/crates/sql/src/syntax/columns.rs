@@ -4,6 +4,7 @@ use super::ast::Located;
 use super::cursor::Cursor;
 use super::hooks::Hooks;
 use super::keywords::{is_any_word, is_word};
+use super::precision::{self, reduced_precision};
 use hstream_query::engine::SqlError;
 use sqlparser::dialect::{Dialect as _, Precedence};
 use sqlparser::tokenizer::Token;
@@ -111,7 +112,7 @@ impl Cursor<'_> {
     }
 
     pub(super) fn column_definition(&mut self) -> Result<ColumnDefinition, SqlError> {
-        let ColumnName { at, name, is_quoted } = self.column_name()?;
+        let ColumnName { at, name, is_quoted } = self.new_column_name()?;
         if !is_quoted && name.starts_with('@') {
             return Err(self.refused_at(at, "@key, @id, @time and @attributes need no declaration; a field whose name starts with @ needs double quotes"));
         }
@@ -176,7 +177,15 @@ impl Cursor<'_> {
             self.expecting("a type such as BIGINT or TEXT");
             return Err(self.unexpected());
         }
+        if self.rules.session && reduced_precision(&self.source.compact(start..self.at())).is_some() {
+            return Err(self.refused_at(start, precision::UNSUPPORTED));
+        }
         Ok(start..self.at())
+    }
+
+    /// Parses the name that a statement gives to a column.
+    pub(super) fn new_column_name(&mut self) -> Result<ColumnName, SqlError> {
+        self.column_name().inspect(|_| self.note_column())
     }
 
     pub(super) fn column_name(&mut self) -> Result<ColumnName, SqlError> {

@@ -4,6 +4,7 @@ use super::ast::Located;
 use super::hooks::Hooks;
 use super::keywords::{bare, is_any_word, is_reserved, is_word};
 use super::source::Source;
+use super::spelling::FoldedNames;
 use super::unsupported::{CLAUSES, reason};
 use crate::expressions::MAX_LEVELS;
 use crate::syntax::suggest::{listed, nearest};
@@ -58,8 +59,8 @@ pub(crate) struct Cursor<'a> {
     pub(crate) rules: Rules,
     /// The number of names so far that had a schema.
     pub(super) schemas: usize,
-    /// If set, it collects the positions of the names and aliases of relations.
-    pub(super) relations: Option<BTreeSet<usize>>,
+    /// If set, it collects the names that a PostgreSQL session folds.
+    pub(super) folded: Option<FoldedNames>,
 }
 
 impl<'a> Cursor<'a> {
@@ -71,7 +72,7 @@ impl<'a> Cursor<'a> {
     ) -> Cursor<'a> {
         let parser =
             Parser::new(hooks).with_recursion_limit(MAX_LEVELS + 1).with_tokens_with_locations(tokens);
-        Cursor { parser, hooks, source, expected: Vec::new(), depth: 0, rules, schemas: 0, relations: None }
+        Cursor { parser, hooks, source, expected: Vec::new(), depth: 0, rules, schemas: 0, folded: None }
     }
 
     pub(super) fn has_standard_syntax(&self) -> bool {

@@ -18,6 +18,7 @@ mod keywords;
 mod lexer;
 pub(crate) mod long_insert;
 pub(crate) mod postgres_operators;
+pub(crate) mod precision;
 pub(crate) mod public_schema;
 mod query;
 mod select;

@@ -112,7 +112,9 @@ impl Cursor<'_> {
     /// Parses an optional list of names in parentheses.
     pub(super) fn column_names(&mut self) -> Result<Vec<String>, SqlError> {
         match self.peek(0) {
-            Token::LParen => self.parenthesised(|cursor| cursor.name("a column")),
+            Token::LParen => {
+                self.parenthesised(|cursor| cursor.name("a column").inspect(|_| cursor.note_column()))
+            }
             _ => Ok(Vec::new()),
         }
     }

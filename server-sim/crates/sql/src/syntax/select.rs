@@ -197,7 +197,13 @@ impl Cursor<'_> {
         }
         let value = self.expression()?;
         let is_key = is_word(self.peek(usize::from(is_word(self.peek(0), "AS"))), "@key");
-        Ok(match self.alias()? {
+        if self.rules.session
+            && self.source.token(self.at() - 1).eq_ignore_ascii_case("INTERVAL")
+            && is_any_word(self.peek(0), &["YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND"])
+        {
+            return Err(self.refused("a unit after the type INTERVAL is not supported: remove it"));
+        }
+        Ok(match self.alias()?.inspect(|_| self.note_alias()) {
             Some(_) if is_key => Item::Key(value),
             alias => Item::Named { value, alias },
         })

@@ -24,7 +24,7 @@ type Edits = Vec<(Range<usize>, String)>;
 /// Returns the statement in our spelling, or `None` if it has that already. Errors are left to the parser.
 pub(crate) fn plain_spelling(text: &str) -> Option<String> {
     let steps: [fn(&str) -> Edits; 5] =
-        [strings_and_comments, qualifiers_and_collations, key_casts, short_forms, relation_names];
+        [strings_and_comments, qualifiers_and_collations, key_casts, short_forms, unquoted_names];
     match steps.iter().fold(Cow::Borrowed(text), |text, step| edited(step(&text), text)) {
         Cow::Owned(plain) => Some(plain),
         Cow::Borrowed(_) => None,
@@ -212,8 +212,8 @@ fn short_forms(text: &str) -> Edits {
     edits
 }
 
-/// Puts the unquoted names of relations in lower case. Other names stay, because the fields of records are case-sensitive.
-fn relation_names(text: &str) -> Edits {
+/// Puts the unquoted names of relations and of new columns in lower case. Other names stay, because the fields of records are case-sensitive.
+fn unquoted_names(text: &str) -> Edits {
     // Only `INSERT … VALUES` may exceed the limit, and it names its target before the first parenthesis.
     let cut = (text.len() > lexer::MAX_BYTES).then(|| code(text).find(|token| token.is("("))).flatten();
     let text = &text[..cut.map_or(text.len(), |token| token.start)];
@@ -223,7 +223,7 @@ fn relation_names(text: &str) -> Edits {
         return Edits::new();
     }
     let rules = Rules { session: true, signed_quantifiers: true, ..Rules::LATEST };
-    let edits = with_cursor(text, rules, |cursor, source| Ok(folded(&cursor.find_relations(), source)));
+    let edits = with_cursor(text, rules, |cursor, source| Ok(folded(&cursor.find_names(), source)));
     edits.unwrap_or_default()
 }
 
@@ -233,7 +233,7 @@ fn has_capitals(token: &str) -> bool {
 }
 
 /// Folds the names at these positions, and the qualifiers that mean them.
-fn folded(relations: &BTreeSet<usize>, source: &Source<'_>) -> Edits {
+fn folded(FoldedNames { relations, columns, .. }: &FoldedNames, source: &Source<'_>) -> Edits {
     let lower = |token: usize| source.token(token).to_ascii_lowercase();
     let names: BTreeSet<String> = relations.iter().map(|token| lower(*token)).collect();
     let is_qualifier = |token: usize| {
@@ -242,24 +242,61 @@ fn folded(relations: &BTreeSet<usize>, source: &Source<'_>) -> Edits {
     };
     (0..source.ranges.len())
         .filter(|token| {
-            has_capitals(source.token(*token)) && (relations.contains(token) || is_qualifier(*token))
+            has_capitals(source.token(*token))
+                && (relations.contains(token) || columns.contains(token) || is_qualifier(*token))
         })
         .map(|token| (source.range(token), lower(token)))
         .collect()
+}
+
+/// The positions of the names that are folded.
+#[derive(Debug, Default)]
+pub(super) struct FoldedNames {
+    relations: BTreeSet<usize>,
+    columns: BTreeSet<usize>,
+    /// Whether aliases count as columns. Those of a query that writes a stream are fields.
+    has_aliases: bool,
 }
 
 impl Cursor<'_> {
     /// Notes that the previous token is the name or the alias of a relation.
     pub(super) fn note_relation(&mut self) {
         let token = self.at() - 1;
-        if let Some(relations) = &mut self.relations {
-            relations.insert(token);
+        if let Some(names) = &mut self.folded {
+            names.relations.insert(token);
         }
     }
 
-    /// Parses the statement up to its first error, and returns the positions of the names of relations.
-    fn find_relations(&mut self) -> BTreeSet<usize> {
-        self.relations = Some(BTreeSet::new());
+    /// Notes that the previous token names a new column.
+    pub(super) fn note_column(&mut self) {
+        let token = self.at() - 1;
+        if let Some(names) = &mut self.folded {
+            names.columns.insert(token);
+        }
+    }
+
+    /// Notes that the statement defines a view. Without strict mode, its references to aliases are case-sensitive.
+    pub(super) fn note_view(&mut self) {
+        if let Some(names) = &mut self.folded {
+            let is_option = |token: usize| {
+                ["STRICT", "DIALECT"].iter().any(|name| self.source.token(token).eq_ignore_ascii_case(name))
+                    && self.source.token(token + 1) == "="
+                    && !self.source.token(token + 2).eq_ignore_ascii_case("TRUE")
+            };
+            names.has_aliases = !(0..self.source.ranges.len()).any(is_option);
+        }
+    }
+
+    /// Notes that the previous token is the alias of a select item.
+    pub(super) fn note_alias(&mut self) {
+        if self.folded.as_ref().is_some_and(|names| names.has_aliases) {
+            self.note_column();
+        }
+    }
+
+    /// Parses the statement up to its first error.
+    fn find_names(&mut self) -> FoldedNames {
+        self.folded = Some(FoldedNames::default());
         if matches!(self.table_statement(|_| true), Ok(Some(_))) {
             // A change leaves its subqueries for later.
             let mut token = 0;
@@ -274,7 +311,7 @@ impl Cursor<'_> {
             self.seek(0);
             let _ = self.statement();
         }
-        self.relations.take().unwrap_or_default()
+        self.folded.take().unwrap_or_default()
     }
 }
 
@@ -289,7 +326,7 @@ mod tests {
                 "SELECT E.userId, a.E.b FROM Events E, \"Big\"",
                 "SELECT e.userId, a.E.b FROM events e, \"Big\"",
             ),
-            ("CREATE STREAM S (userId INT)", "CREATE STREAM s (userId INT)"),
+            ("CREATE STREAM S (userId INT)", "CREATE STREAM s (userid INT)"),
             ("DELETE FROM T WHERE Id IN (SELECT Id FROM U)", "DELETE FROM t WHERE Id IN (SELECT Id FROM u)"),
             (
                 "a /* é /* b */\n*/ $x$'$x$ E'\\47\\u00e9\\\\x' b",

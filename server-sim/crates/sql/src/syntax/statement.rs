@@ -210,8 +210,11 @@ impl Cursor<'_> {
             (Token::LParen, Kind::Stream) => return Err(self.unexpected()),
             _ => None,
         };
+        if kind == Kind::View {
+            self.note_view();
+        }
         let has_names = kind == Kind::View && self.has_standard_syntax() && *self.peek(0) == Token::LParen;
-        let names = if has_names { Some(self.parenthesised(Self::column_name)?) } else { None };
+        let names = if has_names { Some(self.parenthesised(Self::new_column_name)?) } else { None };
         let options =
             if kind == Kind::Stream || self.has_standard_syntax() { self.options()? } else { Vec::new() };
         let mut select = match self.take("AS") {

@@ -153,7 +153,7 @@ impl Cursor<'_> {
             self.take_words(&["COLUMN"]);
             let old = self.column_name()?;
             self.expect("TO")?;
-            return Ok(Alteration::Rename(old, self.column_name()?));
+            return Ok(Alteration::Rename(old, self.new_column_name()?));
         } else if is_any_word(self.peek(0), &["RENAME", "SET"]) {
             return Err(self.refused(unsupported));
         }

@@ -7,8 +7,10 @@ use super::clauses::{Parameters, RowScope, excluded_name};
 use super::row_expression::{Clause, over_table, quoted, row_items};
 use crate::binding::bound::Bound;
 use crate::binding::coercion::structured;
+use crate::binding::parameter_values::marked_as_written;
 use crate::binding::purpose::Purpose;
 use crate::binding::scope::Binder;
+use crate::binding::session_json::refuse_null;
 use crate::expressions::Expression;
 use crate::logical::query::Blocks;
 use crate::logical::select::Item;
@@ -95,16 +97,10 @@ impl Binder<'_> {
             columns.map(|((_, written), column)| match self.assigned_literal(scope, column, written)? {
                 Some(value) => Ok((column, Expression::Constant(value))),
                 None => {
-                    let value =
-                        self.assigned_expression(scope, column, &written.text)?.expression.at(scope.now);
-                    Ok((
-                        column,
-                        self.narrowed(
-                            written.text.at,
-                            scope.table.columns[column].declared.data_type,
-                            value,
-                        )?,
-                    ))
+                    let mut value = self.assigned_expression(scope, column, &written.text)?.expression;
+                    refuse_null(&mut value);
+                    let to = scope.table.columns[column].declared.data_type;
+                    Ok((column, self.narrowed(written.text.at, to, value.at(scope.now))?))
                 }
             });
         assignments.collect()
@@ -288,7 +284,7 @@ impl Binder<'_> {
 
 fn select_context(scope: RowScope<'_>, parameters: &Parameters) -> Context {
     match scope.context.rules().session {
-        true => scope.context.clone(),
+        true => scope.context.clone().with_parameters(marked_as_written(&scope.context.parameters)),
         false => scope.context.clone().with_parameters(parameters.to_json().unwrap_or_default()),
     }
 }

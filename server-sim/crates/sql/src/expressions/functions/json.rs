@@ -81,19 +81,13 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .alias(&["JSONB_STRIP_NULLS"])
     .doc("json", "Removes the fields that are null, at every level.")
     .example(r#"JSON_STRIP_NULLS('{"a": null, "b": [null, {"c": null}]}')"#, r#"{"b":[null,{}]}"#),
-    Function::new("JSON_TYPEOF", &[ANY], TEXT, |of| {
-        Ok(Value::text(match &of[0] {
-            Value::Json(json) if json.starts_with('[') => "array",
-            Value::Json(_) if of[0].oversized_decimal().is_some() => "number",
-            Value::Json(_) => "object",
-            Value::Boolean(_) => "boolean",
-            other if other.is_number() => "number",
-            _ => "string",
-        }))
-    })
-    .alias(&["JSONB_TYPEOF"])
-    .doc("value", "Returns `object`, `array`, `string`, `number` or `boolean`. It does not parse strings.")
-    .example("JSON_TYPEOF([1])", r#""array""#),
+    Function::new("JSON_TYPEOF", &[ANY], TEXT, |of| Ok(Value::text(type_name(&of[0]))))
+        .alias(&["JSONB_TYPEOF"])
+        .doc(
+            "value",
+            "Returns `object`, `array`, `string`, `number` or `boolean`. It does not parse strings.",
+        )
+        .example("JSON_TYPEOF([1])", r#""array""#),
     Function::compiling("JSON_VALUE", &[ANY, TEXT.or(NUMBER)], TEXT, &[1], |of| at_path(of, as_text))
         .alias(&["JSON_EXTRACT_STRING", "EXTRACTJSONFIELD", "GET_JSON_OBJECT"])
         .doc("json, path", "Like `JSON_EXTRACT`, as a string.")
@@ -128,6 +122,17 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .doc("value", "The value as a JSON value. It does not parse strings, and times become strings.")
     .example("TO_JSONB([1, DATE '2024-03-10'])", r#"[1,"2024-03-10"]"#),
 ];
+
+pub(super) fn type_name(value: &Value<'_>) -> &'static str {
+    match value {
+        Value::Json(json) if json.starts_with('[') => "array",
+        Value::Json(_) if value.oversized_decimal().is_some() => "number",
+        Value::Json(_) => "object",
+        Value::Boolean(_) => "boolean",
+        other if other.is_number() => "number",
+        _ => "string",
+    }
+}
 
 fn at_keys<'a>(of: &[Value<'a>]) -> Outcome<'a> {
     if !DOCUMENT.may_be(of[0].kind()) {

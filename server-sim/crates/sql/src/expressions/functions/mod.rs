@@ -7,6 +7,7 @@ mod conditionals;
 mod corrections;
 mod encodings;
 mod json;
+pub(crate) mod jsonb;
 mod like;
 mod navigation;
 mod number_format;

@@ -1,0 +1,169 @@
+//! The calls that give JSON the meaning of `jsonb` in a PostgreSQL session. Statements cannot name them.
+
+use super::arguments::{ANY, BOOLEAN, DOCUMENT, NUMBER, TEXT, array, values};
+use super::json::type_name;
+use super::navigation::part;
+use super::postgres_text::POSTGRES_TEXT;
+use crate::expressions::cast::to_array;
+use crate::expressions::function_entry::{Function, Outcome};
+use crate::values::{Type, Types, Value, json, quoted};
+use hstreamdb_proto::label::name::ALL as LABELS;
+use hstreamdb_proto::sql_value::pg_input::{self, JSON_NULL, label_error};
+use std::borrow::Cow;
+
+/// JSON's `null`. It only passes from an operand to a call that expects it, because no row can hold it.
+pub(crate) const NULL: Value<'static> = Value::Json(Cow::Borrowed("null"));
+
+const FIELD: &[Types] = &[DOCUMENT, TEXT.or(NUMBER)];
+const PATH: &[Types] = &[ANY, DOCUMENT];
+
+/// `->`, `#>`, `->>` and `#>>`. A `null` becomes NULL.
+pub(crate) static PARTS: [Function; 4] = [
+    Function::new("->", FIELD, ANY, |of| Ok(without_null(field(of)))),
+    Function::new("#>", PATH, ANY, |of| path(of).map(without_null)),
+    Function::new("->>", FIELD, TEXT, |of| unquoted(field(of))),
+    Function::new("#>>", PATH, TEXT, |of| unquoted(path(of)?)),
+];
+/// The first two [`PARTS`], which give [`NULL`] instead.
+pub(crate) static KEEPING_NULL: [Function; 2] =
+    [Function::new("->", FIELD, ANY, |of| Ok(field(of))), Function::new("#>", PATH, ANY, path)];
+/// The first two [`PARTS`], which fail instead.
+pub(crate) static REFUSING_NULL: [Function; 2] = [
+    Function::new("->", FIELD, ANY, |of| not_null(field(of))),
+    Function::new("#>", PATH, ANY, |of| not_null(path(of)?)),
+];
+
+pub(crate) static TYPE_NAME: Function = Function::new("JSON_TYPEOF", &[ANY], TEXT, |of| {
+    Ok(Value::text(if of[0] == NULL { "null" } else { type_name(&of[0]) }))
+});
+
+pub(crate) static AS_TEXT: Function =
+    Function::new("JSONB AS TEXT", &[ANY], TEXT, |of| text(&of[0], true).map(Value::text));
+
+/// Parses a string, or the strings in as many levels of arrays as the second argument says.
+pub(crate) static PARSED: Function =
+    Function::new("AS JSONB", &[ANY, NUMBER], ANY, |of| parsed(&of[0], of[1].as_integer().unwrap_or(0)));
+
+/// Prepares a string for a function that parses it.
+pub(crate) static INPUT: Function = Function::new("JSONB INPUT", &[TEXT], TEXT, |of| {
+    Ok(Value::text(pg_input::json_part(&of[0].to_text())?.into_owned()))
+});
+
+/// Converts a SQL value. The second argument is whether a timestamp shows its zone.
+pub(crate) static CONVERTED: Function = Function::new("TO JSONB", &[ANY, BOOLEAN], ANY, |of| {
+    parsed(&Value::text(text(&of[0], of[1] == Value::Boolean(true))?), 0)
+});
+
+/// Passes on the name of a new field, unless it is a type label.
+pub(crate) static NEW_KEY: Function =
+    Function::new("JSONB KEY", &[ANY], ANY, |of| check_key(&of[0].to_text()).map(|()| of[0].clone()));
+
+/// Like [`NEW_KEY`], for a path.
+pub(crate) static NEW_PATH: Function = Function::new("JSONB PATH", &[ANY], ANY, |of| {
+    values(&to_array(&of[0])?)?.iter().try_for_each(|key| check_key(&key.to_text()))?;
+    Ok(of[0].clone())
+});
+
+/// Passes on a document, unless the removal of fields could leave a type label.
+pub(crate) static SHRINKING: Function = Function::new("JSONB FIELDS", &[ANY], ANY, |of| {
+    if let Value::Json(json) = &of[0] {
+        check_shrinking(json)?;
+    }
+    Ok(of[0].clone())
+});
+
+fn check_key(key: &str) -> Result<(), String> {
+    if LABELS.contains(&key) { Err(label_error(key)) } else { Ok(()) }
+}
+
+fn check_shrinking(json: &str) -> Result<(), String> {
+    if !json.starts_with(['{', '[']) || !json.contains("\"$") {
+        return Ok(());
+    }
+    if json::fields(json).nth(1).is_some() {
+        json::fields(json).try_for_each(|(key, _)| check_key(&key))?;
+    }
+    json::elements(json).try_for_each(check_shrinking)
+}
+
+fn parsed<'a>(value: &Value<'a>, levels: i64) -> Outcome<'a> {
+    match value {
+        Value::Null => Ok(Value::Null),
+        _ if levels > 0 => {
+            let whole = to_array(value)?;
+            let element = |element| parsed(&element, levels - 1).map(|parsed| parsed.to_json());
+            let elements = values(&whole)?.into_iter().map(element).collect::<Result<Vec<_>, _>>()?;
+            array(elements)
+        }
+        Value::Text(text) => {
+            Value::of_any_json(&pg_input::json(text)?).ok_or_else(|| value.type_error("JSON"))
+        }
+        other => Ok(other.clone()),
+    }
+}
+
+fn field(of: &[Value<'_>]) -> Value<'static> {
+    let is_object = matches!(&of[0], Value::Json(json) if json.starts_with('{'));
+    if is_object && of[1].is_number() { Value::Null } else { child(&of[0], &of[1]) }
+}
+
+fn path<'a>(of: &[Value<'a>]) -> Outcome<'a> {
+    Ok(values(&to_array(&of[1])?)?.iter().fold(of[0].clone(), |found, key| child(&found, key)))
+}
+
+/// A negative index counts from the end.
+fn child(value: &Value<'_>, key: &Value<'_>) -> Value<'static> {
+    let Value::Json(json) = value else { return part(value, std::slice::from_ref(key)).into_owned() };
+    let element = |index: isize| match usize::try_from(index) {
+        Ok(index) => json::elements(json).nth(index),
+        Err(_) => json::elements(json).nth(json::elements(json).count().checked_add_signed(index)?),
+    };
+    let found = match json.starts_with('[') {
+        true => key.to_text().parse().ok().and_then(element),
+        false => json::field(json, &key.to_text()),
+    };
+    match found.and_then(Value::of_json) {
+        Some(Value::Null) => NULL,
+        found => found.map_or(Value::Null, Value::into_owned),
+    }
+}
+
+fn without_null(value: Value<'_>) -> Value<'_> {
+    if value == NULL { Value::Null } else { value }
+}
+
+fn not_null(value: Value<'_>) -> Outcome<'_> {
+    if value == NULL { Err(JSON_NULL.to_owned()) } else { Ok(value) }
+}
+
+fn unquoted(value: Value<'_>) -> Outcome<'_> {
+    let json = match without_null(value) {
+        plain @ (Value::Null | Value::Text(_)) => return Ok(plain),
+        other => text(&other, true)?,
+    };
+    Ok(Value::text(json::unquoted(&json).map(Cow::into_owned).unwrap_or(json)))
+}
+
+fn text(value: &Value<'_>, shows_zone: bool) -> Result<String, String> {
+    let part = |json| text(&Value::of_json(json).unwrap_or(Value::Null), shows_zone);
+    Ok(match value {
+        Value::Float(number) => number.to_string(),
+        _ if value.is_number() || value.oversized_decimal().is_some() => value.to_text().into_owned(),
+        Value::Json(json) if json.starts_with('[') => {
+            format!("[{}]", json::elements(json).map(part).collect::<Result<Vec<_>, _>>()?.join(", "))
+        }
+        Value::Json(json) if json.starts_with('{') => {
+            let mut fields = Vec::from_iter(json::fields(json));
+            fields.sort_by_key(|(name, _)| name.len());
+            let fields =
+                fields.into_iter().map(|(name, value)| Ok(format!("{}: {}", quoted(&name), part(value)?)));
+            format!("{{{}}}", fields.collect::<Result<Vec<_>, String>>()?.join(", "))
+        }
+        Value::Null | Value::Boolean(_) | Value::Text(_) | Value::Json(_) => value.to_json(),
+        _ => {
+            let text = POSTGRES_TEXT.run(&[value.borrowed(), Value::Boolean(false)])?.to_text().into_owned();
+            let zone = if shows_zone { "+00:00" } else { "" };
+            quoted(&if value.kind() == Type::Timestamp { text.replace(' ', "T") + zone } else { text })
+        }
+    })
+}
