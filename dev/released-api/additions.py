@@ -32,6 +32,12 @@ def is_closed(item: Item) -> bool:
     return item.is_exhaustive if item.kind == "enum" else item.kind == "struct" and fields(item)[2]
 
 
+def hidden_members(item: Item) -> set[int]:
+    """Returns the ids of the members whose `impl` block is hidden."""
+    impls = item.children(item.inner.get("impls", []))
+    return {id for impl in impls if not impl.is_api for id in impl.inner["items"]}
+
+
 def public_paths(workspace: Workspace) -> dict[Item, list[str]]:
     """Returns the paths of each item and method that is API, the shortest first."""
     paths: dict[Item, list[str]] = {}
@@ -46,7 +52,8 @@ def public_paths(workspace: Workspace) -> dict[Item, list[str]]:
             if item.kind == "module":
                 modules.append((path, (*ancestors, item)))
             elif item.kind in TYPES:
+                hidden = hidden_members(item)
                 for member, _ in members(item).values():
-                    if member.is_api:
+                    if member.is_api and member.id not in hidden:
                         paths.setdefault(member, []).append(f"{path}::{member.name}")
     return paths

@@ -11,23 +11,27 @@
 //! | `types`, `copy` | the text and binary forms of values, and the formats of `COPY` |
 //! | `backend`, `error` | the interface to the server |
 
-#![doc(hidden)]
-
 mod backend;
 mod commands;
 mod connection;
+#[doc(hidden)]
 pub mod copy;
 mod error;
 mod output;
 mod service;
 mod startup;
+#[doc(hidden)]
 pub mod types;
 mod wire;
 
+#[doc(hidden)]
 pub use backend::{
     Acceptor, Backend, CancelKey, Column, CopyIn, Description, Kind, Login, Memory, Outcome, Page, Pages,
     Parameters, Socket, Statement,
 };
+#[doc(hidden)]
 pub use commands::Settings;
+#[doc(hidden)]
 pub use error::{Error, Result, code};
+#[doc(hidden)]
 pub use service::Service;
