@@ -188,6 +188,8 @@ fn tables_declarations_and_missing_fields_are_printed() {
     assert_eq!(sql("CREATE TABLE lines (line TEXT PRIMARY KEY, cars INT)"), "Table lines created.\n");
     sql("INSERT INTO lines VALUES ('U1', 6), ('U2', 4)");
     assert_eq!(sql("UPDATE lines SET cars = 8 WHERE line = 'U2'"), "Update stored for 1 key.\n");
+    let (_, stdout, stderr) = cluster.run(&["sql", "-e", "DELETE FROM lines WHERE line = 'U2' AND cars = 0"]);
+    assert!(stdout == "Deletion stored for 1 key.\n" && stderr.contains("WITH (WAIT = TRUE)"), "{stderr}");
     assert_eq!(cells(&sql("DESCRIBE lines"), "line"), ["line", "TEXT", "yes"]);
     assert_eq!(cells(&sql("SHOW TABLES"), "lines")[1], "yes");
     assert!(sql("SHOW CREATE TABLE lines").starts_with("CREATE TABLE lines ("));

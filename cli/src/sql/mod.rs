@@ -85,7 +85,8 @@ impl Sql {
         let csv = (self.output == Format::Csv).then_some(CsvOptions { is_raw: self.raw });
         let options =
             StatementOptions { wait: self.wait == Some(true), strict: self.strict, timeout: self.timeout };
-        let mut session = Session { client, show, count: self.count, csv, options };
+        let knows_of_wait = self.wait.is_some().into();
+        let mut session = Session { client, show, count: self.count, csv, options, knows_of_wait };
         let given = self.execute.iter().cloned().map(Input::Given);
         let mut inputs: Vec<Input> = given.chain(self.file.iter().cloned().map(Input::File)).collect();
         if inputs.is_empty() {

@@ -13,10 +13,11 @@ use crate::text::plain;
 use anyhow::{Context as _, Result};
 use hstreamdb::bindings::{Executed, StatementOptions};
 use hstreamdb::{Client, Parameters, Row, Rows, plain_row};
-use hstreamdb_proto::parse::sql::with_option;
+use hstreamdb_proto::parse::sql::{code, unknown_outcome_warning, with_option};
 use serde_json::Value as Json;
-use std::io::{IsTerminal as _, stdout};
+use std::io::{IsTerminal as _, stderr, stdout};
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -34,6 +35,8 @@ pub(super) struct Session<'a> {
     /// Set if rows are printed as CSV.
     pub csv: Option<CsvOptions>,
     pub options: StatementOptions,
+    /// Set once the user has chosen whether to wait for outcomes, or has been warned.
+    pub knows_of_wait: AtomicBool,
 }
 
 /// The outcome of a statement that did not fail.
@@ -84,8 +87,21 @@ impl Session<'_> {
                 None => print_line(answer::text(&answer, statement))?,
             }
             answer::warnings(&answer).for_each(warn);
+            if answer.first().is_some_and(|row| row.contains_key("record_id")) {
+                self.warn_of_unknown_outcome(&sql);
+            }
         }
         Ok(Outcome::Done)
+    }
+
+    /// Scripts rely on an empty stderr after a change by key. A condition beyond the key needs an `AND`.
+    fn warn_of_unknown_outcome(&self, sql: &str) {
+        if let Some(warning) = unknown_outcome_warning(sql)
+            && (stderr().is_terminal() || code(sql).any(|token| token.is("AND")))
+            && !self.knows_of_wait.swap(true, Ordering::Relaxed)
+        {
+            warn(warning);
+        }
     }
 
     /// Runs a statement other than SELECT. For a table, listed views get the progress of their queries.

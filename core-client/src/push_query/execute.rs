@@ -13,11 +13,14 @@ use hstreamdb_proto::{
         EXECUTE, EXECUTE_WITH_PARAMETERS, ExecuteRequest, ExecuteResponse, ExecuteWithParametersRequest,
         QueryWarning, SelectResponse,
     },
-    parse::sql::{RowChange, code, is_read},
+    parse::sql::{RowChange, code, is_read, unknown_outcome_warning},
 };
 use prost::Message as _;
 use prost_types::Struct;
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 /// Covers the server's limits for the wait and the evaluation of a change with an outcome.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(120);
@@ -62,7 +65,13 @@ impl Client {
     /// As [`execute_query`](Self::execute_query). `InvalidArgument` if the values do not match the placeholders.
     /// `Unimplemented` if the server does not support parameters.
     pub async fn execute_query_with(&self, sql: &str, parameters: &Parameters) -> Result<Vec<Row>> {
-        rows(self.send_statement(sql, parameters, StatementOptions::default()).await?)
+        let response = self.send_statement(sql, parameters, StatementOptions::default()).await?;
+        let has_returning = !response.columns.is_empty();
+        let rows = rows(response)?;
+        if !has_returning && rows.first().is_some_and(|row| row.contains_key("record_id")) {
+            warn_of_unknown_outcome(sql);
+        }
+        Ok(rows)
     }
 
     /// Internal. Runs a statement other than `SELECT` for a shell.
@@ -123,6 +132,18 @@ impl Client {
             )),
             response => response.map(received),
         }
+    }
+}
+
+/// Logs once per process. A further row would change the result that programs read.
+fn warn_of_unknown_outcome(sql: &str) {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    if !HAS_WARNED.load(Ordering::Relaxed)
+        && let Some((warning, change)) =
+            unknown_outcome_warning(sql).and_then(|text| Some((text, RowChange::of(sql)?)))
+    {
+        HAS_WARNED.store(true, Ordering::Relaxed);
+        tracing::warn!(table = change.target, "{warning}");
     }
 }
 

@@ -1,7 +1,8 @@
 //! Backs up and restores a data directory.
 
 use super::output::{
-    PROGRESS_INTERVAL, print_contents, print_line, print_losses, print_progress, print_written, unfinished,
+    PROGRESS_INTERVAL, print_contents, print_line, print_losses, print_progress, print_restored,
+    print_written, unfinished,
 };
 use crate::store::StoreError;
 use crate::store::disk::LocalDisk;
@@ -98,7 +99,7 @@ pub(super) fn restore_in_place(
         open_stopped(LocalDisk::open(directory)?, serve_damaged).await?.restore_in_place().await
     });
     restored.map_err(|error| format!("cannot restore {shown} in place: {error}"))?;
-    print_line(&format!("done: new records get new ids; start the server with --data-dir {shown}"));
+    print_restored(&format!("new records get new ids; start the server with --data-dir {shown}"));
     Ok(())
 }
 
@@ -106,6 +107,6 @@ pub(super) fn restore(backup: &Restore, directory: &Path) -> Result<(), String> 
     let shown = directory.display();
     print_contents("restoring", backup, &format!(" to {shown}"));
     backup.put_into_directory(directory).map_err(|error| format!("cannot restore to {shown}: {error}"))?;
-    print_line(&format!("done: start the server with --data-dir {shown}"));
+    print_restored(&format!("start the server with --data-dir {shown}"));
     Ok(())
 }

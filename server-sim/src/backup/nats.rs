@@ -2,7 +2,8 @@
 
 use super::catalog::{adapt_to_nats, streams_with};
 use super::output::{
-    PROGRESS_INTERVAL, print_contents, print_line, print_losses, print_progress, print_written, unfinished,
+    PROGRESS_INTERVAL, print_contents, print_line, print_losses, print_progress, print_restored,
+    print_written, unfinished,
 };
 use crate::query::{QuiesceRequest, journals};
 use crate::signals::Signals;
@@ -137,7 +138,7 @@ pub(super) async fn restore(store: &JetStreamOptions, folder: PathBuf) -> Result
     for warning in warnings {
         print_line(&format!("warning: {warning}"));
     }
-    print_line(&format!("done: {streams} NATS streams were created; start the nodes with this --store"));
+    print_restored(&format!("{streams} NATS streams were created; start the nodes with this --store"));
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! What the commands print.
 
 use crate::store::jetstream::backup::{Progress, Restore, Written, format_bytes};
+use hstream_connectors::internal::RESTORED_SINKS;
 use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
@@ -52,6 +53,12 @@ pub(super) fn print_contents(verb: &str, backup: &Restore, suffix: &str) {
         if backup.is_embedded() { "a data directory" } else { "NATS" }
     ));
     print_losses(backup.incomplete_streams(), backup.lost_batches());
+}
+
+/// Ends the output of a restore.
+pub(super) fn print_restored(next_step: &str) {
+    print_line(&format!("warning: {RESTORED_SINKS}"));
+    print_line(&format!("done: {next_step}"));
 }
 
 /// Returns the error message of a backup that failed after it had created its folder.

@@ -299,6 +299,7 @@ async fn a_restore_that_gets_a_signal_cleans_up_and_can_be_repeated() {
     }
     let said = succeeds("restore", &backup, &store).await;
     assert!(said.contains("done: ") && !said.contains("deleting"), "{said}");
+    assert!(said.contains("--pause-connectors"), "{said}");
 }
 
 #[test]

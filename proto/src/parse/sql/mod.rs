@@ -11,6 +11,6 @@ mod token;
 #[doc(hidden)]
 pub use options::with_option;
 #[doc(hidden)]
-pub use row_change::{RowChange, relation_name};
+pub use row_change::{RowChange, relation_name, unknown_outcome_warning};
 pub use statement_kind::{StatementKind, is_read};
 pub use token::{Token, TokenKind, code, quote_name, tokens, without_comments};

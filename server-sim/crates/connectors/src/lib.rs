@@ -127,6 +127,7 @@ pub use status::ConnectorStatus;
 pub mod internal {
     pub use super::catalog::TABLE_SETS;
     pub use super::paused_start::{pause_all_at_start, pause_before_start};
+    pub use super::restored::RESTORED_SINKS;
     pub use super::status::problems;
 }
 

@@ -4,6 +4,7 @@
 
 use super::definition::{DEFINITIONS, Definition, PauseReason};
 use super::registry::ConnectorKind;
+use super::restored;
 use hstream_store::{Expect, MetaStore, StoreError, StoreId, Versioned, concurrently};
 use hstream_task::DesiredState;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,8 +24,8 @@ pub fn pause_all_at_start() {
     PAUSES_ALL.store(true, Ordering::Relaxed);
 }
 
-/// Pauses the connectors that must not start. Call it before [`StoreId::for_clients`] stores `copy_name`, so that a start
-/// which crashes in between is still the copy's first.
+/// Pauses the connectors that must not start, and warns of the other restored sinks. Call it before [`StoreId::for_clients`]
+/// stores `copy_name`, so that a start which crashes in between is still the copy's first.
 ///
 /// # Errors
 /// An error of the store. Some connectors may be paused, and the call can be repeated.
@@ -40,6 +41,9 @@ pub async fn pause_before_start(meta: &dyn MetaStore, copy_name: Option<&str>) -
         };
         let pauses = stored.into_iter().map(|(key, found)| pause(meta, key, found, is_new_copy, pauses_all));
         is_done = !concurrently::try_all(pauses).await?.contains(&false);
+    }
+    if let Err(error) = restored::warn_of_sinks(meta).await {
+        tracing::debug!(%error, "cannot check for restored sinks");
     }
     Ok(())
 }

@@ -5,11 +5,13 @@
 //!
 //! The table of a view's sink may have rows that the restored view has never had, so the sink replaces all rows.
 
+use super::definition::{DEFINITIONS, Definition};
+use super::registry::ConnectorKind;
 use super::run::Failure;
 use super::sink::{mark_restored, request_reset};
 use hstream_store::id_jumps::PREFIX as RESTORES;
-use hstream_store::{MetaStore, StoreError};
-use hstream_task::{CheckpointStore, checkpoint};
+use hstream_store::{Expect, MetaStore, StoreError};
+use hstream_task::{CheckpointStore, DesiredState, checkpoint};
 use serde::{Deserialize, Serialize};
 
 /// Checkpoint key of the [`Mark`].
@@ -18,6 +20,11 @@ const KEY: &str = "restore";
 pub(super) const WARNING: &str = "it was restored from a backup, and shares what it has in the source system, such as a \
     replication slot, with the original connector; if the original is gone, resume this one; otherwise set \"cleanup\" to \
     false and delete this one";
+/// The warning of a restore, and of the first start after it.
+pub const RESTORED_SINKS: &str = "any restored sink writes to its destination as soon as the server starts, and can replace newer \
+    rows there; to prevent that, start with --pause-connectors, or with --copy-name if the original server still runs";
+/// Metadata key of the last restore after which a node has started.
+const STARTED: &str = "started-after-restore";
 
 /// The restores that a connector knows. Each is named by its last metadata key, and an empty name means none.
 #[derive(Debug, Serialize, Deserialize)]
@@ -107,6 +114,23 @@ pub(super) async fn check_view_sink(
         }
     }
     Mark { accepted: last.clone(), reported: last }.save(saved).await
+}
+
+/// Logs a warning for each sink that is about to run, at the first start after a restore.
+pub(super) async fn warn_of_sinks(meta: &dyn MetaStore) -> Result<(), StoreError> {
+    let last = last_restore(meta).await?;
+    if last.is_empty() || meta.get(STARTED).await?.is_some_and(|known| known.value == last) {
+        return Ok(());
+    }
+    for (key, found) in meta.list(DEFINITIONS).await? {
+        if let Ok(sink) = Definition::decode(&key, &found.value)
+            && sink.kind == ConnectorKind::Sink
+            && sink.intent.wanted == DesiredState::Running
+        {
+            tracing::warn!(connector = sink.name, "{RESTORED_SINKS}");
+        }
+    }
+    meta.put(STARTED, last.into(), Expect::Any).await.map(drop)
 }
 
 async fn last_restore(meta: &dyn MetaStore) -> Result<String, StoreError> {

@@ -23,6 +23,7 @@ use axum::response::{IntoResponse as _, Response};
 use futures::FutureExt as _;
 use hstream_query::internal::RequestDefaults;
 use hstreamdb_proto::parse::encoding;
+use hstreamdb_proto::parse::sql::unknown_outcome_warning;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::num::NonZeroU32;
@@ -102,11 +103,18 @@ async fn run(
             "params: only SELECT, INSERT … VALUES, UPDATE, DELETE, DESCRIBE SELECT and EXPLAIN take parameters",
         ));
     }
+    let unknown_outcome = unknown_outcome_warning(&sql);
     let is_read = statement.kind() != OutcomeKind::Reply;
     if !is_read && parameters.is_empty() {
         // `ExecuteQuery` reserves memory for a listing, which a change must not hold while it waits.
         let method = if statement.waits_for_outcome() { "Execute" } else { "ExecuteQuery" };
-        return rows::reply(calls.statement(method, statement, timeout).await?, warnings, &memory).await;
+        return rows::reply(
+            calls.statement(method, statement, timeout).await?,
+            unknown_outcome,
+            warnings,
+            &memory,
+        )
+        .await;
     }
     let respond = async move {
         match statement.run(&Call::default(), Options::default()).await.map_err(error_to_problem)? {
@@ -114,7 +122,7 @@ async fn run(
                 Ok(([(CONTENT_TYPE, NDJSON)], changes::follow(*changes, warnings, memory)).into_response())
             }
             Outcome::Rows(rows) => rows::respond(*rows, warnings).await,
-            Outcome::Reply(reply) => rows::reply(reply, warnings, &memory).await,
+            Outcome::Reply(reply) => rows::reply(reply, unknown_outcome, warnings, &memory).await,
         }
     };
     if is_read { as_read(&node, respond).await } else { respond.await }

@@ -51,20 +51,26 @@ pub(super) async fn respond((mut first, mut rest): Opened, with_warnings: bool) 
 }
 
 /// Sends the result of another statement. The rows of `RETURNING` have their warnings like those of a `SELECT`.
+/// `unknown_outcome` is the warning for a result with record ids.
 ///
 /// # Errors
 /// A row cannot be written as JSON.
 pub(super) async fn reply(
     mut reply: Reply,
+    unknown_outcome: Option<&'static str>,
     with_warnings: bool,
     memory: &ResponseMemory,
 ) -> Result<Response, Problem> {
     let mut page = SelectResponse { end: true, ..SelectResponse::default() };
+    let warning = |message| QueryWarning { reason: "statement".to_owned(), rows: 0, message };
     let Some(returned) = reply.returned.take() else {
+        // Only the header has this warning, because programs count the rows.
+        if reply.column == "record_id" {
+            page.warnings.extend(unknown_outcome.map(|text| warning(text.to_owned())));
+        }
         page.rows = reply.into_rows();
         return respond((page, None), false).await;
     };
-    let warning = |message| QueryWarning { reason: "statement".to_owned(), rows: 0, message };
     (page.rows, page.warnings) = (returned.rows, reply.warnings.into_iter().map(warning).collect());
     let bytes: usize = page.rows.iter().map(|row| row.len()).sum();
     // The change is applied, so a lack of memory can delay its response but must not refuse it.
