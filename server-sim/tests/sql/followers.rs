@@ -55,13 +55,16 @@ async fn the_copy_of_a_paused_view_catches_up_with_another_use_of_its_table() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_terminated_view_does_not_continue_with_another_table_of_the_same_name() {
+async fn a_terminated_view_continues_with_its_dropped_table_until_it_is_replaced() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     let (table, view) =
         ("CREATE TABLE t (id BIGINT PRIMARY KEY) FROM s;", "CREATE OR REPLACE VIEW v AS SELECT id FROM t;");
-    run(&client, &["CREATE STREAM s;", table, view, "TERMINATE QUERY v;", "DROP TABLE t;", table]).await;
-    expect_refusal(&client, "RESUME QUERY v;", "table t, a source of view v, was dropped").await;
-    run(&client, &[view, "INSERT INTO s (id) VALUES (1);"]).await;
+    run(&client, &["CREATE STREAM s;", table, view, "TERMINATE QUERY v;", "DROP TABLE t;"]).await;
+    run(&client, &["CREATE TABLE t (id BIGINT PRIMARY KEY);", "INSERT INTO t VALUES (2);"]).await;
+    run(&client, &["INSERT INTO s (id) VALUES (1);", "RESUME QUERY v;"]).await;
     assert_eq!(read(&client, "v").await.unwrap(), json!([{"id": 1}]));
+    expect_refusal(&client, "DROP STREAM s;", "query v reads it").await;
+    run(&client, &[view, "DROP STREAM s;"]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"id": 2}]));
 }

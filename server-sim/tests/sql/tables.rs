@@ -170,6 +170,12 @@ async fn a_table_follows_the_changes_in_all_shards_of_a_stream() {
     let letter =
         eventually("the view's dead letter", TIMEOUT, async || results(&client, "failed").await.pop()).await;
     assert_eq!(json!(letter), json!({"id": 4, "n": 0, "extra": 1}));
+    let follower = "CREATE VIEW g AS SELECT id, 1 / n AS x FROM f WITH (DEAD_LETTER_STREAM = behind)";
+    let insert = "INSERT INTO changes (id, n, extra) VALUES (5, 0, 1), (6, 'six', 1)";
+    run(&client, &["CREATE STREAM behind", "CREATE VIEW f AS SELECT id, n FROM t", follower, insert]).await;
+    let both = async || Some(results(&client, "behind").await).filter(|letters| letters.len() > 1);
+    let letters = eventually("the follower's dead letters", TIMEOUT, both).await;
+    assert_eq!(json!(letters), json!([{"id": 5, "n": 0, "extra": 1}, {"id": 6, "n": "six", "extra": 1}]));
     let plan = client.execute_query("EXPLAIN CREATE VIEW v AS SELECT COUNT(*) AS n FROM t").await.unwrap();
     assert!(plan[0]["explain"].as_str().unwrap().contains("with the columns id,"), "{plan:?}");
 }

@@ -1,7 +1,8 @@
 //! Runs query steps on the blocking thread pool.
 
-use crate::dead_letters::dead_letter;
-use crate::engine::{Operator, Output, RowError, Rows, SqlError, Step};
+use crate::change_log::Place;
+use crate::dead_letters::{DeadLetter, dead_letters};
+use crate::engine::{Operator, RowError, Rows, SqlError, Step};
 use crate::failure::{Failure, engine_failure};
 use crate::input::{Slice, StepInput};
 use crate::lanes::Lane;
@@ -19,7 +20,7 @@ pub(crate) struct Computed {
     pub read: u64,
     pub step: Step,
     /// The failed records, if the query has a dead-letter stream.
-    pub dead_letters: Vec<Output>,
+    pub dead_letters: Vec<DeadLetter>,
 }
 
 /// How a query reports row errors.
@@ -32,10 +33,8 @@ pub(crate) struct ErrorPolicy {
 }
 
 impl ErrorPolicy {
-    fn is_reported(&self, error: &RowError) -> bool {
-        error.place.is_some_and(|(shard, batch, index)| {
-            self.reported.get(&shard).is_some_and(|reported| (batch, index) < *reported)
-        })
+    pub fn is_reported(&self, (shard, batch, index): Place) -> bool {
+        self.reported.get(&shard).is_some_and(|reported| (batch, index) < *reported)
     }
 }
 
@@ -83,10 +82,9 @@ pub(crate) fn compute_now(
     step.dropped.retain_mut(|error| {
         // Shard 0 marks a row that an operator has derived from several records.
         error.place.take_if(|(shard, ..)| *shard == 0);
-        !errors.is_reported(error)
+        !error.place.is_some_and(|place| errors.is_reported(place))
     });
-    let query = errors.dead_letter_query.as_deref();
-    let dead_letters = query.map_or_else(Vec::new, |query| dead_letter(query, &step.dropped, &input.slices));
+    let dead_letters = dead_letters(errors, &step.dropped, &input.slices);
     Ok(Computed { operator, read, step, dead_letters })
 }
 

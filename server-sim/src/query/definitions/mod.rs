@@ -9,6 +9,7 @@ pub(super) mod followed;
 pub(super) mod inputs;
 pub(super) mod pending_holds;
 pub(super) mod release;
+pub(super) mod remnant;
 pub(super) mod report;
 pub(super) mod rights;
 pub(super) mod shortage;

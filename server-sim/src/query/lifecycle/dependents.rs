@@ -52,7 +52,7 @@ impl Queries {
     ) -> Result<Vec<Arc<Definition>>> {
         self.context.catalog.catch_up().await?;
         let mut all = self.manager.definitions();
-        all.retain(|query| !query.is_push() && !query.is_deleted());
+        all.retain(|query| !query.is_push() && !query.is_deleted() && !query.is_remnant());
         let mut ordered = Vec::new();
         collect(of, &all, &mut BTreeSet::new(), &mut ordered);
         for query in &ordered {

@@ -60,7 +60,10 @@ impl Queries {
     /// Whether a table on any node reads this stream.
     pub(crate) fn has_table_over(&self, stream_id: u64) -> bool {
         self.manager.definitions().iter().any(|one| {
-            one.is_table && !one.is_deleted() && one.sources.iter().any(|input| input.stream.0 == stream_id)
+            one.is_table
+                && !one.is_deleted()
+                && !one.is_remnant()
+                && one.sources.iter().any(|input| input.stream.0 == stream_id)
         })
     }
 

@@ -80,15 +80,26 @@ impl Queries {
         Ok(())
     }
 
-    /// Whether a query is a push query that was closed or has expired.
-    fn is_finished_push(&self, definition: &Definition) -> bool {
-        definition.is_push() && self.context.catalog.read().is_over(definition)
+    /// Whether a query is a push query that was closed or has expired, or a remnant without followers.
+    fn is_unused(&self, definition: &Definition) -> bool {
+        let catalog = self.context.catalog.read();
+        (definition.is_push() && catalog.is_over(definition))
+            || catalog.remnant_demand(definition) == Some(DesiredState::Deleted)
     }
 
-    /// Returns whether the query's owner must start or delete it.
+    /// Whether a query is a remnant whose followers are all stopped.
+    fn must_rest(&self, definition: &Definition) -> bool {
+        !definition.is_deleted()
+            && self.context.catalog.read().remnant_demand(definition) == Some(DesiredState::Paused)
+    }
+
+    /// Returns whether the query's owner must start, stop or delete it.
     fn is_to_do(&self, definition: &Definition) -> bool {
         let is_active = self.manager.known(&definition.id).is_some_and(|query| query.is_active());
-        self.is_finished_push(definition)
+        if self.must_rest(definition) {
+            return is_active || self.has_failed(definition);
+        }
+        self.is_unused(definition)
             || (!is_active && self.report_of(&definition.id).task.leaves_to_do(definition.intent))
             || (!is_active && self.shortage_of(definition).is_some())
     }
@@ -114,10 +125,13 @@ impl Tasks for Queries {
         // Another call is changing the query.
         let Ok(turn) = query.turn.try_lock() else { return Ok(()) };
         let claim = self.manager.take_over(id).await?;
+        if self.manager.definition(id).is_some_and(|one| one.is_remnant()) {
+            self.context.catalog.catch_up().await?;
+        }
         let Some(mut definition) = self.manager.definition(id).filter(|one| self.is_to_do(one)) else {
             return Ok(());
         };
-        if self.is_finished_push(&definition) {
+        if self.is_unused(&definition) {
             let delete = |definition: &mut Definition| {
                 definition.intent.want(DesiredState::Deleted);
                 Ok(())
@@ -132,6 +146,14 @@ impl Tasks for Queries {
             drop(turn);
             self.manager.forget(&query);
             return Ok(());
+        }
+        if self.must_rest(&definition) {
+            // The new revision ends a failure, so that resuming a follower tries again.
+            let renew = |definition: &mut Definition| {
+                definition.intent.want(DesiredState::Running);
+                Ok(())
+            };
+            return query.change(&claim, renew).await.map(drop);
         }
         if self.paused_start.applies_to(&definition) {
             let pause = |definition: &mut Definition| {

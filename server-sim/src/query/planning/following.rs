@@ -87,7 +87,7 @@ impl Queries {
         let remedy = match (query.is_function_of_tables(), query.is_view) {
             (true, _) => refresh("REBUILD"),
             _ if query.dead_letters.is_some() && !query.is_strict() => {
-                "create it again WITH (STRICT = TRUE), which gives dead letters with the new row instead of the record".to_owned()
+                "create it again WITH (STRICT = TRUE)".to_owned()
             }
             _ if query.is_feed() => "reset its sink, which exports all rows again".to_owned(),
             (_, true) => format!("{}, which discards what it has computed from streams", refresh("DISCARD")),

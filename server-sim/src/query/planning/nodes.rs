@@ -27,10 +27,9 @@ impl QueryContext {
             .collect()
     }
 
-    /// Whether a present node of release 0.7 could take over a query.
+    /// Whether release 0.7 could take over a query, now or after a rollback.
     pub(in crate::query) fn can_move_to_earlier_release(&self, id: &str) -> bool {
-        !self.nodes_lacking(|known| !known.sql || !known.features.is_empty()).is_empty()
-            && self.catalog.read().definition(id).is_some_and(|query| query.needed_features().is_empty())
+        self.catalog.read().definition(id).is_some_and(|query| query.needed_features().is_empty())
     }
 }
 

@@ -14,12 +14,9 @@ use crate::query::definitions::versions::fields::listed;
 use crate::query::running::manager::Queries;
 use hstream_query::internal::{FeatureNames, feature};
 
-const ROWS_AS_DEAD_LETTERS: &str = "the query follows a table, so the dead letter of a failed change has the new row instead of the \
-                                    key and payload of its record";
-
 impl Queries {
     /// Plans a new definition, whose sources are resolved, and enters its features. A query that has never used one gets the first
-    /// plan. Returns a warning if a node keeps it from using a feature, or if its dead letters lack their records.
+    /// plan. Returns a warning if a node keeps it from using a feature.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`] if the query is invalid; [`Class::QueryNeedsUpgrade`] if a present node cannot run it.
@@ -33,14 +30,13 @@ impl Queries {
         if !definition.try_allow_features(schemas) {
             return self.check_plan(definition).map(|()| None);
         }
-        // A change log lacks the records that dead letters consist of. A replaced follower would lose its state with a copy.
+        // Only a copy has each record when it fails, and counts those that the table drops. A replaced follower would lose its state with a copy.
         let needs_records = has_dead_letters && !definition.is_strict();
         let mut supported = self.context.engine()?.features();
         if needs_records && !follows_tables(&definition.features) && can_copy_tables(&definition.inputs()) {
             supported.remove(feature::TABLE_LOG.0);
         }
         let warning = self.choose_features(definition, supported)?;
-        let lacks_records = needs_records && follows_tables(&definition.features);
         if !had_features && definition.features.is_empty() {
             let (query, context) = self.stored(definition)?;
             if self.context.engine()?.second_plan_feature(&query, &context).is_none()
@@ -49,8 +45,7 @@ impl Queries {
                 *definition = first;
             }
         }
-        let warnings = warning.into_iter().chain(lacks_records.then(|| ROWS_AS_DEAD_LETTERS.to_owned()));
-        Ok(warnings.reduce(|first, second| format!("{first}; {second}")))
+        Ok(warning)
     }
 
     /// Enters the features that are stored by name. A replaced query may keep its own, whichever nodes are present.

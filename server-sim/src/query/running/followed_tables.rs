@@ -6,6 +6,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::followed::{initial_source, uses};
 use crate::query::definitions::inputs::{Input, ViewCopy};
+use crate::query::definitions::remnant::remnant_name;
 use crate::query::definitions::report::{BACKLOG, Report, Warning};
 use crate::store::{Lsn, ShardId};
 use hstream_query::internal::{AwaitedInput, Commit, FollowedTable, OpenSnapshot, quoted_name};
@@ -30,9 +31,12 @@ impl QueryContext {
     /// Describes the followed tables behind some inputs to the runtime.
     pub(in crate::query) fn followed_tables(self: &Arc<Self>, inputs: &[Input]) -> Vec<FollowedTable> {
         let described = uses(inputs).enumerate().map(|(number, (table, log))| {
-            let (context, name, shard) = (self.clone(), table.name.clone(), log.shard);
+            let (context, copy, shard) = (self.clone(), table.clone(), log.shard);
             let open: OpenSnapshot = Arc::new(move |after| {
-                let (context, name) = (context.clone(), name.clone());
+                let name = context
+                    .original_of(&copy)
+                    .map_or_else(|| copy.name.clone(), |now| now.result.name.clone());
+                let context = context.clone();
                 Box::pin(async move {
                     context
                         .table_snapshot(&name, shard, after)
@@ -90,9 +94,11 @@ impl QueryContext {
         }
     }
 
-    /// Returns the current definition of a table, unless it was dropped.
+    /// Returns the current definition of a table, or its remnant.
     pub(in crate::query) fn original_of(&self, table: &ViewCopy) -> Option<Arc<Definition>> {
-        self.catalog.read().view(&table.name).filter(|current| current.task == table.task).cloned()
+        let catalog = self.catalog.read();
+        let current = catalog.view(&table.name).filter(|current| current.task == table.task);
+        current.or_else(|| catalog.view(&remnant_name(&table.task))).cloned()
     }
 
     /// Returns the message for a query that follows a table that no longer exists.
@@ -149,7 +155,7 @@ impl Queries {
         }
     }
 
-    /// Refuses a query whose table was dropped while the query was terminated.
+    /// Refuses a query whose table was dropped without a remnant.
     ///
     /// # Errors
     /// [`Class::ViewNotFound`].

@@ -12,6 +12,7 @@ use crate::query::definitions::catalog::Catalog;
 use crate::query::definitions::definition::{Definition, Source};
 use crate::stream::StreamId;
 use crate::stream::holds::{Reader, ReaderId, ReaderKind};
+use crate::task::DesiredState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -92,7 +93,8 @@ impl QueryContext {
     pub(in crate::query) fn reader(&self, query: &Definition, views: &HoldingViews) -> Reader {
         let held = views.held_by(query);
         // A terminated query would otherwise raise an alert for every record that expires.
-        let counts_losses = !query.terminated || !held.is_empty();
+        let is_resting = self.catalog.read().remnant_demand(query) == Some(DesiredState::Paused);
+        let counts_losses = !(query.terminated || is_resting) || !held.is_empty();
         Reader {
             id: query.reader_id(),
             // A log loses no records, so its reads are not counted.

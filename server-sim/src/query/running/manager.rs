@@ -198,10 +198,11 @@ impl Queries {
         &self.context
     }
 
-    /// All queries except push queries, in name order.
+    /// All queries except push queries and the remnants of tables, in name order.
     pub async fn list(&self) -> Vec<QueryDetails> {
         let mut definitions = self.manager.definitions();
-        definitions.retain(|one| one.intent.wanted != DesiredState::Deleted && !one.is_push());
+        definitions
+            .retain(|one| one.intent.wanted != DesiredState::Deleted && !one.is_push() && !one.is_remnant());
         join_all(definitions.into_iter().map(|definition| self.show(definition))).await
     }
 
@@ -329,7 +330,7 @@ impl Queries {
         definition: &Definition,
         claim: &Claim,
     ) -> Result<()> {
-        let QueryContext { ownership, meta, .. } = &*self.context;
+        let QueryContext { ownership, catalog, .. } = &*self.context;
         ownership.settle(claim).await?;
         // The rows of a push query or a view are deleted with it.
         if !(definition.is_push() || definition.is_view) || definition.dead_letters.is_some() {
@@ -341,6 +342,24 @@ impl Queries {
         self.view_reads.lock().remove(id);
         let keys = [use_key(id), closed_key(id), report_key(id), Definition::key(id)];
         let versions = self.manager.read_versions(keys).await?;
+        if definition.change_log.is_some() {
+            catalog.catch_up().await?;
+        }
+        let remnant = catalog.read().remnant_of(definition);
+        match remnant {
+            Some(remnant) => {
+                match catalog.put(&Definition::key(&remnant.id), remnant.encode()?, Expect::Absent).await {
+                    Ok(_) | Err(StoreError::Conflict { .. }) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            None => self.remove_data(definition).await?,
+        }
+        self.manager.delete_versions(versions).await?;
+        self.release(definition.sources.iter()).await
+    }
+
+    async fn remove_data(&self, definition: &Definition) -> Result<()> {
         self.drop_stream(&definition.journal_name()).await?;
         if definition.is_push() {
             self.drop_stream(&definition.result.name).await?;
@@ -349,9 +368,8 @@ impl Queries {
             self.drop_stream(&definition.change_log_name()).await?;
         }
         self.drop_own_stream(definition).await?;
-        checkpoint::forget(&**meta, &definition.saved()).await?;
-        self.manager.delete_versions(versions).await?;
-        self.release(definition.sources.iter()).await
+        checkpoint::forget(&*self.context.meta, &definition.saved()).await?;
+        Ok(())
     }
 
     /// Releases a query's sources. A deleted stream may have kept its data only for this query.

@@ -67,8 +67,9 @@ impl QueryContext {
                 let message = format!("table {name} lacks the current columns of its source: {why}");
                 Some(Warning { reason: "differs from source".to_owned(), message })
             }));
-        let incomplete = names.into_iter().filter_map(|name| {
-            let view = self.catalog.read().view(name)?.clone();
+        let remnants = self.tables_of(query).into_values().filter(|table| table.is_remnant());
+        let views = names.into_iter().filter_map(|name| self.catalog.read().view(name).cloned());
+        let incomplete = views.chain(remnants).filter_map(|view| {
             let source = view.reader_id();
             let removed = self.streams.known_removed_unread(&source);
             (removed.records > view.cleared_rows.get(GONE).copied().unwrap_or(0)).then(|| Warning {

@@ -21,10 +21,10 @@ pub(crate) struct PausedStart(HashSet<(u128, u64)>);
 impl PausedStart {
     pub fn of(definitions: &[Arc<Definition>]) -> PausedStart {
         let is_requested = IS_REQUESTED.load(Ordering::Relaxed);
-        // The client of a push query cannot resume it.
-        let running = definitions
-            .iter()
-            .filter(|one| is_requested && one.intent.wanted == DesiredState::Running && !one.is_push());
+        // The client of a push query cannot resume it, and a remnant rests with its followers.
+        let running = definitions.iter().filter(|one| {
+            is_requested && one.intent.wanted == DesiredState::Running && !one.is_push() && !one.is_remnant()
+        });
         PausedStart(running.map(|one| (one.producer(), one.intent.revision)).collect())
     }
 

@@ -43,7 +43,8 @@ impl Queries {
         let (usage, mut starting) = (MemoryUsage::now(), self.restoring());
         waiting.sort_by_cached_key(|query| (!query.is_table, self.shortage_of(query).is_some()));
         waiting.retain(|query| {
-            if query.intent.wanted != DesiredState::Running || query.is_push() {
+            let demand = self.context.catalog.read().remnant_demand(query);
+            if demand.unwrap_or(query.intent.wanted) != DesiredState::Running || query.is_push() {
                 return true;
             }
             let bytes = self.report_of(&query.id).held_bytes;

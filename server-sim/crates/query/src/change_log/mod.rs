@@ -11,4 +11,5 @@ mod tests;
 
 pub use batches::{Header, InputPosition, Joiner, encode_batches};
 pub use change::{ChangeBuffer, RowChange};
+pub(crate) use change::{InputRecord, Place};
 pub use commits::{Commit, last_commit};

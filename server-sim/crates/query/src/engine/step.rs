@@ -59,3 +59,10 @@ pub struct RowError {
     /// The detailed error message.
     pub why: String,
 }
+
+impl RowError {
+    /// Returns the reason of its dead letter.
+    pub(crate) fn describe(&self) -> String {
+        format!("{}: {}", self.reason, self.why)
+    }
+}

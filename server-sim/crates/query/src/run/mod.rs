@@ -9,6 +9,7 @@ mod table;
 use crate::capture::Mark;
 use crate::compute::{Computed, ErrorPolicy, compute, run_blocking, run_short, step_cancelled};
 use crate::counters;
+use crate::dead_letters::with_input_records;
 use crate::engine::change_class::Classifier;
 use crate::engine::table::Partitioner;
 use crate::engine::{Operator, Output, RowError, Step};
@@ -115,6 +116,8 @@ type Pending = BTreeMap<Bytes, Option<Bytes>>;
 
 /// One run of a query, from recovery until it stops, fails or is fenced.
 pub struct Run {
+    /// For reads that do not count as progress in a source.
+    log: Arc<dyn LogStore>,
     journal: Journal,
     results: Results,
     partitioner: Option<Partitioner>,
@@ -177,11 +180,11 @@ impl Run {
         let mut positions = sources.iter().map(|(shard, (batch, _))| (*shard, (*batch, 0))).collect();
         advance(&mut positions, &table.positions());
         stats.set_journalled(start.journal, Positions::clone(&positions));
-        let log = match hooks.source_log {
+        let source_log = match hooks.source_log {
             Some(open) => open(positions).await,
-            None => log,
+            None => log.clone(),
         };
-        let mut input = Input::new(log, sources, table.number(&KeyKind::Clock.key(&[])).unwrap_or(0));
+        let mut input = Input::new(source_log, sources, table.number(&KeyKind::Clock.key(&[])).unwrap_or(0));
         input.seek(&table.positions());
         // The status has positions if an earlier run has failed on this node.
         if hooks.classifier.is_some() && !stats.status().positions.is_empty() {
@@ -201,6 +204,7 @@ impl Run {
         operator.watcher().into_iter().for_each(|watcher| watched_fields::restore(watcher, &table, &stats));
         stats.set_holdup(operator.holdup());
         let mut run = Run {
+            log,
             journal,
             results,
             partitioner: hooks.partitioner,
@@ -393,6 +397,11 @@ impl Run {
             Some(partitioner) => run_blocking(move || Ok(partitioned(results, &partitioner))).await?,
             None if self.marks_commits => vec![self.mark_commit_end(results)],
             None => vec![(Kind::Results, results)],
+        };
+        let dead_letters = match self.errors.dead_letter_query.as_deref().filter(|_| !dead_letters.is_empty())
+        {
+            Some(query) => Box::pin(with_input_records(&*self.log, query, dead_letters)).await?,
+            None => Vec::new(),
         };
         for (kind, outputs) in results.into_iter().chain([(Kind::DeadLetters, dead_letters)]) {
             let (batches, sent, too_large) = self.results.prepare(kind, outputs);

@@ -172,7 +172,11 @@ impl Operator for OwnedTable {
             self.notes = self.current_notes();
         }
         changes.extend(findings.map(|state| (self.check_key.to_vec().into(), Some(state.into()))));
-        Ok(outcome.errors.into_step(changes))
+        let step = outcome.errors.into_step(changes);
+        if self.table.records_changes() {
+            self.effects.changes.push_dropped(batches, &step.dropped);
+        }
+        Ok(step)
     }
 
     fn due_ms(&self) -> Option<u64> {

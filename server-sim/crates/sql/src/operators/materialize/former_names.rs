@@ -34,13 +34,13 @@ pub(super) fn with_former_fields(lineage: &Lineage, changes: ChangeBuffer) -> Ch
         return changes;
     }
     let (mut extended, mut old, mut new) = (ChangeBuffer::default(), Vec::new(), Vec::new());
-    for ((time_ms, _), change) in changes.records().zip(changes.iter()) {
+    for ((time_ms, record), change) in changes.records().zip(changes.iter()) {
         let [old, new] = [(change.old, &mut old), (change.new, &mut new)].map(|(row, out)| {
             row?.clone_into(out);
             write_former_fields(out, lineage, row?);
             Some(&out[..])
         });
-        extended.push(time_ms, RowChange { key: change.key, old, new });
+        extended.push_like(time_ms, RowChange { key: change.key, old, new }, record);
     }
     extended
 }

@@ -55,8 +55,6 @@ pub(crate) struct Table {
     pub(crate) check: Option<SourceCheck>,
     /// Whether it has no room to keep the earlier rows during a snapshot.
     pub(crate) is_full: bool,
-    /// Whether a new snapshot keeps the earlier rows until its end. Release 0.7 cannot continue every such snapshot.
-    defers_deletions: bool,
     has_json: bool,
     /// Whether it emits its changes. The id of an emitted row is its state key.
     is_copy: bool,
@@ -80,7 +78,6 @@ impl Table {
             plan,
             check,
             is_full: false,
-            defers_deletions: true,
             has_json,
             is_copy,
             rows,
@@ -102,6 +99,10 @@ impl Table {
     /// Sets whether steps return their changes. No row may have changed since the last step.
     pub(crate) fn record_changes(&mut self, records: bool) {
         self.rows.keeps_old_rows = records;
+    }
+
+    pub(crate) fn records_changes(&self) -> bool {
+        self.rows.keeps_old_rows
     }
 
     /// Sets or deletes a row for a statement, while the table is not busy. The next step journals the row.
@@ -158,7 +159,7 @@ impl Table {
                 });
             }
         }
-        if self.is_full {
+        if self.truncation.must_end_deferral(self.is_full) {
             self.truncation.end_deferral(watermark_ms, &mut outcome.changes);
         }
         if batches.is_empty() {
@@ -196,12 +197,9 @@ impl Table {
                 && Attributes::find(records.record(row), SOURCE_STREAM).is_some());
         if is_truncation(&self.plan, &fields) {
             self.check.iter_mut().for_each(|check| check.restart(origin.position.0));
-            if captured.snapshot == Some(SnapshotMark::Begin)
-                && self.defers_deletions
-                && !self.store().is_empty()
-            {
+            if captured.snapshot == Some(SnapshotMark::Begin) && !self.store().is_empty() {
                 self.incomplete.resolve_all(&mut outcome.changes);
-                return self.truncation.defer(&mut outcome.changes);
+                return self.truncation.defer(origin.time_ms, &mut outcome.changes);
             }
             return self.truncate(origin.time_ms, &mut outcome.changes);
         }
@@ -386,13 +384,13 @@ impl Node for Table {
     }
 
     fn observe_earlier_release(&mut self, is_present: bool) {
-        self.defers_deletions = !is_present;
+        self.truncation.can_roll_back = is_present;
     }
 
     fn is_busy(&self) -> bool {
         self.rows.has_outdated()
             || self.truncation.is_busy()
-            || (self.is_full && self.truncation.is_deferred())
+            || self.truncation.must_end_deferral(self.is_full)
     }
 
     fn wait_ms(&self) -> Option<u64> {

@@ -81,11 +81,16 @@ impl TableRows {
             }
         };
         if has_changed && self.listed.bytes() < *MAX_LISTED_BYTES {
-            self.listed.push(origin.time_ms, RowChange { key, old, new });
+            self.listed.push_from(origin.time_ms, RowChange { key, old, new }, self.logged_input(origin));
             self.origins.push(origin);
         } else if has_changed {
             self.netted.entry(key.to_vec()).or_insert_with(|| (old.map(<[u8]>::to_vec), origin)).1 = origin;
         }
+    }
+
+    /// Returns the record that the change log names. The early deletions of a full table have neither a time nor their index.
+    fn logged_input(&self, Origin { position, time_ms }: Origin) -> Option<(u64, u64, u32)> {
+        (self.keeps_old_rows && position.0 != 0 && time_ms > 0).then_some(position)
     }
 
     /// Ends a step, and returns its changes. The last state of each changed row goes to the journal and to `flow`.
@@ -96,8 +101,11 @@ impl TableRows {
         for (key, (old, origin)) in netted {
             let new = self.store.get(&key).map(StoredRow::fields);
             if !self.keeps_old_rows || old != new {
-                listed
-                    .push(origin.time_ms, RowChange { key: &key, old: old.as_deref(), new: new.as_deref() });
+                listed.push_from(
+                    origin.time_ms,
+                    RowChange { key: &key, old: old.as_deref(), new: new.as_deref() },
+                    self.logged_input(origin),
+                );
                 origins.push(origin);
             }
         }

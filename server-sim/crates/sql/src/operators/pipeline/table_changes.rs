@@ -31,6 +31,9 @@ fn net_changes<'a>(batches: &[Rows<'a>]) -> Result<Vec<Option<(RowChange<'a>, Or
     for batch in batches {
         for (index, record) in (batch.first..).zip(batch.records) {
             let mut change = RowChange::parse(record).ok_or_else(damaged)?;
+            if change.is_dropped() {
+                continue;
+            }
             if let Some((earlier, _)) =
                 latest.insert(change.key, changes.len()).and_then(|at| changes[at].take())
             {

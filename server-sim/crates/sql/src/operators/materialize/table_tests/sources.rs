@@ -1,5 +1,6 @@
 //! Snapshots, migrations, and the comparison of a table with its capture source.
 
+use super::super::truncation::GUARD;
 use super::{Running, view_query};
 use crate::Sql;
 use crate::testing::{RAW, field_values};
@@ -74,13 +75,18 @@ impl Running {
 }
 
 #[test]
-fn a_snapshot_is_a_truncation_beside_an_earlier_release() {
+fn an_earlier_release_can_continue_a_restarted_or_large_snapshot() {
     let table = Running::new(TABLE);
     for mut running in [table.reader("SELECT id, n FROM t"), table] {
         running.feed(&[1, 2].map(|id| row(id, r#""n":1"#, "")));
         running.operator.observe_earlier_release(true);
         running.feed(&[begin(), row(1, r#""n":2"#, ""), begin(), row(2, r#""n":3"#, "")]);
-        assert_eq!(running.rows(), "2 3");
+        assert_eq!(running.rows(), "1 2; 2 3");
+        for first in (10..1010).step_by(200) {
+            assert!(!running.states.keys().any(|key| key.ends_with(&[GUARD]) && key.len() == 6));
+            running.feed(&Vec::from_iter((first..first + 200).map(|id| row(id, r#""n":4"#, ""))));
+        }
+        assert_eq!(running.rows().split("; ").count(), 1001, "the old row is removed early");
     }
 }
 
