@@ -23,6 +23,7 @@ const PROGRAM_SETTINGS: &[&str] = &[
     "omit_columns",
     "on_schema_change",
     "old_rows",
+    "snapshot_part_rows",
     "failover_slot",
     "split_arrays",
     "verify_token",

@@ -90,6 +90,7 @@ pub struct Emitter {
     conditions: HashMap<StreamName, (Condition, String)>,
     /// Whether a timeline was sent.
     is_framed: bool,
+    timeline_id: String,
     /// The BEGIN message of a transaction that has no record yet.
     opening: Vec<u8>,
     /// The position of the open transaction.
@@ -106,9 +107,14 @@ impl Emitter {
     /// The transactions after `start` follow. `end` is the current end of the database's log.
     pub fn timeline(&mut self, id: &str, start: Option<u64>, end: u64) -> Result<()> {
         self.is_framed = has_transactions();
+        id.clone_into(&mut self.timeline_id);
         self.opening.clear();
         (self.transaction, self.reached, self.announced) = (None, 0, 0);
         self.extension(&json!({"type": "TIMELINE", "timeline": {"id": id, "start": start, "end": end}}))
+    }
+
+    pub fn timeline_id(&self) -> &str {
+        &self.timeline_id
     }
 
     /// Opens a transaction, which is sent only if it gets a record. `id` must need no escapes in JSON.
@@ -240,6 +246,13 @@ impl Emitter {
             Truncation::Snapshot => drop(self.conditions.remove(stream)),
         }
         self.message(&json!({"type": "TRUNCATE", "truncate": truncate}))
+    }
+
+    /// Starts a further part of the snapshot `id`.
+    pub fn snapshot_part(&mut self, stream: &StreamName, id: u64) -> Result<()> {
+        self.conditions.remove(stream);
+        let part = json!({"stream_descriptor": stream, "id": id});
+        self.extension(&json!({"type": "SNAPSHOT_PART", "snapshot_part": part}))
     }
 
     /// Ends a snapshot that has the transactions up to `position`.

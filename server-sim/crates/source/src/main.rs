@@ -18,6 +18,7 @@ mod json;
 mod mysql;
 mod omissions;
 mod order;
+mod parts;
 mod pattern;
 mod policy;
 mod postgres;

@@ -1,6 +1,6 @@
 //! The settings that decide how a capture source reacts to migrations and errors, and what its records have.
 
-use crate::selection;
+use crate::{emitter, selection};
 use hstream_airbyte::{failure::Result, settings::Settings};
 use serde_json::{Value, json};
 
@@ -15,6 +15,8 @@ pub struct Policy {
     pub isolates_tables: bool,
     /// Whether updates and deletions come with the old row.
     pub has_old_rows: bool,
+    /// The rows in each part of a snapshot, if a later run is to continue it.
+    pub part_rows: Option<u64>,
 }
 
 /// Adds the settings of [`Policy`] and of [`selection::Selection`] to the answer to `spec`.
@@ -31,6 +33,10 @@ pub fn with_shared_settings(mut spec: Value) -> Value {
         "type": "boolean", "default": false,
         "description": "Whether updates and deletions have the old row in the attribute cdc_old",
     });
+    properties["snapshot_part_rows"] = json!({
+        "type": "integer", "minimum": 1,
+        "description": "Copies tables in key order, in parts of this many rows, so that an interrupted snapshot continues",
+    });
     spec
 }
 
@@ -43,6 +49,9 @@ impl Policy {
             isolates_tables: std::env::var_os("HSTREAM_ON_TABLE_ERROR")
                 .is_some_and(|value| value == "continue"),
             has_old_rows: settings.boolean("old_rows")? == Some(true),
+            part_rows: settings
+                .number("snapshot_part_rows", 1..=1 << 40)?
+                .filter(|_| emitter::has_transactions()),
         })
     }
 

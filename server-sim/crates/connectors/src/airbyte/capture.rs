@@ -20,6 +20,7 @@ pub(crate) enum Event<'a> {
     /// All transactions up to this position were sent.
     Reached(u64),
     Truncate(Truncate),
+    SnapshotPart(SnapshotPart),
     SnapshotEnd(SnapshotEnd),
     Table(TableReport),
 }
@@ -57,6 +58,14 @@ pub(crate) struct ChangedRow<'a> {
     /// The reason why the source cannot convert the row.
     pub rejected: Option<String>,
     pub data: &'a str,
+}
+
+/// The start of a further part of the snapshot `id`, which an earlier run may have begun.
+#[derive(Debug, PartialEq, Deserialize)]
+pub(crate) struct SnapshotPart {
+    #[serde(rename = "stream_descriptor")]
+    pub stream: StreamName,
+    pub id: u64,
 }
 
 /// The end of a snapshot, which has the table's state at `position`.
@@ -149,6 +158,7 @@ impl<'a> Event<'a> {
             begin: Option<&'a RawValue>,
             position: Option<&'a RawValue>,
             truncate: Option<&'a RawValue>,
+            snapshot_part: Option<&'a RawValue>,
             snapshot_end: Option<&'a RawValue>,
             table: Option<&'a RawValue>,
         }
@@ -160,6 +170,7 @@ impl<'a> Event<'a> {
             "COMMIT" => Ok(Event::Commit),
             "REACHED" => body("REACHED", wire.position).map(Event::Reached),
             "TRUNCATE" => body("TRUNCATE", wire.truncate).map(Event::Truncate),
+            "SNAPSHOT_PART" => body("SNAPSHOT_PART", wire.snapshot_part).map(Event::SnapshotPart),
             "SNAPSHOT_END" => body("SNAPSHOT_END", wire.snapshot_end).map(Event::SnapshotEnd),
             "TABLE" => body("TABLE", wire.table).map(Event::Table),
             _ => return None,

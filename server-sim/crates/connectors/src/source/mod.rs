@@ -198,6 +198,7 @@ async fn launch(
         if let Some(recovered) = recovered {
             program.environment.insert("HSTREAM_CONFIRMATIONS".to_owned(), "stdin".to_owned());
             program.environment.insert("HSTREAM_TRANSACTIONS".to_owned(), "1".to_owned());
+            program.environment.insert("HSTREAM_OPEN_SNAPSHOTS".to_owned(), recovered.open_snapshots());
             program
                 .environment
                 .extend(recovered.written().map(|written| ("HSTREAM_WRITTEN".to_owned(), written)));

@@ -34,6 +34,7 @@ mod foreign_key;
 mod gaps;
 mod gtid;
 mod identity;
+mod key_order;
 mod layout;
 mod listing;
 mod migration;

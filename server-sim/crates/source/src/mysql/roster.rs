@@ -58,7 +58,7 @@ impl Entry {
     }
 
     pub fn needs_snapshot(&self) -> bool {
-        self.table.as_ref().map_or(self.current.is_some(), |table| table.state.is_outdated)
+        self.table.as_ref().map_or(self.current.is_some(), |table| table.state.needs_snapshot())
     }
 
     /// Stops following the table until its next snapshot.

@@ -8,13 +8,19 @@ use super::{
     column::Kind,
     config::Config,
     definition::{Description, Unfit, describe},
+    key_order,
     moment::Moment,
     name::{TableName, quote},
     position::Position,
-    record::{Field, RecordWriter},
+    record::Field,
     session::{SILENCE_TIMEOUT, Session, code_of, failure, field, within},
+    table::Table,
 };
-use crate::emitter::{Emitter, Operation, Truncation};
+use crate::{
+    emitter::{Emitter, Operation, Truncation},
+    parts::Parts,
+    state::State,
+};
 use futures::FutureExt as _;
 use hstream_airbyte::failure::Result;
 use mysql_async::{Value, prelude::Queryable as _};
@@ -125,23 +131,31 @@ async fn lock(session: &mut Session, table: &TableName) -> Result<Option<Obstacl
     }))
 }
 
-/// Emits all rows of the read view that [`begin`] has opened.
+/// Emits the rows of the read view that [`begin`] has opened, from the table's bookmark on.
+///
+/// `parts` come with the state to which their bookmarks are added.
 pub async fn copy(
     session: &mut Session,
-    table: &TableName,
-    writer: &RecordWriter,
+    name: &TableName,
+    table: &Table,
+    mut parts: Option<(Parts, State)>,
     emitter: &mut Emitter,
 ) -> Result<()> {
     let Session { connection, address, account, .. } = session;
-    let failed = |error| failure(&error, &format!("copy the rows of {table}"), address, account);
+    let failed = |error| failure(&error, &format!("copy the rows of {name}"), address, account);
+    let (writer, bookmark) = (&table.writer, table.state.bookmark.as_ref());
     // The values of omitted columns stay in the database.
     let mut columns = vec!["NULL".to_owned(); writer.fields.len()];
     writer.captured.iter().for_each(|index| columns[*index] = expression(&writer.fields[*index]));
-    let sql = format!("SELECT {} FROM {table}", columns.join(", "));
+    let order = if parts.is_some() { key_order::clauses(table, bookmark) } else { String::new() };
+    let sql = format!("SELECT {} FROM {name}{order}", columns.join(", "));
     // The binary protocol of a prepared statement has all bits of a float.
     let statement = within(SILENCE_TIMEOUT, connection.prep(sql)).await.map_err(failed)?;
     let mut rows = within(SILENCE_TIMEOUT, connection.exec_iter(&statement, ())).await.map_err(failed)?;
-    emitter.truncate(&writer.stream, Truncation::Snapshot)?;
+    match parts.as_mut().zip(bookmark) {
+        Some(((parts, _), bookmark)) => parts.resume(bookmark, &writer.stream, emitter)?,
+        None => emitter.truncate(&writer.stream, Truncation::Snapshot)?,
+    }
     loop {
         let mut next = pin!(rows.next());
         // Most rows are in the buffer, and need no timer.
@@ -150,6 +164,14 @@ pub async fn copy(
             None => within(SILENCE_TIMEOUT, next).await,
         };
         let Some(row) = row.map_err(failed)? else { return Ok(()) };
+        let text = |&index: &usize| key_order::text(row.as_ref(index)?, &writer.fields[index].kind);
+        let key = || writer.key.iter().map(text).collect();
+        if let Some((parts, state)) = &mut parts
+            && let Some(next) = parts.before_row(&writer.stream, emitter, key)?
+        {
+            state.streams.insert(writer.stream.clone(), table.state.entry(Some(&next)));
+            emitter.state(state)?;
+        }
         writer.write(emitter, Operation::Snapshot, None, |column| {
             row.as_ref(column).map_or(Cell::Absent, cell)
         })?;

@@ -14,7 +14,7 @@ use super::{
     record::RecordWriter,
     rows::RowsType,
 };
-use crate::{condition::Condition, emitter::Emitter, state::State};
+use crate::{condition::Condition, emitter::Emitter, parts::Bookmark, state::State};
 use hstream_airbyte::failure::{Failure, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -46,6 +46,9 @@ pub struct TableState {
     /// A snapshot follows once the reader has caught up.
     #[serde(skip)]
     pub is_outdated: bool,
+    /// The place at which an unfinished snapshot continues, unless the table is outdated.
+    #[serde(skip)]
+    pub bookmark: Option<Bookmark>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -86,6 +89,7 @@ impl TableState {
             foreign_keys: Vec::new(),
             stale: None,
             is_outdated: false,
+            bookmark: None,
         }
     }
 
@@ -115,9 +119,13 @@ impl TableState {
             identity: self.identity.after(&self.definition, applied, &definition),
             foreign_keys: self.foreign_keys.clone(),
             stale: self.stale.clone(),
-            is_outdated: self.is_outdated,
+            is_outdated: self.needs_snapshot(),
             ..TableState::new(name, definition, config)
         }
+    }
+
+    pub fn needs_snapshot(&self) -> bool {
+        self.is_outdated || self.bookmark.is_some()
     }
 
     pub fn captured_columns(&self) -> impl Iterator<Item = &Column> {
@@ -126,7 +134,8 @@ impl TableState {
 
     /// Keeps the first migration, or else the first other change.
     pub fn mark_stale(&mut self, cause: Cause, change: String, config: &Config) {
-        self.is_outdated |= cause == Cause::Migration && config.policy.repairs_by_snapshot;
+        self.is_outdated |=
+            cause == Cause::Migration && (config.policy.repairs_by_snapshot || self.bookmark.is_some());
         if self.stale.as_ref().is_none_or(|known| known.cause < cause) {
             self.stale = Some(Staleness { cause, change });
         }
@@ -138,6 +147,7 @@ impl TableState {
             config.track_omissions(name, &self.definition, true);
         }
         self.is_outdated &= config.takes_snapshots;
+        self.bookmark.take_if(|_| !config.takes_snapshots);
         if let Some(Staleness { cause, change }) = self.stale.take() {
             self.mark_stale(cause, change, config);
         }
@@ -150,12 +160,15 @@ impl TableState {
     }
 
     /// An entry that 0.7 must not continue is wrapped in one for no database, for which that release takes a snapshot.
-    pub fn entry(&self) -> Value {
-        if !self.is_outdated && self.basis != Basis::Unknown {
+    pub fn entry(&self, bookmark: Option<&Bookmark>) -> Value {
+        if !self.is_outdated && bookmark.is_none() && self.basis != Basis::Unknown {
             return json!(self);
         }
         let mut entry = TableState::unfollowed_entry();
         (entry["migrating"], entry["is_outdated"]) = (json!(self), json!(self.is_outdated));
+        if let Some(bookmark) = bookmark {
+            entry["bookmark"] = json!(bookmark);
+        }
         entry
     }
 
@@ -166,7 +179,8 @@ impl TableState {
 
     fn of_entry(entry: &Value) -> serde_json::Result<TableState> {
         let state = TableState::deserialize(entry.get("migrating").unwrap_or(entry))?;
-        Ok(TableState { is_outdated: entry["is_outdated"] == true, ..state })
+        let bookmark = Option::deserialize(&entry["bookmark"])?;
+        Ok(TableState { is_outdated: entry["is_outdated"] == true, bookmark, ..state })
     }
 }
 

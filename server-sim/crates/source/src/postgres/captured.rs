@@ -6,13 +6,14 @@
 use super::{
     context::Context,
     drift::Drift,
+    key_order,
     layout::Layout,
-    progress::{LsnText, TableIdentity, TableProgress},
+    progress::{LsnText, TableIdentity, TableProgress, Unfinished},
     relation::Decoder,
     shape::Shape,
     table::Table,
 };
-use crate::{catalog::StreamName, condition::Condition};
+use crate::{catalog::StreamName, condition::Condition, parts::Bookmark};
 use hstream_airbyte::{
     failure::{Failure, Result},
     output,
@@ -50,7 +51,7 @@ impl Captured {
     pub fn new(table: Table, progress: TableProgress) -> Captured {
         Captured {
             stream: table.stream(),
-            follows_from: progress.since.map(|since| since.0),
+            follows_from: progress.follows_from(),
             settles_at: Some(Lsn(table.position)),
             table,
             progress,
@@ -90,6 +91,12 @@ impl Captured {
         if let Some(change) = self.progress.identity.change(&identity) {
             self.progress.identity = identity;
             self.interrupt(format!("the table {} {change}", self.table.sql_name), context)?;
+        } else if self.bookmark().is_some_and(|at| !key_order::can_continue(&self.table, at, context)) {
+            let cause = "the table, its stream, the settings or the server have changed";
+            self.interrupt(
+                format!("the snapshot of {} cannot continue: {cause}", self.table.sql_name),
+                context,
+            )?;
         } else if let Some(before) = before {
             if self.progress.since.is_some() {
                 let Drift { changes, truncated_by } = Drift::of(&before, &self.table, &mut context.lookup)?;
@@ -137,9 +144,26 @@ impl Captured {
     /// Stops emitting changes, because only a snapshot can continue the table.
     pub fn interrupt(&mut self, cause: String, context: &mut Context<'_>) -> Result<()> {
         output::log("WARN", &format!("{cause}; reading it again"))?;
-        (self.progress.since, self.follows_from, self.cause) = (None, None, Some(cause));
+        self.unfollow();
+        self.cause = Some(cause);
         context.has_unsaved_progress = true;
         self.report(context)
+    }
+
+    /// Makes a whole snapshot due.
+    pub fn unfollow(&mut self) {
+        (self.progress.since, self.progress.unfinished, self.follows_from) = (None, None, None);
+    }
+
+    /// Returns the place at which an unfinished snapshot continues.
+    pub fn bookmark(&self) -> Option<&Bookmark> {
+        self.progress.unfinished.as_ref().map(|unfinished| &unfinished.bookmark)
+    }
+
+    /// Notes that the stream has the rows before `bookmark` as of `position`.
+    pub fn note_part(&mut self, table: &Table, position: Lsn, bookmark: Bookmark) {
+        self.restart(table.clone(), position);
+        self.progress.unfinished = self.progress.since.take().map(|since| Unfinished { since, bookmark });
     }
 
     /// Sends the table's condition, if it is known.
@@ -187,6 +211,9 @@ impl Captured {
     pub fn restart(&mut self, table: Table, position: Lsn) {
         let mut progress = TableProgress::new(self.progress.identity.clone(), Some(LsnText(position)));
         progress.shape = Some(Shape::of(&table));
+        if self.bookmark().is_some() {
+            progress.inexact_columns = std::mem::take(&mut self.progress.inexact_columns);
+        }
         *self = Captured { settles_at: None, ..Captured::new(table, progress) };
     }
 

@@ -1,6 +1,7 @@
 //! Turns the messages of `pgoutput` into records.
 
 use super::{
+    captured::Captured,
     context::Context,
     feedback::EPOCH,
     layout::{Cell, Layout},
@@ -129,7 +130,7 @@ impl Changes {
         }
         match &captured.decoder {
             Some(decoder) if change.is_identified(decoder) => {
-                change.emit(&captured.table, decoder, open.id, self.ordinal, context)?;
+                change.emit(captured, decoder, open.id, self.ordinal, context)?;
                 context.has_unsaved_progress |=
                     decoder.layout.note_inexact(&mut captured.progress.inexact_columns);
                 Ok(())
@@ -165,7 +166,7 @@ impl<'a> Change<'a> {
     /// A deletion gets the ordinal before `ordinal`.
     fn emit(
         self,
-        table: &Table,
+        captured: &Captured,
         decoder: &Decoder,
         transaction: u32,
         ordinal: u64,
@@ -184,12 +185,25 @@ impl<'a> Change<'a> {
             return Ok(());
         }
         let operation = if leaves_key { Operation::Insert(ordinal) } else { (self.operation)(ordinal) };
+        let (table, is_unfinished) = (&captured.table, captured.bookmark().is_some());
         // A row can also enter a row filter with an update, which then arrives as an insert with omitted values.
-        let may_be_new = leaves_key || (self.old.is_none() && table.filter.is_some());
+        let may_be_new = leaves_key || is_unfinished || (self.old.is_none() && table.filter.is_some());
         if !may_be_new || (0..layout.fields.len()).all(|index| after(index) != Cell::Unchanged) {
             return layout.upsert(emitter, operation, old, after);
         }
-        let values = omitted_values(lookup, table, layout, after, transaction)?;
+        let Some(values) = omitted_values(lookup, table, layout, after, transaction)? else {
+            if is_unfinished {
+                // A later change removes this key, or a migration restarts the snapshot.
+                return Ok(());
+            }
+            let name = &table.sql_name;
+            let warning = format!(
+                "a row of {name} got a new key and has changed again, so one record lacks its large values; \
+                 ALTER TABLE {name} REPLICA IDENTITY FULL prevents this, but must not be used with a virtual column or a column list"
+            );
+            output::log("WARN", &warning)?;
+            return layout.upsert(emitter, operation, old, after);
+        };
         layout.upsert(emitter, operation, old, |index| match values.get(&index) {
             Some(value) => value.as_ref().map_or(Cell::Null, |value| Cell::Text(value.as_bytes())),
             None => after(index),
@@ -205,7 +219,7 @@ fn cell(row: Option<&TupleData>, index: usize) -> Cell<'_> {
     }
 }
 
-/// Returns the large values of a row by their index. Its key has no earlier record, so `unchanged` would refer to nothing.
+/// Returns the large values of a row by their index. Its key may have no earlier record for `unchanged` to refer to.
 ///
 /// The omitted values come from the table. If they are newer than this change, a later change has them too.
 fn omitted_values<'a>(
@@ -214,20 +228,12 @@ fn omitted_values<'a>(
     layout: &Layout,
     row: impl Fn(usize) -> Cell<'a>,
     transaction: u32,
-) -> Result<BTreeMap<usize, Option<String>>> {
+) -> Result<Option<BTreeMap<usize, Option<String>>>> {
     let omitted: Vec<usize> =
         (0..layout.fields.len()).filter(|&index| row(index) == Cell::Unchanged).collect();
     let columns: Vec<_> = omitted.iter().map(|&index| &layout.fields[index]).collect();
     let text = |&index: &usize| if let Cell::Text(text) = row(index) { Some(text) } else { None };
     let key: Vec<&[u8]> = layout.key.iter().filter_map(text).collect();
-    let Some(values) = lookup.values(table, &key, &columns, transaction)? else {
-        let name = &table.sql_name;
-        let warning = format!(
-            "a row of {name} got a new key and has changed again, so one record lacks its large values; \
-             ALTER TABLE {name} REPLICA IDENTITY FULL prevents this, but must not be used with a virtual column or a column list"
-        );
-        output::log("WARN", &warning)?;
-        return Ok(BTreeMap::new());
-    };
-    Ok(omitted.into_iter().zip(values).collect())
+    let values = lookup.values(table, &key, &columns, transaction)?;
+    Ok(values.map(|values| omitted.into_iter().zip(values).collect()))
 }

@@ -11,6 +11,8 @@ pub struct Context<'a> {
     pub lookup: Lookup<'a>,
     /// As of the last survey. Looking it up can wait for a lock on any of its tables.
     pub publication: Arc<Publication>,
+    /// Whether snapshots can be opened while the log is followed. Otherwise each needs a new run.
+    pub has_second_connection: bool,
     /// Whether the progress of a table has changed since the last state.
     pub has_unsaved_progress: bool,
     /// The columns that the status names for their inexact values.

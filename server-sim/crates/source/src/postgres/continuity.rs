@@ -79,10 +79,9 @@ impl History {
                 self.system, position.system
             ));
         }
-        let snapshots = saved.tables.values().filter_map(|table| table.since);
+        let snapshots = saved.tables.values().filter_map(|table| table.follows_from());
         let written = self.written().filter(|(timeline, _)| *timeline == position.timeline);
-        let newest =
-            snapshots.map(|since| since.0).chain(written.map(|(_, lsn)| lsn)).fold(position.lsn.0, Lsn::max);
+        let newest = snapshots.chain(written.map(|(_, lsn)| lsn)).fold(position.lsn.0, Lsn::max);
         if self.end_of(position.timeline).is_none_or(|end| end < newest) {
             return Some(format!(
                 "the server's log, on timeline {}, does not include the saved position {newest} of timeline {}, as after \

@@ -48,8 +48,6 @@ struct Follower<'a> {
     roster: Roster,
     watch: Arc<Watch>,
     preparation: Option<Preparation>,
-    /// See [`Started::has_second_connection`].
-    has_second_connection: bool,
     last_round: Instant,
     /// The commit of the last transaction that has begun.
     last_commit: Lsn,
@@ -66,16 +64,7 @@ struct Follower<'a> {
 
 /// Emits changes until the program is stopped. Under a runtime without confirmations, it returns when it has caught up.
 pub fn follow(started: Started<'_>, feedback: &Arc<Feedback>) -> Result<()> {
-    let Started {
-        client,
-        mut connection,
-        context,
-        roster,
-        position: stated,
-        saved,
-        end,
-        has_second_connection,
-    } = started;
+    let Started { client, mut connection, context, roster, position: stated, saved, end } = started;
     let interval = feedback_interval(&mut connection)?;
     let (config, position) = (context.config, stated.lsn.0);
     let sql = format!(
@@ -96,7 +85,6 @@ pub fn follow(started: Started<'_>, feedback: &Arc<Feedback>) -> Result<()> {
         roster,
         watch: watch.clone(),
         preparation: None,
-        has_second_connection,
         last_round: Instant::now(),
         last_commit: Lsn(0),
         stated,
@@ -236,7 +224,7 @@ impl Follower<'_> {
             .filter(|captured| captured.is_ready_for_snapshot() || !confirmations::are_sent());
         let due: Vec<_> = due.collect();
         let Some(first) = due.first() else { return Ok(()) };
-        if !self.has_second_connection {
+        if !self.context.has_second_connection {
             let cause =
                 first.cause.clone().unwrap_or_else(|| format!("{} needs a snapshot", first.table.sql_name));
             self.emit_state()?;

@@ -14,6 +14,7 @@ mod copy_row;
 mod drift;
 mod feedback;
 mod inspection;
+mod key_order;
 mod layout;
 mod listing;
 mod log;

@@ -1,7 +1,7 @@
 //! The saved state: a position in the log, and the snapshot of each table.
 
 use super::{publication::Publication, shape::Shape, table::Table};
-use crate::{catalog::StreamName, state::State};
+use crate::{catalog::StreamName, parts::Bookmark, state::State};
 use hstream_airbyte::failure::{Failure, Result};
 use pg_walstream::Lsn;
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,8 @@ pub struct TableProgress {
     pub identity: TableIdentity,
     /// The snapshot has the transactions that committed before this. `None` while a snapshot is due.
     pub since: Option<LsnText>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfinished: Option<Unfinished>,
     /// The table when it was last reviewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<Shape>,
@@ -55,7 +57,20 @@ pub struct TableProgress {
     pub inexact_columns: Vec<String>,
 }
 
+/// A snapshot of which the stream has the first parts.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Unfinished {
+    /// The position of the newest part. The changes from there on keep the copied rows current.
+    pub since: LsnText,
+    pub bookmark: Bookmark,
+}
+
 impl TableProgress {
+    /// Returns the position from which the stream needs the table's changes.
+    pub fn follows_from(&self) -> Option<Lsn> {
+        Some(self.since.or(self.unfinished.as_ref().map(|unfinished| unfinished.since))?.0)
+    }
+
     pub fn new(identity: TableIdentity, since: Option<LsnText>) -> TableProgress {
         TableProgress { identity, since, ..TableProgress::default() }
     }
@@ -128,7 +143,7 @@ impl Progress {
 
     /// Returns the position of a table's snapshot.
     pub fn since(&self, stream: &StreamName) -> Option<Lsn> {
-        Some(self.tables.get(stream)?.since?.0)
+        self.tables.get(stream)?.follows_from()
     }
 }
 

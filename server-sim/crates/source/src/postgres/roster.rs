@@ -185,8 +185,9 @@ impl Roster {
             return Ok(());
         }
         let since = (is_new && !context.config.takes_snapshot).then_some(LsnText(Lsn(0)));
-        let progress =
-            saved.filter(|saved| saved.since.is_some()).unwrap_or(TableProgress::new(identity, since));
+        let progress = saved
+            .filter(|saved| saved.follows_from().is_some())
+            .unwrap_or(TableProgress::new(identity, since));
         let mut captured = Captured::new(table.clone(), progress);
         // The runtime needs the columns of a table that it has not discovered.
         if is_new && !self.discovered.contains(&captured.stream) {

@@ -4,7 +4,8 @@ use super::{
     captured::Captured,
     context::Context,
     copy_row::CopyRow,
-    layout::Layout,
+    key_order,
+    layout::{Cell, Layout},
     prerequisites::naming_the_option,
     progress::{Position, TableIdentity},
     roster::Roster,
@@ -15,6 +16,7 @@ use crate::{
     condition::Condition,
     emitter::{Operation, Truncation},
     order,
+    parts::{Bookmark, Undivided},
 };
 use hstream_airbyte::{
     failure::{Failure, FailureKind, Result},
@@ -73,20 +75,34 @@ impl Snapshot {
         let tables = self.unchanged_tables(roster, context)?;
         for table in &tables {
             let Some(captured) = roster.get(table.oid) else { continue };
-            (captured.progress.since, captured.follows_from) = (None, None);
+            if !captured.bookmark().is_some_and(|at| key_order::can_continue(table, at, context)) {
+                captured.unfollow();
+            }
             context.emitter.condition(&captured.stream, Condition::Copying, "")?;
         }
         roster.save(saved, context)?;
         for (remaining, table) in (0..tables.len() as u32).rev().zip(tables) {
+            let bookmark = roster.get(table.oid).and_then(|captured| captured.bookmark().cloned());
+            let copied = copy(connection, &table, bookmark.as_ref(), context, |next, layout, context| {
+                if let Some(captured) = roster.get(table.oid) {
+                    captured.note_part(&table, self.position, next);
+                    layout.note_inexact(&mut captured.progress.inexact_columns);
+                }
+                roster.save(saved, context)
+            });
             let Some(captured) = roster.get(table.oid) else { continue };
-            match copy(connection, &table, context) {
+            match copied {
                 Ok((rows, layout)) => {
-                    context.emitter.end_snapshot(&captured.stream, self.position.0)?;
-                    let message = format!("the snapshot of {} has {rows} rows", table.sql_name);
+                    // The changes since the interruption can have large values that were read after the slot's position.
+                    let (end, further) =
+                        if bookmark.is_some() { (table.position, " further") } else { (0, "") };
+                    context.emitter.end_snapshot(&captured.stream, self.position.0.max(end))?;
+                    let is_large = rows >= LARGE_ROWS || captured.bookmark().is_some();
+                    let message = format!("the snapshot of {} has {rows}{further} rows", table.sql_name);
                     captured.restart(table, self.position);
                     layout.note_inexact(&mut captured.progress.inexact_columns);
                     context.has_unsaved_progress = true;
-                    if rows >= LARGE_ROWS || remaining % roster.state_spacing() == 0 {
+                    if is_large || remaining % roster.state_spacing() == 0 {
                         roster.save(saved, context)?;
                     }
                     output::log("INFO", &message)?;
@@ -94,6 +110,7 @@ impl Snapshot {
                 Err(failure) if failure.kind != FailureKind::Config => return Err(failure),
                 Err(failure) if context.config.policy.isolates_tables && connection.recover()? => {
                     connection.query("ROLLBACK TO locked", "continue the snapshot")?;
+                    captured.unfollow();
                     captured.postpone(&failure, context)?;
                 }
                 Err(failure) => return Err(naming_the_option(failure, context.config)),
@@ -131,25 +148,49 @@ fn oids(requests: &[Request]) -> Vec<u32> {
     requests.iter().map(|request| request.oid).collect()
 }
 
-/// Returns the number of rows, and the layout that has written them.
+/// Returns the number of rows, and the layout that has written them. `save` gets the start of each further part.
 fn copy(
     connection: &mut Connection,
     table: &Table,
-    Context { emitter, lookup, .. }: &mut Context<'_>,
+    bookmark: Option<&Bookmark>,
+    context: &mut Context<'_>,
+    mut save: impl FnMut(Bookmark, &Layout, &mut Context<'_>) -> Result<()>,
 ) -> Result<(u64, Layout)> {
     let doing = format!("read the rows of {}", table.sql_name);
     let malformed = || Failure::system(format!("cannot {doing}: they do not have the table's columns"));
-    let layout = Layout::of(table, lookup)?.ok_or_else(malformed)?;
+    let layout = Layout::of(table, &mut context.lookup)?.ok_or_else(malformed)?;
     let columns: Vec<String> = layout.fields.iter().map(|field| escape_identifier(&field.name)).collect();
-    let filter = table.filter.as_ref().map_or(String::new(), |filter| format!(" WHERE {filter}"));
-    let sql = format!("COPY (SELECT {} FROM {}{filter}) TO STDOUT", columns.join(", "), table.row_source());
-    layout.declare(emitter)?;
-    emitter.truncate(&table.stream(), Truncation::Snapshot)?;
+    let (stream, filter) = (table.stream(), table.filter.as_deref().unwrap_or("true"));
+    let (mut parts, _warning) = match key_order::parts(table, context) {
+        Ok(parts) => (parts, None),
+        Err(cause) => (None, Some(Undivided::warn(&stream, &cause)?)),
+    };
+    let mut select = format!("SELECT {} FROM {} WHERE ({filter})", columns.join(", "), table.row_source());
+    if parts.is_some() {
+        // A sort would read the whole table before its first row, in every run.
+        connection.query("SET LOCAL enable_sort = off", &doing)?;
+        select += &key_order::clauses(table, bookmark);
+    }
+    layout.declare(&mut context.emitter)?;
+    match parts.as_mut().zip(bookmark) {
+        Some((parts, bookmark)) => parts.resume(bookmark, &stream, &mut context.emitter)?,
+        None => context.emitter.truncate(&stream, Truncation::Snapshot)?,
+    }
     let (mut row, mut count) = (CopyRow::default(), 0);
-    connection.copy(&sql, &doing, |line| {
+    connection.copy(&format!("COPY ({select}) TO STDOUT"), &doing, |line| {
         let cell = row.parse(line, columns.len()).ok_or_else(malformed)?;
+        let text = |&index: &usize| match cell(index) {
+            Cell::Text(text) => String::from_utf8(text.to_vec()).ok(),
+            _ => None,
+        };
+        let key = || layout.key.iter().map(text).collect();
+        if let Some(parts) = &mut parts
+            && let Some(next) = parts.before_row(&stream, &mut context.emitter, key)?
+        {
+            save(next, &layout, context)?;
+        }
         count += 1;
-        layout.upsert(emitter, Operation::Snapshot, None, cell)
+        layout.upsert(&mut context.emitter, Operation::Snapshot, None, cell)
     })?;
     Ok((count, layout))
 }

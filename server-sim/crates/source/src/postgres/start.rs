@@ -39,8 +39,6 @@ pub struct Started<'a> {
     pub saved: Option<Lsn>,
     /// The end of the log at the start of this run.
     pub end: Lsn,
-    /// Whether snapshots can be opened while the log is followed. Otherwise each needs a new run.
-    pub has_second_connection: bool,
 }
 
 pub fn start<'a>(
@@ -77,7 +75,7 @@ pub fn start<'a>(
         None => {}
     }
     if resumed.is_none() {
-        known.values_mut().for_each(|table| table.since = None);
+        known.values_mut().for_each(|table| (table.since, table.unfinished) = (None, None));
     }
     let is_reset = |table: &&Table| {
         !known.contains_key(&table.stream())
@@ -109,6 +107,7 @@ pub fn start<'a>(
             emitter,
             lookup: Lookup::new(config),
             publication,
+            has_second_connection: emitter::has_transactions() && server.has_spare_sender(),
             has_unsaved_progress: false,
             warned_columns: Vec::new(),
         },
@@ -116,7 +115,6 @@ pub fn start<'a>(
         position,
         saved: resumed,
         end: history.end,
-        has_second_connection: emitter::has_transactions() && server.has_spare_sender(),
     };
     started.roster.review(survey, &mut started.context)?;
     started.follow_until_snapshot(&reset);
@@ -168,7 +166,7 @@ impl Started<'_> {
     fn open_slot(&mut self, slot: Option<Slot>, had_publication: bool) -> Result<()> {
         let Started { client, connection, context, roster, position, saved, .. } = self;
         let config = context.config;
-        let can_wait = self.has_second_connection && saved.is_some();
+        let can_wait = context.has_second_connection && saved.is_some();
         let due = roster.due(context).filter(|captured| !can_wait && captured.progress.identity.is_usable());
         let requests: Vec<Request> = due.map(Request::of).collect();
         // The source's own slot is replaced unless it has changes that are still needed.

@@ -45,6 +45,8 @@ pub struct Table {
     pub filter: Option<String>,
     /// Since version 18, PostgreSQL can publish stored generated columns, and demands that for a replica identity.
     pub can_publish_generated: bool,
+    /// Whether text can change on its way to UTF-8 and back.
+    pub has_ambiguous_encoding: bool,
     /// `pg_class.relkind`.
     kind: char,
     is_system_table: bool,

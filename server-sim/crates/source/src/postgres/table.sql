@@ -33,6 +33,7 @@ SELECT (
         'oid', f.oid::int8, 'schema', n.nspname, 'name', f.relname, 'sql_name', f.oid::regclass, 'kind', f.relkind,
         'is_system_table', f.oid < 16384,
         'can_publish_generated', current_setting('server_version_num')::int >= 180000,
+        'has_ambiguous_encoding', starts_with(getdatabaseencoding(), 'EUC'),
         'may_use_schema', has_schema_privilege(f.relnamespace, 'USAGE') IS TRUE,
         'is_owned', pg_has_role(f.relowner, 'USAGE'),
         'hides_rows', row_security_active(f.oid),
@@ -63,6 +64,9 @@ SELECT (
                 'identity', c.relreplident, 'file', c.relfilenode::int8,
                 'altered_by', c.xmin::text::int8, 'attached_by', tree.attached_by::text::int8,
                 'may_select', (has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(c.relnamespace, 'USAGE')) IS TRUE,
+                -- Only for the signature: a new version of a collation reorders the keys, and needs a REINDEX.
+                'key_files', ARRAY(SELECT (SELECT relfilenode FROM pg_class WHERE oid = indexrelid) FROM pg_index
+                                   WHERE indrelid = c.oid AND (indisprimary OR indisreplident) ORDER BY 1),
                 'has_primary_key', (SELECT count(*) > 0 FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indisvalid AND indimmediate),
                 'identity_index', (SELECT description FROM indexes WHERE indrelid = c.oid AND indisreplident AND c.relreplident = 'i'))
             FROM tree JOIN pg_class c USING (oid)

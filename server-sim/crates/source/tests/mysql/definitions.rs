@@ -150,6 +150,28 @@ fn added_reset_and_interrupted_tables_get_a_snapshot(flavour: Flavour) {
     assert_eq!((snapshots(&connector, "t"), snapshots(&connector, "u")), (2, 2));
 }
 
+test_on!(a_snapshot_in_parts_continues_unless_its_table_is_altered: Mysql, Mariadb);
+fn a_snapshot_in_parts_continues_unless_its_table_is_altered(flavour: Flavour) {
+    let server = Server::start(flavour, &[]);
+    server.run(
+        "CREATE TABLE t (id INT, n INT, name VARCHAR(9) COLLATE latin1_german1_ci, day DATE DEFAULT '2026-01-05',
+                         PRIMARY KEY (day, name, id));
+         INSERT INTO t (id, n, name) VALUES (1, 0, 'a'), (2, 0, 'A'), (3, 0, 'ä'), (4, 0, 'A'), (5, 0, 'B'), (6, 0, 'c')",
+    );
+    let mut connector = server.connector("t");
+    connector.read_one_part();
+    server.run("ALTER TABLE t ADD added INT DEFAULT 1");
+    connector.read_one_part();
+    server.run(
+        "UPDATE t SET n = 1 WHERE id = 1; DELETE FROM t WHERE id = 3;
+         UPDATE t SET name = 'z' WHERE id = 2; UPDATE t SET name = '' WHERE id = 6",
+    );
+    connector.start().until_condition("t", "in_sync");
+    let mut whole = server.connector("t");
+    whole.read_to_end().unwrap();
+    assert_eq!((connector.store.rows("t"), snapshots(&connector, "t")), (whole.store.rows("t"), 2));
+}
+
 test_on!(a_cascade_is_captured_or_warned_of: Mysql, Mariadb);
 fn a_cascade_is_captured_or_warned_of(flavour: Flavour) {
     let server = Server::start(flavour, &[]);

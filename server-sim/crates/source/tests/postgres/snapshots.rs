@@ -63,6 +63,28 @@ fn a_killed_snapshot_is_repeated_only_for_its_table() {
 }
 
 #[test]
+fn a_snapshot_in_parts_continues_unless_its_table_is_altered() {
+    let database = Database::new(
+        r"CREATE TABLE t (name text, id int, n int, large text, PRIMARY KEY (name, id));
+          ALTER TABLE t ALTER large SET STORAGE EXTERNAL;
+          INSERT INTO t SELECT 'é''\' || n / 4, n, 0, repeat('x', 3000) FROM generate_series(9, 1, -1) n",
+    );
+    let mut connector = database.connector("t");
+    connector.read_one_part();
+    database.run("ALTER TABLE t ADD added int DEFAULT 1");
+    connector.read_one_part();
+    database.run(
+        "UPDATE t SET n = 1 WHERE id IN (1, 6, 7); DELETE FROM t WHERE id IN (3, 7);
+         UPDATE t SET name = 'ü' WHERE id = 2; UPDATE t SET name = 'a' WHERE id = 8",
+    );
+    connector.start().until_condition("t", "in_sync");
+    let mut rows = connector.store.rows("t");
+    rows.sort_by_key(|row| row["id"].as_i64());
+    assert_eq!((rows, snapshots(&connector, "t")), (database.rows("(TABLE t ORDER BY id)"), 2));
+    assert!(connector.store.records("t").iter().all(|record| record["unchanged"].is_null()));
+}
+
+#[test]
 fn a_reset_table_skips_the_changes_before_its_new_snapshot() {
     let database = Database::new(&format!("{ITEMS}; CREATE TABLE other (id int PRIMARY KEY)"));
     let mut connector = database.connector("items,other");

@@ -78,10 +78,20 @@ impl Connector {
         let mut command = self.read_command(self.discover().unwrap());
         command.env("HSTREAM_CONFIRMATIONS", "stdin").env("HSTREAM_TRANSACTIONS", "1");
         let frames = &self.store.frames;
+        command.envs(frames.open_snapshot.map(|id| ("HSTREAM_OPEN_SNAPSHOTS", id.to_string())));
         if frames.last_transaction > 0 {
             command.env("HSTREAM_WRITTEN", format!("{} {}", frames.last_transaction, frames.timeline));
         }
         Run::start(command, &mut self.store, true)
+    }
+
+    /// Kills a run once it has saved a further part of two rows, and sent one more row.
+    pub fn read_one_part(&mut self) {
+        self.config["snapshot_part_rows"] = json!(2);
+        let mut run = self.start();
+        run.message("a row of a snapshot", |message| message["record"]["op"] == "snapshot");
+        run.state();
+        run.row();
     }
 
     /// Discovers and reads all streams as another runtime does: without confirmations, until the program exits.

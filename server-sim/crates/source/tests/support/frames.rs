@@ -12,6 +12,8 @@ pub struct Frames {
     pub last_transaction: u64,
     /// The id of the last timeline.
     pub timeline: String,
+    /// The id of the unfinished snapshot that has parts.
+    pub open_snapshot: Option<u64>,
     reached: u64,
     /// The least ordinal that the open transaction can still use.
     next_ordinal: Option<u64>,
@@ -39,8 +41,13 @@ impl Frames {
                 assert!(self.next_ordinal.is_some_and(|next| ordinal >= next), "{message} in {self:?}");
                 self.next_ordinal = Some(ordinal + 1);
             }
-            "TRUNCATE" if body["snapshot"] == true => self.set(body, "copying"),
+            "TRUNCATE" if body["snapshot"] == true => {
+                self.open_snapshot = None;
+                self.set(body, "copying");
+            }
+            "SNAPSHOT_PART" => self.open_snapshot = body["id"].as_u64(),
             "SNAPSHOT_END" => {
+                self.open_snapshot = None;
                 assert!(
                     position() >= self.last_transaction && self.next_ordinal.is_none(),
                     "{message} in {self:?}"

@@ -26,6 +26,9 @@ pub(super) struct Condition {
     pub is_dropped: bool,
     /// Whether the stream ends inside a snapshot.
     pub is_in_snapshot: bool,
+    /// The id of that snapshot, if a later run may continue it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_snapshot: Option<u64>,
     /// The position in the database's log from which the rows are consistent again.
     pub consistent_at: Option<u64>,
     /// The hash of the key and a description of each row whose last change was skipped.
@@ -65,6 +68,7 @@ impl Condition {
             ReportedState::Dropped | ReportedState::Skipped => TableState::Failed,
         };
         self.is_in_snapshot &= self.reported != TableState::Failed;
+        self.open_snapshot.take_if(|_| !self.is_in_snapshot);
         self.reason = match (self.reported, reason) {
             (TableState::InSync, _) => String::new(),
             (TableState::Copying, "") => "it waits for its snapshot".to_owned(),
@@ -102,7 +106,7 @@ impl Condition {
     }
 
     pub fn end_snapshot(&mut self, consistent_at: Option<u64>) {
-        (self.is_in_snapshot, self.consistent_at) = (false, consistent_at);
+        (self.is_in_snapshot, self.open_snapshot, self.consistent_at) = (false, None, consistent_at);
         if self.reported == TableState::Copying {
             self.report(ReportedState::Captured(TableState::InSync), "");
         }

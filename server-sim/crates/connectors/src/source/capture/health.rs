@@ -2,8 +2,14 @@
 
 use super::Capture;
 use super::condition::Condition;
+use super::policy::PART_ROWS;
 use crate::airbyte::capture::{ReportedState, TableReport};
+use crate::task_log::Level;
 use hstreamdb_proto::change::TableState;
+
+/// The subjects of the warnings about the snapshot in progress.
+const RESTARTED: &str = "restarted snapshot";
+const WAITING: &str = "waiting tables";
 
 impl Capture<'_> {
     /// Handles a TABLE message.
@@ -14,13 +20,48 @@ impl Capture<'_> {
             (Some(index), state) => {
                 self.update(index, |condition| condition.report(state, &reason));
                 let table = &mut self.tables[index];
-                table.snapshot.take_if(|_| !table.condition.is_in_snapshot);
+                if table.snapshot.take_if(|_| !table.condition.is_in_snapshot).is_some() {
+                    self.end_snapshot_warnings();
+                }
             }
             (None, ReportedState::Skipped | ReportedState::Captured(TableState::Failed)) => {
                 self.run.progress.warn(&name, format!("table {name} is not captured: {reason}"));
             }
             (None, _) => self.run.progress.resolve(&name),
         }
+    }
+
+    pub(super) fn warn_of_restart(&self, index: usize) {
+        let mut text = format!(
+            "the snapshot of {} was interrupted, and has started again at its first row",
+            self.tables[index].name
+        );
+        if self.policy.resumes_snapshots {
+            text += ", because it had no saved part from which it could continue exactly";
+        } else if self.run.program.is_included() {
+            text +=
+                &format!("; set {PART_ROWS:?}, for example to 100000, so that snapshots continue instead");
+        }
+        self.run.log.line(Level::WARN, &text);
+        self.run.progress.warn(RESTARTED, text);
+    }
+
+    /// The included sources do not read the database's log while they send the rows of a snapshot.
+    pub(super) fn warn_of_waiting_tables(&self, index: usize) {
+        let active = self.tables.iter().filter(|table| table.is_captured && !table.condition.has_failed());
+        if self.run.program.is_included() && active.count() > 1 {
+            let text = format!(
+                "the changes of the other tables wait until the snapshot of {} ends; to avoid that, capture a large \
+                 table with a separate connector",
+                self.tables[index].name
+            );
+            self.run.progress.warn(WAITING, text);
+        }
+    }
+
+    pub(super) fn end_snapshot_warnings(&self) {
+        self.run.progress.resolve(RESTARTED);
+        self.run.progress.resolve(WAITING);
     }
 
     /// Changes the condition of a table, from the next entry on.

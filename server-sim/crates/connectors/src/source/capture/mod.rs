@@ -147,6 +147,10 @@ impl<'r> Capture<'r> {
                 let Some(index) = index_of(&message.stream) else { return Ok(()) };
                 Box::pin(self.truncate(index, position, output)).await?;
             }
+            Event::SnapshotPart(part) => {
+                let Some(index) = index_of(&part.stream) else { return Ok(()) };
+                Box::pin(self.begin_part(index, part.id, output)).await?;
+            }
             Event::SnapshotEnd(end) => {
                 let Some(index) = index_of(&end.stream) else { return Ok(()) };
                 Box::pin(self.end_snapshot(index, end.position, output)).await?;

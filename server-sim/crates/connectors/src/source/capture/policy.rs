@@ -7,6 +7,8 @@ use serde_json::Value;
 
 /// The setting with which an included source selects its tables itself.
 const TABLE_PATTERN: &str = "table_pattern";
+/// The setting with which an included source saves its place within a snapshot.
+pub(super) const PART_ROWS: &str = "snapshot_part_rows";
 
 /// The reactions of one run.
 #[derive(Debug, Clone, Copy)]
@@ -14,6 +16,8 @@ pub(in crate::source) struct Policy {
     pub on_table_error: OnTableError,
     /// Whether a table whose stream was replaced is copied again. That would replay an outbox, so it is not the default.
     pub repairs_gaps: bool,
+    /// Whether an included source is set to continue interrupted snapshots.
+    pub resumes_snapshots: bool,
 }
 
 impl Policy {
@@ -27,6 +31,7 @@ impl Policy {
         let default = if has_pattern { OnTableError::Continue } else { OnTableError::Fail };
         Policy {
             on_table_error: run.settings.on_table_error.unwrap_or(default),
+            resumes_snapshots: !config[PART_ROWS].is_null(),
             repairs_gaps: config["on_lost_position"]
                 .as_str()
                 .is_some_and(|choice| choice.eq_ignore_ascii_case("snapshot")),

@@ -96,6 +96,12 @@ impl Recovered {
         (transaction > 0).then(|| format!("{transaction} {timeline}"))
     }
 
+    /// Lists the ids of the snapshots that the source may continue.
+    pub fn open_snapshots(&self) -> String {
+        let ids = self.tables.iter().filter_map(|table| table.condition.open_snapshot);
+        ids.map(|id| id.to_string()).collect::<Vec<_>>().join(" ")
+    }
+
     /// Reads the last entry, and returns those of its tables whose streams still exist, by stream id.
     async fn read_tables(&mut self, run: &Run) -> Result<BTreeMap<u64, Table>, StoreError> {
         let (log, mut tables) = (&*run.records, BTreeMap::new());
@@ -130,6 +136,9 @@ impl Recovered {
             }
             tables.insert(committed.stream_id, table);
         }
+        if !is_certain {
+            tables.values_mut().for_each(|table| table.condition.open_snapshot = None);
+        }
         (self.last, self.is_certain) = (last, is_certain);
         Ok(tables)
     }
@@ -158,8 +167,12 @@ async fn search(
                     let written = table.written.entry(shard).or_default();
                     *written = position.max(*written);
                     // No saved state covers this snapshot, so the source repeats it even if it is complete.
-                    table.condition.is_in_snapshot = table.condition.is_in_snapshot
-                        || records.iter().any(|record| Attributes::of(record).snapshot.is_some());
+                    let condition = &mut table.condition;
+                    if (!condition.is_in_snapshot || condition.open_snapshot.is_some())
+                        && records.iter().any(|record| Attributes::of(record).snapshot.is_some())
+                    {
+                        (condition.is_in_snapshot, condition.open_snapshot) = (true, None);
+                    }
                 }
                 // The source has run on a node of release 0.7, where it takes its snapshots without this log.
                 None if Attributes::find(last, STREAM_ATTRIBUTE).is_some() => {

@@ -19,6 +19,7 @@ reached() { say '{"type":"REACHED","position":%s}' $1; }
 change() { say '{"type":"RECORD","record":{"stream":"%s","emitted_at":1,"op":"update","ordinal":%s,"data":{"key":{"id":%s}%s}}}' "$@"; }
 open() { say '{"type":"TRUNCATE","truncate":{"stream_descriptor":{"name":"%s"},"snapshot":true}}' $1; }
 row() { say '{"type":"RECORD","record":{"stream":"%s","emitted_at":1,"op":"snapshot","data":{"key":{"id":%s}}}}' "$@"; }
+part() { say '{"type":"SNAPSHOT_PART","snapshot_part":{"stream_descriptor":{"name":"%s"},"id":%s}}' $1 ${2:-0}; }
 close() { say '{"type":"SNAPSHOT_END","snapshot_end":{"stream_descriptor":{"name":"%s"},"position":%s}}' "$@"; state $1 '{"done":1}' 0; }
 table() { say '{"type":"TABLE","table":{"stream_descriptor":{"name":"%s"},"state":"%s","reason":"why"}}' "$@"; }
 large() { printf ',"value":{"id":1,"photo":"%0*d"}' $1 0; }
@@ -143,6 +144,24 @@ async fn snapshots_are_marked_and_an_interrupted_one_keeps_its_table_copying() {
     assert_eq!(states(&harness.capture(again).await), [InSync, InSync]);
     assert_eq!(harness.changes("a").await, "1first 2 3last begin begin 4 begin begin 6last");
     assert_eq!(harness.changes("b").await, "1only begin begin 2 only only");
+}
+
+#[tokio::test]
+async fn a_later_run_continues_a_snapshot_only_while_it_is_open() {
+    let mut harness = source(1).await;
+    let rest = "part a $HSTREAM_OPEN_SNAPSHOTS; row a 4; close a 20";
+    harness.capture("timeline t 10 10; open a; row a 1; part a 7; row a 2; part a 7").await;
+    let last = harness.capture(&format!("timeline t 10 20; begin 20; change a 0 3; commit; {rest}")).await;
+    assert_eq!(states(&last), [InSync, InSync]);
+    assert_eq!(harness.changes("a").await, "1first 2 3 4last");
+    // Another snapshot, a rest without rows, and a run without transactions.
+    for between in ["timeline t 20 20; open a", "timeline t 20 20; part a 8; close a 20", "record a '{}'"] {
+        harness.capture("timeline t 20 20; open a; row a 1; part a 8").await;
+        drop(harness.try_capture(between).await);
+        let failure = harness.try_capture(&format!("timeline t 20 20; {rest}")).await.unwrap_err();
+        assert!(failure.why.contains("without its start"), "{between}: {failure}");
+    }
+    assert!(!harness.changes("a").await.contains("only"));
 }
 
 #[tokio::test]

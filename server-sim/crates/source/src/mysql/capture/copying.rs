@@ -9,11 +9,13 @@ use crate::{
     mysql::{
         binlog::Interruption,
         identity::Identity,
+        key_order,
         session::Session,
         snapshot::{self, Obstacle, ReadView},
         table::{Cause, Table, TableState},
         transaction::Step,
     },
+    parts::Undivided,
 };
 use hstream_airbyte::failure::Failure;
 use std::time::{Duration, Instant};
@@ -85,10 +87,27 @@ impl Capture<'_> {
                 state.snapshot = Some(view.position);
             }
         }
-        let table = entry.table.insert(Table::new(&entry.name, state, &self.origin).await?);
+        let mut table = Table::new(&entry.name, state, &self.origin).await?;
+        let (mut parts, mut warning) = (None, None);
+        if let Some(rows) = config.policy.part_rows.filter(|_| config.takes_snapshots) {
+            match key_order::parts(session, &entry.name, &table, rows, &self.emitter).await? {
+                Ok(divided) => parts = Some((divided, self.state())),
+                Err(cause) => warning = Some(Undivided::warn(&stream, &cause)?),
+            }
+        }
+        let entry = &mut self.roster.entries[index];
+        if let Some((Table { state: old, .. }, (parts, _))) = entry.table.take().zip(parts.as_ref())
+            && old.bookmark.as_ref().is_some_and(|at| !old.is_outdated && parts.can_continue(at))
+        {
+            // The rest of the snapshot does not repair the rows that are already copied.
+            (table.state.bookmark, table.state.stale) = (old.bookmark, old.stale);
+        }
+        let table = entry.table.insert(table);
         table.announce(config, &mut self.emitter)?;
         if config.takes_snapshots {
-            snapshot::copy(session, &entry.name, &table.writer, &mut self.emitter).await?;
+            snapshot::copy(session, &entry.name, table, parts, &mut self.emitter).await?;
+            table.state.bookmark = None;
+            drop(warning);
         } else if entry.has_lost_changes {
             let change = format!("the changes of {} were not captured for a while", entry.name);
             table.mark_stale(Cause::Unlogged, change, config, &mut self.emitter)?;

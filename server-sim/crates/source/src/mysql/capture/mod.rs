@@ -117,6 +117,12 @@ impl Capture<'_> {
     }
 
     fn save(&mut self) -> Result<(), Failure> {
+        let state = self.state();
+        (self.saved_at, self.save_interval) = (Instant::now(), None);
+        self.emitter.state(&state)
+    }
+
+    fn state(&mut self) -> State {
         let mut state = State { shared: json!(self.position), ..State::default() };
         self.origin.config.selection.omitted.save(&mut state);
         state.shared[gaps::FIELD] = json!(self.gaps);
@@ -125,12 +131,11 @@ impl Capture<'_> {
             let stream = self.origin.config.stream(&entry.name);
             if let Some(table) = &mut entry.table {
                 table.state.snapshot.take_if(|snapshot| self.position.includes(snapshot));
-                state.streams.insert(stream, table.state.entry());
+                state.streams.insert(stream, table.state.entry(table.state.bookmark.as_ref()));
             } else if entry.has_lost_changes && !self.origin.config.takes_snapshots {
                 state.streams.insert(stream, TableState::unfollowed_entry());
             }
         }
-        (self.saved_at, self.save_interval) = (Instant::now(), None);
-        self.emitter.state(&state)
+        state
     }
 }
