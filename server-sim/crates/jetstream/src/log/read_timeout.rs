@@ -11,30 +11,51 @@ use tokio::time::Instant;
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same limit while a replica seems frozen.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
-/// Number of attempts of one read that may use the short timeout.
-const MAX_SHORT_ATTEMPTS: usize = 5;
+/// Number of attempts of one read that may use the short timeout. A long attempt still fits into the default 4 s.
+const MAX_SHORT_ATTEMPTS: usize = 10;
 /// How long the short timeout applies after the last sign of a frozen replica.
 const SUSPICION_DURATION: Duration = Duration::from_secs(30);
+/// With the recommended route pings, NATS disconnects a frozen server in half this time.
+const WARNING_DELAY: Duration = Duration::from_secs(20);
+
+/// The first and the last sign of a frozen replica.
+#[derive(Debug, Clone, Copy)]
+struct Suspicion {
+    first: Instant,
+    last: Instant,
+}
+
+impl Suspicion {
+    fn is_current(&self, now: Instant) -> bool {
+        now < self.last + SUSPICION_DURATION
+    }
+}
 
 /// The timeout of one connection's direct reads.
 #[derive(Debug, Default)]
 pub struct ReadTimeout {
-    short_until: Mutex<Option<Instant>>,
+    suspicion: Mutex<Option<Suspicion>>,
 }
 
 impl ReadTimeout {
     /// Returns the timeout for an attempt, counted from 0.
     pub fn of_attempt(&self, attempt: usize, now: Instant) -> Duration {
         let is_short =
-            attempt < MAX_SHORT_ATTEMPTS && self.short_until.lock().is_some_and(|until| now < until);
+            attempt < MAX_SHORT_ATTEMPTS && self.suspicion.lock().is_some_and(|one| one.is_current(now));
         if is_short { SHORT_TIMEOUT } else { RESPONSE_TIMEOUT }
     }
 
-    /// Records that the retry of a lost request, sent at `sent`, has succeeded.
-    pub fn observe_retry(&self, sent: Instant, now: Instant) {
-        if now < sent + SHORT_TIMEOUT {
-            *self.short_until.lock() = Some(now + SUSPICION_DURATION);
+    /// Records that the retry of a lost request, sent at `sent`, has succeeded. Returns true, once per suspicion, if NATS
+    /// should have disconnected the replica by now.
+    pub fn observe_retry(&self, sent: Instant, now: Instant) -> bool {
+        if now >= sent + SHORT_TIMEOUT {
+            return false;
         }
+        let mut suspicion = self.suspicion.lock();
+        let Suspicion { first, last } =
+            suspicion.filter(|one| one.is_current(now)).unwrap_or(Suspicion { first: now, last: now });
+        *suspicion = Some(Suspicion { first, last: last.max(now) });
+        (last..now).contains(&(first + WARNING_DELAY))
     }
 }
 
@@ -51,5 +72,15 @@ mod tests {
         assert_eq!(timeout.of_attempt(MAX_SHORT_ATTEMPTS - 1, now), SHORT_TIMEOUT);
         assert_eq!(timeout.of_attempt(MAX_SHORT_ATTEMPTS, now), RESPONSE_TIMEOUT);
         assert_eq!(timeout.of_attempt(0, now + SUSPICION_DURATION), RESPONSE_TIMEOUT);
+    }
+
+    #[test]
+    fn a_lasting_suspicion_is_reported_once() {
+        let (timeout, start) = (ReadTimeout::default(), Instant::now());
+        let reported = [0, 10, 21, 22, 100, 125].map(|secs| {
+            let now = start + Duration::from_secs(secs);
+            timeout.observe_retry(now, now)
+        });
+        assert_eq!(reported, [false, false, true, false, false, true]);
     }
 }

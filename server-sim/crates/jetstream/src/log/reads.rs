@@ -202,8 +202,11 @@ impl Reads {
             let first_timeout = self.read_timeout.of_attempt(attempt, sent);
             let failed = match self.messages_once(&subject, request, first_timeout).await {
                 Ok(found) => {
-                    if was_lost {
-                        self.read_timeout.observe_retry(sent, Instant::now());
+                    if was_lost && self.read_timeout.observe_retry(sent, Instant::now()) {
+                        tracing::warn!(
+                            "reads are slow, because NATS keeps sending them to a server that does not answer; restart that server, \
+                             and set ping_interval: 2s and ping_max: 4 in the cluster block of all NATS servers"
+                        );
                     }
                     asked.end();
                     return Ok(found);
@@ -211,6 +214,10 @@ impl Reads {
                 Err(reason) => reason,
             };
             (attempt, was_lost) = (attempt + 1, failed == NO_ANSWER);
+            // A lost request has waited already, and the next one probably reaches another replica.
+            if was_lost && Instant::now() < deadline {
+                continue;
+            }
             if back_off(&mut backoff, deadline).await.is_err() {
                 asked.end();
                 return Err(unreachable("reading", &failed));
