@@ -28,6 +28,7 @@ pub use crate::engine::table_statement::{Applied, StatementRead, TableStatement,
 pub use crate::engine::watcher::{Coverage, Holdup, Warning, Watcher};
 pub use crate::engine::words::Words;
 pub use crate::eviction::Evictable;
+pub use crate::expired_batches::ExpiredBatches;
 pub use crate::follow::{FollowedTable, OpenSnapshot, SnapshotPages};
 pub use crate::hold::{HoldGuard, InputHold};
 pub use crate::journal_positions::JournalPositions;

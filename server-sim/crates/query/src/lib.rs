@@ -29,6 +29,7 @@
 //! | `results`, `result_writer` | Write results exactly once |
 //! | `memory` | Keeps the state of all queries within the node's memory limit |
 //! | `capacity`, `eviction` | Decide when a table is full, and stop views before that |
+//! | `expired_batches` | Finds the batches that a read may miss, because they had expired when it began |
 //! | `quiesce` | Suspends runs during a backup |
 //! | `status`, `counters`, `failure` | Statistics, and errors that end a run |
 #![forbid(unsafe_code)]
@@ -44,6 +45,7 @@ mod default_dialect;
 mod deprecated;
 pub mod engine;
 mod eviction;
+mod expired_batches;
 mod failure;
 mod feed;
 mod follow;

@@ -3,6 +3,7 @@
 use crate::compute::{Computed, compute, run_blocking, step_cancelled};
 use crate::counters;
 use crate::engine::{Operator, Output};
+use crate::expired_batches::ExpiredBatches;
 use crate::failure::Failure;
 use crate::feed::Feed;
 use crate::follow::FollowedTable;
@@ -33,6 +34,7 @@ pub struct TransientQuery {
     deleted_source: BoxFuture<'static, Vec<ShardId>>,
     /// The output of `deleted_source`.
     deleted: Option<Vec<ShardId>>,
+    expired: ExpiredBatches,
 }
 
 impl fmt::Debug for TransientQuery {
@@ -110,6 +112,7 @@ impl TransientQuery {
             next_step: Instant::now(),
             deleted_source: Box::pin(pending()),
             deleted: None,
+            expired: ExpiredBatches::default(),
         })
     }
 
@@ -118,6 +121,13 @@ impl TransientQuery {
     #[must_use]
     pub fn until(self, deleted_source: BoxFuture<'static, Vec<ShardId>>) -> TransientQuery {
         TransientQuery { deleted_source, ..self }
+    }
+
+    /// Internal. The `expired` batches do not count as dropped if they are gone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_expired(self, expired: ExpiredBatches) -> TransientQuery {
+        TransientQuery { expired, ..self }
     }
 
     /// Returns a handle to the live counters, including the dropped rows.
@@ -197,7 +207,8 @@ impl TransientQuery {
         let pace = operator.pace();
         self.operator = Some(operator);
         if let Some((shard, gap)) = self.input.take_gap() {
-            step.dropped.extend(self.input.skip(shard, gap.from, gap.to));
+            let skipped = self.input.skip(shard, gap.from, gap.to);
+            step.dropped.extend(skipped.filter(|_| !self.expired.covers(shard, &gap)));
         }
         counters::add(&mut self.stats.status(), read, step.results.len() as u64, step.dropped);
         self.stats.status().positions.extend(self.input.next_batches());

@@ -10,7 +10,7 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::limits::Limits;
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
-use crate::store::{LogStore, ShardId, StoreError, background};
+use crate::store::{LogStore, ShardId, StoreError, background, now_ms};
 use crate::stream::Stream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::Failure;
@@ -121,9 +121,16 @@ impl Queries {
             ));
         }
         let mut spans = Vec::with_capacity(streams.len());
-        for ((index, _), (shards, range)) in streams.iter().zip(needed) {
+        for ((index, stream), (shards, range)) in streams.iter().zip(needed) {
             let found = find_spans(&**log, &scans.placement, shards, &range).await;
-            spans.push((*index, found.map_err(|error| store_error(&streams, error))?));
+            let mut found = found.map_err(|error| store_error(&streams, error))?;
+            let cutoff_ms = retention_cutoff_ms(stream);
+            // After an extension of its retention, even a young stream can begin with a gap. A scan of one stream tolerates that.
+            if range.from_ms.unwrap_or(if streams.len() > 1 { 0 } else { stream.created_ms }) <= cutoff_ms {
+                let marked = ShardSpan::mark_expired(&**log, &mut found, cutoff_ms).await;
+                marked.map_err(|error| store_error(&streams, error))?;
+            }
+            spans.push((*index, found));
         }
         let total_records = spans.iter().flat_map(|(_, spans)| spans).map(ShardSpan::records).sum();
         let progress = ScanProgress { total_records, ..ScanProgress::default() };
@@ -151,6 +158,14 @@ impl Queries {
             pins,
             kept: scans.memory.reservation(),
         })
+    }
+}
+
+/// Returns the append time before which the records of a stream have expired.
+pub(super) fn retention_cutoff_ms(stream: &Stream) -> u64 {
+    match stream.backlog_secs {
+        0 => 0,
+        secs => now_ms().saturating_sub(u64::from(secs) * 1000),
     }
 }
 

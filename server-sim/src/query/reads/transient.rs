@@ -1,5 +1,6 @@
 //! Starts queries that serve one HTTP request and store nothing.
 
+use super::scan::retention_cutoff_ms;
 use super::transient_hold::TransientHold;
 use super::warnings::{LiveWarnings, about_transient};
 use crate::auth::Principal;
@@ -10,8 +11,10 @@ use crate::query::definitions::inputs::{Input, ViewCopy, context_sources, protec
 use crate::query::definitions::report::notices;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
+use crate::store::ShardId;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Context, Options, Query};
+use hstream_query::internal::ExpiredBatches;
 use hstream_query::{Failure, TransientQuery};
 use std::future::pending;
 use std::sync::Arc;
@@ -61,6 +64,9 @@ impl Queries {
         let hold = TransientHold::begin(self.context.clone(), &logs(&resolved.inputs)).await?;
         let views = self.load_views(&mut resolved).await?;
         self.start_streams(&mut resolved, options.from_earliest, &[]).await?;
+        let cutoffs =
+            if options.from_earliest { self.retention_cutoffs(&resolved.inputs) } else { Vec::new() };
+        let expired = ExpiredBatches::find(&*self.context.records, cutoffs).await?;
         let operator = plan(&resolved.inputs).map_err(|error| self.sql_error(&error))?;
         let copies: Vec<ViewCopy> = resolved.inputs.iter().filter_map(Input::as_view).cloned().collect();
         self.context.confirm_copies(&copies).await?;
@@ -99,8 +105,16 @@ impl Queries {
                     .concat()
             }),
             streams: protected_names(&resolved.inputs).into_iter().map(str::to_owned).collect(),
-            query: opened.until(Box::pin(deletion)),
+            query: opened.with_expired(expired).until(Box::pin(deletion)),
             view_change: Box::pin(view_change),
         })
+    }
+
+    /// Returns the shards of the streams among `inputs`, with the time before which their records have expired.
+    fn retention_cutoffs(&self, inputs: &[Input]) -> Vec<(ShardId, u64)> {
+        let starts = inputs.iter().filter_map(Input::as_stream).flat_map(|stream| &stream.start);
+        let cutoff =
+            |shard| self.context.streams.by_shard(shard).map(|stream| (shard, retention_cutoff_ms(&stream)));
+        starts.filter_map(|(shard, ..)| cutoff(*shard)).collect()
     }
 }

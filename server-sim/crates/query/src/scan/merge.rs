@@ -38,9 +38,8 @@ impl SpanReader {
             let limits = ReadLimits { max_batches: MAX_READ_BATCHES, max_bytes: self.read_bytes };
             let chunk = log.read(self.span.shard.id, self.next, limits).await.map_err(unreadable)?;
             self.read_bytes = (2 * self.read_bytes).min(max_bytes);
-            self.gaps.extend(
-                chunk.gap.filter(|gap| gap.from <= last).map(|gap| Gap { to: gap.to.min(last), ..gap }),
-            );
+            let gap = chunk.gap.filter(|gap| gap.from <= last).map(|gap| Gap { to: gap.to.min(last), ..gap });
+            self.gaps.extend(gap.filter(|gap| !self.span.is_expired(gap)));
             // The span ends at or before the tail, so a read that finds nothing has passed its last batch.
             self.next = if chunk.next > self.next { chunk.next } else { last + 1 };
             self.batches.extend(chunk.batches.into_iter().filter(|batch| batch.lsn <= last));

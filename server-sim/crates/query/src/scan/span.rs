@@ -2,8 +2,10 @@
 
 use super::key_placement::KeyPlacement;
 use crate::engine::ScanRange;
-use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId, StoreError};
+use crate::expired_batches::ExpiredBatches;
+use hstream_store::{FIRST_LSN, Gap, LogStore, Lsn, ShardId, StoreError};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// A shard of a source stream, at the start of a statement.
 #[derive(Debug, Clone)]
@@ -24,6 +26,7 @@ pub struct ShardSpan {
     pub(super) shard: StreamShard,
     pub(super) first: Lsn,
     pub(super) last: Lsn,
+    expired: Option<Arc<ExpiredBatches>>,
     records: u64,
 }
 
@@ -52,7 +55,30 @@ impl ShardSpan {
             return Ok(None);
         }
         let records = log.lag(shard.id, first - 1)?.records.saturating_sub(log.lag(shard.id, last)?.records);
-        Ok(Some(ShardSpan { shard, first, last, records }))
+        Ok(Some(ShardSpan { shard, first, last, expired: None, records }))
+    }
+
+    /// Internal. Finds the batches from before `cutoff_ms`, which a scan does not report if they are gone.
+    ///
+    /// # Errors
+    /// Store errors.
+    #[doc(hidden)]
+    pub async fn mark_expired(
+        log: &dyn LogStore,
+        spans: &mut [ShardSpan],
+        cutoff_ms: u64,
+    ) -> Result<(), StoreError> {
+        let cutoffs = spans.iter().map(|span| (span.shard.id, cutoff_ms)).collect();
+        let expired = Arc::new(ExpiredBatches::find(log, cutoffs).await?);
+        for span in spans {
+            span.expired = Some(expired.clone());
+        }
+        Ok(())
+    }
+
+    /// Whether a gap has only expired batches.
+    pub(super) fn is_expired(&self, gap: &Gap) -> bool {
+        self.expired.as_ref().is_some_and(|expired| expired.covers(self.shard.id, gap))
     }
 
     /// Returns an estimate of the number of records.
