@@ -29,14 +29,16 @@ async function run(program) {
 }
 
 test('a server keeps port and data while it is killed, paused and started again', async () => {
-  const server = await startServer({ binary, args: ['--max-record-size', '4096'] })
-  const { url, pid } = server
+  const server = await startServer({ binary, args: ['--max-record-size', '4096', '--postgres-port', '0'] })
+  const { url, pid, postgresUrl } = server
+  assert.match(postgresUrl, /^postgresql:/)
   const client = await connect(url, { requestTimeoutMs: HANG_MS })
   await client.createStream('kept')
   await server.kill()
   await assert.rejects(server.pause(), /restart it first/)
   await server.restart()
   assert.equal(server.url, url)
+  assert.equal(server.postgresUrl, postgresUrl)
   assert.notEqual(server.pid, pid)
   await server.pause()
   await assert.rejects(client.getStream('kept', { timeoutMs: 200 }), { kind: 'timeout' })

@@ -24,8 +24,9 @@ def runs(pid):
 
 class Testing(unittest.TestCase):
     def test_server_keeps_port_and_data_across_kill_pause_and_restart(self):
-        with Server(args=["--max-record-size", "4096"]) as server:
-            url, pid = server.url, server.pid
+        with Server(args=["--max-record-size", "4096", "--postgres-port", "0"]) as server:
+            url, pid, postgres_url = server.url, server.pid, server.postgres_url
+            self.assertRegex(postgres_url, "^postgresql://")
             with hstreamdb.sync.connect(url, **LONG_TIMEOUTS) as client:
                 client.create_stream("kept")
                 with client.producer("kept") as producer:
@@ -34,7 +35,7 @@ class Testing(unittest.TestCase):
                 with self.assertRaisesRegex(ServerError, "restart it first"):
                     server.pause()
                 server.restart()
-                self.assertEqual(server.url, url)
+                self.assertEqual((server.url, server.postgres_url), (url, postgres_url))
                 self.assertNotEqual(server.pid, pid)
                 with client.single_shard_reader("kept", until="latest") as reader:
                     self.assertEqual([payload for batch in reader for payload in batch.payloads], [b"acknowledged"])

@@ -6,15 +6,22 @@ use std::{path::Path, process::Command, time::Duration};
 #[tokio::test]
 async fn server_keeps_port_and_data_across_kill_pause_and_restart() {
     let binary = hstream_testkit::server_binary();
-    let mut server =
-        Server::builder().binary(binary).args(["--max-record-size", "4096"]).start().await.unwrap();
+    let mut server = Server::builder()
+        .binary(binary)
+        .args(["--max-record-size", "4096", "--postgres-port", "0"])
+        .start()
+        .await
+        .unwrap();
     let (url, pid, data_dir) = (server.url().to_owned(), server.pid(), server.data_dir().to_owned());
+    let postgres_url = server.postgres_url().unwrap().to_owned();
+    assert!(postgres_url.starts_with("postgresql://"), "{postgres_url}");
     let client = Client::connect(&url).await.unwrap();
     client.create_stream("kept", Default::default()).await.unwrap();
     server.kill().await.unwrap();
     assert!(server.pause().await.unwrap_err().to_string().contains("restart it first"));
     server.restart().await.unwrap();
     assert_eq!(server.url(), url);
+    assert_eq!(server.postgres_url(), Some(postgres_url.as_str()));
     assert_ne!(server.pid(), pid);
     server.pause().await.unwrap();
     let hasty =

@@ -101,6 +101,18 @@ class Access(unittest.TestCase):
         for session in (earlier, self.enter(node.connect(**tls, sslcert=client[0], sslkey=client[1]))):
             self.assertEqual(session.execute("SELECT 1").fetchall(), [(1,)])
 
+    def test_catalog_rows_and_prepared_statements_count_towards_the_memory_limit(self) -> None:
+        with started("--memory-limit", "256MiB") as node, node.connect() as session:
+            read = "SELECT * FROM information_schema.columns"
+            columns = ", ".join(f"c{number} INT" for number in range(1000))
+            session.execute(f"CREATE STREAM {'w' * 200} ({columns})")
+            with self.assertRaisesRegex(errors.ProgramLimitExceeded, "32 MiB of the catalog"):
+                session.execute(" UNION ALL ".join([read] * 24))
+            self.assertEqual(session.execute(f"{read} LIMIT 1").rowcount, 1)
+            long = b"SET application_name = 'a' --" + b"x" * 60_000
+            codes = (session.pgconn.prepare(b"%d" % name, long).error_field(ord("C")) for name in range(2000))
+            self.assertEqual(next(filter(None, codes)), b"53200")
+
     def test_limits_and_shutdown_are_reported(self) -> None:
         node = self.enter(started("--max-connections", "2"))
         first, second = (self.enter(closing(node.connect())) for _ in range(2))

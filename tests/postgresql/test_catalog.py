@@ -130,6 +130,18 @@ class Catalog(Comparison):
         if os.environ.get("HSTREAM_TEST_ALL"):
             self.same(lambda endpoint: reflect(endpoint, "psycopg2"))
 
+    def test_pandas_replaces_a_table(self) -> None:
+        def program(endpoint: Endpoint) -> object:
+            endpoint.execute("CREATE TABLE frame (id BIGINT PRIMARY KEY); INSERT INTO frame VALUES (7)")
+            url = endpoint.url.replace("postgresql", "postgresql+psycopg", 1)
+            frame = pandas.DataFrame({"id": [1, 1], "Price": [0.5, None], "at": pandas.Timestamp("2026-01-01")})
+            engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool, isolation_level="AUTOCOMMIT")
+            for rows in (frame, frame.assign(note="new")):
+                rows.to_sql("frame", engine, if_exists="replace", index=False)
+            return endpoint.execute("SELECT * FROM frame")
+
+        self.same(program)
+
     def test_the_forms_of_grafana(self) -> None:
         self.same_outcomes(GRAFANA)
 
@@ -175,7 +187,9 @@ class Catalog(Comparison):
                     root.execute("CREATE VIEW sums AS SELECT k, sum(v) AS v FROM raw GROUP BY k")
                     lookup = "SELECT 'cat_totals'::regclass::oid"
                     [(oid,)] = root.execute(lookup).fetchall()
-                self.assertEqual(ours().execute(lookup), [(oid,)])
+                    shown = "SELECT 'sums'::regclass::oid"
+                    self.assertEqual(root.execute(shown).fetchall(), app.execute(shown).fetchall())
+                    self.assertGreater(root.execute(sql, prepare=True).rowcount, 3)
                 self.assertEqual(
                     app.execute(sql, prepare=True).fetchall(),
                     [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import struct
 import subprocess
@@ -10,9 +11,11 @@ from contextlib import ExitStack
 from typing import BinaryIO
 from urllib.parse import urlparse
 
+import psycopg
+from cluster import NODES, started_cluster
 from harness import Endpoint
 from psycopg import errors
-from server import BINARY, TIMEOUT_SECONDS
+from server import BINARY, TIMEOUT_SECONDS, free_port
 
 CANCEL_REQUEST = 80877102
 
@@ -54,6 +57,10 @@ class Cluster(unittest.TestCase):
         for node in self.nodes:
             self.assertEqual(node.execute("SELECT relnatts FROM names JOIN pg_class ON relname = name"), [(1,)])
             self.assertEqual(node.execute("SELECT user FROM names WHERE name <> current_user"), [(node.user,)])
+        oid = "SELECT 'names'::regclass::oid"
+        before = self.nodes[0].execute(oid)
+        self.nodes[0].execute("ALTER TABLE names ADD COLUMN more INT")
+        self.assertEqual(self.nodes[1].execute(oid), before)
 
     def test_results_and_errors_are_the_same_on_the_owner_and_elsewhere(self) -> None:
         self.nodes[0].execute("CREATE TABLE t (k INT PRIMARY KEY, v TEXT)")
@@ -101,3 +108,33 @@ class Cluster(unittest.TestCase):
             receive(stream, b"H")
             other.sendall(framed(struct.pack("!i", CANCEL_REQUEST) + key))
             self.assertIn(b"C57014", receive(stream, b"E"))
+
+
+@unittest.skipUnless(os.environ.get("HSTREAM_TEST_ALL"), "it waits for a lease to expire")
+class Failover(unittest.TestCase):
+    def test_a_session_and_its_cursor_outlive_the_owner_of_their_table(self) -> None:
+        ports = [free_port() for _ in range(NODES)]
+        with started_cluster(ports) as servers:
+            first = Endpoint(ports[0])
+            first.execute("""
+                CREATE TABLE t (k INT PRIMARY KEY); CREATE VIEW v AS SELECT sum(k) AS s FROM t; INSERT INTO t VALUES (1)
+            """)
+            owner = next(row[2] for row in first.execute("SHOW QUERIES") if row[0] == "t") - 1
+            lost, other = Endpoint(ports[owner]), Endpoint(ports[owner - 1])
+            with lost.connect() as broken, other.connect(prepare_threshold=0) as session:
+                insert, read = "INSERT INTO t VALUES (%s) ON CONFLICT DO NOTHING", "SELECT s FROM v"
+                session.execute("DECLARE live CURSOR WITH HOLD FOR SELECT k FROM t EMIT CHANGES")
+                session.execute(f"SET statement_timeout = '{TIMEOUT_SECONDS}s'")
+                session.execute(insert, [2])
+                self.assertEqual(session.execute(read).fetchall(), [(3,)])
+                servers[owner].kill()
+                self.assertRaises(psycopg.OperationalError, broken.execute, read)
+                try:
+                    session.execute(insert, [4])
+                except errors.StatementCompletionUnknown:
+                    # It was sent before the node saw its connection to the owner close.
+                    session.execute(insert, [4])
+                self.assertEqual(session.execute(read).fetchall(), [(7,)])
+                self.assertEqual(session.execute("FETCH 3 FROM live").fetchall(), [(1,), (2,), (4,)])
+            with lost.connect(host=f"{lost.host},{other.host}", port=f"{lost.port},{other.port}") as session:
+                self.assertEqual(session.execute("SELECT k FROM t ORDER BY k").fetchall(), [(1,), (2,), (4,)])

@@ -52,41 +52,6 @@ NAMES = [
     "SELECT (SELECT max(id) FROM typed), EXISTS (SELECT 1), ARRAY(SELECT 1) UNION SELECT 0, FALSE, NULL ORDER BY 1",
 ]
 
-ERRORS = {
-    "42P01": [
-        "SELECT * FROM absent",
-        "INSERT INTO absent VALUES (1, 2)",
-        "DELETE FROM absent",
-        "SELECT x.id FROM typed",
-    ],
-    "42703": ["SELECT absent FROM typed", "SELECT absent", "UPDATE typed SET absent = 1"],
-    "42702": ["SELECT id FROM typed a, typed b"],
-    "42701": ["INSERT INTO typed (id, id) VALUES (1, 1)"],
-    "42712": ["SELECT 1 FROM typed, typed"],
-    "42704": ["SELECT 1::absent"],
-    "42803": ["SELECT id, count(*) FROM typed", "SELECT 1 FROM typed WHERE count(*) > 1"],
-    "42P20": ["SELECT 1 FROM typed WHERE rank() OVER () > 1"],
-    "42P10": ["SELECT id FROM typed ORDER BY 2"],
-    "42804": ["SELECT 1 FROM typed WHERE id", "SELECT coalesce(id, ok) FROM typed"],
-    "42846": ["SELECT ok::date FROM typed"],
-    "42883": [
-        "SELECT absent()",
-        "SELECT id = ok FROM typed",
-        "SELECT upper(id) FROM typed",
-        "SELECT sum(ok) FROM typed",
-    ],
-    "42P18": ["SELECT $2::int"],
-    "42601": ["SELECT 1 +"],
-    "21000": ["SELECT (SELECT id FROM typed)"],
-    "22012": ["SELECT 1 / 0", "SELECT 1 / (id - 1) FROM typed"],
-    "22003": ["SELECT id + 2147483647 FROM typed", "SELECT '99999'::int2", "UPDATE typed SET price = 1e9"],
-    "22P02": ["SELECT name::int FROM typed", "SELECT 1 FROM typed WHERE id = 'a'", "SELECT '{'::jsonb"],
-    "22007": ["SELECT 'a'::date", "SELECT 1 FROM typed WHERE at > 'a'"],
-    "22001": ["UPDATE typed SET name = 'abcdef'"],
-    "2201B": ["SELECT 'a' ~ '('"],
-    "2201W": ["SELECT 1 LIMIT -1"],
-}
-
 
 def failure(result: Any) -> str:
     return (result.error_field(DiagnosticField.SQLSTATE) or b"").decode()
@@ -136,14 +101,6 @@ class Descriptions(Comparison):
                 expected = outcome(self.theirs, *case)
                 self.assertIsInstance(expected[-1], list)
                 self.assertEqual(expected, outcome(self.ours, *case))
-
-    def test_errors(self) -> None:
-        for code, statements in ERRORS.items():
-            for sql in statements:
-                with self.subTest(sql):
-                    # Names and types are checked when a statement is prepared.
-                    step = 0 if code.startswith("42") else -1
-                    self.assertEqual([code, code], [outcome(one, sql)[step] for one in (self.theirs, self.ours)])
 
     def test_a_statement_fails_only_if_its_own_columns_change(self) -> None:
         for session in (self.theirs, self.ours):

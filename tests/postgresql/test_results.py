@@ -37,10 +37,38 @@ class Results(unittest.TestCase):
         """)
         for start in ("", "INSERT INTO halt", "INSERT INTO halt_rows", "SELECT k FROM halt_rows UNION"):
             self.refused(f"{start} SELECT s FROM halt_sum", "55000", "division by zero")
+        notices: list[str] = []
+        self.session.add_notice_handler(lambda notice: notices.append(f"{notice.severity} {notice.message_primary}"))
         self.assertEqual([(2,)], self.run_sql("SELECT s FROM halt_sum WITH (STRICT = FALSE)"))
+        self.assertRegex(notices[0], "^WARNING view halt_sum is aborted")
         self.run_sql("SELECT * FROM halt_keys; TERMINATE QUERY halt_rows")
         for name in ("halt_rows", "halt_keys"):
             self.refused(f"SELECT * FROM {name}", "55000", "RESUME QUERY halt_rows")
+
+    def test_a_source_that_may_lack_rows_is_an_error_until_it_is_repaired(self) -> None:
+        self.run_sql("""
+            CREATE STREAM gap_in (k INT); CREATE TABLE gap (k INT PRIMARY KEY) FROM gap_in;
+            CREATE VIEW gap_count AS SELECT count(*) AS n FROM gap; SELECT * FROM gap_count;
+            DECLARE live CURSOR WITH HOLD FOR SELECT k FROM gap EMIT CHANGES;
+            PAUSE QUERY gap; INSERT INTO gap_in VALUES (1)
+        """)
+        reads = ["SELECT * FROM gap WHERE k = 1", "SELECT * FROM gap_count"]
+        for read in reads:
+            self.refused(read, "55000", "paused")
+        self.trim("gap_in")
+        self.run_sql("RESUME QUERY gap; INSERT INTO gap_in VALUES (2)")
+        self.assertEqual([(2,)], self.run_sql("FETCH live"))
+        self.refused(reads[0], "55000", "CLEAR WARNINGS")
+        self.run_sql("INSERT INTO gap_in VALUES (1); ALTER TABLE gap CLEAR WARNINGS")
+        self.assertEqual([[(1,)], [(2,)]], [self.run_sql(read) for read in reads])
+
+    def test_a_table_without_a_key_is_a_stream_that_keeps_its_records(self) -> None:
+        self.run_sql("CREATE TABLE keyless (a INT); CREATE VIEW keyless_sum AS SELECT sum(a) AS s FROM keyless")
+        self.assertIn("DURATION = UNLIMITED", self.run_sql("SHOW CREATE STREAM keyless")[0][0])
+        self.refused("CREATE TABLE keyless_sum (a INT)", "42P07")
+        self.refused("CREATE TABLE keyless_default (a INT DEFAULT 1)", "42601", "PRIMARY KEY")
+        self.refused("DROP TABLE keyless", "2BP01")
+        self.run_sql("DROP TABLE keyless CASCADE")
 
     def test_a_read_that_a_trim_overtakes_is_an_error(self) -> None:
         self.run_sql("CREATE STREAM overtaken (t TEXT)")
@@ -84,7 +112,7 @@ class Results(unittest.TestCase):
         self.assertEqual([("x", 2)], self.run_sql("SELECT * FROM shapes"))
 
     def test_statements_with_another_effect_than_in_postgresql_are_refused(self) -> None:
-        self.run_sql("CREATE TABLE spared (k INT PRIMARY KEY); CREATE STREAM spared_log")
+        self.run_sql("CREATE TABLE spared (k INT PRIMARY KEY); CREATE STREAM spared_log (k INT)")
         self.refused("CREATE TABLE spared_copy AS SELECT * FROM spared", "0A000", "INSERT INTO")
         self.refused("DROP TABLE IF EXISTS spared_log", "42809", "DROP STREAM")
         self.refused("DROP STREAM IF EXISTS spared CASCADE", "42809", "DROP TABLE")

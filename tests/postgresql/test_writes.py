@@ -192,6 +192,8 @@ class Writes(Comparison):
                 ]:
                     self.assertRaises(errors.InsufficientPrivilege, app.execute, sql)
                 self.assertRaises(errors.InsufficientPrivilege, copy, app, "COPY other FROM STDIN", "")
+                rights = "SELECT has_table_privilege('t', 'DELETE'), has_table_privilege('t', 'TRUNCATE')"
+                self.assertEqual(app.execute(rights).fetchall(), [(False, True)])
                 self.assertEqual(app.execute("TRUNCATE t").statusmessage, "TRUNCATE TABLE")
                 server, denied = node.server, ".*insert_rows[^\n]*other[^\n]*PermissionDenied"
                 assert server

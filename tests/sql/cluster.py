@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Iterator
+from typing import Iterator, Sequence
 
 from server import ROOT, Server, free_port, poll
 
@@ -18,7 +18,7 @@ NODES = 3
 
 
 @contextmanager
-def started_cluster() -> Iterator[list[Server]]:
+def started_cluster(postgres_ports: Sequence[int] = ()) -> Iterator[list[Server]]:
     """The ids of the nodes count from 1."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory(prefix="hstream-sql-")))
@@ -35,6 +35,7 @@ def started_cluster() -> Iterator[list[Server]]:
             own = folder / str(number)
             own.mkdir()
             flags = ["--server-id", str(number), "--internal-port", str(port), "--io-tasks-path", str(own / "io")]
+            flags += ["--postgres-port", str(postgres_ports[number - 1])] if postgres_ports else []
             nodes.append(Server(own, [*shared, *flags]))
             stack.callback(nodes[-1].kill)
         with ThreadPoolExecutor(NODES) as pool:

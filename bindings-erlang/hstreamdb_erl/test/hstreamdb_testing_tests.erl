@@ -7,8 +7,9 @@
 server_keeps_port_and_data_across_kill_pause_and_restart_test_() ->
     {timeout, ?TEST_SECS, fun() ->
         {ok, _} = application:ensure_all_started(hstreamdb_erl),
-        {ok, Server} = start_elsewhere(#{args => ["--max-record-size", "4096"]}),
+        {ok, Server} = start_elsewhere(#{args => ["--max-record-size", "4096", "--postgres-port", "0"]}),
         Url = hstreamdb_testing:url(Server),
+        <<"postgresql://", _/binary>> = PostgresUrl = hstreamdb_testing:postgres_url(Server),
         Pid = hstreamdb_testing:os_pid(Server),
         Folder = hstreamdb_testing:data_dir(Server),
         {ok, Client} = hstreamdb:connect(Url),
@@ -18,6 +19,7 @@ server_keeps_port_and_data_across_kill_pause_and_restart_test_() ->
         ?assertNotEqual(nomatch, binary:match(Text, <<"restart it first">>)),
         ok = hstreamdb_testing:restart(Server),
         ?assertEqual(Url, hstreamdb_testing:url(Server)),
+        ?assertEqual(PostgresUrl, hstreamdb_testing:postgres_url(Server)),
         ?assertNotEqual(Pid, hstreamdb_testing:os_pid(Server)),
         ok = hstreamdb_testing:pause(Server),
         ?assertMatch({error, _}, hstreamdb:connect(Url, #{connect_timeout_ms => 200})),

@@ -1,7 +1,7 @@
 //! Gives `CREATE`, `ALTER` and `DROP` PostgreSQL's effect, or refuses them. The other ports only warn, but drivers hide notices.
 
 use super::errors::pg_error;
-use super::stream_columns;
+use super::{keyless_tables, stream_columns};
 use crate::auth::Right;
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The additions that a statement needs.
 #[derive(Default)]
 pub(super) struct Amendments {
-    /// The statement with this port's default options.
+    /// The statement to run instead, such as with this port's default options.
     pub sql: Option<String>,
     /// The queries to refresh afterwards.
     pub readers: Vec<Arc<Definition>>,
@@ -46,7 +46,22 @@ pub(super) async fn check(node: &Access, statement: &Prepared, text: &str, tag: 
         | Command::Catalog(CatalogCommand::DropCascade { name, .. })
             if may_manage(name) =>
         {
-            check_kind(node, queries, name, tag.trim_start_matches("DROP "))?;
+            if tag == "DROP TABLE"
+                && view_named(queries, name).is_none()
+                && keyless_tables::exists(node, name)
+            {
+                amendments.sql = keyless_tables::for_stream(text);
+            } else {
+                check_kind(node, queries, name, tag.trim_start_matches("DROP "))?;
+            }
+        }
+        // The view would hide the new stream.
+        Command::Catalog(CatalogCommand::CreateStream { name, .. })
+            if tag == "CREATE TABLE"
+                && may_manage(name)
+                && view_named(queries, name).is_some_and(|view| view.own_stream().is_none()) =>
+        {
+            return Err(Error::new(code::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
         }
         Command::Catalog(CatalogCommand::AlterColumns(name, changes)) if may_manage(name) => {
             amendments.readers = stream_columns::check(node, queries, name, changes).await?;

@@ -14,8 +14,8 @@ pub(super) fn pg_error(error: &ServerError, sql: &str) -> Error {
         let offset = (state == code::UNDEFINED_TABLE).then(|| relation_offset(sql, &detail)).flatten();
         return Error { offset, ..Error::new(state, message(error, detail)) };
     }
-    let diagnosis = Diagnosis::of(&detail);
-    Error { offset: diagnosis.offset(sql), ..Error::new(diagnosis.code, diagnosis.message) }
+    let diagnosis = Diagnosis::of(&detail, sql);
+    Error { offset: diagnosis.offset, ..Error::new(diagnosis.code, diagnosis.message) }
 }
 
 /// Finds the name of a missing relation. The engine takes it for an undeclared stream, and so reports no position.

@@ -10,6 +10,7 @@
 //! | `results` | the pages of `SELECT`, with and without `EMIT CHANGES` |
 //! | `reply` | the tags, columns and rows of other statements |
 //! | `definitions`, `stream_columns` | the defaults and checks of `CREATE`, `ALTER` and `DROP` |
+//! | `keyless_tables` | the streams that stand for tables without a primary key |
 //! | `writes` | `INSERT`, `UPDATE`, `DELETE` and `COPY … FROM` |
 //! | `failover` | repeats a change that found no owner |
 //! | `errors` | SQLSTATE and position |
@@ -20,6 +21,7 @@ pub(crate) mod cancel;
 mod definitions;
 mod errors;
 mod failover;
+mod keyless_tables;
 mod login;
 mod port;
 mod reply;

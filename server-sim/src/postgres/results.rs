@@ -6,7 +6,7 @@
 use super::errors::pg_error;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Budget, MAX_UNCHARGED_RESPONSE_BYTES};
-use crate::query::warnings::check_complete;
+use crate::query::warnings::{check_complete, check_unbroken};
 use crate::statement::{Changes, MAX_STALL, Opened, Pages, failure_to_error, stalled_client};
 use crate::store::background;
 use async_trait::async_trait;
@@ -104,7 +104,7 @@ impl Read {
         let (mut reported, mut warnings_due) = (Reported::default(), Instant::now());
         let checked_warnings = || {
             let all = warnings();
-            self.check(&all).map(|()| all)
+            if self.is_strict { check_unbroken(&all).map(|()| all) } else { Ok(all) }
         };
         let follow = async {
             loop {
@@ -193,6 +193,8 @@ impl pgwire::Pages for ReadAhead {
         self.charge = None;
         if let Some((page, charge)) = self.receiver.recv().await {
             self.charge = charge;
+            // The woken task is queued on this thread, where it would wait until this page is sent.
+            tokio::task::yield_now().await;
             return Ok(Some(page));
         }
         let ended = (&mut self.task)

@@ -6,7 +6,7 @@ use super::errors::{pg_error, write_error};
 use super::failover::Failover;
 use super::reply::{self, Listing};
 use super::results::Read;
-use super::{stream_columns, writes};
+use super::{keyless_tables, stream_columns, writes};
 use crate::error::{Code, ServerError};
 use crate::node_state::access::Access;
 use crate::query::SqlText;
@@ -43,7 +43,8 @@ impl SessionStatement {
         given: &[Option<PgType>],
     ) -> Result<SessionStatement> {
         let (node, sql) = (caller.access()?, Arc::<str>::from(statement::supported_form(sql)));
-        let described = Described::new(&node, &sql, given).await.map_err(|error| pg_error(&error, &sql))?;
+        let described =
+            keyless_tables::describe(&node, &sql, given).await.map_err(|error| pg_error(&error, &sql))?;
         let listing = Listing::of(&described.command);
         let (kind, tag) = match (&described.command, listing) {
             (_, Some(listing)) => (Kind::Read, listing.tag()),

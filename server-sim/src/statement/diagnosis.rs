@@ -2,13 +2,27 @@
 //!
 //! Only the text of an error passes between nodes and through the state of a view, and released programs rely on its form.
 
-/// Each SQLSTATE, with the phrases that identify it. The phrase that begins first decides, and then the order of this table.
+use hstreamdb_proto::parse::sql::{self, TokenKind};
+use std::cmp::Reverse;
+
+/// Each SQLSTATE, with the phrases that identify it. Of two phrases at one place, the earlier in this table decides.
+///
+/// `tests/postgresql/test_errors.py` reads this table, and requires a statement that causes each phrase.
 const CODES: &[(&str, &[&str])] = &[
     ("22012", &["division by zero"]),
     ("21000", &["rows instead of one"]),
     ("23502", &["but the column is NOT NULL"]),
     ("42703", &["has no column ", "there is no column ", "a column needs a FROM", "expected a constant;"]),
-    ("42P01", &["FROM names no ", " here, so write ", "there is no table ", "there is no relation "]),
+    (
+        "42P01",
+        &[
+            "FROM names no ",
+            " here, so write ",
+            "there is no table ",
+            "there is no relation ",
+            "is not the name of a relation",
+        ],
+    ),
     ("42P02", &["no value was given for the parameter"]),
     ("42702", &[" is ambiguous"]),
     ("42701", &[" is given twice", "two columns are called"]),
@@ -18,10 +32,13 @@ const CODES: &[(&str, &[&str])] = &[
         &[
             "there is no type ",
             "there is no window ",
-            "there is no role ",
-            "unrecognized configuration parameter",
+            "is not the name of a type",
+            "is not the name of a role",
+            "is not the name of a setting",
         ],
     ),
+    ("3F000", &["is not the name of a schema"]),
+    ("22023", &["is not the name of a privilege"]),
     ("42803", &["must appear in GROUP BY", "aggregates are not allowed", "aggregates cannot be nested"]),
     ("42P20", &["OVER is allowed only", "runs before calls with OVER", "OVER cannot be nested"]),
     (
@@ -42,6 +59,7 @@ const CODES: &[(&str, &[&str])] = &[
         "42883",
         &[
             "there is no function ",
+            "is not the name of a function",
             " cannot be applied to ",
             " cannot be compared",
             "but its argument has the type",
@@ -52,7 +70,7 @@ const CODES: &[(&str, &[&str])] = &[
     ("2201W", &["LIMIT must be"]),
     ("2201X", &["OFFSET must be"]),
     ("2201B", &["(STRING) is not a regular expression"]),
-    ("2201F", &["SQRT: there is no result"]),
+    ("2201F", &["SQRT: there is no result for"]),
     ("22000", &["there is no result for"]),
     ("42P18", &[", so its type is unknown"]),
     ("22001", &["(STRING) does not fit VARCHAR", "(STRING) does not fit CHAR"]),
@@ -67,7 +85,7 @@ const CODES: &[(&str, &[&str])] = &[
             "(STRING) is not an INTERVAL",
         ],
     ),
-    ("22P02", &["(STRING) does not fit", "(STRING) is not "]),
+    ("22P02", &["(STRING) does not fit ", "(STRING) is not "]),
     (
         "22003",
         &[
@@ -87,40 +105,74 @@ const CODES: &[(&str, &[&str])] = &[
 pub(crate) struct Diagnosis<'a> {
     pub code: &'static str,
     pub message: &'a str,
-    /// Line and column, starting at 1.
-    pub at: Option<(usize, usize)>,
+    /// The position in bytes from the start of the statement.
+    pub offset: Option<usize>,
 }
 
 impl<'a> Diagnosis<'a> {
     /// Reads the detail of an error with the class `InvalidQuerySql`.
-    pub(crate) fn of(detail: &'a str) -> Diagnosis<'a> {
+    pub(crate) fn of(detail: &'a str, sql: &str) -> Diagnosis<'a> {
         let parts = detail
             .split_once(": ")
             .and_then(|(head, message)| Some((head.split_once(" exception")?, message)));
         let ((stage, place), message) = parts.unwrap_or((("", ""), detail));
-        let at = || {
-            let (line, column) =
-                place.strip_prefix(" at <line ")?.strip_suffix('>')?.split_once(", column ")?;
-            Some((line.parse().ok()?, column.parse().ok()?))
-        };
-        let found = CODES.iter().filter_map(|(code, phrases)| {
-            Some((phrases.iter().filter_map(|phrase| message.find(phrase)).min()?, *code))
+        let offset = offset(place, sql);
+        let quoted = quoted_at(offset.map_or("", |offset| &sql[offset..]));
+        let is_static = matches!(stage, "Parse" | "Bind" | "Plan" | "Dialect");
+        let is_only_quoted = quoted.iter().any(|(kind, text)| {
+            (stage == "Parse" || matches!(kind, TokenKind::Quoted(_))) && after_value(text).is_some()
         });
-        let code = match (found.min_by_key(|(start, _)| *start), stage) {
-            (Some((_, code)), _) => code,
-            (None, "Parse") => "42601",
-            (None, "Bind") if message.contains(" takes ") => "42883",
-            (None, "Evaluation") => "22000",
-            (None, "Plan" | "Dialect") => "0A000",
-            (None, _) => "42000",
+        let found = match after_value(message).filter(|_| !is_only_quoted) {
+            Some(complaint) => last_phrase(complaint),
+            None if is_static => first_phrase(message, &quoted),
+            None => last_phrase(message),
         };
-        Diagnosis { code, message, at: at() }
+        let code = found.unwrap_or(match stage {
+            "Parse" => "42601",
+            "Bind" if message.split(' ').nth(1) == Some("takes") => "42883",
+            "Evaluation" => "22000",
+            "Plan" | "Dialect" => "0A000",
+            _ => "42000",
+        });
+        Diagnosis { code, message, offset }
     }
+}
 
-    /// Returns the position as a number of bytes from the start of the statement.
-    pub(crate) fn offset(&self, sql: &str) -> Option<usize> {
-        let (line, column) = self.at?;
-        let start: usize = sql.split_inclusive('\n').take(line.checked_sub(1)?).map(str::len).sum();
-        Some(start + sql[start..].chars().take(column.checked_sub(1)?).map(char::len_utf8).sum::<usize>())
-    }
+fn offset(place: &str, sql: &str) -> Option<usize> {
+    let (line, column) = place.strip_prefix(" at <line ")?.strip_suffix('>')?.split_once(", column ")?;
+    let before = |number: &str| number.parse::<usize>().ok()?.checked_sub(1);
+    let start: usize = sql.split_inclusive('\n').take(before(line)?).map(str::len).sum();
+    Some(start + sql[start..].chars().take(before(column)?).map(char::len_utf8).sum::<usize>())
+}
+
+/// Returns the strings and quoted names of an expression such as `a.b` at the start of `text`, with spaces for their quotes.
+fn quoted_at(text: &str) -> Vec<(TokenKind, String)> {
+    let quoted =
+        sql::code(text).take(3).filter(|token| !matches!(token.kind, TokenKind::Word | TokenKind::Symbol));
+    quoted.map(|token| (token.kind, token.text.replace(['"', '`', '\''], " "))).collect()
+}
+
+/// Cuts a message such as `abc (STRING) is not an INTEGER` after its value.
+fn after_value(message: &str) -> Option<&str> {
+    message.rmatch_indices(" (").map(|(start, _)| &message[start..]).find(|rest| {
+        let complaint = rest[2..].trim_start_matches(|letter: char| letter.is_ascii_uppercase());
+        complaint.starts_with(") is not ") || complaint.starts_with(") does not fit ")
+    })
+}
+
+fn phrases() -> impl Iterator<Item = (&'static str, &'static str)> {
+    CODES.iter().flat_map(|(code, phrases)| phrases.iter().map(move |phrase| (*code, *phrase)))
+}
+
+/// A message about a row has its keys, names and values first, and ends with the cause.
+fn last_phrase(message: &str) -> Option<&'static str> {
+    let found = phrases().filter_map(|(code, phrase)| Some((message.rfind(phrase)? + phrase.len(), code)));
+    found.min_by_key(|(end, _)| Reverse(*end)).map(|(_, code)| code)
+}
+
+/// A message about the statement can begin with the text at its position, and has all other names after the cause.
+fn first_phrase(message: &str, quoted: &[(TokenKind, String)]) -> Option<&'static str> {
+    let own = phrases().filter(|(_, phrase)| !quoted.iter().any(|(_, text)| text.contains(phrase)));
+    let found = own.filter_map(|(code, phrase)| Some((message.find(phrase)?, code)));
+    found.min_by_key(|(start, _)| *start).map(|(_, code)| code)
 }

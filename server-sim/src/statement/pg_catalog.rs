@@ -5,7 +5,6 @@ use crate::error::{Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use hstream_query::internal::{Relation, RelationKind, Session, SessionFacts, SessionUse, VisibleRelation};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The start of the statement with which asyncpg looks up the types that it has no codec for.
@@ -30,44 +29,46 @@ pub(crate) fn supported_form(sql: &str) -> &str {
 /// Takes the state that one run of a statement reads.
 ///
 /// # Errors
-/// UNIMPLEMENTED if the node has no SQL engine.
+/// UNIMPLEMENTED if the node has no SQL engine; the error of [`Session::charge`].
 pub(crate) async fn session(node: &Access, needs: SessionUse, facts: SessionFacts) -> Result<Arc<Session>> {
     if needs < SessionUse::Relations {
-        return Ok(Arc::new(Session::new(facts, BTreeMap::new())));
+        return Ok(Arc::new(Session::new(facts)));
     }
     queries(node)?.refresh_names().await;
     let node = node.clone();
     // The first call parses every definition.
-    let session = tokio::task::spawn_blocking(move || Ok(Arc::new(Session::new(facts, relations(&node)?))));
+    let session = tokio::task::spawn_blocking(move || with_relations(&node, facts).map(Arc::new));
     session
         .await
         .map_err(|error| ServerError::plain(Code::Internal, format!("the engine has failed: {error}")))?
 }
 
 /// A table or a view hides the stream of the same name, as it does in a `SELECT`.
-fn relations(node: &Access) -> Result<BTreeMap<String, VisibleRelation>> {
+fn with_relations(node: &Access, facts: SessionFacts) -> Result<Session> {
     let (queries, caller) = (queries(node)?, node.caller());
     let may = |right, name: &str| caller.check(right, name).is_ok();
-    let mut relations = BTreeMap::new();
-    for stream in node.visible_streams("") {
-        let (name, schema) = (&stream.name, queries.declaration_of(&stream));
-        let relation = Arc::new(Relation::of_schema(name, RelationKind::Table, schema.as_deref()));
-        let (may_read, may_write) = (may(Right::Read, name), may(Right::Write, name));
-        relations.insert(name.clone(), VisibleRelation { relation, may_read, may_write });
-    }
+    let streams = node.as_server().streams.with_prefix("");
     let definitions = Vec::from_iter(queries.context().catalog.read().definitions().cloned());
-    for view in
-        definitions.iter().filter(|one| one.is_view && !one.is_deleted() && one.check_see(caller).is_ok())
-    {
-        let name = &view.result.name;
-        let kind = if view.is_table() { RelationKind::Table } else { RelationKind::View };
-        let relation = view.check_see_columns(caller).ok().and_then(|()| queries.relation_of(view));
-        let relation = relation.unwrap_or_else(|| Arc::new(Relation::new(name, kind)));
-        let may_write = view.own_stream().is_some() && may(Right::Write, name);
-        relations.insert(
-            name.clone(),
-            VisibleRelation { relation, may_read: view.check_read(caller).is_ok(), may_write },
-        );
+    let mut all = Vec::new();
+    for stream in &streams {
+        let name = stream.name.as_str();
+        let visible = node.can_see(name).then(|| {
+            let schema = queries.declaration_of(stream);
+            let relation = Arc::new(Relation::of_schema(name, RelationKind::Table, schema.as_deref()));
+            VisibleRelation { relation, may_read: may(Right::Read, name), may_write: may(Right::Write, name) }
+        });
+        all.push((stream.created_ms, name, visible));
     }
-    Ok(relations)
+    for view in definitions.iter().filter(|one| one.is_view && !one.is_deleted() && !one.is_remnant()) {
+        let name = view.result.name.as_str();
+        let visible = view.check_see(caller).is_ok().then(|| {
+            let kind = if view.is_table() { RelationKind::Table } else { RelationKind::View };
+            let relation = view.check_see_columns(caller).ok().and_then(|()| queries.relation_of(view));
+            let relation = relation.unwrap_or_else(|| Arc::new(Relation::new(name, kind)));
+            let may_write = view.own_stream().is_some() && may(Right::Write, name);
+            VisibleRelation { relation, may_read: view.check_read(caller).is_ok(), may_write }
+        });
+        all.push((view.created_ms, name, visible));
+    }
+    Session::new(facts).with_relations(all).map_err(|error| queries.sql_error(&error))
 }

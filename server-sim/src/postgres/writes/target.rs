@@ -35,5 +35,5 @@ impl From<Error> for FailedPart {
 
 /// Converts the message for a value that does not fit its column.
 pub(super) fn misfit(why: String) -> Error {
-    Error::new(Diagnosis::of(&why).code, why)
+    Error::new(Diagnosis::of(&why, "").code, why)
 }

@@ -20,7 +20,8 @@ use hstreamdb_proto::extension::QueryWarning;
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
-const LAST_ROWS: &str = "To read the last rows, add WITH (STRICT = FALSE)";
+const LAST_ROWS: &str = "To read the rows as they are, add WITH (STRICT = FALSE)";
+const REBUILD: &str = "; CREATE OR REPLACE with the same SELECT rebuilds it from its tables";
 
 /// Builds the warning for the rows that `subject`, such as `view v`, has dropped for one reason.
 pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
@@ -58,10 +59,31 @@ pub(crate) fn is_stale_source(warning: &QueryWarning) -> bool {
         || TableState::parse(&warning.reason).is_some()
 }
 
-/// Fails if a read has missed records, or if one of its views or tables is aborted or terminated.
+/// Whether a warning says that a table, or a view over tables, lacks rows until it is repaired.
+///
+/// A view over a stream is exempt. The records that it has lost are not in the stream either, and nothing can end its warning.
+fn needs_repair(QueryWarning { reason, message, .. }: &QueryWarning) -> bool {
+    match reason.as_str() {
+        GONE => message.starts_with("table ") || message.ends_with(REBUILD),
+        "incomplete" => !message.contains(" reads view "),
+        _ => message.starts_with("table ") && message.contains(MISFIT_REMEDY),
+    }
+}
+
+/// Fails if a finite read has missed records, or if one of its views or tables may lack rows.
 ///
 /// A strict read of a PostgreSQL session needs this, because drivers hide warnings. Those of other nodes have only a reason and a text.
 pub(crate) fn check_complete(warnings: &[QueryWarning]) -> Result<()> {
+    match warnings.iter().find(|warning| is_stale_source(warning) || needs_repair(warning)) {
+        Some(warning) => {
+            Err(ServerError::plain(Code::FailedPrecondition, format!("{}. {LAST_ROWS}", warning.message)))
+        }
+        None => check_unbroken(warnings),
+    }
+}
+
+/// Like [`check_complete`] for `EMIT CHANGES`, which can wait for a source unless that is aborted or terminated.
+pub(crate) fn check_unbroken(warnings: &[QueryWarning]) -> Result<()> {
     let has_ended =
         |text: &str| ["is aborted", "is terminated", "has stopped"].iter().any(|end| text.starts_with(end));
     for warning @ QueryWarning { reason, message, .. } in warnings {
@@ -175,7 +197,7 @@ fn about_view<R>(view: &Definition, read: &ViewRows<R>, removed: RemovedUnread) 
     let dropped = report.dropped.iter().filter_map(|(reason, lost)| {
         let mut warning = uncleared_rows(view, reason, lost.rows, &lost.why)?;
         if reason == GONE && view.inputs().iter().all(Input::is_of_tables) {
-            warning.message.push_str("; CREATE OR REPLACE with the same SELECT rebuilds it from its tables");
+            warning.message.push_str(REBUILD);
         }
         Some(warning)
     });

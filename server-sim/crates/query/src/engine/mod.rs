@@ -11,6 +11,7 @@ mod fallback;
 pub mod feature;
 mod finite;
 pub(crate) mod lineage;
+mod oids;
 mod operator;
 pub(crate) mod parameter_sets;
 pub(crate) mod pg_catalog;

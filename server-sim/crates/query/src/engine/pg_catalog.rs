@@ -1,5 +1,9 @@
 //! The state of a PostgreSQL session, and the relations that it may see, as one statement reads them.
 
+use super::cause::Cause;
+use super::error::SqlError;
+use super::oids;
+use crate::memory::{Holder, StateMemory, step_limit};
 use hstream_records::internal::Schema;
 use hstreamdb_proto::sql_value::declared::ColumnType;
 use hstreamdb_proto::sql_value::pg_type::PgType;
@@ -7,12 +11,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Lower OIDs are those of built-in objects.
-const FIRST_OID: u32 = 16_384;
-/// Each relation reserves this many OIDs: its own, that of its index and that of its constraint. The last is for defaults.
-const OIDS_PER_RELATION: u32 = 4;
-/// Some drivers read an OID as a signed 32-bit integer.
-const SLOTS: u32 = (i32::MAX.cast_unsigned() - FIRST_OID) / OIDS_PER_RELATION;
+/// Maximum size of the relations and the catalog rows of one statement.
+const MAX_CATALOG_BYTES: usize = 256 << 20;
 /// Maximum total size of the names and values that one statement passes to `set_config`.
 const MAX_CHANGED_BYTES: usize = 64 << 10;
 
@@ -102,6 +102,8 @@ pub struct Session {
     pub relations: BTreeMap<u32, VisibleRelation>,
     oids: BTreeMap<String, u32>,
     changes: Mutex<Vec<(String, String, bool)>>,
+    /// The sum of all charges, and their share of the node's memory.
+    memory: Mutex<Option<(usize, StateMemory)>>,
 }
 
 impl Relation {
@@ -136,7 +138,13 @@ impl Relation {
 
     /// Returns the OID of a column's default.
     pub fn default_oid(&self, column: &RelationColumn) -> u32 {
-        derived_oid(&format!("{}.{}", self.name, column.name), 0) + OIDS_PER_RELATION - 1
+        oids::of_default(&self.name, &column.name)
+    }
+
+    /// Estimates its size in a session. Defaults and definitions are shared between sessions.
+    fn held_bytes(&self) -> usize {
+        let columns = self.columns.iter().map(|column| size_of::<RelationColumn>() + column.name.len());
+        2 * (size_of::<Relation>() + self.name.len()) + columns.sum::<usize>()
     }
 
     fn index(&self) -> Option<Relation> {
@@ -149,35 +157,60 @@ impl Relation {
     }
 }
 
-/// Hashes a name with FNV-1a, which is the same on every node and in every release.
-fn derived_oid(name: &str, collisions: u32) -> u32 {
-    let hash =
-        name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    FIRST_OID + hash.wrapping_add(collisions) % SLOTS * OIDS_PER_RELATION
-}
-
 impl Session {
     /// The distance from the OID of a table to that of its index.
     pub const INDEX: u32 = 1;
     /// The distance from the OID of a table to that of its primary key constraint.
     pub const CONSTRAINT: u32 = 2;
 
-    /// Numbers the relations. If two names have the same hash, the later one in the alphabet gets the next free OID.
-    pub fn new(facts: SessionFacts, by_name: BTreeMap<String, VisibleRelation>) -> Session {
-        let mut session = Session { facts, ..Session::default() };
-        for (name, visible) in by_name {
-            let mut candidates = (0..SLOTS).map(|collisions| derived_oid(&name, collisions));
-            let Some(oid) = candidates.find(|oid| !session.relations.contains_key(oid)) else { break };
+    /// Creates a session without relations.
+    pub fn new(facts: SessionFacts) -> Session {
+        Session { facts, ..Session::default() }
+    }
+
+    /// Adds the visible relations. `all` has the creation time and the name of the others too, so that no OID depends on the
+    /// caller. An entry hides earlier ones of its name.
+    ///
+    /// # Errors
+    /// As [`Session::charge`].
+    pub fn with_relations(
+        mut self,
+        all: Vec<(u64, &str, Option<VisibleRelation>)>,
+    ) -> Result<Session, SqlError> {
+        let oids =
+            oids::of_relations(&Vec::from_iter(all.iter().map(|(created_ms, name, _)| (*created_ms, *name))));
+        let mut by_name = BTreeMap::new();
+        by_name.extend(
+            all.into_iter().zip(oids).filter_map(|((_, name, visible), oid)| Some((name, (oid, visible?)))),
+        );
+        for (name, (oid, visible)) in by_name {
             if let Some(index) = visible.relation.index() {
-                session.oids.insert(index.name.clone(), oid + Session::INDEX);
-                session
-                    .relations
+                self.oids.insert(index.name.clone(), oid + Session::INDEX);
+                self.relations
                     .insert(oid + Session::INDEX, VisibleRelation { relation: Arc::new(index), ..visible });
             }
-            session.oids.insert(name, oid);
-            session.relations.insert(oid, visible);
+            self.oids.insert(name.to_owned(), oid);
+            self.relations.insert(oid, visible);
         }
-        session
+        self.charge(self.relations.values().map(|visible| visible.relation.held_bytes()).sum())?;
+        Ok(self)
+    }
+
+    /// Counts `bytes` towards the node's memory until the statement ends. It may block.
+    ///
+    /// # Errors
+    /// The statement is above its limit, or the node has no room.
+    pub fn charge(&self, bytes: usize) -> Result<(), SqlError> {
+        let (mut memory, limit) = (self.memory.lock(), step_limit(MAX_CATALOG_BYTES));
+        let (total, share) = memory.get_or_insert_with(|| (0, StateMemory::new(Holder::Statement)));
+        *total += bytes;
+        if *total > limit {
+            return Err(Cause::Limit.error(format!(
+                "the statement reads more than {} MiB of the catalog: list the columns instead of *, or name fewer of its relations",
+                limit >> 20
+            )));
+        }
+        share.resize_blocking(*total)
     }
 
     /// Returns the OID of a relation in the schema `public`.

@@ -5,7 +5,7 @@ use super::pg_catalog::UTF8;
 use super::rows::{TRUE, number};
 use super::{ONLY_IN_READS, names};
 use crate::expressions::Operation;
-use crate::expressions::function_entry::{Compiled, Function, Kernel, Outcome};
+use crate::expressions::function_entry::{Compiled, Function, Kernel, MAX_BYTES, Outcome, TOO_LONG};
 use crate::values::{Types, Value, quoted};
 use hstream_query::internal::{Relation, Session, SessionUse};
 use hstreamdb_proto::sql_value::pg_type::Base::{
@@ -101,9 +101,7 @@ static FUNCTIONS: &[CatalogFunction] = &[
     ]),
     of_facts("pg_backend_pid", &[], Int4, |session, _| Ok(number(session.facts.process_id))),
     of_facts("current_setting", &[Text, Bool], Text, |session, of| match session.setting(&of[0].to_text()) {
-        None if of.get(1) != Some(&TRUE) => {
-            Err(format!("unrecognized configuration parameter \"{:.200}\"", of[0].to_text()))
-        }
+        None if of.get(1) != Some(&TRUE) => Err(of[0].type_error("the name of a setting")),
         value => text(value),
     })
     .optional(1)
@@ -241,11 +239,20 @@ fn kind(value: &Value<'_>) -> Result<Base, String> {
 
 fn each_element(value: &Value<'_>, convert: &dyn Fn(&Value<'_>) -> Outcome<'static>) -> Outcome<'static> {
     let Value::Json(_) = value else { return convert(value) };
-    let elements = value.elements()?.into_iter().map(|json| match Value::of_json(json) {
-        None | Some(Value::Null) => Ok(Value::Null.to_json()),
-        Some(element) => convert(&element).map(|converted| converted.to_json()),
-    });
-    Ok(Value::array(elements.collect::<Result<Vec<_>, _>>()?))
+    let (mut elements, mut bytes) = (Vec::new(), 0);
+    for json in value.elements()? {
+        let element = match Value::of_json(json) {
+            None | Some(Value::Null) => Value::Null.to_json(),
+            Some(element) => convert(&element)?.to_json(),
+        };
+        // A name can be thousands of times longer than its OID.
+        bytes += element.len();
+        if bytes > MAX_BYTES {
+            return Err(TOO_LONG.to_owned());
+        }
+        elements.push(element);
+    }
+    Ok(Value::array(elements))
 }
 
 fn reference(session: &Session, kind: Base, value: &Value<'_>) -> Result<u32, String> {
@@ -340,11 +347,12 @@ fn has_privilege(session: &Session, of: &[Value<'_>]) -> Outcome<'static> {
         has_any |= match privilege.trim() {
             "SELECT" => may_read,
             "INSERT" => may_write,
-            "UPDATE" | "DELETE" | "TRUNCATE" => may_write && !relation.primary_key.is_empty(),
+            "UPDATE" | "DELETE" => may_read && may_write && !relation.primary_key.is_empty(),
+            "TRUNCATE" => may_write && !relation.primary_key.is_empty(),
             other if matches!(other, "REFERENCES" | "TRIGGER") || other.ends_with(" WITH GRANT OPTION") => {
                 false
             }
-            other => return Err(format!("unrecognized privilege type: \"{other:.40}\"")),
+            other => return Err(Value::text(other).type_error("the name of a privilege")),
         };
     }
     Ok(Value::Boolean(has_any))

@@ -11,7 +11,7 @@ use hstreamdb_proto::sql_value::pg_type::Base;
 const UNLIMITED_OCTETS: u64 = 1 << 30;
 const MAX_UTF8_BYTES: u64 = 4;
 
-pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows) {
+pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows<'_>) {
     let database = &session.facts.database;
     if name == "schemata" {
         return NAMESPACES.iter().for_each(|(_, schema)| {

@@ -21,7 +21,7 @@ mod rows;
 
 use bytes::Bytes;
 use hstream_query::engine::SqlError;
-use hstream_query::internal::{Cause, Relation, Session, SessionUse};
+use hstream_query::internal::{Relation, Session, SessionUse};
 use objects::PG_CATALOG;
 use std::sync::OnceLock;
 
@@ -51,15 +51,16 @@ impl CatalogScan {
         }
     }
 
-    pub(crate) fn records(&self, session: Option<&Session>) -> Result<Vec<Bytes>, SqlError> {
+    /// Returns the rows for one use, and charges the session for the copy that this use makes.
+    pub(crate) fn records(&self, session: &Session) -> Result<Vec<Bytes>, SqlError> {
         let Relation { namespace, name, .. } = self.relation;
-        let session = session.ok_or_else(|| Cause::Plan.error(format!("{name} {ONLY_IN_READS}")))?;
         let fill = if *namespace == PG_CATALOG { pg_catalog::fill } else { information_schema::fill };
         let records = self.records.get_or_init(|| {
-            let mut rows = rows::Rows::new(self.relation, &self.is_read);
+            let mut rows = rows::Rows::new(self.relation, &self.is_read, session);
             fill(name, session, &mut rows);
             rows.finish()
         });
+        session.charge(records.iter().flatten().map(|record| rows::held_bytes(record)).sum())?;
         records.clone()
     }
 }

@@ -2,6 +2,7 @@
 
 use super::objects::{self, NAMESPACES, PG_CATALOG, PUBLIC, ROLE};
 use super::pg_types::FUNCTIONS;
+use crate::values::Value;
 use hstream_query::internal::{Relation, Session};
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use std::collections::BTreeSet;
@@ -84,7 +85,7 @@ pub(super) fn missing(kind: Base, name: &str) -> String {
         Base::RegRole => "role",
         _ => "function",
     };
-    format!("there is no {noun} {name:.200}")
+    Value::text(name).type_error(&format!("the name of a {noun}"))
 }
 
 /// Returns the text of a type such as `regclass`.

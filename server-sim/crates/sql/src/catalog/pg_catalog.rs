@@ -14,7 +14,7 @@ const DATABASE: u32 = 5;
 const TABLESPACE: u32 = 1663;
 pub(super) const UTF8: u32 = 6;
 
-pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows) {
+pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows<'_>) {
     let facts = &session.facts;
     let mut add_all = |objects: &[(u32, &str)]| {
         objects.iter().for_each(|(oid, name)| rows.add(&|column| built_in(*oid, name, column)));
@@ -39,7 +39,7 @@ pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows) {
     }
 }
 
-fn add_relation(name: &str, session: &Session, oid: u32, relation: &Relation, rows: &mut Rows) {
+fn add_relation(name: &str, session: &Session, oid: u32, relation: &Relation, rows: &mut Rows<'_>) {
     let has_key = !relation.primary_key.is_empty();
     match (name, relation.kind, has_key) {
         ("pg_class", ..) => rows.add(&|column| class(oid, relation, column)),

@@ -3,7 +3,7 @@
 use crate::values::{Type, Value, record, struct_codec};
 use bytes::Bytes;
 use hstream_query::engine::SqlError;
-use hstream_query::internal::{Cause, Relation, RelationColumn};
+use hstream_query::internal::{Cause, Relation, RelationColumn, Session};
 
 /// NULL, or in a column without NULLs 0, FALSE or the empty string.
 pub(super) const UNSET: Value<'static> = Value::Null;
@@ -17,15 +17,16 @@ pub(super) fn text(text: &str) -> Value<'_> {
     Value::text(text)
 }
 
-pub(super) struct Rows {
+pub(super) struct Rows<'a> {
+    session: &'a Session,
     /// The columns to write, each with its value for [`UNSET`].
     columns: Vec<(&'static str, Value<'static>)>,
-    records: Vec<Result<Bytes, serde_json::Error>>,
+    records: Result<Vec<Bytes>, SqlError>,
     buffer: Vec<u8>,
 }
 
-impl Rows {
-    pub(super) fn new(relation: &'static Relation, is_read: &[bool]) -> Rows {
+impl<'a> Rows<'a> {
+    pub(super) fn new(relation: &'static Relation, is_read: &[bool], session: &'a Session) -> Rows<'a> {
         let unset = |column: &RelationColumn| match column.pg_type.base.held_as().kind() {
             Type::Boolean => Value::Boolean(false),
             _ if !column.not_null => Value::Null,
@@ -35,11 +36,12 @@ impl Rows {
         };
         let columns = relation.columns.iter().zip(is_read).filter(|(_, is_read)| **is_read);
         let columns = columns.map(|(column, _)| (column.name.as_str(), unset(column))).collect();
-        Rows { columns, records: Vec::new(), buffer: Vec::new() }
+        Rows { session, columns, records: Ok(Vec::new()), buffer: Vec::new() }
     }
 
     /// Adds a row, from its value for each column name.
     pub(super) fn add<'v>(&mut self, row: &dyn Fn(&str) -> Value<'v>) {
+        let Ok(records) = &mut self.records else { return };
         self.buffer.clear();
         let written = record::write(&mut self.buffer, "", |out| {
             self.columns.iter().try_for_each(|(name, unset)| match row(name) {
@@ -47,11 +49,19 @@ impl Rows {
                 value => struct_codec::write_field(out, name, &value),
             })
         });
-        self.records.push(written.map(|()| Bytes::copy_from_slice(&self.buffer)));
+        let written = written
+            .map_err(|error| Cause::Internal.error(format!("cannot encode a row of the catalog: {error}")));
+        match written.and_then(|()| self.session.charge(held_bytes(&self.buffer))) {
+            Ok(()) => records.push(Bytes::copy_from_slice(&self.buffer)),
+            Err(error) => self.records = Err(error),
+        }
     }
 
     pub(super) fn finish(self) -> Result<Vec<Bytes>, SqlError> {
-        let records: Result<_, _> = self.records.into_iter().collect();
-        records.map_err(|error| Cause::Internal.error(format!("cannot encode a row of the catalog: {error}")))
+        self.records
     }
+}
+
+pub(super) fn held_bytes(record: &[u8]) -> usize {
+    size_of::<Bytes>() + record.len()
 }

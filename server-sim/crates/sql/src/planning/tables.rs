@@ -18,8 +18,8 @@ use crate::logical::query::{Block, Blocks, Rows};
 use crate::logical::series::is_series;
 use crate::operators::join::Arrange;
 use crate::operators::materialize;
-use crate::operators::node::Mode;
-use crate::operators::pipeline::{Clocks, SourceScan, Union, Values};
+use crate::operators::node::{Mode, Node};
+use crate::operators::pipeline::{CatalogRows, Clocks, SourceScan, Union, Values};
 use crate::operators::results::refused;
 use crate::values::Value;
 use bytes::Bytes;
@@ -239,7 +239,11 @@ impl Builder<'_> {
         match rows {
             Rows::Source(index) => self.source(index),
             Rows::Values(records, _) => self.values(records),
-            Rows::Catalog(scan) => self.values(scan.records(self.context.session.as_deref())?),
+            Rows::Catalog(scan) => self.constant_rows(Box::new(CatalogRows::new(
+                scan,
+                self.context.session.clone(),
+                self.graph.mode,
+            )?)),
             Rows::Unnest(..) => self.values(Vec::new()),
             Rows::Blocks(blocks) if blocks.len() == 1 => self.subquery(blocks[0], limits),
             // A query of `WITH` may be read twice, and its UNION is then planned twice over the same members.
@@ -267,8 +271,12 @@ impl Builder<'_> {
     }
 
     fn values(&mut self, records: Vec<Bytes>) -> Result<Edge, SqlError> {
+        self.constant_rows(Box::new(Values::new(records, self.graph.mode)))
+    }
+
+    fn constant_rows(&mut self, rows: Box<dyn Node>) -> Result<Edge, SqlError> {
         let (clock, mode) = (self.add_scan(SourceScan::default())?, self.graph.mode);
-        let edge = self.add(Box::new(Values::new(records, mode)), &[&clock], Clocks::default())?;
+        let edge = self.add(rows, &[&clock], Clocks::default())?;
         Ok(Edge { is_updating: mode == Mode::Continuous, is_view: true, ..edge })
     }
 

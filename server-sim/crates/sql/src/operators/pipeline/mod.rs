@@ -1,6 +1,7 @@
 //! Runs a query that has several operators, such as a join or a query with subqueries.
 
 mod affected_rows;
+mod catalog_rows;
 mod commit_gate;
 mod continuous;
 mod graph;
@@ -10,6 +11,7 @@ mod union;
 mod values;
 mod view_copy;
 
+pub(crate) use catalog_rows::CatalogRows;
 pub(crate) use commit_gate::CommitGate;
 pub(crate) use continuous::{Continuous, Schedule};
 pub(crate) use graph::Pipeline;
