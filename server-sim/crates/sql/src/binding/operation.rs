@@ -116,6 +116,13 @@ impl Binder<'_> {
             (Some(Interval), Some(Interval)) if operator == Arithmetic::Divide => {
                 (operation, Some(Scalar::Double))
             }
+            (_, Some(Text))
+                if self.rules.session
+                    && operator == Arithmetic::Subtract
+                    && scalar_of(left.types) == Some(Scalar::Json) =>
+            {
+                (operation, Some(Scalar::Json))
+            }
             // Without a declaration, these strings and numbers would be read as times.
             (Some(Text), Some(Text))
             | (Some(Timestamp | Date), Some(Integer | Decimal | Float))

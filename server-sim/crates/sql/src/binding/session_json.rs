@@ -81,6 +81,19 @@ fn is_null_literal(expression: &Expression) -> bool {
     unparsed(expression).is_some_and(|text| text.trim_ascii() == "null")
 }
 
+/// Whether operands are a `->>` or a `#>>`, and the text of a JSON boolean.
+fn has_boolean_text(of: &[Bound]) -> bool {
+    let is_text_part = |one: &Bound| match &one.expression {
+        Expression::Call { operation, .. } => operation.function().and_then(part_index) >= Some(2),
+        _ => false,
+    };
+    let is_boolean = |one: &Bound| match &one.expression {
+        Expression::Constant(Value::Text(text)) => text == "true" || text == "false",
+        _ => false,
+    };
+    of.iter().any(is_text_part) && of.iter().any(is_boolean)
+}
+
 impl Binder<'_> {
     /// Binds a string literal beside JSON, if a session reads it differently than the other ports do.
     pub(super) fn jsonb_literal(&self, expr: &Expr) -> Option<Bound> {
@@ -153,6 +166,13 @@ impl Binder<'_> {
                 for one in all {
                     *one = self.jsonb_text(at, one.clone())?;
                 }
+            }
+            ("=" | "IN" | "IS DISTINCT FROM", all) if has_boolean_text(all) => {
+                self.refuse_in_definition(
+                    at,
+                    "the text of a JSON boolean",
+                    "cast the result of ->> to BOOLEAN",
+                )?;
             }
             ("COALESCE" | "{}", all) => all.iter_mut().for_each(|one| refuse_null(&mut one.expression)),
             ("IS NULL", [value]) => _ = keep_null(&mut value.expression),
