@@ -248,8 +248,8 @@ impl Emitter {
         self.message(&json!({"type": "TRUNCATE", "truncate": truncate}))
     }
 
-    /// Starts a further part of the snapshot `id`.
-    pub fn snapshot_part(&mut self, stream: &StreamName, id: u64) -> Result<()> {
+    /// Starts a further part of the snapshot `id`. After `None`, no run continues the table's snapshot.
+    pub fn snapshot_part(&mut self, stream: &StreamName, id: Option<u64>) -> Result<()> {
         self.conditions.remove(stream);
         let part = json!({"stream_descriptor": stream, "id": id});
         self.extension(&json!({"type": "SNAPSHOT_PART", "snapshot_part": part}))

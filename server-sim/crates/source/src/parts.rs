@@ -46,7 +46,7 @@ impl Parts {
     pub fn resume(&mut self, bookmark: &Bookmark, stream: &StreamName, emitter: &mut Emitter) -> Result<()> {
         self.id = bookmark.id;
         output::log("INFO", &format!("the snapshot of {stream} continues after its last saved part"))?;
-        emitter.snapshot_part(stream, self.id)
+        emitter.snapshot_part(stream, Some(self.id))
     }
 
     /// Call it before each row. If that starts a part, it returns the bookmark to save.
@@ -62,7 +62,7 @@ impl Parts {
             return Ok(None);
         };
         self.rows = 1;
-        emitter.snapshot_part(stream, self.id)?;
+        emitter.snapshot_part(stream, Some(self.id))?;
         Ok(Some(Bookmark { id: self.id, fingerprint: self.fingerprint.clone(), key }))
     }
 }

@@ -65,7 +65,8 @@ pub(crate) struct ChangedRow<'a> {
 pub(crate) struct SnapshotPart {
     #[serde(rename = "stream_descriptor")]
     pub stream: StreamName,
-    pub id: u64,
+    /// `None` if the source gives the snapshot up.
+    pub id: Option<u64>,
 }
 
 /// The end of a snapshot, which has the table's state at `position`.

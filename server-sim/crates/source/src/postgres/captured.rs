@@ -144,6 +144,10 @@ impl Captured {
     /// Stops emitting changes, because only a snapshot can continue the table.
     pub fn interrupt(&mut self, cause: String, context: &mut Context<'_>) -> Result<()> {
         output::log("WARN", &format!("{cause}; reading it again"))?;
+        if self.bookmark().is_some() {
+            // After a crash, the saved state can still have the bookmark, and the cause can be gone.
+            context.emitter.snapshot_part(&self.stream, None)?;
+        }
         self.unfollow();
         self.cause = Some(cause);
         context.has_unsaved_progress = true;

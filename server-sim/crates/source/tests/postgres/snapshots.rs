@@ -72,6 +72,8 @@ fn a_snapshot_in_parts_continues_unless_its_table_is_altered() {
     let mut connector = database.connector("t");
     connector.read_one_part();
     database.run("ALTER TABLE t ADD added int DEFAULT 1");
+    connector.start().state();
+    assert_eq!(connector.store.frames.open_snapshot, None);
     connector.read_one_part();
     database.run(
         "UPDATE t SET n = 1 WHERE id IN (1, 6, 7); DELETE FROM t WHERE id IN (3, 7);

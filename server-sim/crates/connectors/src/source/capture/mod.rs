@@ -149,7 +149,10 @@ impl<'r> Capture<'r> {
             }
             Event::SnapshotPart(part) => {
                 let Some(index) = index_of(&part.stream) else { return Ok(()) };
-                Box::pin(self.begin_part(index, part.id, output)).await?;
+                match part.id {
+                    Some(id) => Box::pin(self.begin_part(index, id, output)).await?,
+                    None => self.update(index, |condition| condition.open_snapshot = None),
+                }
             }
             Event::SnapshotEnd(end) => {
                 let Some(index) = index_of(&end.stream) else { return Ok(()) };

@@ -74,6 +74,8 @@ impl Recovered {
             }
             recovered.tables.push(table);
         }
+        // This run leaves out their changes.
+        earlier.values_mut().for_each(|table| table.condition.open_snapshot = None);
         recovered.tables.extend(earlier.into_values());
         for table in recovered.tables.iter_mut().filter(|table| !resumed.contains(&table.name)) {
             table.condition.await_snapshot();

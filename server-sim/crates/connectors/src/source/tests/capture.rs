@@ -154,8 +154,13 @@ async fn a_later_run_continues_a_snapshot_only_while_it_is_open() {
     let last = harness.capture(&format!("timeline t 10 20; begin 20; change a 0 3; commit; {rest}")).await;
     assert_eq!(states(&last), [InSync, InSync]);
     assert_eq!(harness.changes("a").await, "1first 2 3 4last");
-    // Another snapshot, a rest without rows, and a run without transactions.
-    for between in ["timeline t 20 20; open a", "timeline t 20 20; part a 8; close a 20", "record a '{}'"] {
+    // Another snapshot, a rest without rows, a source that gives up, and a run without transactions.
+    for between in [
+        "timeline t 20 20; open a",
+        "timeline t 20 20; part a 8; close a 20",
+        "timeline t 20 20; part a null",
+        "record a '{}'",
+    ] {
         harness.capture("timeline t 20 20; open a; row a 1; part a 8").await;
         drop(harness.try_capture(between).await);
         let failure = harness.try_capture(&format!("timeline t 20 20; {rest}")).await.unwrap_err();
