@@ -17,7 +17,8 @@ CREATE VIEW Forms_Names AS SELECT id, pg_catalog.upper(Forms.name) || $x$'$x$ AS
 doc -> 'k'::varchar ->> 1::int AS item FROM Public.Forms;
 CREATE TABLE jdoc (id INT PRIMARY KEY, doc JSONB, at TIMESTAMP, label TEXT);
 INSERT INTO jdoc VALUES (1, '{"z": null, "s": "12", "b": true, "a": [1, 0.12345678901234567891]}',
-'2020-01-01 10:00:00.5', '$numberLong'), (2, '{}', '1999-01-01 10:00:00.5', 'a')
+'2020-01-01 10:00:00.5', '$numberLong'), (2, '{}', '1999-01-01 10:00:00.5', 'a');
+CREATE VIEW jdoc_true AS SELECT id, doc -> 'a' ->> -2 AS item FROM jdoc WHERE doc ->> 'b' = 'true'
 """
 
 SPELLINGS = r"""
@@ -51,6 +52,7 @@ SELECT jsonb_set(doc, '{z}', doc -> 's'), (doc || '{"n": 1.00000000000000000001}
 SELECT doc ->> 'b', doc ->> 'a', doc #>> '{a,-1}', doc @> '{"a": [0.123456789012345678910]}' FROM jdoc ORDER BY id
 SELECT to_jsonb(at), to_jsonb(ARRAY[at]), jsonb_build_object('a', at::timestamptz) ->> 'a' FROM jdoc ORDER BY id
 SELECT jsonb_agg(at ORDER BY id)::text, jsonb_build_array(1.5) = '[1.5]', jsonb_typeof('[null]'::jsonb -> 0) FROM jdoc
+SELECT * FROM jdoc_true
 SELECT doc - 'a', (doc - 'a' - 'b')::text FROM jdoc ORDER BY id
 SELECT at::timestamp(0), at::time(0), '2020-01-01 23:59:59.996'::timestamptz(2) FROM jdoc ORDER BY id
 INSERT INTO jdoc VALUES (3, '["1"]'::jsonb -> 0), (4, jsonb '"1"'), (5, jsonb_build_array(1 / 2)) RETURNING doc
@@ -122,7 +124,6 @@ class Syntax(Comparison):
             "SELECT jsonb_set('{}', ARRAY[label], doc -> 's') FROM jdoc WHERE id = 1",
             """SELECT '{"$numberLong": "5", "a": 1}'::jsonb - 'a'""",
             """SELECT jsonb_strip_nulls('[{"$numberLong": "5", "a": null}]')""",
-            "CREATE VIEW forms_bad AS SELECT id FROM jdoc WHERE doc ->> 'b' = 'true'",
             "SELECT x'1F'",
             "SELECT 0.1::float(10)",
             "SELECT INTERVAL '1.66' SECOND(1)",

@@ -8,7 +8,7 @@ use super::session_json::refuse_null;
 use super::set_functions::is_element_position;
 use crate::expressions::functions::{self, Function};
 use crate::expressions::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operation};
-use crate::syntax::{SUBQUERIES, ast::Located, position, postgres_operators};
+use crate::syntax::{NEGATIVE_INDEX, SUBQUERIES, ast::Located, position, postgres_operators};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
@@ -91,7 +91,9 @@ impl Binder<'_> {
         value: &Located,
     ) -> Result<(Value<'static>, Option<ColumnType>), SqlError> {
         let Bound { mut expression, types } = self.without_columns(value)?;
-        refuse_null(&mut expression);
+        if self.rules.session {
+            refuse_null(&mut expression);
+        }
         if is_unbound(&expression) {
             let value = if ColumnType::of_types(types).is_some() { stand_in(types) } else { Value::Null };
             return Ok((value, types.declared()));
@@ -485,6 +487,13 @@ impl Binder<'_> {
                 _ => self.compared(Operation::Compare(comparison), [left, right]),
             };
         }
+        if !self.rules.strict
+            && matches!(operator, Op::Arrow | Op::LongArrow)
+            && let Expr::Value(index) = right
+            && matches!(&index.value, sqlparser::ast::Value::Number(digits, _) if digits.starts_with('-'))
+        {
+            return Err(self.error(position(index.span).unwrap_or(self.at), NEGATIVE_INDEX));
+        }
         let is_path = self.rules.json_paths && is_json_path(right);
         let operation = match operator {
             Op::Plus => Operation::Arithmetic(Arithmetic::Add),
@@ -525,7 +534,8 @@ impl Binder<'_> {
         if let (Op::HashArrow | Op::HashLongArrow, Some(path)) = (operator, operands.last_mut()) {
             self.expand_path(path);
         }
-        let bound = self.call(self.at, self.jsonb_operator(operation, &operands[0]), operands)?;
+        let operation = self.jsonb_operator(operation, &mut operands[0])?;
+        let bound = self.call(self.at, operation, operands)?;
         self.not_if(matches!(operator, Op::Spaceship | Op::PGRegexNotMatch | Op::PGRegexNotIMatch), bound)
     }
 
@@ -550,7 +560,9 @@ impl Binder<'_> {
                 (&functions::FIELD, vec![value, Bound::text(&name.value)])
             }
             AccessExpr::Subscript(Subscript::Index { index }) => {
-                (&functions::ITEM, vec![value, self.bind(index)?])
+                let index = self.bind(index)?;
+                let is_json = self.is_json_element(&value, &index);
+                (if is_json { &functions::jsonb::PARTS[0] } else { &functions::ITEM }, vec![value, index])
             }
             AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) => {
                 let function = if self.rules.slice_includes_end {

@@ -4,7 +4,7 @@ use super::bound::Bound;
 use super::coercion::{array_of, common_types, is_untyped, scalar_of};
 use super::scope::Binder;
 use super::session_json::part_index;
-use crate::expressions::functions::{ARRAY, AT_TIME_ZONE, DECLARED_PARTS, Function};
+use crate::expressions::functions::{ARRAY, AT_TIME_ZONE, DECLARED_PARTS, Function, jsonb};
 use crate::expressions::{Arithmetic, Expression, Operation};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
@@ -44,6 +44,8 @@ impl Binder<'_> {
             part_index(function).is_none() && of.first().is_some_and(|first| self.may_be_document(first));
         let function =
             DECLARED_PARTS.iter().find(|part| is_of_document && *part == function).unwrap_or(function);
+        let function =
+            jsonb::AT_KEYS.iter().find(|one| self.rules.strict && *one == function).unwrap_or(function);
         let arguments = self.declared_arguments(at, function.name, of)?;
         let types = self.described_as_json(function.name, &arguments, result(function, &arguments));
         let call = self.plain_call(at, Operation::Function(function), arguments)?;

@@ -30,7 +30,7 @@ pub(super) fn gives_json(expr: &Expr) -> bool {
     }
 }
 
-/// The index of a function in [`jsonb::PARTS`]. Those of the other ports have the same names.
+/// The index of a function in [`jsonb::PARTS`]. Those of the default mode have the same names.
 pub(super) fn part_index(function: &Function) -> Option<usize> {
     jsonb::PARTS.iter().position(|part| ptr::eq(part, function))
 }
@@ -81,19 +81,6 @@ fn is_null_literal(expression: &Expression) -> bool {
     unparsed(expression).is_some_and(|text| text.trim_ascii() == "null")
 }
 
-/// Whether operands are a `->>` or a `#>>`, and the text of a JSON boolean.
-fn has_boolean_text(of: &[Bound]) -> bool {
-    let is_text_part = |one: &Bound| match &one.expression {
-        Expression::Call { operation, .. } => operation.function().and_then(part_index) >= Some(2),
-        _ => false,
-    };
-    let is_boolean = |one: &Bound| match &one.expression {
-        Expression::Constant(Value::Text(text)) => text == "true" || text == "false",
-        _ => false,
-    };
-    of.iter().any(is_text_part) && of.iter().any(is_boolean)
-}
-
 impl Binder<'_> {
     /// Binds a string literal beside JSON, if a session reads it differently than the other ports do.
     pub(super) fn jsonb_literal(&self, expr: &Expr) -> Option<Bound> {
@@ -103,13 +90,6 @@ impl Binder<'_> {
         let arguments = [text, Value::Integer(0)].map(Expression::Constant);
         let expression = Expression::call(Operation::Function(&jsonb::PARSED), arguments.into())?;
         Some(Bound { expression, types: Scalar::Json.types() })
-    }
-
-    /// The session's form of `->` and the like. Other operators stay as they are.
-    pub(super) fn jsonb_operator(&self, operation: Operation, left: &Bound) -> Operation {
-        let applies = self.rules.session && self.may_be_document(left);
-        let part = jsonb::PARTS.iter().find(|part| applies && operation.function() == Some(*part));
-        part.map_or(operation, Operation::Function)
     }
 
     /// Whether an operand has the type `jsonb` in PostgreSQL.
@@ -166,13 +146,6 @@ impl Binder<'_> {
                 for one in all {
                     *one = self.jsonb_text(at, one.clone())?;
                 }
-            }
-            ("=" | "IN" | "IS DISTINCT FROM", all) if has_boolean_text(all) => {
-                self.refuse_in_definition(
-                    at,
-                    "the text of a JSON boolean",
-                    "cast the result of ->> to BOOLEAN",
-                )?;
             }
             ("COALESCE" | "{}", all) => all.iter_mut().for_each(|one| refuse_null(&mut one.expression)),
             ("IS NULL", [value]) => _ = keep_null(&mut value.expression),
@@ -253,7 +226,7 @@ impl Binder<'_> {
     }
 
     /// Adapts an operand that its function parses if it is a string.
-    fn jsonb_input(&self, at: usize, value: &mut Bound) -> Result<(), SqlError> {
+    pub(super) fn jsonb_input(&self, at: usize, value: &mut Bound) -> Result<(), SqlError> {
         if value.types.only() != Some(Type::Text) {
             return Ok(());
         }

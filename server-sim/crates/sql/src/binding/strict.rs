@@ -5,6 +5,7 @@
 use super::bound::Bound;
 use super::coercion::{array_of, is_untyped, scalar_of};
 use super::scope::Binder;
+use crate::expressions::functions::jsonb;
 use crate::expressions::functions::strict::{LITERAL_FOR, POSIX_ZONE, PRINTED, WHOLE_DIGITS, WITHOUT_NULLS};
 use crate::expressions::{Arithmetic, Expression, Operation, Width};
 use crate::values::declared::{ColumnType, Scalar};
@@ -43,6 +44,39 @@ impl Binder<'_> {
         let [whole, index, ..] = operands else { return false };
         array_of(whole.types).is_some_and(|array| !array.is_vector())
             || (self.is_undeclared(whole) && !is_part(&whole.expression) && index.types.may_be(Type::Integer))
+    }
+
+    /// Whether a subscript takes an element of a JSON array, as `->` does.
+    pub(super) fn is_json_element(&self, whole: &Bound, index: &Bound) -> bool {
+        self.rules.strict
+            && index.types.only() == Some(Type::Integer)
+            && self.may_be_document(whole)
+            && (whole.types.declared() == Some(Scalar::Json.into()) || is_part(&whole.expression))
+    }
+
+    /// PostgreSQL's form of `->` and the like. Other operators stay as they are.
+    pub(super) fn jsonb_operator(
+        &self,
+        operation: Operation,
+        left: &mut Bound,
+    ) -> Result<Operation, SqlError> {
+        let applies = self.rules.strict || (self.rules.session && self.may_be_document(left));
+        let part = jsonb::PARTS.iter().find(|part| applies && operation.function() == Some(*part));
+        if part.is_some() {
+            self.parse_text(self.at, left)?;
+        }
+        Ok(part.map_or(operation, Operation::Function))
+    }
+
+    /// Parses a document of the type `TEXT`.
+    fn parse_text(&self, at: usize, whole: &mut Bound) -> Result<(), SqlError> {
+        if whole.types.only() == Some(Type::Text) {
+            if self.rules.session {
+                self.jsonb_input(at, whole)?;
+            }
+            *whole = self.plain_call(at, Operation::Function(&jsonb::OF_TEXT), vec![whole.clone()])?;
+        }
+        Ok(())
     }
 
     /// Binds arithmetic whose operands may both be integers, or returns `None` if the rules for declared columns suffice.
@@ -121,6 +155,9 @@ impl Binder<'_> {
                 if self.is_undeclared(value) =>
             {
                 return Ok(Bound { types: FRACTION, ..self.default_scalar(at, name, of)? });
+            }
+            (_, [whole, _, ..]) if name.starts_with("JSON") && name.contains("_EXTRACT_PATH") => {
+                self.parse_text(at, whole)?;
             }
             ("TO_JSON", _) => return self.default_scalar(at, "TO_JSONB", of),
             ("SHA256" | "SHA512", _) => {

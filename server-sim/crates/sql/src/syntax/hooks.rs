@@ -41,6 +41,8 @@ const TIME_FUNCTIONS: [&str; 5] =
 const LITERAL_TYPES: [&str; 3] = ["DATE", "TIME", "TIMESTAMP"];
 const STANDARD_LITERAL_TYPES: [&str; 6] = ["TIMESTAMPTZ", "DATETIME", "DECIMAL", "NUMERIC", "JSON", "JSONB"];
 
+pub(crate) const NEGATIVE_INDEX: &str = "a negative index is not supported: use ELEMENT_AT(array, -1)";
+
 /// The dialect for one statement.
 #[derive(Debug)]
 pub(super) struct Hooks {
@@ -205,8 +207,15 @@ impl Hooks {
             parser.advance_token();
             let root = Box::new(value);
             value = match (path, operator) {
+                // The binder accepts this only in strict mode.
+                (Some(op), Token::Arrow | Token::LongArrow)
+                    if matches!((peek(parser, 0), peek(parser, 1)), (Token::Minus, Token::Number(..)))
+                        && !(self.session && *peek(parser, 2) == Token::DoubleColon) =>
+                {
+                    Expr::BinaryOp { left: root, op, right: Box::new(negative_number(parser)) }
+                }
                 (Some(_), _) if *peek(parser, 0) == Token::Minus => {
-                    return refuse(parser, "a negative index is not supported: use ELEMENT_AT(array, -1)");
+                    return refuse(parser, NEGATIVE_INDEX);
                 }
                 (Some(op), _) => Expr::BinaryOp { left: root, op, right: Box::new(self.key(parser)?) },
                 (None, Token::DoubleColon) => cast(root, parser.parse_data_type()?),

@@ -39,6 +39,7 @@ mod unsupported;
 mod view_columns;
 
 pub(crate) use cursor::Cursor;
+pub(crate) use hooks::NEGATIVE_INDEX;
 pub(crate) use insert::NEEDS_TABLE;
 pub(crate) use keywords::interval_unit;
 pub(crate) use series::SERIES_VALUE;

@@ -98,7 +98,9 @@ impl Binder<'_> {
                 Some(value) => Ok((column, Expression::Constant(value))),
                 None => {
                     let mut value = self.assigned_expression(scope, column, &written.text)?.expression;
-                    refuse_null(&mut value);
+                    if self.rules.session {
+                        refuse_null(&mut value);
+                    }
                     let to = scope.table.columns[column].declared.data_type;
                     Ok((column, self.narrowed(written.text.at, to, value.at(scope.now))?))
                 }

@@ -1,8 +1,8 @@
-//! The calls that give JSON the meaning of `jsonb` in a PostgreSQL session. Statements cannot name them.
+//! The calls that give JSON the meaning of `jsonb` in strict mode and in a PostgreSQL session. Statements cannot name them.
 
 use super::arguments::{ANY, BOOLEAN, DOCUMENT, NUMBER, TEXT, array, values};
 use super::json::type_name;
-use super::navigation::part;
+use super::navigation::document;
 use super::postgres_text::POSTGRES_TEXT;
 use crate::expressions::cast::to_array;
 use crate::expressions::function_entry::{Function, Outcome};
@@ -32,6 +32,17 @@ pub(crate) static REFUSING_NULL: [Function; 2] = [
     Function::new("->", FIELD, ANY, |of| not_null(field(of))),
     Function::new("#>", PATH, ANY, |of| not_null(path(of)?)),
 ];
+
+/// The functions that take the path of `#>` and `#>>` as their arguments.
+pub(crate) static AT_KEYS: [Function; 2] = [
+    Function::new("JSON_EXTRACT_PATH", FIELD, ANY, |of| Ok(without_null(descendant(&of[0], &of[1..]))))
+        .variadic(),
+    Function::new("JSON_EXTRACT_PATH_TEXT", FIELD, TEXT, |of| unquoted(descendant(&of[0], &of[1..])))
+        .variadic(),
+];
+
+/// Parses a `TEXT` operand of [`PARTS`] or [`AT_KEYS`], so that malformed text fails.
+pub(crate) static OF_TEXT: Function = Function::new("JSON OF TEXT", &[TEXT], ANY, |of| document(&of[0]));
 
 pub(crate) static TYPE_NAME: Function = Function::new("JSON_TYPEOF", &[ANY], TEXT, |of| {
     Ok(Value::text(if of[0] == NULL { "null" } else { type_name(&of[0]) }))
@@ -104,16 +115,26 @@ fn parsed<'a>(value: &Value<'a>, levels: i64) -> Outcome<'a> {
 
 fn field(of: &[Value<'_>]) -> Value<'static> {
     let is_object = matches!(&of[0], Value::Json(json) if json.starts_with('{'));
-    if is_object && of[1].is_number() { Value::Null } else { child(&of[0], &of[1]) }
+    if is_object && of[1].is_number() { Value::Null } else { descendant(&of[0], &of[1..]) }
 }
 
 fn path<'a>(of: &[Value<'a>]) -> Outcome<'a> {
-    Ok(values(&to_array(&of[1])?)?.iter().fold(of[0].clone(), |found, key| child(&found, key)))
+    Ok(descendant(&of[0], &values(&to_array(&of[1])?)?))
+}
+
+/// Follows keys and indexes. Only `whole` can be a string that contains JSON.
+fn descendant(whole: &Value<'_>, keys: &[Value<'_>]) -> Value<'static> {
+    let Some((first, rest)) = keys.split_first() else { return whole.clone().into_owned() };
+    let whole = document(&whole.borrowed()).unwrap_or(Value::Null);
+    rest.iter().fold(child(&whole, first), |found, key| child(&found, key))
 }
 
 /// A negative index counts from the end.
 fn child(value: &Value<'_>, key: &Value<'_>) -> Value<'static> {
-    let Value::Json(json) = value else { return part(value, std::slice::from_ref(key)).into_owned() };
+    let json = match value {
+        Value::Json(json) if json.starts_with(['[', '{']) && !key.is_null() => json,
+        _ => return Value::Null,
+    };
     let element = |index: isize| match usize::try_from(index) {
         Ok(index) => json::elements(json).nth(index),
         Err(_) => json::elements(json).nth(json::elements(json).count().checked_add_signed(index)?),
