@@ -4,6 +4,7 @@
 
 use super::catalog::Catalog;
 use super::definition::Definition;
+use crate::error::{Code, Result, ServerError};
 use crate::task::{DesiredState, Intent};
 
 /// Prefix of the names of remnants. Clients cannot create such names.
@@ -17,6 +18,18 @@ pub(crate) fn remnant_name(task: &str) -> String {
 impl Definition {
     pub(crate) fn is_remnant(&self) -> bool {
         self.id.starts_with(REMNANTS)
+    }
+
+    /// Refuses to change a remnant or to give it a reader. Its followers know it by another name, so no other check protects them.
+    pub(in crate::query) fn check_not_remnant(&self) -> Result<()> {
+        if !self.is_remnant() {
+            return Ok(());
+        }
+        let text = format!(
+            "{} is a dropped table that only remains for its readers; drop or replace them to remove it",
+            self.id
+        );
+        Err(ServerError::plain(Code::FailedPrecondition, text))
     }
 }
 

@@ -15,17 +15,20 @@ pub(crate) fn check_changed_name(caller: &Principal, sql: &str, namespace: &str)
     caller.check(right, &format!("{namespace}{name}"))
 }
 
-/// Each check fails with [`Class::PermissionDenied`](crate::error::Class::PermissionDenied).
+/// Each check fails with [`Class::PermissionDenied`](crate::error::Class::PermissionDenied), except that nobody may change
+/// the remnant of a table.
 impl Definition {
     /// Checks that a caller may create this query, or replace its statement. A replacement keeps the state, so the caller is checked
     /// against the old definition and the new one.
     pub fn check_create(&self, caller: &Principal) -> Result<()> {
+        self.check_not_remnant()?;
         self.check_run(caller)?;
         if self.is_view { caller.check(Right::Manage, &self.result.name) } else { Ok(()) }
     }
 
     /// Checks that a caller may pause, resume, terminate or delete this query.
     pub fn check_change(&self, caller: &Principal) -> Result<()> {
+        self.check_not_remnant()?;
         if self.is_view { caller.check(Right::Manage, &self.result.name) } else { self.check_run(caller) }
     }
 
@@ -104,6 +107,7 @@ impl Definition {
 #[cfg(test)]
 mod tests {
     use super::super::definition::{Source, Target};
+    use super::super::remnant::remnant_name;
     use super::*;
     use crate::stream::StreamId;
     use hstream_query::engine::{Context, Dialect};
@@ -139,6 +143,13 @@ mod tests {
         assert_eq!(query.check_maker(&tokens("read write manage")), Ok(()));
         assert!(query.check_maker(&tokens("read write")).unwrap_err().contains("app may not manage late"));
         assert!(query.check_maker(&Tokens::default()).unwrap_err().contains("no token of that name"));
+    }
+
+    #[test]
+    fn nobody_may_change_the_remnant_of_a_table() {
+        let (mut remnant, admin) = (query(), caller("all"));
+        remnant.id = remnant_name(&remnant.task);
+        assert!(remnant.check_change(&admin).is_err() && remnant.check_create(&admin).is_err());
     }
 
     #[test]

@@ -152,6 +152,7 @@ impl Queries {
                 return Err(ServerError::new(Class::QueryNotTerminated, id));
             }
             if definition.is_view {
+                definition.check_not_remnant()?;
                 self.check_unread(caller, &definition).await?;
                 self.check_unsubscribed(&definition).await?;
             }

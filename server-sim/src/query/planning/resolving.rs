@@ -136,6 +136,7 @@ impl Queries {
     }
 
     fn check_view_source(&self, view: &Definition, rules: Rules) -> Result<()> {
+        view.check_not_remnant()?;
         let name = &view.result.name;
         if !rules.reads_views {
             let kind = if view.is_table { "table" } else { "view" };
