@@ -53,6 +53,8 @@ pub struct Catalog {
     pending_holds: BTreeMap<String, PendingHold>,
     /// The shards that tables read. It is computed at the first use after a definition has changed.
     table_shards: OnceLock<BTreeSet<ShardId>>,
+    /// The queries of each view and table, in name order. It is computed like `table_shards`.
+    views: OnceLock<BTreeMap<String, Vec<Arc<Definition>>>>,
     /// The queries whose report says that their table is full.
     full_tables: BTreeSet<String>,
     /// The links of captured streams, by the stream and the commit log.
@@ -108,6 +110,7 @@ impl Mirror for Catalog {
             };
         } else if let Some(id) = key.strip_prefix(DEFINITIONS) {
             self.table_shards.take();
+            self.views.take();
             let decoded = value.map(|found| Definition::decode(key, &found.value));
             if let Err(error) = self.entries.set_definition(id, decoded) {
                 tracing::error!(query = id, %error, "a query cannot be run here");
@@ -163,9 +166,14 @@ impl Catalog {
 
     /// Returns all queries that maintain this view. There are several only during concurrent creation.
     pub(in crate::query) fn views(&self, name: &str) -> impl Iterator<Item = &Arc<Definition>> {
-        self.definitions().filter(move |one| {
-            one.is_view && one.result.name == name && one.intent.wanted != DesiredState::Deleted
-        })
+        let by_name = self.views.get_or_init(|| {
+            let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for view in self.definitions().filter(|one| one.is_view && !one.is_deleted()) {
+                by_name.entry(view.result.name.clone()).or_default().push(view.clone());
+            }
+            by_name
+        });
+        by_name.get(name).into_iter().flatten()
     }
 
     /// Returns the last report that the query's owner wrote.
@@ -243,8 +251,9 @@ impl Catalog {
 
     /// Returns the queries that keep a source stream from being deleted without force.
     pub fn readers_of(&self, stream: StreamId) -> impl Iterator<Item = &Arc<Definition>> {
-        self.definitions()
-            .filter(move |one| !one.terminated && one.sources.iter().any(|from| from.stream == stream))
+        self.definitions().filter(move |one| {
+            !one.terminated && !one.is_remnant() && one.sources.iter().any(|from| from.stream == stream)
+        })
     }
 
     /// Returns the queries that have this dead-letter stream, except terminated ones, in name order.

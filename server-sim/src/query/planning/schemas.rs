@@ -47,16 +47,14 @@ impl Queries {
 
     /// Returns the columns of each word that names something, according to this node's catalogs.
     pub(super) fn known_names(&self, caller: &Principal, words: &Words, namespace: &str) -> KnownNames {
-        let mut views: BTreeMap<&str, Arc<Definition>> = BTreeMap::new();
-        for view in self.context.catalog.read().definitions().filter(|one| one.is_view && !one.is_deleted()) {
-            if let Some(word) =
-                view.result.name.strip_prefix(namespace).and_then(|name| words.names.get(name))
-            {
-                views.entry(word).or_insert_with(|| view.clone());
-            }
-        }
+        let name_of = |word: &String| [namespace, word].concat();
+        let views: BTreeMap<&str, Arc<Definition>> = {
+            let catalog = self.context.catalog.read();
+            let words = words.names.iter();
+            words.filter_map(|word| Some((word.as_str(), catalog.view(&name_of(word))?.clone()))).collect()
+        };
         let schema = |word: &String| {
-            let stream = self.context.streams.by_name(&format!("{namespace}{word}"));
+            let stream = self.context.streams.by_name(&name_of(word));
             let view =
                 views.get(word.as_str()).filter(|view| view.is_table || words.is_read || stream.is_none());
             let schema = match (view, stream) {
