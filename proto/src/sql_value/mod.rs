@@ -336,6 +336,9 @@ impl<'a> Value<'a> {
 
     /// Parses JSON that need not be canonical, and may have type labels.
     pub fn of_any_json(text: &str) -> Option<Value<'static>> {
+        if let Some(scalar) = of_common_scalar(text) {
+            return Some(scalar);
+        }
         let mut canonical = String::with_capacity(text.len());
         write_canonical(&mut canonical, &serde_json::from_str(text).ok()?, 0)?;
         Value::of_json(&canonical).map(Value::into_owned)
@@ -403,6 +406,23 @@ fn of_labelled(text: &str) -> Option<Value<'static>> {
         return Some(Value::Bytes(BASE64_STANDARD.decode(base64.as_bytes()).ok()?.into()));
     }
     Value::of_label(&label, &json::unquoted(value)?)
+}
+
+/// Fast path of [`Value::of_any_json`] for the values that most parameters have.
+fn of_common_scalar(json: &str) -> Option<Value<'static>> {
+    fn unescaped(json: &str) -> Option<&str> {
+        let text = json.strip_prefix('"')?.strip_suffix('"')?;
+        text.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\').then_some(text)
+    }
+    match json.as_bytes() {
+        [b'1'..=b'9', ..] => json.parse().ok().map(Value::Integer),
+        [b'{', b'"', b'$', .., b'}'] => {
+            let (label, text) = json[1..json.len() - 1].split_once(':')?;
+            Value::of_label(unescaped(label)?, unescaped(text)?)
+                .filter(|value| matches!(value, Value::Decimal(_) | Value::Date(_) | Value::Timestamp(_)))
+        }
+        _ => unescaped(json).map(|text| Value::text(text).into_owned()),
+    }
 }
 
 /// Returns `None` if the JSON is nested deeper than a record can be.

@@ -135,3 +135,18 @@ proptest::proptest! {
         proptest::prop_assert_eq!(time_text::timestamp(&text), expected);
     }
 }
+
+#[test]
+fn common_scalars_are_read_like_all_other_json() {
+    let labels = name::ALL.iter().flat_map(|label| {
+        ["7", "-1.50", "9223372036854775808", "2023-01-02", "2023-01-02 12:13:14+01", r#"7","a":"b"#]
+            .map(|text| format!(r#"{{"{label}":"{text}"}}"#))
+    });
+    let plain = ["7", "07", "7.0", "9223372036854775808", "\"", "\"é\"", "\"\n\"", r#""a\n""#, r#""a"b""#];
+    for json in labels.chain(plain.map(str::to_owned)) {
+        // The space bypasses the fast path.
+        let [fast, full] =
+            ["", " "].map(|space| format!("{:?}", Value::of_any_json(&format!("{space}{json}"))));
+        assert_eq!(fast, full, "{json}");
+    }
+}

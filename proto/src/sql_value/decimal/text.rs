@@ -14,10 +14,57 @@ impl Decimal {
     pub fn parse_rounded(text: &str, scale: u32) -> Option<Decimal> {
         read(text, scale).map(|(number, _)| number)
     }
+
+    /// Passes the text to `write` in parts, which is faster than formatting it.
+    #[inline]
+    pub fn write_text(self, mut write: impl FnMut(&str)) {
+        let (mut buffer, magnitude) = (itoa::Buffer::new(), self.mantissa().unsigned_abs());
+        let digits = match u64::try_from(magnitude) {
+            Ok(short) => buffer.format(short),
+            Err(_) => buffer.format(magnitude),
+        };
+        let scale = self.scale() as usize;
+        let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));
+        if self.mantissa() < 0 {
+            write("-");
+        }
+        write(if whole.is_empty() { "0" } else { whole });
+        if scale > 0 {
+            write(".");
+            (fraction.len()..scale).for_each(|_| write("0"));
+            write(fraction);
+        }
+    }
 }
 
 /// Returns the number, and whether it is exact.
+#[inline]
 fn read(text: &str, max_scale: u32) -> Option<(Decimal, bool)> {
+    match read_short(text) {
+        Some(number) if number.scale() <= max_scale => Some((number, true)),
+        _ => read_any(text, max_scale),
+    }
+}
+
+/// Fast path for up to 18 digits without an exponent.
+#[inline]
+fn read_short(text: &str) -> Option<Decimal> {
+    let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
+    if !(1..=18).contains(&digits.len()) {
+        return None;
+    }
+    let (mut mantissa, mut scale) = (0_i64, None);
+    for (index, byte) in digits.bytes().enumerate() {
+        match byte {
+            b'0'..=b'9' => mantissa = mantissa * 10 + i64::from(byte - b'0'),
+            b'.' if index > 0 && scale.is_none() => scale = Some(digits.len() - index - 1),
+            _ => return None,
+        }
+    }
+    Decimal::new((sign * mantissa).into(), scale.unwrap_or(0) as u32)
+}
+
+fn read_any(text: &str, max_scale: u32) -> Option<(Decimal, bool)> {
     const FULL: i128 = 10_i128.pow(MAX_DIGITS - 1);
     let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let sign = if digits.starts_with('-') { -1 } else { 1 };
@@ -66,14 +113,9 @@ fn read(text: &str, max_scale: u32) -> Option<(Decimal, bool)> {
 
 impl fmt::Display for Decimal {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut buffer = itoa::Buffer::new();
-        let (digits, scale) = (buffer.format(self.mantissa().unsigned_abs()), self.scale() as usize);
-        let sign = if self.mantissa() < 0 { "-" } else { "" };
-        match digits.split_at(digits.len().saturating_sub(scale)) {
-            (whole, "") => write!(out, "{sign}{whole}"),
-            ("", fraction) => write!(out, "{sign}0.{fraction:0>scale$}"),
-            (whole, fraction) => write!(out, "{sign}{whole}.{fraction}"),
-        }
+        let mut written = Ok(());
+        self.write_text(|part| written = written.and_then(|()| out.write_str(part)));
+        written
     }
 }
 
@@ -88,5 +130,23 @@ pub fn digits_order(left: &str, right: &str) -> Ordering {
         (false, false) => magnitude(left).cmp(&magnitude(right)),
         (true, true) => magnitude(right).cmp(&magnitude(left)),
         (left, right) => right.cmp(&left),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_numbers_are_read_like_all_others() {
+        let parts = ["", "-", "+", ".", "0", "5", "e", "_", "999999999"];
+        let exactly = |(number, is_exact): (Decimal, bool)| (number.mantissa(), number.scale(), is_exact);
+        for choice in 0..parts.len().pow(4) {
+            let text =
+                String::from_iter((0..4).map(|place| parts[choice / parts.len().pow(place) % parts.len()]));
+            for scale in [0, 1, MAX_SCALE] {
+                assert_eq!(read(&text, scale).map(exactly), read_any(&text, scale).map(exactly), "{text}");
+            }
+        }
     }
 }

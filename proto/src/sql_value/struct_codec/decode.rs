@@ -1,12 +1,13 @@
 //! Decodes the values of a Struct.
 
 use super::encode::integer_front;
-use super::wire::{member, members};
+use super::wire::members;
+use crate::label;
 use crate::sql_value::number::whole;
 use crate::sql_value::{Value, json};
 use crate::structure::MAX_DEPTH;
 use crate::structure::wire::number::{BOOL, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
-use crate::structure::wire::{Field, field, tag};
+use crate::structure::wire::{Field, entry, field, tag};
 
 /// Reads a `google.protobuf.Value`.
 #[inline(always)]
@@ -32,6 +33,11 @@ pub fn read_into<'a>(value: &'a [u8], slot: &mut Value<'a>) -> Option<()> {
         *slot = Value::text(std::str::from_utf8(text).ok()?);
     } else if let Some(integer) = short_integer(value) {
         *slot = Value::Integer(integer);
+    } else if let [tag::OBJECT, length @ ..=0x7f, object @ ..] = value
+        && object.len() == usize::from(*length)
+        && let Some(scalar) = labelled(object)
+    {
+        *slot = scalar;
     } else {
         *slot = read_within(value, 0)?;
     }
@@ -94,8 +100,10 @@ pub(super) fn read_within(mut value: &[u8], depth: usize) -> Option<Value<'_>> {
 
 /// The value of an object such as `{"$numberLong": "7"}`.
 fn labelled(mut object: &[u8]) -> Option<Value<'static>> {
-    let (FIRST_FIELD, Field::Bytes(entry)) = field(&mut object)? else { return None };
-    let (label, mut value) = member(entry).filter(|(name, _)| object.is_empty() && name.starts_with('$'))?;
+    let (FIRST_FIELD, Field::Bytes(first)) = field(&mut object)? else { return None };
+    let (name, mut value) = entry(first).filter(|_| object.is_empty())?;
+    // This is faster than validating the name as UTF-8.
+    let label = label::name::ALL.iter().find(|label| label.as_bytes() == name)?;
     let (TEXT, Field::Bytes(text)) = field(&mut value)? else { return None };
     Value::of_label(label, std::str::from_utf8(text).ok()?)
 }

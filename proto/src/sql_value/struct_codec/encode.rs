@@ -113,13 +113,15 @@ pub(super) fn integer_front(text_length: usize) -> [u8; 21] {
 
 fn write_number(out: &mut Vec<u8>, value: &Value<'_>) {
     // Writing into memory does not fail.
-    let _ = match (value.as_integer(), value) {
-        (Some(integer), Value::Float(_)) => serde_json::to_writer(out, &integer),
-        (None, Value::Float(value)) => serde_json::to_writer(out, value),
-        (_, Value::Timestamp(time)) if write_timestamp(out, time).is_some() => Ok(()),
-        (_, Value::Decimal(number)) => write!(out, "{number}").map_err(serde_json::Error::io),
-        (_, Value::Date(date)) => write!(out, "{date}").map_err(serde_json::Error::io),
-        (_, other) => {
+    let _ = match value {
+        Value::Float(number) => match value.as_integer() {
+            Some(integer) => serde_json::to_writer(out, &integer),
+            None => serde_json::to_writer(out, number),
+        },
+        Value::Timestamp(time) if write_timestamp(out, time).is_some() => Ok(()),
+        Value::Decimal(number) => return number.write_text(|part| out.extend_from_slice(part.as_bytes())),
+        Value::Date(date) => write!(out, "{date}").map_err(serde_json::Error::io),
+        other => {
             out.extend_from_slice(other.to_text().as_bytes());
             Ok(())
         }

@@ -89,7 +89,7 @@ pub(super) fn write_numeric(value: &Value<'_>, format: Format, out: &mut BytesMu
     match value {
         Value::Integer(number) => put_digits(out, *number),
         Value::Float(number) => write!(out, "{number}").ok()?,
-        Value::Decimal(number) => write!(out, "{number}").ok()?,
+        Value::Decimal(number) => number.write_text(|part| put(out, part)),
         _ => put(out, value.oversized_decimal()?),
     }
     match format {
