@@ -33,6 +33,7 @@ const SERVER: &str = "
         'is_reading', EXISTS (SELECT FROM pg_stat_replication WHERE application_name = $1),
         'may_replicate', EXISTS (SELECT FROM pg_roles WHERE rolname = session_user AND (rolsuper OR rolreplication)
                                  OR rolname = 'rds_replication' AND pg_has_role(oid, 'USAGE')),
+        'commits_asynchronously', current_setting('synchronous_commit') = 'off',
         'synchronizes_slots', (current_setting('synchronized_standby_slots', true) <> '') IS TRUE,
         'may_create', has_database_privilege(current_database(), 'CREATE'))::text";
 
@@ -49,6 +50,7 @@ pub struct ServerFacts {
     may_replicate: bool,
     may_create: bool,
     synchronizes_slots: bool,
+    commits_asynchronously: bool,
 }
 
 /// Answers `check`: it fails with every problem, or sends the warnings.
@@ -88,6 +90,15 @@ pub fn check(client: &mut Client, config: &Config) -> Result<()> {
         warnings.push(
             "this server has standbys for failover slots, but the source's slot is lost in a failover: set \
              \"failover_slot\" to true"
+                .to_owned(),
+        );
+    }
+    if server.commits_asynchronously
+        && found.tables.iter().any(|table| table.part_without_old_rows().is_some())
+    {
+        warnings.push(
+            "synchronous_commit is off, so a crash of PostgreSQL can leave a wrong row in the copies if the row has large values, \
+             and its key changes or its snapshot is interrupted: ALTER TABLE <table> REPLICA IDENTITY FULL prevents this"
                 .to_owned(),
         );
     }

@@ -150,6 +150,17 @@ fn a_dropped_publication_is_detected() {
 }
 
 #[test]
+fn asynchronous_commits_have_a_warning_unless_the_log_has_whole_rows() {
+    let database = Database::new(ITEMS);
+    let warns = || database.connector("items").warnings().contains("synchronous_commit is off");
+    assert!(!warns());
+    database.run(&format!("ALTER DATABASE {} SET synchronous_commit = off", database.name));
+    assert!(warns());
+    database.run("ALTER TABLE items REPLICA IDENTITY FULL");
+    assert!(!warns());
+}
+
+#[test]
 fn retained_wal_is_reported_until_the_slot_is_invalidated() {
     let server = server(&["max_slot_wal_keep_size=96MB"]);
     let database = Database::on(&server, &format!("{ITEMS}; CREATE TABLE busy (n int)"));
