@@ -136,7 +136,7 @@ class Catalog(Comparison):
             url = endpoint.url.replace("postgresql", "postgresql+psycopg", 1)
             frame = pandas.DataFrame({"id": [1, 1], "Price": [0.5, None], "at": pandas.Timestamp("2026-01-01")})
             engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool, isolation_level="AUTOCOMMIT")
-            for rows in (frame, frame.assign(note="new")):
+            for rows in (frame, frame.assign(note="new", narrow=pandas.Series([0.1, None], dtype="float32"))):
                 rows.to_sql("frame", engine, if_exists="replace", index=False)
             return endpoint.execute("SELECT * FROM frame")
 

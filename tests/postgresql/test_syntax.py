@@ -125,7 +125,6 @@ class Syntax(Comparison):
             """SELECT '{"$numberLong": "5", "a": 1}'::jsonb - 'a'""",
             """SELECT jsonb_strip_nulls('[{"$numberLong": "5", "a": null}]')""",
             "SELECT x'1F'",
-            "SELECT 0.1::float(10)",
             "SELECT INTERVAL '1.66' SECOND(1)",
             "SELECT '25 hours'::interval day",
             "CREATE TABLE forms_bad (id INT PRIMARY KEY, a TIMESTAMP(0))",

@@ -23,8 +23,14 @@ type Edits = Vec<(Range<usize>, String)>;
 
 /// Returns the statement in our spelling, or `None` if it has that already. Errors are left to the parser.
 pub(crate) fn plain_spelling(text: &str) -> Option<String> {
-    let steps: [fn(&str) -> Edits; 5] =
-        [strings_and_comments, qualifiers_and_collations, key_casts, short_forms, unquoted_names];
+    let steps: [fn(&str) -> Edits; 6] = [
+        strings_and_comments,
+        qualifiers_and_collations,
+        narrow_floats,
+        key_casts,
+        short_forms,
+        unquoted_names,
+    ];
     match steps.iter().fold(Cow::Borrowed(text), |text, step| edited(step(&text), text)) {
         Cow::Owned(plain) => Some(plain),
         Cow::Borrowed(_) => None,
@@ -153,6 +159,18 @@ fn qualifiers_and_collations(text: &str) -> Edits {
         }
     }
     edits
+}
+
+/// Converts `FLOAT(p)` with up to 24 bits to `real`. pandas gives that type to `float32`.
+fn narrow_floats(text: &str) -> Edits {
+    let types = code(text).filter(|token| token.is("FLOAT")).filter_map(|name| {
+        let mut ahead = code(&text[name.start..]).skip(1);
+        let (open, bits, close) = (ahead.next()?, ahead.next()?, ahead.next()?);
+        let end = name.start + close.start + close.text.len();
+        (open.is("(") && close.is(")") && matches!(bits.text.parse(), Ok(1_u8..=24)))
+            .then(|| (name.start..end, "real".to_owned()))
+    });
+    types.collect()
 }
 
 /// Removes the cast of `a -> 'b'::text`, as PostgreSQL prints it in views. A stored definition would apply it to the result, so
