@@ -55,6 +55,8 @@ nats:
     requests: { cpu: 250m, memory: 512Mi }
   # GOMEMLIMIT of each peer, such as 3GiB. Default: 85 % of resources.limits.memory, if that is set.
   goMemLimit: ""
+  # Disconnects a frozen peer within 10 s. Otherwise it slows reads for up to 90 s (docs/reference/server/jetstream.md).
+  fastPings: false
   # Keys of the Secret that hold valid passwords. The nodes use the first. See docs/reference/server/kubernetes.md to rotate the password.
   passwordKeys: [nats-password]
   # A sidecar container that serves each peer's metrics on port 7777 (docs/reference/server/metrics.md).

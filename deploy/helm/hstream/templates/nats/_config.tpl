@@ -47,9 +47,10 @@ cluster {
   authorization { user: hstream, password: $NATS_PASSWORD }
   routes: $NATS_ROUTES
   no_advertise: true
-  # Disconnects a frozen peer within 10 s. By default NATS keeps sending it reads for up to 90 s.
+  {{- if .Values.nats.fastPings }}
   ping_interval: 2s
   ping_max: 4
+  {{- end }}
 }
 {{- end }}
 {{- end }}

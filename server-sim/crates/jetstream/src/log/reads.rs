@@ -205,7 +205,8 @@ impl Reads {
                     if was_lost && self.read_timeout.observe_retry(sent, Instant::now()) {
                         tracing::warn!(
                             "reads are slow, because NATS keeps sending them to a server that does not answer; restart that server, \
-                             and set ping_interval: 2s and ping_max: 4 in the cluster block of all NATS servers"
+                             and set ping_interval: 2s and ping_max: 4 in the cluster block of all NATS servers \
+                             (nats.fastPings in the Helm chart)"
                         );
                     }
                     asked.end();
