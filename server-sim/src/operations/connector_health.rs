@@ -30,7 +30,7 @@ pub(crate) async fn creation_warnings(node: &Access, name: &str) -> Vec<String> 
 }
 
 async fn describe(connectors: &Connectors, shown: ConnectorInfo) -> Result<wire::ConnectorHealth> {
-    let Health { tables, warnings, retry } = connectors.health(&shown).await;
+    let Health { tables, warnings, retry, .. } = connectors.health(&shown).await;
     let table = |TableHealth { table, stream, state, reason }| wire::TableHealth {
         table,
         stream,

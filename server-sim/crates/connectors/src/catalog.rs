@@ -90,6 +90,11 @@ impl Catalog {
         self.health.get(name).cloned().unwrap_or_default()
     }
 
+    /// See [`Health::is_behind`].
+    pub fn is_behind(&self, name: &str) -> bool {
+        self.health.get(name).is_some_and(|health| health.is_behind)
+    }
+
     /// Returns the warnings about the SQL tables that `CREATE TABLES` cannot create for a source, by subject.
     pub fn table_warnings(&self, source: &str) -> Vec<(String, String)> {
         let sets = self.table_sets.values().filter(|set| set.connector == source);

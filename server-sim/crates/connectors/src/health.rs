@@ -5,7 +5,7 @@ use super::manager::{ConnectorInfo, Connectors};
 use super::registry::ConnectorKind;
 use super::view_feed::{ViewHealth, feed_name};
 use hstream_records::commit_log::{Link, last_commit};
-use hstream_task::{Activity, DesiredState, Health, Status, TableHealth, TableState};
+use hstream_task::{Activity, DesiredState, Health, Status, TableHealth, TableState, TaskHandle as _};
 use std::collections::HashSet;
 
 impl Connectors {
@@ -19,11 +19,20 @@ impl Connectors {
         health
     }
 
-    /// Explains why a source delivers no changes, if it has failed or is paused. Works on any node.
+    /// Explains why changes of a source are missing, from its failure or pause until it has caught up. Works on any node.
     #[doc(hidden)]
     pub fn stopped_source(&self, name: &str) -> Option<String> {
         let source = self.manager.definition(name)?;
         stop_reason(&source, self.current_status(&source).activity)
+            .or_else(|| self.is_behind(name).then(|| behind_reason(name)))
+    }
+
+    /// Every read of a captured table calls this, so it does not copy the health.
+    fn is_behind(&self, name: &str) -> bool {
+        match self.manager.known(name).and_then(|known| known.runner()).filter(|runner| runner.is_current()) {
+            Some(runner) => runner.progress().is_behind(),
+            None => self.context.catalog.read().is_behind(name),
+        }
     }
 
     /// Like [`Connectors::health`], without the parts that the status line has in another form.
@@ -128,14 +137,19 @@ fn add_source(
     }
 }
 
-/// Adds a warning to the health of a sink if its source is stopped or retries.
+/// Adds a warning to the health of a sink if its source is stopped, retries or is behind.
 fn warn_of_delay(health: &mut Health, source: &Definition, activity: Activity, upstream: &Health) {
     let subject = format!("source {}", source.name);
     let retry = upstream
         .retry
         .as_ref()
         .map(|_| format!("{subject} retries a failed request, so changes are delayed"));
-    health.warnings.extend(stop_reason(source, activity).or(retry).map(|text| (subject, text)));
+    let behind = upstream.is_behind.then(|| behind_reason(&source.name));
+    health.warnings.extend(stop_reason(source, activity).or(retry).or(behind).map(|text| (subject, text)));
+}
+
+fn behind_reason(source: &str) -> String {
+    format!("source {source} has not caught up since it failed or was paused")
 }
 
 /// Returns the table of a stream, which is added under `name` if it is missing.
@@ -200,5 +214,7 @@ mod tests {
         );
         assert_eq!(seen("shop_a", Activity::Failed, &Health::default()), failed);
         assert_eq!(seen("shop_c", Activity::Failed, &captured), "");
+        captured.is_behind = true;
+        assert_eq!(seen("shop_a", Activity::Running, &captured), behind_reason("shop"));
     }
 }

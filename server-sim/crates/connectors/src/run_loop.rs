@@ -17,7 +17,7 @@ use futures::FutureExt as _;
 use hstream_cluster::ownership::Claim;
 use hstream_store::{StoreError, now_ms};
 use hstream_streams::auth::Tokens;
-use hstream_task::{Activity, Progress, Runner, Status, StopSignal, TaskHandle as _};
+use hstream_task::{Activity, DesiredState, Progress, Runner, Status, StopSignal, TaskHandle as _};
 use serde_json::Value;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -125,6 +125,9 @@ impl RunLoop {
                 next = next.map(|next| next.min(MAX_ENDLESS_RETRY_DELAY));
             }
             last_failed = outcome.is_err();
+            if last_failed {
+                self.mark_behind(&definition);
+            }
             self.report_end(&outcome, next, failures);
             let Some(next) = next else { return self.stop_signal.retry_write(|| self.write()).await };
             denied = definition.check_maker(&self.context().tokens).is_err().then_some(definition);
@@ -133,7 +136,18 @@ impl RunLoop {
             }
             pause = next;
         }
+        if let Some(paused) =
+            self.connector.definition().filter(|one| one.intent.wanted == DesiredState::Paused)
+        {
+            self.mark_behind(&paused);
+        }
         self.write().await;
+    }
+
+    /// Only a source with transactions has tables, and can tell when it has caught up.
+    fn mark_behind(&self, definition: &Definition) {
+        let has_tables = !self.progress.health().tables.is_empty();
+        self.progress.set_behind(definition.kind == ConnectorKind::Source && has_tables);
     }
 
     /// Waits for a slot and runs the program once. The flag is true if the run made progress.

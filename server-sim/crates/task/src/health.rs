@@ -20,6 +20,9 @@ pub struct Health {
     pub warnings: BTreeMap<String, String>,
     /// Set while the run repeats a failed request.
     pub retry: Option<Retry>,
+    /// Whether a source has yet to deliver the changes that it missed during a failure or a pause.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_behind: bool,
 }
 
 /// The state of one captured or exported table.

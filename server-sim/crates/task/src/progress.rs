@@ -206,6 +206,16 @@ impl Progress {
         self.change_health(|health| health.retry.take().is_some());
     }
 
+    /// See [`Health::is_behind`].
+    pub fn is_behind(&self) -> bool {
+        self.state().health.borrow().is_behind
+    }
+
+    /// Sets [`Health::is_behind`], which later runs inherit.
+    pub fn set_behind(&self, is_behind: bool) {
+        self.change_health(|health| std::mem::replace(&mut health.is_behind, is_behind) != is_behind);
+    }
+
     /// `change` returns whether it has changed anything.
     fn change_health(&self, change: impl FnOnce(&mut Health) -> bool) {
         self.state().health.send_if_modified(change);

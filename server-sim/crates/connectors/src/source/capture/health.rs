@@ -85,6 +85,9 @@ impl Capture<'_> {
 
     pub(super) fn show_durable_changes(&mut self) {
         let durable = self.log.durable();
+        if self.caught_up_in.take_if(|entry| *entry <= durable).is_some() {
+            self.run.progress.set_behind(false);
+        }
         if std::mem::replace(&mut self.shown_entry, durable) == durable {
             return;
         }

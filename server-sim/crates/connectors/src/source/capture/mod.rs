@@ -61,10 +61,12 @@ pub(super) struct Capture<'r> {
     part_bytes: usize,
     /// Whether a snapshot has begun since the last transaction.
     has_new_snapshot: bool,
-    /// The lowest position in the database's log that a table waits for.
+    /// The lowest position in the database's log that a table or the status waits for.
     review_at: Option<u64>,
     /// The number of the last entry that the status reflects.
     shown_entry: u64,
+    /// The number of the entry with which a source that is behind has caught up.
+    caught_up_in: Option<u64>,
     /// A buffer for the current record.
     header: Header,
 }
@@ -102,6 +104,7 @@ impl<'r> Capture<'r> {
             has_new_snapshot: false,
             review_at: None,
             shown_entry: last.number,
+            caught_up_in: None,
             header: Header::new(),
         };
         capture.log.cover(shards).await?;
@@ -188,7 +191,7 @@ impl<'r> Capture<'r> {
         self.log.flush(&mut output.appender).await
     }
 
-    /// Ends the waits of tables for positions that the source has reached.
+    /// Ends the waits for positions that the source has reached.
     async fn review(&mut self, output: &mut Output<'_>) -> Result<(), Failure> {
         let end = self.sequence.end;
         for index in 0..self.tables.len() {
@@ -199,8 +202,12 @@ impl<'r> Capture<'r> {
                 self.store_schema(index, output).await?;
             }
         }
+        let mut missed_until = (self.caught_up_in.is_none() && self.run.progress.is_behind()).then_some(end);
+        if missed_until.take_if(|end| self.sequence.has_reached(*end)).is_some() {
+            self.caught_up_in = Some(self.covering_entry());
+        }
         let waits = |table: &Table| [table.condition.consistent_at, table.is_redeclared.then_some(end)];
-        self.review_at = self.tables.iter().flat_map(waits).flatten().min();
+        self.review_at = self.tables.iter().flat_map(waits).flatten().chain(missed_until).min();
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of sources with transactions.
 
-use super::harness::Harness;
+use super::harness::{Harness, Started};
 use crate::run::{End, Failure};
 use crate::settings::OnTableError;
 use crate::source::remove_log;
@@ -44,9 +44,13 @@ async fn source(shards: u32) -> Harness {
 }
 
 impl Harness {
-    async fn try_capture(&mut self, script: &str) -> Result<End, Failure> {
+    fn start_capture(&mut self, script: &str) -> Started {
         let offers = [declaration("a", "old"), declaration("b", "old")].join(",");
-        self.run(&offers, &format!("{FUNCTIONS}{script}")).await
+        self.start(&offers, &format!("{FUNCTIONS}{script}"))
+    }
+
+    async fn try_capture(&mut self, script: &str) -> Result<End, Failure> {
+        self.start_capture(script).end().await
     }
 
     /// Runs a script, and returns the last entry.
@@ -92,6 +96,23 @@ impl Harness {
 
 fn states(commit: &Commit) -> Vec<TableState> {
     commit.tables.iter().map(|table| table.state).collect()
+}
+
+#[tokio::test]
+async fn a_source_is_behind_until_it_has_reached_the_end_of_the_log() {
+    for (script, is_behind) in [
+        (":", true),
+        ("timeline t 10 30; begin 20; change a 0 1; commit; reached 29", true),
+        ("timeline t 10 30; begin 30; change a 0 1; commit", false),
+        ("timeline t 10 30; reached 30", false),
+        ("timeline t 10 10", false),
+    ] {
+        let mut harness = source(1).await;
+        let started = harness.start_capture(script);
+        let progress = started.progress.clone();
+        progress.set_behind(true);
+        assert_eq!((started.end().await, progress.is_behind()), (Ok(End::Completed), is_behind), "{script}");
+    }
 }
 
 #[tokio::test]
