@@ -40,7 +40,7 @@ class Results(unittest.TestCase):
         notices: list[str] = []
         self.session.add_notice_handler(lambda notice: notices.append(f"{notice.severity} {notice.message_primary}"))
         self.assertEqual([(2,)], self.run_sql("SELECT s FROM halt_sum WITH (STRICT = FALSE)"))
-        self.assertRegex(notices[0], "^WARNING view halt_sum is aborted")
+        self.assertRegex(notices[0], r"^WARNING view halt_sum is aborted .* out of date; .*\(SKIP_ERRORS = TRUE\)$")
         self.run_sql("SELECT * FROM halt_keys; TERMINATE QUERY halt_rows")
         for name in ("halt_rows", "halt_keys"):
             self.refused(f"SELECT * FROM {name}", "55000", "RESUME QUERY halt_rows")

@@ -60,7 +60,7 @@ impl Policy {
         match self.repairs_by_snapshot {
             true => format!("{change}; a new snapshot will repair the copies"),
             false => format!(
-                "{change}; to repair the copies, reset the table with `hstream connector reset`, or set \
+                "{change}; to repair the copies, reset the table with `hstream connector reset SOURCE TABLE`, or set \
                  \"on_schema_change\" to snapshot"
             ),
         }

@@ -46,10 +46,23 @@ impl Definition {
         if self.is_push() {
             return format!("{STOPPED}{cause}");
         }
+        format!("{STOPPED}{cause}; {}", self.failed_row_remedy())
+    }
+
+    fn failed_row_remedy(&self) -> String {
         format!(
-            "{STOPPED}{cause}; correct the statement with CREATE OR REPLACE, or run RESUME QUERY {} WITH (SKIP_ERRORS = TRUE)",
+            "correct the statement with CREATE OR REPLACE, or run RESUME QUERY {} WITH (SKIP_ERRORS = TRUE)",
             quoted_name(&self.id)
         )
+    }
+
+    /// Returns the cause of a stop without its remedy, and the remedy.
+    pub(in crate::query) fn cause_and_remedy<'a>(&self, why: Option<&'a str>) -> (Option<&'a str>, String) {
+        let Some(why) = why.filter(|why| why.contains(STOPPED)) else {
+            return (why, format!("RESUME QUERY {} continues it", self.id));
+        };
+        let remedy = self.failed_row_remedy();
+        (Some(why.strip_suffix(&format!("; {remedy}")).unwrap_or(why)), remedy)
     }
 
     /// Replaces the cause in a text of [`Definition::stopped_at`], because it can quote a row.

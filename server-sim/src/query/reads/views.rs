@@ -252,9 +252,11 @@ impl Queries {
         };
         if !view.is_complete(definition.followed().count()) {
             let (subject, id, state) = (definition.reader_id(), &definition.id, state_name(state));
-            let cause = self.trouble_of(id).map(|cause| format!(" ({cause})")).unwrap_or_default();
+            let trouble = self.trouble_of(id);
+            let (cause, remedy) = definition.cause_and_remedy(trouble.as_deref());
+            let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             let text = format!(
-                "{subject} is {state}{cause}, and has only a part of a table's rows or of a statement's changes; RESUME QUERY {id} continues it"
+                "{subject} is {state}{cause}, and has only a part of a table's rows or of a statement's changes; {remedy}"
             );
             return Err(ServerError::plain(Code::FailedPrecondition, text));
         }

@@ -184,11 +184,9 @@ fn about_view<R>(view: &Definition, read: &ViewRows<R>, removed: RemovedUnread) 
             TaskStatusPb::TaskAborted => "aborted",
             _ => "stalled",
         };
-        let remedy = match reason {
-            "stalled" => "it continues when the disk has space".to_owned(),
-            _ => format!("RESUME QUERY {} continues it", view.id),
-        };
-        let cause = read.trouble.as_deref().map(|cause| format!(" ({})", quoted(cause))).unwrap_or_default();
+        let (cause, remedy) = view.cause_and_remedy(read.trouble.as_deref());
+        let remedy = if reason == "stalled" { "it continues when the disk has space" } else { &remedy };
+        let cause = cause.map(|cause| format!(" ({})", quoted(cause))).unwrap_or_default();
         let message = format!("{subject} is {reason}{cause}, so its rows may be out of date; {remedy}");
         QueryWarning { reason: reason.to_owned(), rows: 0, message }
     });

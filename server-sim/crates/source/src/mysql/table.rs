@@ -259,7 +259,9 @@ impl Table {
             }
             Cause::Migration => config.policy.stale_reason(change),
             Cause::Unlogged => {
-                format!("{change}; to repair the copies, reset the table with `hstream connector reset`")
+                format!(
+                    "{change}; to repair the copies, reset the table with `hstream connector reset SOURCE TABLE`"
+                )
             }
         };
         emitter.condition(&self.writer.stream, Condition::Stale, &reason)

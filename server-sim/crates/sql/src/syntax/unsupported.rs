@@ -66,7 +66,10 @@ pub(super) const CLAUSES: [(&str, &str); 11] = [
     ("MATCH_RECOGNIZE", "MATCH_RECOGNIZE is not supported"),
     ("PIVOT", "PIVOT is not supported: use aggregates with FILTER (WHERE …)"),
     ("UNPIVOT", "UNPIVOT is not supported"),
-    ("INTO", "SELECT INTO is not supported: use CREATE STREAM … AS SELECT"),
+    (
+        "INTO",
+        "SELECT INTO is not supported: use INSERT INTO … SELECT for a copy, or CREATE STREAM … AS SELECT for a continuous query",
+    ),
     (
         "FOR",
         "FOR UPDATE and FOR SYSTEM_TIME are not supported; a plain JOIN with a view reads its current rows",
