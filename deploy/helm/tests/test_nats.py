@@ -49,10 +49,15 @@ def test_gomemlimit_is_unset_without_a_limit_and_can_be_overridden() -> None:
 
 def test_short_route_pings_are_an_option() -> None:
     default, fast = (
-        Release({"nats": nats}).find("ConfigMap", "hstream-nats")["data"]["nats.conf"] for nats in ({}, {"fastPings": True})
+        Release({"nats": nats}).find("ConfigMap", "hstream-nats")["data"]["nats.conf"]
+        for nats in ({}, {"fastPings": True})
     )
     assert "ping_" not in default
-    assert fast == default.replace("  no_advertise: true\n", "  no_advertise: true\n  ping_interval: 2s\n  ping_max: 4\n") != default
+    assert (
+        fast
+        == default.replace("  no_advertise: true\n", "  no_advertise: true\n  ping_interval: 2s\n  ping_max: 4\n")
+        != default
+    )
 
 
 def test_every_password_is_valid_and_nodes_use_the_first() -> None:
