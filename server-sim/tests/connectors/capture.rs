@@ -176,25 +176,46 @@ async fn a_paused_source_shows_its_retained_log_and_a_reset_replaces_the_rows() 
     .await;
 }
 
+async fn warns(client: &Client) -> bool {
+    let mut rows = client.select("SELECT id FROM orders;", &Default::default()).await.unwrap();
+    while rows.next().await.unwrap().is_some() {}
+    rows.warnings().iter().any(|warning| warning.reason == "source")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_source_that_started_paused_still_warns_after_it_is_resumed() {
+    let (mut node, postgres) = (IoNode::start().await, database(3));
+    let client = node.library().await;
+    capture(&client, &postgres, "").await;
+    until_equal(&client, &postgres).await;
+    node.add_flag("--pause-connectors");
+    node.stop();
+    node.start_again().await;
+    let client = node.library().await;
+    until_equal(&client, &postgres).await;
+    drop(postgres);
+    node.resume("shop").await;
+    eventually("a failure", TIMEOUT, async || {
+        assert!(warns(&client).await);
+        node.get("shop").await.docker_status.starts_with("failed").then_some(())
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_warns_during_the_retries_of_its_source() {
     let (node, postgres) = (IoNode::start().await, database(3));
     let client = node.library().await;
     capture(&client, &postgres, "").await;
     until_equal(&client, &postgres).await;
-    let warns = async || {
-        let mut rows = client.select("SELECT id FROM orders;", &Default::default()).await.unwrap();
-        while rows.next().await.unwrap().is_some() {}
-        rows.warnings().iter().any(|warning| warning.reason == "source")
-    };
     node.pause("shop").await;
     node.resume("shop").await;
-    eventually("the end of the warning", TIMEOUT, async || (!warns().await).then_some(())).await;
+    eventually("the end of the warning", TIMEOUT, async || (!warns(&client).await).then_some(())).await;
 
     drop(postgres);
     node.until("shop", "failed", |now| now.docker_status.starts_with("failed")).await;
     eventually("another failure", TIMEOUT, async || {
-        assert!(warns().await);
+        assert!(warns(&client).await);
         node.get("shop").await.docker_status.contains(" times: ").then_some(())
     })
     .await;

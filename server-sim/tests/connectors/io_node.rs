@@ -93,6 +93,10 @@ impl IoNode {
         self.server.take().expect("it runs").kill().expect("it is killed");
     }
 
+    pub fn stop(&mut self) {
+        self.server.take().expect("it runs").stop().expect("it stops");
+    }
+
     pub async fn start_again(&mut self) {
         let server = ServerProcess::start(&self.options).expect("the node starts again");
         self.client = connect(server.port()).await;

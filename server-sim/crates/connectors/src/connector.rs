@@ -3,7 +3,7 @@
 use super::context::ConnectorContext;
 use super::definition::Definition;
 use super::process::TaskFolder;
-use super::registry::DEFAULT_END_TIMEOUT;
+use super::registry::{ConnectorKind, DEFAULT_END_TIMEOUT};
 use super::secrets::Secrets;
 use super::task_log::TaskLog;
 use hstream_cluster::ownership::Claim;
@@ -19,6 +19,11 @@ use tonic::Code;
 
 /// Extra time beyond the program's stop timeout before a run is aborted.
 const STOP_MARGIN: Duration = Duration::from_secs(30);
+
+/// Only a source with transactions has tables, and can tell when it has caught up.
+pub(super) fn can_catch_up(definition: &Definition, health: &Health) -> bool {
+    definition.kind == ConnectorKind::Source && !health.tables.is_empty()
+}
 
 /// A connector that this node runs or has run.
 #[derive(Debug)]

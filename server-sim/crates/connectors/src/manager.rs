@@ -2,7 +2,7 @@
 
 use super::catalog::{Catalog, PREFIXES, status_key};
 use super::cleanup;
-use super::connector::{Connector, failed, not_found};
+use super::connector::{Connector, can_catch_up, failed, not_found};
 use super::context::{ConnectorContext, ConnectorsStart};
 use super::definition::Definition;
 use super::fencing::Fencing;
@@ -405,6 +405,17 @@ impl Connectors {
         let busy = matches!(shown.status.activity, Activity::New | Activity::InLine | Activity::Running);
         if runs && busy && shown.definition.intent.wanted == DesiredState::Running {
             return Ok(false);
+        }
+        // No run loop has recorded a pause by a flag, by release 0.7, or just before a crash.
+        let mut health = connector.health();
+        if shown.definition.intent.wanted == DesiredState::Paused
+            && !health.is_behind
+            && can_catch_up(&shown.definition, &health)
+        {
+            health.is_behind = true;
+            let status = self.status_of(Some(&**connector), connector.name());
+            self.context.write_status(&claim, connector.name(), &status, &health).await?;
+            self.context.catalog.fetch(&status_key(connector.name())).await?;
         }
         let definition = connector.want(&claim, DesiredState::Running).await?;
         connector.wind_down(PAUSE_TIMEOUT).await;

@@ -1,6 +1,6 @@
 //! The run loop of a connector on the node that owns it.
 
-use super::connector::Connector;
+use super::connector::{Connector, can_catch_up};
 use super::context::{ConnectorContext, ConnectorsStart};
 use super::definition::Definition;
 use super::registry::{ConnectorKind, Program};
@@ -144,10 +144,8 @@ impl RunLoop {
         self.write().await;
     }
 
-    /// Only a source with transactions has tables, and can tell when it has caught up.
     fn mark_behind(&self, definition: &Definition) {
-        let has_tables = !self.progress.health().tables.is_empty();
-        self.progress.set_behind(definition.kind == ConnectorKind::Source && has_tables);
+        self.progress.set_behind(can_catch_up(definition, &self.progress.health()));
     }
 
     /// Waits for a slot and runs the program once. The flag is true if the run made progress.
