@@ -136,11 +136,27 @@ class Catalog(Comparison):
             url = endpoint.url.replace("postgresql", "postgresql+psycopg", 1)
             frame = pandas.DataFrame({"id": [1, 1], "Price": [0.5, None], "at": pandas.Timestamp("2026-01-01")})
             engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool, isolation_level="AUTOCOMMIT")
-            for rows in (frame, frame.assign(note="new", narrow=pandas.Series([0.1, None], dtype="float32"))):
-                rows.to_sql("frame", engine, if_exists="replace", index=False)
+            wider = frame.assign(note="new", narrow=pandas.Series([0.1, None], dtype="float32"))
+            for rows in (frame.set_index(["id", "Price"]), wider):
+                rows.to_sql("frame", engine, if_exists="replace")
             return endpoint.execute("SELECT * FROM frame")
 
         self.same(program)
+
+    def test_only_an_index_that_changes_no_result_is_skipped(self) -> None:
+        with ours().connect() as session:
+            notices: list[str] = []
+            session.execute("CREATE TABLE unindexed (n INT)")
+            session.add_notice_handler(lambda notice: notices.append(str(notice.message_primary)))
+            self.assertEqual("CREATE INDEX", session.execute("CREATE INDEX i ON public.unindexed (n);").statusmessage)
+            self.assertRegex(notices[0], "^no index was created")
+            for sql, error in [
+                ("CREATE UNIQUE INDEX i ON unindexed (n)", errors.FeatureNotSupported),
+                ("CREATE INDEX i ON cat_items (name)", errors.FeatureNotSupported),
+                ("CREATE INDEX i ON unindexed (absent)", errors.UndefinedColumn),
+            ]:
+                with self.subTest(sql), self.assertRaises(error):
+                    session.execute(sql)
 
     def test_the_forms_of_grafana(self) -> None:
         self.same_outcomes(GRAFANA)

@@ -11,6 +11,7 @@
 //! | `reply` | the tags, columns and rows of other statements |
 //! | `definitions`, `stream_columns` | the defaults and checks of `CREATE`, `ALTER` and `DROP` |
 //! | `keyless_tables` | the streams that stand for tables without a primary key |
+//! | `skipped_index` | the `CREATE INDEX` that pandas sends for them |
 //! | `writes` | `INSERT`, `UPDATE`, `DELETE` and `COPY … FROM` |
 //! | `failover` | repeats a change that found no owner |
 //! | `errors` | SQLSTATE and position |
@@ -27,6 +28,7 @@ mod port;
 mod reply;
 mod results;
 mod session;
+mod skipped_index;
 mod statement;
 mod stream_columns;
 mod writes;

@@ -1,6 +1,7 @@
 //! The session of a client that has logged in.
 
 use super::caller::Caller;
+use super::skipped_index::SkippedIndex;
 use super::statement::SessionStatement;
 use super::writes;
 use crate::auth::Principal;
@@ -43,6 +44,9 @@ impl Drop for Session {
 #[async_trait]
 impl Backend for Session {
     async fn prepare(&self, sql: &str, given: &[Option<PgType>], _: &Settings) -> Result<Arc<dyn Statement>> {
+        if let Some(index) = SkippedIndex::prepare(&self.0, sql)? {
+            return Ok(Arc::new(index));
+        }
         Ok(Arc::new(SessionStatement::prepare(self.0.clone(), sql, given).await?))
     }
 

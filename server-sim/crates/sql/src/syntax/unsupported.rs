@@ -43,11 +43,12 @@ pub(super) const AFTER_WITH: [(&str, &str); 3] = [
 ];
 
 /// The word after `CREATE`, and the reason for refusing it.
-pub(super) const OBJECTS: [(&str, &str); 6] = [
+pub(super) const OBJECTS: [(&str, &str); 7] = [
     (
         "INDEX",
         "indexes are not supported: a table finds rows by its primary key, and a view by its GROUP BY values",
     ),
+    ("UNIQUE", "unique indexes are not supported: only the primary key of a table is unique"),
     ("FUNCTION", "user-defined functions are not supported"),
     ("DATABASE", "databases are not supported"),
     ("SCHEMA", "schemas are not supported"),
