@@ -14,6 +14,7 @@ use crate::listener::{Address, Advertised};
 use crate::net::{Listener, Net};
 use crate::node_state::config::NodeConfig;
 use crate::node_state::context::NodeContext;
+use crate::query::sql_features;
 use crate::store::{MetaStore, StoreId, background};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -80,6 +81,7 @@ impl Membership {
                 return Err(StartError::OlderNode(older));
             }
         }
+        let features = sql_features(config.sql.as_deref());
         let describe = |generation, internal| Member {
             id: node,
             generation,
@@ -92,7 +94,7 @@ impl Membership {
         };
         let Some(InternalSockets { calls, gossip: socket, address }) = internal else {
             let session = match exclusive {
-                true => Session::exclusive(node),
+                true => Session::exclusive_with(node, features),
                 false => {
                     let alone = check_alone(meta, node, config.cluster.lease);
                     progress.wait("checking whether other nodes use its store", max_wait, alone).await??;
@@ -100,7 +102,7 @@ impl Membership {
                     let (meta, address, lease) =
                         (meta.clone(), format!("{host}:{port}"), config.cluster.lease);
                     let start = SessionStart { meta, node, address, lease };
-                    progress.wait(LEASE, max_wait, Session::begin(start)).await??
+                    progress.wait(LEASE, max_wait, Session::begin_with(start, features)).await??
                 }
             };
             let internal = SocketAddr::new(config.bind_address, config.internal_port);
@@ -117,7 +119,8 @@ impl Membership {
         let store_id = store_id.map_err(StartError::Metadata)?;
         let session =
             SessionStart { meta: meta.clone(), node, address: internal.to_string(), lease: cluster.lease };
-        let session = Arc::new(progress.wait(LEASE, max_wait, Session::begin(session)).await??);
+        let session =
+            Arc::new(progress.wait(LEASE, max_wait, Session::begin_with(session, features)).await??);
         let gossip = Gossip::start(GossipStart {
             me: describe(session.generation(), internal),
             seeds: seeds.clone(),

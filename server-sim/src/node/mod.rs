@@ -292,12 +292,7 @@ impl Node {
         });
         let queries =
             progress.work("reading the positions of its queries", queries).await.map_err(unusable)?;
-        let peers = Arc::downgrade(&queries);
-        streams.check_hold_support(move || Some(peers.upgrade()?.node_without_holds()?.0));
-        let peers = Arc::downgrade(&queries);
-        streams.configure_annotations(config.max_record_size as usize, move || {
-            peers.upgrade()?.node_without_annotations()
-        });
+        streams.set_max_batch_bytes(config.max_record_size as usize);
         // After an upgrade, this precedes the embedded store's first expiry. A full store must not prevent the start.
         if exclusive
             && let Err(error) = progress.work("preparing the holds of streams", streams.prepare_holds()).await

@@ -54,7 +54,6 @@ pub(crate) async fn create(node: &Access, call: &Call, new: NewQuery) -> Result<
             created => return created.map(|shown| to_wire(&shown)),
         },
     };
-    queries.check_forwarding(node.caller(), owner.node, new.text())?;
     let NewQuery { id: query_name, sql, namespace, .. } = new;
     if namespace.is_empty() {
         return call

@@ -201,10 +201,7 @@ pub(crate) async fn alter(
         node.subscription(Right::Manage, id)?;
     }
     let (definition, queue) = if change != SettingsChange::default() {
-        let altered = subscriptions.alter_as(node.caller(), id, change).await;
-        altered.map_err(
-            |error| if request.hold_records.is_some() { stop_forwarding(node, error) } else { error },
-        )?
+        subscriptions.alter_as(node.caller(), id, change).await?
     } else if request.hold_records.is_some() {
         let definition = subscriptions.get(id)?;
         let queue = subscriptions.queue_settings(&definition).await?;
@@ -220,20 +217,6 @@ pub(crate) async fn alter(
         max_unacked_records: u32::try_from(definition.max_unacked).unwrap_or(0),
         policy: Some(settings(subscriptions, &definition, queue)),
     })
-}
-
-/// Replaces `WrongServer` if the owner might ignore `hold_records` in the forwarded call.
-fn stop_forwarding(node: &Access, error: ServerError) -> ServerError {
-    match node.as_server().queries.node_without_holds() {
-        Some(earlier) if error.class() == Some(Class::WrongServer) => {
-            let text = format!(
-                "node {earlier} is starting or runs an earlier release, which would ignore hold_records; nothing was \
-                 changed: change hold_records in a call of its own"
-            );
-            ServerError::new(Class::Unimplemented, text)
-        }
-        _ => error,
-    }
 }
 
 /// Applies a change. Without one, returns the current settings on any node, to a caller with the right `to_show`.

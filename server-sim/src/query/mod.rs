@@ -19,6 +19,7 @@ mod planning;
 mod reads;
 mod running;
 
+pub(crate) use definitions::capability::sql_features;
 pub(crate) use definitions::catalog::QueryReaders;
 pub(crate) use definitions::definition::Definition;
 pub(crate) use definitions::report::Report;

@@ -23,7 +23,7 @@ pub(crate) struct Described {
     pub columns: Vec<ResultColumn>,
     /// The statement with stand-ins for its values and without the contents of its rows. It must not be run.
     pub command: Command,
-    /// The text with the option `STRICT`. Release 0.7 refuses that, whereas it would ignore the session.
+    /// The text with the option `STRICT`.
     pub sql: String,
     /// As in [`Description::parameters`].
     pub types: Vec<Option<PgType>>,

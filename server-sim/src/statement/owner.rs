@@ -58,7 +58,6 @@ pub(super) async fn run(
 }
 
 async fn forward(node: &Access, call: &Call, owner: Destination, text: SqlText<'_>) -> Result<Reply> {
-    queries(node)?.check_forwarding(node.caller(), owner.node, text)?;
     let request = CommandQuery { stmt_text: text.text.to_owned() };
     let response: CommandQueryResponse = call.forward(node, owner, paths::EXECUTE_QUERY, request).await?;
     Ok(Reply::from_rows(&response.result_set))

@@ -68,7 +68,6 @@ async fn attempt(
         return Err(stopping(call));
     }
     let owner = call.other_owner(node, Kind::Query, &table.id).await.map_err(not_begun)?;
-    queries.check_outcomes(&table, owner.map(|owner| owner.node))?;
     if let Some(owner) = owner {
         let (sql, parameters) = (text.text.to_owned(), text.parameters.to_owned());
         let request = ExecuteRequest { sql, parameters, ..ExecuteRequest::default() };

@@ -7,6 +7,8 @@
 
 pub mod bootstrap;
 mod config;
+#[doc(hidden)]
+pub mod features;
 pub mod gossip;
 pub mod listener;
 mod member;

@@ -166,7 +166,7 @@ impl Connectors {
         log: &TaskLog,
     ) -> (Result<()>, Members) {
         if webhook::is(program) {
-            return (webhook::check(&self.context, definition), Members::new());
+            return (webhook::check(definition).map_err(refused), Members::new());
         }
         if definition.kind == ConnectorKind::Source
             && let Err(why) = crate::source::check_pattern(definition)
@@ -269,6 +269,9 @@ impl Connectors {
         if change.own.is_empty() && change.ours.keys().eq(["cleanup"]) {
             return self.alter_cleanup(caller, name, change).await;
         }
+        self.context
+            .check_features(&before)
+            .map_err(|why| ServerError::new(Class::ConnectorUnimplemented, why))?;
         let program = self.program(before.kind.name(), &before.target)?;
         let spec = self.spec_of(&program).await?;
         let changed = |before: &Definition| {

@@ -7,13 +7,13 @@ use super::secrets::{SecretPaths, Secrets};
 use super::settings::{Config, Members, Settings};
 use super::view_feed::feed_name;
 use bytes::Bytes;
+use hstream_cluster::features::FeatureNames;
 use hstream_records::internal::SchemaColumn;
 use hstream_store::StoreError;
 use hstream_streams::stream::holds::{ReaderId, ReaderKind};
 use hstream_task::{Intent, TaskDefinition, decode_definition, new_task, producer};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::borrow::Cow;
 use std::fmt;
 
 /// Prefix of all definitions.
@@ -91,6 +91,9 @@ pub struct Definition {
     /// Set from a pause at a node's start until the connector is resumed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) paused_by: Option<PauseReason>,
+    /// The features that a node needs in order to run the connector.
+    #[serde(default, skip_serializing_if = "FeatureNames::is_empty")]
+    pub(super) features: FeatureNames,
     /// Fields of later releases, preserved when this release rewrites the definition.
     #[serde(flatten)]
     others: Members,
@@ -139,6 +142,7 @@ impl Definition {
             mirrored: None,
             maker: None,
             paused_by: None,
+            features: FeatureNames::new(),
             others: Members::new(),
         }
     }
@@ -163,17 +167,12 @@ impl Definition {
         format!("{DEFINITIONS}{name}")
     }
 
-    /// Returns the name under which a node must publish the program in order to run this connector.
-    pub(super) fn stored_target(&self) -> Cow<'_, str> {
-        match releases::has_new_setting(&self.config, self.is_included()) {
-            true => releases::marked(&self.target).into(),
-            false => self.target.as_str().into(),
-        }
-    }
-
     pub(super) fn encode(&self) -> Result<Bytes, StoreError> {
-        let text =
-            serde_json::to_vec(&Definition { target: self.stored_target().into_owned(), ..self.clone() });
+        let mut stored = self.clone();
+        if releases::has_new_setting(&self.config, self.is_included()) {
+            stored.target = releases::marked(&self.target);
+        }
+        let text = serde_json::to_vec(&stored);
         text.map(Bytes::from).map_err(|error| StoreError::Io(format!("connector {}: {error}", self.name)))
     }
 

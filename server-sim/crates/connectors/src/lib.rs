@@ -32,7 +32,7 @@
 //! | `source` | runs a source |
 //! | `sink` | runs a sink |
 //! | `mirrored` | finds the source and the streams of a sink with `source` |
-//! | `releases` | keeps connectors with new settings off the nodes of release 0.7 |
+//! | `releases` | the suffix of release 0.8 on stored program names |
 //! | `sink_readers` | the holds of sinks, and the records that they lose |
 //! | `webhook` | the source that stores HTTP requests |
 //! | `source_schemas` | finds the schema that a source declares for a stream |

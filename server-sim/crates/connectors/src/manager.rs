@@ -14,6 +14,7 @@ use super::view_feed::ViewFeeds;
 use super::{sink, source, webhook};
 use async_trait::async_trait;
 use hstream_cluster::NodeId;
+use hstream_cluster::features::FeatureNames;
 use hstream_cluster::ownership::placement::place;
 use hstream_cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
 use hstream_records::commit_log::SourceLog;
@@ -224,7 +225,7 @@ impl Connectors {
         }
         if definition.intent.wanted == DesiredState::Running
             && !status.is_final()
-            && let Some(why) = self.context.unavailable_reason(definition.kind, &definition.target)
+            && let Some(why) = self.context.unavailable_reason(definition)
         {
             status = status.stranded(why);
         }
@@ -524,9 +525,13 @@ impl Connectors {
 impl Keeper for Connectors {
     fn fitness(&self, name: &str, node: Candidate) -> Fitness {
         let catalog = self.context.catalog.read();
-        let definition = catalog.definition(name);
-        let program = definition.map(|definition| (definition.kind, definition.stored_target()));
-        catalog.node_programs().fitness(program.as_ref().map(|(kind, target)| (*kind, &**target)), node)
+        let program =
+            catalog.definition(name).map(|definition| (definition.kind, definition.target.as_str()));
+        catalog.node_programs().fitness(program, node)
+    }
+
+    fn needed_features(&self, name: &str) -> FeatureNames {
+        self.context.catalog.read().definition(name).map(|one| one.features.clone()).unwrap_or_default()
     }
 
     fn is_idle(&self, name: &str) -> bool {

@@ -1,8 +1,10 @@
 //! Publishes this node's programs, resolves the types that users name, and detects programs that no node has.
 
 use super::context::ConnectorContext;
+use super::definition::Definition;
 use super::programs::Programs;
-use super::registry::{ConnectorKind, NoProgram, included_name};
+use super::registry::{ConnectorKind, NoProgram, Program, included_name};
+use hstream_cluster::ownership::Kind;
 use hstream_store::{Expect, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,8 +87,27 @@ impl ConnectorContext {
             .any(|node| *node != self.ownership.me())
     }
 
-    /// Explains why no node can run a program and how to fix that. Returns `None` if a node can.
-    pub fn unavailable_reason(&self, kind: ConnectorKind, target: &str) -> Option<String> {
+    /// Checks that this node has the features of a connector.
+    ///
+    /// # Errors
+    /// A sentence with the missing features.
+    pub(crate) fn check_features(&self, definition: &Definition) -> Result<(), String> {
+        let checked = self.ownership.check_own_features(&definition.features);
+        checked.map_err(|shortfall| format!("the connector needs {shortfall}"))
+    }
+
+    /// Returns the program of a connector, if this node can run it.
+    pub(crate) fn runnable_program(&self, definition: &Definition) -> Option<Arc<Program>> {
+        self.check_features(definition).ok()?;
+        self.registry.program(definition.kind, &definition.target).ok()
+    }
+
+    /// Explains why no node can run a connector and how to fix that. Returns `None` if a node can.
+    pub fn unavailable_reason(&self, definition: &Definition) -> Option<String> {
+        if let Err(why) = self.check_features(definition) {
+            return self.ownership.is_here(Kind::Connector, &definition.name).then_some(why);
+        }
+        let (kind, target) = (definition.kind, &definition.target);
         let error = self.registry.program(kind, target).err()?;
         if self.ownership.session().is_exclusive() {
             return Some(error.to_string());

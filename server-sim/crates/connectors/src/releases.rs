@@ -1,6 +1,7 @@
-//! Keeps a connector off the nodes of release 0.7 if they would ignore one of its settings (decision 0096).
+//! The suffix that release 0.8 gives to the stored name of a program, if release 0.7 would ignore one of the connector's settings.
 //!
-//! Such a connector is stored with a suffix on its program's name. Only later nodes publish their programs under that name too.
+//! Nodes of 0.8 look for that name among the programs that their peers publish. These lists never grow: a later setting is a feature
+//! (decision 0086).
 
 use super::settings::Config;
 

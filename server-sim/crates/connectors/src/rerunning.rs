@@ -37,7 +37,7 @@ impl Connectors {
                 format!("connector {name} is paused; resume it"),
             ));
         }
-        if let Some(why) = self.context.unavailable_reason(shown.definition.kind, &shown.definition.target) {
+        if let Some(why) = self.context.unavailable_reason(&shown.definition) {
             return Err(ServerError::new(Class::ConnectorUnimplemented, why));
         }
         self.restart_if_idle(&connector, claim, &shown).await

@@ -112,7 +112,7 @@ impl RunLoop {
             let Some(definition) = self.connector.definition() else { break };
             // Without the program, another node may take over. This node resumes if the program
             // reappears.
-            let Ok(program) = self.context().registry.program(definition.kind, &definition.target) else {
+            let Some(program) = self.context().runnable_program(&definition) else {
                 break;
             };
             let (outcome, advanced) = self.run_once(&definition, program, last_failed, &mut slot).await;

@@ -5,7 +5,6 @@ use super::definition::Definition;
 use super::manager::Connectors;
 use super::placement::keep_publishing;
 use super::retention::keep_asking;
-use super::source::remove_orphaned_logs;
 use async_trait::async_trait;
 use hstream_cluster::ownership::{Kind, Ownership};
 use hstream_store::background;
@@ -39,9 +38,8 @@ impl Connectors {
 
     /// Returns whether this node can act on the connector. Running it requires its program.
     fn can_act_on(&self, definition: &Definition) -> bool {
-        let registry = &self.context.registry;
         definition.intent.wanted != DesiredState::Running
-            || registry.program(definition.kind, &definition.target).is_ok()
+            || self.context.runnable_program(definition).is_some()
     }
 
     /// Stops the runs of connectors that another node has paused at its start.
@@ -116,9 +114,6 @@ impl Tasks for Connectors {
 
     async fn tidy(&self) {
         self.stop_paused().await;
-        if let Err(error) = remove_orphaned_logs(&self.context).await {
-            tracing::debug!(%error, "cannot remove the commit log of a deleted source yet");
-        }
         let tasks: BTreeMap<String, String> = {
             let catalog = self.context.catalog.read();
             catalog.definitions().map(|one| (one.task.clone(), one.name.clone())).collect()

@@ -130,7 +130,7 @@ async fn main_loop<R: Read>(
         let is_busy = has_more || !run.input().is_empty() || run.is_due();
         // During a backlog, a delay would not make the next step larger. The statements of a table would wait for it.
         let pause =
-            if has_rows && !is_busy && !link.allows_statements() { run.pace() } else { Duration::ZERO };
+            if has_rows && !is_busy && !link.expects_statements() { run.pace() } else { Duration::ZERO };
         let hurries = run.input().follows_capture();
         if !(pause.is_zero() || (hurries && view_reads.has_waiting())) {
             run.send().await?;

@@ -50,13 +50,8 @@ async fn create_parts(node: &Access, request: &CreateQueueRequest, parts: &Parts
     let name = &request.name;
     let new_stream = stream::checked(node, &parts.jobs)?;
     node.stream(Right::Write, &parts.dead_letters.stream_name)?;
-    let Resources { streams, subscriptions, queries, .. } = node.consuming(name)?;
-    // Job queues came with the same release as annotations.
-    if let Some(earlier) = queries.node_without_annotations() {
-        let text =
-            format!("{earlier} runs a release without job queues; nothing was created: upgrade it first");
-        return Err(ServerError::new(Class::Unimplemented, text));
-    }
+    let Resources { streams, subscriptions, .. } = node.consuming(name)?;
+    node.check_no_older_node()?;
     let window_secs = request.idempotency_window_secs;
     streams.check_window(window_secs, parts.jobs.backlog_duration_secs)?;
     if let Some(existing) = streams.by_name(name) {

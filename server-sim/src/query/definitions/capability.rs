@@ -1,7 +1,6 @@
-//! The capabilities that each node publishes to its peers.
+//! The SQL capabilities and features of a node.
 
 use super::release::StoredRelease;
-use super::versions::fields::NEWEST_FORMAT;
 use crate::cluster::NodeId;
 use crate::store::StoreError;
 use bytes::Bytes;
@@ -19,33 +18,48 @@ pub(crate) struct SqlCapability {
     pub session: u64,
     /// Whether the node has a SQL engine.
     pub sql: bool,
-    /// Whether the node's release supports push queries. Only release 0.7 reads it.
-    #[serde(default)]
-    push: bool,
     /// The latest dialect whose statements and state the node can read.
     #[serde(default = "first_version")]
     pub dialect: u32,
-    /// The highest format of definitions that the node can read. Only release 0.7 reads it.
-    #[serde(default = "first_version")]
-    format: u32,
-    /// The release whose functions the node has. Release 0.6 publishes none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub release: Option<StoredRelease>,
-    /// Whether the node's release has shared subscriptions. Only release 0.7 reads it.
-    #[serde(default)]
-    shared_subscriptions: bool,
-    /// Whether the node's release respects the holds of readers.
-    #[serde(default)]
-    pub holds: bool,
-    /// Whether the node's release has idempotency keys and scheduled delivery.
-    #[serde(default)]
-    pub annotations: bool,
-    /// The planner features that the node has, of those that queries store by name.
-    #[serde(default, skip_serializing_if = "FeatureNames::is_empty")]
-    pub features: FeatureNames,
-    /// The memory that the node has left for queries. Release 0.7 publishes none.
+    /// The memory that the node has left for queries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
+    #[serde(flatten)]
+    for_release_0_8: LegacyFeatures,
+}
+
+/// The node's features as release 0.8 reads them. Later releases find them in its lease.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct LegacyFeatures {
+    release: Option<StoredRelease>,
+    holds: bool,
+    annotations: bool,
+    features: FeatureNames,
+}
+
+impl LegacyFeatures {
+    fn of(engine: Option<&dyn Engine>) -> LegacyFeatures {
+        LegacyFeatures {
+            release: release_of(engine),
+            holds: true,
+            annotations: true,
+            features: sql_features(engine),
+        }
+    }
+}
+
+fn release_of(engine: Option<&dyn Engine>) -> Option<StoredRelease> {
+    StoredRelease::of(engine.map_or(Release::CURRENT, Engine::release))
+}
+
+/// Returns the features that a node has for queries. A node without an engine runs no query, so it restricts no statement.
+pub(crate) fn sql_features(engine: Option<&dyn Engine>) -> FeatureNames {
+    let mut features = engine.map_or_else(feature::supported, Engine::features);
+    // The nodes of the preceding release look for its functions.
+    features
+        .extend(release_of(engine).into_iter().chain([StoredRelease::PRECEDING]).map(StoredRelease::feature));
+    features
 }
 
 fn first_version() -> u32 {
@@ -53,20 +67,14 @@ fn first_version() -> u32 {
 }
 
 impl SqlCapability {
-    /// Returns the capabilities of this node. A node without an engine runs no query, so it restricts no statement.
+    /// Returns the capabilities of this node.
     pub fn of(engine: Option<&dyn Engine>, session: u64) -> SqlCapability {
         SqlCapability {
             session,
             sql: engine.is_some(),
-            push: true,
             dialect: engine.map_or(Dialect::STANDARD, Engine::dialect).0,
-            format: NEWEST_FORMAT,
-            release: StoredRelease::of(engine.map_or(Release::CURRENT, Engine::release)),
-            shared_subscriptions: true,
-            holds: true,
-            annotations: true,
-            features: engine.map_or_else(feature::supported, Engine::features),
             free_bytes: None,
+            for_release_0_8: LegacyFeatures::of(engine),
         }
     }
 

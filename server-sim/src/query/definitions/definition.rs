@@ -83,7 +83,7 @@ pub struct Definition {
     /// Set for a table that follows its source, or that was created over a captured stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::query) captured: Option<Captured>,
-    /// Whether the stream of a table may have echoes of statements that the table has not read yet.
+    /// Whether a table's stream may have echoes of statements. A release without outcomes would apply them as new changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::query) has_echoes: bool,
     /// The option `HOLD_RECORDS`. The statement is stored without it, so that earlier releases can run the query.

@@ -7,7 +7,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 use crate::query::running::manager::Queries;
 use hstream_query::engine::{Context, Statement};
-use hstream_query::internal::{Release, quoted_name};
+use hstream_query::internal::quoted_name;
 use std::collections::BTreeSet;
 
 fn shared_name(name: &str) -> String {
@@ -22,7 +22,6 @@ impl Queries {
     pub async fn advice(&self, query: &Definition) -> Vec<String> {
         let mut warnings = Vec::from_iter(query.notice.clone());
         warnings.extend(self.prepare_holds(query).await.unwrap_or_default());
-        warnings.extend(self.unpartitioned_results(query));
         if !query.rules().warns_of_surprises {
             return warnings;
         }
@@ -106,17 +105,6 @@ impl Queries {
         })
     }
 
-    /// Returns the warning for a query that fills a table with several shards, while a node would not partition its results.
-    fn unpartitioned_results(&self, query: &Definition) -> Option<String> {
-        let table = self.context.filled_table(query)?;
-        table.own_stream().filter(|own| own.start.len() > 1)?;
-        Some(format!(
-            "node {} runs an earlier release, which can reorder the changes of a row of {}; upgrade it, or select the primary key AS @key",
-            self.nodes_before(Release::new(0, 8)).first()?,
-            table.reader_id()
-        ))
-    }
-
     /// Returns the warning for a paused or terminated query that suspends the retention of a stream, or for a table that does not.
     pub fn stop_warning(&self, id: &str) -> Option<String> {
         let (query, streams) = (self.manager.definition(id)?, &self.context.streams);
@@ -126,7 +114,7 @@ impl Queries {
                 .is_some_and(|stream| stream.backlog_secs > 0 || streams.retention_bytes(&stream) > 0)
         };
         let (subject, held) = (query.reader_id(), self.context.held_streams(&query));
-        if self.node_without_holds().is_none() && held.iter().copied().any(has_retention) {
+        if held.iter().copied().any(has_retention) {
             return Some(format!(
                 "{subject} holds its unread records beyond their retention, until it is resumed or dropped"
             ));
@@ -137,13 +125,8 @@ impl Queries {
                 table.name
             ));
         }
-        let remedy = match held.is_empty() {
-            true => format!(
-                "ALTER TABLE {} SET (HOLD_RECORDS = TRUE) keeps them",
-                quoted_name(&query.result.name)
-            ),
-            false => "its hold begins once all nodes run release 0.8".to_owned(),
-        };
+        let remedy =
+            format!("ALTER TABLE {} SET (HOLD_RECORDS = TRUE) keeps them", quoted_name(&query.result.name));
         (query.is_table && has_retention(query.sources.first()?.stream)).then(|| {
             format!("{subject} loses the changes that the retention of its stream removes before RESUME QUERY {id}; {remedy}")
         })

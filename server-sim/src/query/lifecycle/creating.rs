@@ -133,7 +133,7 @@ impl Queries {
                     return Err(ServerError::new(Class::StreamNotFound, read.result));
                 };
                 definition.result.stream = stream.id;
-                self.require_deletions(&mut definition)?;
+                self.require_deletions(&mut definition);
             }
         }
         self.check_cycle(&definition)?;

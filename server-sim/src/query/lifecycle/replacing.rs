@@ -42,7 +42,7 @@ impl Queries {
             resolved.schemas(&statement.namespace),
             statement.options.dead_letters.is_some(),
         )?;
-        self.require_deletions(&mut after)?;
+        self.require_deletions(&mut after);
         after.dead_letters = self.dead_letters(caller, &statement).await?;
         after.check_create(caller)?;
         after.set_hold(caller, statement.server_options.holds_records, Some(&before))?;

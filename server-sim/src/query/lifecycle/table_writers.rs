@@ -10,24 +10,12 @@ use std::sync::Arc;
 const WITHDRAWING_WORDS: [&str; 3] = ["HAVING", "QUALIFY", "EXCEPT"];
 
 impl Queries {
-    /// Enters the feature of a query that writes deletions for a table without its `CHANGE_COLUMN`. An earlier release would
-    /// write them as rows.
-    pub(super) fn require_deletions(&self, query: &mut Definition) -> Result<()> {
+    /// Enters the feature of a query that writes deletions for a table without its `CHANGE_COLUMN`.
+    pub(super) fn require_deletions(&self, query: &mut Definition) {
         let table = self.context.filled_table(query);
-        let Some(column) = table.and_then(|table| self.context.unknown_change_column(query, &table)) else {
-            return Ok(());
-        };
-        let needed = self.common_features(&[feature::TABLE_DELETIONS.0.to_owned()].into());
-        if needed.is_empty() {
-            let text = format!(
-                "{} would take deletions as rows while a node runs an earlier release: upgrade it, or create the table WITH \
-                 (CHANGE_COLUMN = '{column}')",
-                query.result.name
-            );
-            return Err(ServerError::new(Class::QueryNeedsUpgrade, text));
+        if table.is_some_and(|table| self.context.unknown_change_column(query, &table).is_some()) {
+            query.features.insert(feature::TABLE_DELETIONS.0.to_owned());
         }
-        query.features.extend(needed);
-        Ok(())
     }
 
     /// Returns the warning for a new query that fills a table.

@@ -20,6 +20,16 @@ impl Definition {
     }
 }
 
+/// Returns the option for a sink with this key, with a leading comma.
+fn change_key_option(key: &[String]) -> String {
+    if key.is_empty() || key == [SINGLE_ROW_KEY] {
+        return String::new();
+    }
+    let mut columns: Vec<String> = key.iter().map(|name| format!("'{}'", name.replace('\'', "''"))).collect();
+    columns.sort();
+    format!(", CHANGE_KEY = [{}]", columns.join(", "))
+}
+
 impl Queries {
     /// Returns the columns that identify a row in a feed of the view, or `None` if the view does not select a key.
     ///
@@ -43,21 +53,9 @@ impl Queries {
         Ok(key.map(|key| if key.is_empty() { vec![SINGLE_ROW_KEY.to_owned()] } else { key }))
     }
 
-    /// Returns the option for a sink with this key, with a leading comma. It is empty while a node lacks the option.
-    fn change_key_option(&self, key: &[String]) -> String {
-        let is_supported = !self.common_features(&[feature::CHANGE_KEY.0.to_owned()].into()).is_empty();
-        if key.is_empty() || key == [SINGLE_ROW_KEY] || !is_supported {
-            return String::new();
-        }
-        let mut columns: Vec<String> =
-            key.iter().map(|name| format!("'{}'", name.replace('\'', "''"))).collect();
-        columns.sort();
-        format!(", CHANGE_KEY = [{}]", columns.join(", "))
-    }
-
     /// Whether a feed lacks the option that a new one would get for this key.
     pub(crate) async fn feed_has_other_key(&self, feed: &str, key: &[String]) -> bool {
-        self.manager.find(feed).await.is_ok_and(|query| !query.sql.contains(&self.change_key_option(key)))
+        self.manager.find(feed).await.is_ok_and(|query| !query.sql.contains(&change_key_option(key)))
     }
 
     /// Returns the query of a new feed, for a sink that keeps one row for each value of `key`. Both names must be valid, so that they
@@ -72,7 +70,7 @@ impl Queries {
         view: &str,
         key: &[String],
     ) -> Result<NewQuery> {
-        let change_key = self.change_key_option(key);
+        let change_key = change_key_option(key);
         let is_single = self.feed_key(caller, view).await?.is_some_and(|key| key == [SINGLE_ROW_KEY]);
         let constant = if is_single { format!(", 1 AS {SINGLE_ROW_KEY}") } else { String::new() };
         let sql = format!(

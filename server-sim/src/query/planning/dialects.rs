@@ -10,7 +10,6 @@
 
 use super::schemas::KnownNames;
 use crate::auth::Principal;
-use crate::cluster::NodeId;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::rights::check_changed_name;
@@ -18,7 +17,7 @@ use crate::query::definitions::statement::{NewQuery, NewStatement, invalid_sql};
 use crate::query::definitions::versions::fields::DefaultDialect;
 use crate::query::running::manager::Queries;
 use hstream_query::engine::{Command, Context, Dialect, Engine, Query, SqlError, Statement};
-use hstream_query::internal::{Release, RequestDefaults, ServerOptions, session};
+use hstream_query::internal::{RequestDefaults, ServerOptions, session};
 use hstreamdb_proto::parse::sql::RowChange;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -84,8 +83,7 @@ impl Queries {
     }
 
     /// Writes the defaults of a request into its statement, so that they reach whichever node runs it.
-    pub(crate) fn with_defaults<'a>(&self, sql: &'a str, mut defaults: RequestDefaults) -> Cow<'a, str> {
-        defaults.wait = defaults.wait && self.nodes_before(Release::new(0, 8)).is_empty();
+    pub(crate) fn with_defaults<'a>(&self, sql: &'a str, defaults: RequestDefaults) -> Cow<'a, str> {
         let added = self.context.engine.as_ref().and_then(|engine| engine.add_options(sql, defaults));
         added.map_or(sql.into(), Cow::Owned)
     }
@@ -264,25 +262,6 @@ impl Queries {
             return Ok((command, Choice { context: latest, ..choice }));
         }
         Err(self.sql_error(&error))
-    }
-
-    /// Refuses to forward a statement to a node whose release knows no holds.
-    ///
-    /// # Errors
-    /// [`Class::QueryNeedsUpgrade`].
-    pub fn check_forwarding(&self, caller: &Principal, to: NodeId, sql: SqlText<'_>) -> Result<()> {
-        let sets_hold = |(command, choice): (Command, Choice<'_>)| {
-            choice.options.holds_records.is_some() || matches!(command, Command::SetHold { .. })
-        };
-        if self.context.nodes_lacking(|known| known.holds).contains(&to)
-            && self.parse_chosen(caller, sql).is_ok_and(sets_hold)
-        {
-            let text = format!(
-                "node {to} must run this statement, and its release lacks HOLD_RECORDS; upgrade that node"
-            );
-            return Err(ServerError::new(Class::QueryNeedsUpgrade, text));
-        }
-        Ok(())
     }
 
     /// Returns the query whose statement `new` replaces.

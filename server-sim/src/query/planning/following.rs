@@ -62,14 +62,12 @@ impl Queries {
         }
     }
 
-    /// Returns the warning for a query with private copies of tables, once all nodes could follow their logs.
+    /// Returns the warning for a query with private copies of tables.
     pub(in crate::query) fn copied_tables(&self, query: &Definition) -> Option<Warning> {
         let tables = BTreeSet::from_iter(
             query.all_copies().filter(|copy| is_copied_table(copy)).map(|copy| copy.name.as_str()),
         );
-        if tables.is_empty()
-            || !follows_tables(&self.common_features(&self.context.engine().ok()?.features()))
-        {
+        if tables.is_empty() {
             return None;
         }
         let has_copy = |view: &Definition| view.all_copies().any(is_copied_table);

@@ -3,7 +3,6 @@
 mod describing;
 pub(super) mod dialects;
 pub(super) mod following;
-pub(super) mod nodes;
 pub(super) mod plans;
 pub(super) mod resolving;
 pub(super) mod schemas;

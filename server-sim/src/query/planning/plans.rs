@@ -5,12 +5,12 @@
 //! | has a better plan with a feature | uses it | does without it, with a warning |
 //! | has no plan without it, or copies a view that uses it | uses it | is refused |
 
-use crate::cluster::NodeId;
+use crate::cluster::features::listed;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::followed::{can_copy_tables, follows_tables};
 use crate::query::definitions::inputs::Schemas;
-use crate::query::definitions::versions::fields::listed;
+use crate::query::definitions::release::StoredRelease;
 use crate::query::running::manager::Queries;
 use hstream_query::internal::{FeatureNames, feature};
 
@@ -58,23 +58,40 @@ impl Queries {
         let kept = definition.features.iter().filter(|name| *name != feature::STRICT.0).cloned().collect();
         let allowed = &self.common_features(&supported) | &kept;
         self.plan_with(definition, supported)?;
-        let missing = &definition.needed_features() - &allowed;
-        if missing.is_empty() {
+        let Err(shortfall) =
+            self.context.ownership.check_features(&(&definition.needed_features() - &allowed))
+        else {
             return Ok(None);
-        }
-        let nodes = Vec::from_iter(self.nodes_without(&missing).iter().map(NodeId::to_string)).join(", ");
-        let missing = listed(&missing);
+        };
         if self.plan_with(definition, allowed.clone()).is_ok()
             && definition.needed_features().is_subset(&allowed)
         {
+            let (missing, nodes) = (listed(&shortfall.features), shortfall.listed_nodes());
             return Ok(Some(format!(
                 "the query is planned without {missing}, because these nodes run an earlier release: {nodes}; create it \
                  again once they are upgraded"
             )));
         }
-        let text =
-            format!("the query needs {missing}; upgrade these nodes, which run an earlier release: {nodes}");
-        Err(ServerError::new(Class::QueryNeedsUpgrade, text))
+        Err(ServerError::new(Class::QueryNeedsUpgrade, format!("the query needs {shortfall}")))
+    }
+
+    /// Returns those of the features that all present nodes have.
+    pub(in crate::query) fn common_features(&self, features: &FeatureNames) -> FeatureNames {
+        features - &self.context.ownership.check_features(features).err().unwrap_or_default().features
+    }
+
+    /// Enters in a definition the release that its functions need.
+    ///
+    /// # Errors
+    /// [`Class::QueryNeedsUpgrade`] if a present node lacks one of the functions.
+    pub(super) fn require_functions(&self, definition: &mut Definition) -> Result<()> {
+        let (query, context) = self.stored(definition)?;
+        let newest = self.context.engine()?.newest_function(&query, &context);
+        definition.release = newest.and_then(|(_, release)| StoredRelease::of(release));
+        let Some((function, _)) = newest else { return Ok(()) };
+        self.context.ownership.check_features(&definition.function_features()).map_err(|shortfall| {
+            ServerError::new(Class::QueryNeedsUpgrade, format!("function {function} needs {shortfall}"))
+        })
     }
 
     /// Checks the plan that a definition has with these features, and enters those that it uses.

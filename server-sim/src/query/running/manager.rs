@@ -9,6 +9,7 @@ use super::run_loop::flush_results;
 use super::stopped_views::StoppedViews;
 use crate::auth::Principal;
 use crate::cluster::NodeId;
+use crate::cluster::features::FeatureNames;
 use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
 use crate::disk_space::DiskSpace;
 use crate::error::{Class, Result, ServerError};
@@ -429,6 +430,10 @@ impl Queries {
 impl Keeper for Queries {
     fn fitness(&self, id: &str, node: Candidate) -> Fitness {
         self.context.catalog.read().fitness(id, node)
+    }
+
+    fn needed_features(&self, id: &str) -> FeatureNames {
+        self.context.catalog.read().definition(id).map(|query| query.node_features()).unwrap_or_default()
     }
 
     fn free_bytes(&self, node: Candidate) -> Option<u64> {

@@ -181,17 +181,12 @@ impl RunLoop {
             ..=1 if !definition.features.contains(feature::TABLE_DELETIONS.0) => None,
             _ => partitioner(&self.context, definition).await?,
         };
-        let has_table =
-            definition.is_table || definition.all_copies().any(|copy| copy.is_table && copy.log.is_none());
-        let (context, id) = (self.context.clone(), self.id.clone());
         let hooks = RunHooks {
             source_log: Some(source_log),
             classifier: definition.is_table.then(|| self.context.classifier(definition)).flatten(),
             table: definition.is_table.then(|| self.table_hooks(definition)),
             followed: self.context.followed_tables(&inputs),
             is_feed: definition.is_feed(),
-            has_earlier_release: has_table
-                .then(|| Box::new(move || context.can_move_to_earlier_release(&id)) as _),
             partitioner,
         };
         // After a failure, the query shows that failure until the new run is healthy.

@@ -1,7 +1,4 @@
 //! Passes statements to the run of a table that this node owns.
-//!
-//! A node of release 0.7 would apply the echoes of statements as new changes. The definition therefore has a mark from before the
-//! first statement until the table has read its last echo, and has then been without statements for a while.
 
 use super::manager::Queries;
 use crate::cluster::ownership::Kind;
@@ -38,6 +35,14 @@ impl Queries {
         let not_ready =
             |why: &str| refused(Class::ServerNotAvailable, &format!("is not ready: {why}; try again"));
         let trouble_or = |why: &str| not_ready(self.report_of(&table.id).trouble().as_deref().unwrap_or(why));
+        if !table.has_echoes {
+            match timeout_at(deadline, Box::pin(self.mark_echoes(table))).await {
+                Ok(Err(error)) if error.class() == Some(Class::QueryNotFound) => return Ok(None),
+                Ok(Err(error)) if error.class().is_none() => return Err(not_ready(&error.detail())),
+                Ok(marked) => marked?,
+                Err(_) => return Err(not_ready("its definition is being changed")),
+            }
+        }
         loop {
             let outcome = match self.manager.known(&table.id) {
                 Some(query) => {
@@ -53,13 +58,6 @@ impl Queries {
                 Err(Rejection::Store(error)) => return Err(not_ready(&error.to_string())),
                 Err(Rejection::QueueFull) => return Err(not_ready("too many statements are waiting")),
                 Err(Rejection::TimedOut) => return Err(trouble_or("it is applying earlier changes")),
-                Err(Rejection::NotAllowed) => {
-                    match timeout_at(deadline, Box::pin(self.begin_echoes(&table.id))).await {
-                        Ok(Err(error)) if error.class().is_none() => return Err(not_ready(&error.detail())),
-                        Ok(begun) => begun?,
-                        Err(_) => return Err(not_ready("its definition is being changed")),
-                    }
-                }
                 Err(Rejection::NotRunning) if draining.is_cancelled() => return Ok(None),
                 Err(Rejection::NotRunning) => {
                     let is_same = |now: &Arc<Definition>| now.task == table.task && !now.is_deleted();
@@ -104,32 +102,19 @@ impl Queries {
         )))
     }
 
-    async fn begin_echoes(&self, id: &str) -> Result<()> {
-        let query = self.manager.entry(id);
+    /// Sets [`Definition::has_echoes`], unless another statement has done so or the table is gone.
+    async fn mark_echoes(&self, table: &Definition) -> Result<()> {
+        let query = self.manager.entry(&table.id);
         let _turn = query.turn.lock().await;
-        if !query.table.allows_statements() {
-            // The catalog may lack an earlier write that removes the mark, so this always writes.
-            query.change(&self.manager.claim(id).await?, with_echoes(true)).await?;
-            query.table.allow_statements();
+        let is_unmarked =
+            |now: Arc<Definition>| now.task == table.task && !now.is_deleted() && !now.has_echoes;
+        if self.manager.definition(&table.id).is_some_and(is_unmarked) {
+            let mark = |table: &mut Definition| {
+                table.has_echoes = true;
+                Ok(())
+            };
+            query.change(&self.manager.claim(&table.id).await?, mark).await?;
         }
-        Ok(())
-    }
-
-    /// Removes the mark from a running table that has been without statements and unread echoes for this long.
-    pub(super) async fn end_echoes(&self, id: &str, idle: Duration) -> Result<()> {
-        let Some(query) = self.manager.known(id) else { return Ok(()) };
-        if let Ok(_turn) = query.turn.try_lock()
-            && query.table.try_forbid_statements(idle)
-        {
-            query.change(&self.manager.claim(id).await?, with_echoes(false)).await?;
-        }
-        Ok(())
-    }
-}
-
-fn with_echoes(has_echoes: bool) -> impl FnOnce(&mut Definition) -> Result<()> {
-    move |table| {
-        table.has_echoes = has_echoes;
         Ok(())
     }
 }

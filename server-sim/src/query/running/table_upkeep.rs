@@ -1,5 +1,4 @@
-//! The background work for the tables that this node owns: it starts, trims and ends their change logs, and removes the mark for
-//! echoes.
+//! The background work for the tables that this node owns: it starts, trims and ends their change logs.
 
 use super::manager::Queries;
 use super::table_logs::LINGER;
@@ -27,7 +26,6 @@ enum Job {
     OpenLog,
     TrimLog,
     CloseLog,
-    EndEchoes,
 }
 
 /// Runs until `closed` is cancelled. Each table has at most one job of each kind, and no job waits for another table.
@@ -64,7 +62,6 @@ async fn run(queries: Arc<Queries>, table: Arc<Definition>, job: Job) -> (String
         (Job::TrimLog, Some(log)) => queries.trim_log(log).await,
         (Job::CloseLog, Some(log)) => queries.close_log(&table.id, log).await,
         (Job::TrimLog | Job::CloseLog, None) => Ok(()),
-        (Job::EndEchoes, _) => queries.end_echoes(&table.id, LINGER).await,
     };
     drop(queries);
     if let Err(error) = done {
@@ -78,9 +75,8 @@ impl Queries {
     fn tables_with_upkeep(&self) -> Vec<Arc<Definition>> {
         let catalog = self.context.catalog.read();
         let tables = catalog.definitions().filter(|one| one.is_table && !one.is_deleted());
-        let has_upkeep = |one: &&Arc<Definition>| {
-            one.change_log.is_some() || one.has_echoes || catalog.is_used_within(&one.id, LINGER)
-        };
+        let has_upkeep =
+            |one: &&Arc<Definition>| one.change_log.is_some() || catalog.is_used_within(&one.id, LINGER);
         let mut tables = Vec::from_iter(tables.filter(has_upkeep).cloned());
         // Placement reads the catalog.
         drop(catalog);
@@ -110,7 +106,6 @@ impl Queries {
                 .known(&table.id)
                 .iter()
                 .for_each(|query| self.context.connect_log(&table.id, &query.table));
-            jobs.extend(table.has_echoes.then(|| (table.clone(), Job::EndEchoes)));
             let Some(log) = &table.change_log else { continue };
             let is_unread = !read.contains(&log.stream);
             let since = is_unread.then(|| earlier.get(&log.stream).copied().unwrap_or_else(Instant::now));

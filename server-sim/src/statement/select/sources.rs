@@ -43,11 +43,6 @@ impl Selection {
         let queries = queries(node)?;
         let named = call.await_store(self.resolve(node, streams)).await?;
         let engine = queries.context().engine()?;
-        // An owner of release 0.7 lacks the rules of a session, so it only supplies the rows.
-        let must_scan = must_scan
-            || (matches!(&named[..], [ScanSource::View(view)] if !queries.runs_here(view))
-                && self.context.rules().session
-                && queries.node_without_holds().is_some());
         if !must_scan
             && matches!(named[..], [ScanSource::View(_)])
             && engine.is_view_read(&self.query, &self.context)

@@ -8,6 +8,7 @@ use super::isolation::{ISOLATION_TIMEOUT, IsolationEvidence};
 use super::process::Process;
 use super::record::Holder;
 use super::timing::with_drift;
+use crate::features::{FeatureNames, is_in_release_0_8};
 use crate::{Members, NodeId};
 use bytes::Bytes;
 use hstream_store::{Expect, MetaStore, StoreError};
@@ -63,6 +64,9 @@ pub(super) struct LeaseRecord {
     /// The server version of the holding process. Releases before 0.8 write none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) version: Option<String>,
+    /// The features of the holding process. Releases before 0.9 write none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    features: Option<FeatureNames>,
     /// How long the session lasts if its node reaches neither the store nor a peer, in milliseconds. `None` is
     /// the whole lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -89,8 +93,20 @@ impl LeaseRecord {
             process: Process::current(),
             call_key: Some(CallKey::own()),
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            features: None,
             isolated_ms: (lease > ISOLATION_TIMEOUT).then(|| millis(ISOLATION_TIMEOUT)),
             replaced: None,
+        }
+    }
+
+    pub(super) fn with_features(self, features: &FeatureNames) -> Self {
+        LeaseRecord { features: Some(features.clone()), ..self }
+    }
+
+    fn has_feature(&self, feature: &str) -> bool {
+        match &self.features {
+            Some(features) => features.contains(feature),
+            None => self.version.is_some() && is_in_release_0_8(feature),
         }
     }
 
@@ -269,6 +285,12 @@ impl Leases {
         let seen = self.seen.lock();
         let record = seen.get(&node)?.record.as_ref()?;
         Some((record.address.clone(), record.call_key))
+    }
+
+    /// Whether a node's newest process has a feature. A node whose lease has not been seen yet passes, like one that joins later.
+    pub(super) fn has_feature(&self, node: NodeId, feature: &str) -> bool {
+        let seen = self.seen.lock();
+        seen.get(&node).and_then(|seen| seen.record.as_ref()).is_none_or(|record| record.has_feature(feature))
     }
 
     /// Whether another node may have a lease.
@@ -489,5 +511,16 @@ mod tests {
     fn short_leases_get_a_minimum_drift() {
         assert_eq!(with_drift(Duration::from_millis(300)), Duration::from_millis(400));
         assert_eq!(with_drift(Duration::from_secs(30)), Duration::from_secs(33));
+    }
+
+    #[test]
+    fn a_lease_without_a_list_has_the_features_of_its_release() {
+        let has = |record: LeaseRecord| {
+            let stored = LeaseRecord::decode(&record.encode().unwrap()).unwrap();
+            ["strict mode", "a later feature"].map(|feature| stored.has_feature(feature))
+        };
+        assert_eq!(has(record(1).with_features(&["a later feature".to_owned()].into())), [false, true]);
+        assert_eq!(has(LeaseRecord { version: Some("0.8.0".into()), ..record(1) }), [true, false]);
+        assert_eq!(has(LeaseRecord { version: None, ..record(1) }), [false, false]);
     }
 }

@@ -10,6 +10,7 @@ use super::resource::{Kind, OWNER_PREFIX, Resource};
 use super::resource_handler::{Candidate, Fitness, ResourceHandler};
 use super::session::Session;
 use super::table::Table;
+use crate::features::{FeatureNames, Shortfall};
 use crate::{Members, NodeId, Phase};
 use hstream_store::{MetaMirror, MetaStore, StoreError, background};
 use parking_lot::{Mutex, MutexGuard};
@@ -142,6 +143,22 @@ impl Ownership {
         self.shared
             .as_ref()
             .is_some_and(|shared| shared.state.members.borrow().older_nodes().next().is_some())
+    }
+
+    /// Internal. Checks that all present nodes have these features. Call it before you store a definition that needs them.
+    #[doc(hidden)]
+    pub fn check_features(&self, needed: &FeatureNames) -> Result<(), Shortfall> {
+        let Some(SharedOwnership { state, .. }) = &self.shared else {
+            return self.check_own_features(needed);
+        };
+        state.shortfall(needed, self.present().iter().map(|present| present.node)).map_or(Ok(()), Err)
+    }
+
+    /// Internal. Checks that this node has these features. It owns a resource in spite of a shortfall if no other node is fitter.
+    #[doc(hidden)]
+    pub fn check_own_features(&self, needed: &FeatureNames) -> Result<(), Shortfall> {
+        Shortfall::find(needed, [self.me()], |_, feature| self.session.features.contains(feature))
+            .map_or(Ok(()), Err)
     }
 
     /// Returns the node that serves a resource, or that would get it if it were claimed now.
@@ -409,8 +426,15 @@ impl OwnershipState {
 
     /// Returns a node's fitness for a resource.
     pub(super) fn fitness(&self, resource: &Resource, node: NodeId) -> Fitness {
-        let handler = self.handler(resource.kind);
-        handler.map_or(Fitness::Serves, |handler| handler.fitness(&resource.id, self.candidate(node)))
+        let Some(handler) = self.handler(resource.kind) else { return Fitness::Serves };
+        match self.shortfall(&handler.needed_features(&resource.id), [node]) {
+            Some(_) => Fitness::Useless,
+            None => handler.fitness(&resource.id, self.candidate(node)),
+        }
+    }
+
+    fn shortfall(&self, needed: &FeatureNames, nodes: impl IntoIterator<Item = NodeId>) -> Option<Shortfall> {
+        Shortfall::find(needed, nodes, |node, feature| self.leases.has_feature(node, feature))
     }
 
     /// Keeps the nodes with the highest fitness for a resource.

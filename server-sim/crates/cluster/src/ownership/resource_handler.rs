@@ -1,6 +1,7 @@
 //! The interface between ownership and the components that serve resources.
 
 use crate::NodeId;
+use crate::features::FeatureNames;
 use async_trait::async_trait;
 use std::fmt;
 
@@ -31,6 +32,12 @@ pub trait ResourceHandler: Send + Sync + fmt::Debug + 'static {
     /// must converge quickly on the same result.
     fn fitness(&self, _id: &str, _node: Candidate) -> Fitness {
         Fitness::Serves
+    }
+
+    /// Internal. Returns the features that a node needs in order to serve a resource, which need not exist.
+    #[doc(hidden)]
+    fn needed_features(&self, _id: &str) -> FeatureNames {
+        FeatureNames::new()
     }
 
     /// Internal. Returns the memory that a node has left for resources of this kind, if the node has published it.

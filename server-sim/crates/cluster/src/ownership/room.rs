@@ -55,12 +55,7 @@ impl OwnershipState {
 
     /// Chooses the node for an unowned resource.
     pub(super) fn place_unowned(&self, resource: &Resource, nodes: Vec<NodeId>) -> Option<NodeId> {
-        let mut free = self.free_memory(resource.kind, &nodes);
-        // A node of release 0.7 chooses by the hash alone. Two nodes that chose each other would leave the resource unowned.
-        match nodes.iter().all(|node| free.is_known(*node)) {
-            true => free.place_anyway(resource, self.needed_bytes(resource), &nodes),
-            false => place_resource(resource, nodes),
-        }
+        self.free_memory(resource.kind, &nodes).place_anyway(resource, self.needed_bytes(resource), &nodes)
     }
 }
 

@@ -7,6 +7,7 @@ use super::lease::{LeaseRecord, key};
 use super::term::Term;
 use super::timing::{MAX_RENEWAL_INTERVAL, with_drift};
 use crate::NodeId;
+use crate::features::FeatureNames;
 use hstream_store::{Expect, MetaStore, StoreError, Versioned, background, now_ms};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,6 +61,7 @@ pub enum BeginError {
 #[derive(Debug)]
 pub struct Session {
     node: NodeId,
+    pub(super) features: FeatureNames,
     terms: watch::Receiver<Term>,
     /// Whether another node may hold a lease, as last observed in the store.
     others: Arc<AtomicBool>,
@@ -80,15 +82,27 @@ impl Session {
     /// # Errors
     /// [`BeginError::Running`] if a process at another address is renewing this node's lease, or [`BeginError::Store`].
     pub async fn begin(start: SessionStart) -> Result<Session, BeginError> {
+        Session::begin_with(start, FeatureNames::new()).await
+    }
+
+    /// Internal. Like [`Session::begin`], for a node that has these features.
+    #[doc(hidden)]
+    pub async fn begin_with(start: SessionStart, features: FeatureNames) -> Result<Session, BeginError> {
         check_free(&start).await?;
-        let (term, held) = take(&start).await?;
+        let (term, held) = take(&start, &features).await?;
         let (sender, terms) = watch::channel(term);
         let (release, abandon) = (CancellationToken::new(), CancellationToken::new());
         let (node, time_limit) = (start.node, start.lease);
         // Assume that there are other nodes until the leases have been read.
         let others = Arc::new(AtomicBool::new(true));
-        let renewer =
-            LeaseRenewer { start, held, terms: sender, others: others.clone(), release: release.clone() };
+        let renewer = LeaseRenewer {
+            start,
+            features: features.clone(),
+            held,
+            terms: sender,
+            others: others.clone(),
+            release: release.clone(),
+        };
         let given_up = abandon.clone();
         let task = background::spawn(async move {
             let terms = renewer.terms.clone();
@@ -100,13 +114,19 @@ impl Session {
         });
         let task = tokio::sync::Mutex::new(Some(task));
         let renewal = Renewal { release, task, time_limit, _abandon: abandon.drop_guard() };
-        Ok(Session { node, terms, others, renewal: Some(renewal) })
+        Ok(Session { node, features, terms, others, renewal: Some(renewal) })
     }
 
     /// Creates the session of a node with exclusive access to its store. It never ends and writes nothing.
     pub fn exclusive(node: NodeId) -> Session {
+        Session::exclusive_with(node, FeatureNames::new())
+    }
+
+    /// Internal. Like [`Session::exclusive`], for a node that has these features.
+    #[doc(hidden)]
+    pub fn exclusive_with(node: NodeId, features: FeatureNames) -> Session {
         let (_, terms) = watch::channel(Term::endless(now_ms()));
-        Session { node, terms, others: Arc::default(), renewal: None }
+        Session { node, features, terms, others: Arc::default(), renewal: None }
     }
 
     /// Returns the node's id.
@@ -187,6 +207,7 @@ enum TermEnd {
 
 struct LeaseRenewer {
     start: SessionStart,
+    features: FeatureNames,
     held: HeldLease,
     terms: watch::Sender<Term>,
     others: Arc<AtomicBool>,
@@ -345,7 +366,7 @@ impl LeaseRenewer {
                 }
             }
         }
-        let offer = offer(&self.start, Some(ended), before.as_ref());
+        let offer = offer(&self.start, Some(ended), before.as_ref()).with_features(&self.features);
         if tried.len() < MAX_UNANSWERED_WRITES {
             tried.push(offer.generation);
         }
@@ -396,11 +417,11 @@ enum RenewalOutcome {
 }
 
 /// Acquires the first lease of a starting node.
-async fn take(start: &SessionStart) -> Result<(Term, HeldLease), StoreError> {
+async fn take(start: &SessionStart, features: &FeatureNames) -> Result<(Term, HeldLease), StoreError> {
     loop {
         let found = start.meta.get(&key(start.node)).await?;
         let before = found.as_ref().and_then(|found| LeaseRecord::decode(&found.value));
-        match put(start, offer(start, None, before.as_ref()), found.as_ref()).await {
+        match put(start, offer(start, None, before.as_ref()).with_features(features), found.as_ref()).await {
             Err(StoreError::Conflict { .. }) => {}
             taken => return taken,
         }

@@ -81,28 +81,29 @@ async fn renewed_since(
 
 async fn first_older(meta: &dyn MetaStore, held: &HeldLeases) -> Result<Option<OlderNode>, StoreError> {
     for (&id, record) in held {
-        if let Some(version) = version_of(meta, id, record).await?.filter(|version| is_too_old(version)) {
+        let version = version_of(meta, id, record).await?;
+        if is_too_old(version) {
             return Ok(Some(OlderNode { id, address: record.address.clone(), version: version.to_owned() }));
         }
     }
     Ok(None)
 }
 
-/// Returns the version of a lease's holder, or `None` while a node of 0.6 or 0.7 is starting.
+/// Returns the version of a lease's holder.
 async fn version_of<'a>(
     meta: &dyn MetaStore,
     node: NodeId,
     record: &'a LeaseRecord,
-) -> Result<Option<&'a str>, StoreError> {
+) -> Result<&'a str, StoreError> {
     if let Some(version) = &record.version {
-        return Ok(Some(version));
+        return Ok(version);
     }
     // Call keys and capabilities both came with 0.6 Views.
     if record.call_key.is_none() {
-        return Ok(Some("0.6.0 or earlier"));
+        return Ok("0.6.0 or earlier");
     }
     let entry = meta.get(&format!("{CAPABILITIES}{node}")).await?;
     let entry = entry.and_then(|found| serde_json::from_slice::<Capabilities>(&found.value).ok());
     let entry = entry.filter(|entry| entry.session == record.generation);
-    Ok(entry.map(|entry| if entry.shared_subscriptions { "0.7.0" } else { "0.6.0" }))
+    Ok(entry.map_or("0.7.0 or earlier", |entry| if entry.shared_subscriptions { "0.7.0" } else { "0.6.0" }))
 }

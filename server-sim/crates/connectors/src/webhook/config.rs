@@ -55,7 +55,7 @@ pub(super) enum Key {
 ///
 /// # Errors
 /// A sentence that names the invalid setting.
-pub(super) fn check(definition: &Definition) -> Result<(), String> {
+pub(crate) fn check(definition: &Definition) -> Result<(), String> {
     if let Some(name) = INAPPLICABLE.iter().find(|name| definition.has_setting(name)) {
         return Err(format!("{name:?} does not apply to a webhook; remove it"));
     }

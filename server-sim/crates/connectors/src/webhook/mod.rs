@@ -31,7 +31,8 @@ mod storing;
 mod target;
 pub(crate) mod traffic;
 
+pub(crate) use config::check;
 pub(crate) use description::{catalog, is, program, spec};
 pub use receiving::{Receipt, Refusal, Request};
 pub(crate) use reporting::run;
-pub(crate) use target::{check, prepare, stream};
+pub(crate) use target::{prepare, stream};

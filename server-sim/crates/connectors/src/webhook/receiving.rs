@@ -84,7 +84,10 @@ impl Connectors {
         };
         let config = Config::of(&definition).map_err(|why| refuse(why, false))?;
         authenticate(&config, request).map_err(|why| refuse(why, config.refuses_with_401))?;
-        let receipt = self.store_request(&definition, &config, request, &counter).await;
+        let receipt = match self.context.check_features(&definition) {
+            Ok(()) => self.store_request(&definition, &config, request, &counter).await,
+            Err(why) => Err(Refusal::Unavailable(why)),
+        };
         match &receipt {
             Err(Refusal::Malformed(why) | Refusal::TooLarge(why)) => {
                 loss::report(&self.context, &definition, why.clone())

@@ -1,6 +1,6 @@
 //! The stream and the counter of a webhook.
 
-use super::config::{self, Config};
+use super::config::Config;
 use super::description::is_webhook;
 use super::traffic::Counter;
 use crate::connector::{failed, refused};
@@ -9,25 +9,6 @@ use crate::definition::Definition;
 use crate::source::open_stream;
 use hstream_streams::error::Result;
 use std::sync::Arc;
-
-/// Checks the configuration of a webhook, and that every node can follow it.
-///
-/// # Errors
-/// A setting is invalid, or a node runs an earlier release, which would ignore it.
-pub(crate) fn check(context: &ConnectorContext, definition: &Definition) -> Result<()> {
-    config::check(definition).map_err(refused)?;
-    let config = Config::of(definition).map_err(refused)?;
-    // Annotations came with the same release as all of these settings.
-    let Err(earlier_node) = context.streams.check_annotation_support() else { return Ok(()) };
-    if config.delivery_id.is_some() {
-        return Err(earlier_node);
-    }
-    if config.splits_arrays || config.verify_token.is_some() || config.refuses_with_401 {
-        let why = "a node runs an earlier release, which lacks \"split_arrays\", \"refusal_status\" and the signature meta; upgrade it";
-        return Err(refused(why.to_owned()));
-    }
-    Ok(())
-}
 
 /// Creates the stream of a webhook, so that queries can name it before the first request. Does nothing for other
 /// connectors.

@@ -102,10 +102,6 @@ pub trait Operator: Send {
     #[doc(hidden)]
     fn observe_commit(&mut self, _is_open: bool) {}
 
-    /// Internal. Tells the operator before a step whether a node of release 0.7 could take over its state.
-    #[doc(hidden)]
-    fn observe_earlier_release(&mut self, _is_present: bool) {}
-
     /// Returns the largest number of rows for the next step. An operator lowers it if one row causes many results.
     ///
     /// The runtime then splits its input, also within a stored batch.

@@ -84,8 +84,6 @@ pub struct DeadLetters {
 /// Returns the log through which a run reads its sources from these positions on.
 pub type SourceLog = Box<dyn FnOnce(Positions) -> BoxFuture<'static, Arc<dyn LogStore>> + Send>;
 
-type ReleaseCheck = Box<dyn Fn() -> bool + Send + Sync>;
-
 /// The server's additions to a run.
 #[derive(Default)]
 pub struct RunHooks {
@@ -101,8 +99,6 @@ pub struct RunHooks {
     pub followed: Vec<FollowedTable>,
     /// Whether the query feeds a sink, which must know where the commits of those tables end.
     pub is_feed: bool,
-    /// Returns the argument of [`Operator::observe_earlier_release`].
-    pub has_earlier_release: Option<ReleaseCheck>,
 }
 
 impl std::fmt::Debug for RunHooks {
@@ -122,7 +118,6 @@ pub struct Run {
     results: Results,
     partitioner: Option<Partitioner>,
     marks_commits: bool,
-    has_earlier_release: Option<ReleaseCheck>,
     table_run: Option<TableRun>,
     growth: Option<Growth>,
     table: StateTable,
@@ -209,7 +204,6 @@ impl Run {
             results,
             partitioner: hooks.partitioner,
             marks_commits,
-            has_earlier_release: hooks.has_earlier_release,
             table_run: None,
             growth: hooks.classifier.map(|classifier| Growth::new(classifier, &stats)),
             table,
@@ -349,9 +343,6 @@ impl Run {
 
     /// Runs one step of the operator and adds its outcome to `entry`. Returns the number of added bytes.
     async fn add_step(&mut self, entry: &mut Entry) -> Result<usize, Failure> {
-        if let (Some(operator), Some(is_present)) = (&mut self.operator, &self.has_earlier_release) {
-            operator.observe_earlier_release(is_present());
-        }
         if self.is_full() {
             return self.add_full_step(entry).await;
         } else if self.has_small_entry() {

@@ -338,9 +338,6 @@ impl Run {
         }
         run.commits.note_journalled(rows);
         if run.echoes.is_empty() {
-            if is_between && self.table.get(&UNREAD_ECHOES).is_none() {
-                run.active.note_settled();
-            }
             self.pend(UNREAD_ECHOES, None);
         }
         self.note_sent()

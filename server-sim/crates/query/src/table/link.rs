@@ -22,6 +22,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 const MAX_QUEUED: usize = 4096;
 /// Maximum further wait for a statement that has begun before its deadline.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// For this long after a statement, a table does not delay its steps to make them larger.
+const RECENT_STATEMENT: Duration = Duration::from_secs(60);
 
 /// The rows of a table after a commit that is in its journal, its change log and its own stream.
 #[derive(Debug, Clone)]
@@ -71,8 +73,6 @@ pub enum Rejection {
     Failed(SqlError),
     /// No run is active.
     NotRunning,
-    /// The run waits for [`TableLink::allow_statements`].
-    NotAllowed,
     /// It was bound with another definition of the table.
     Outdated,
     /// Too many statements are waiting.
@@ -130,9 +130,8 @@ struct RunState {
     shards: Arc<[ShardId]>,
     definition: String,
     queue: VecDeque<Queued>,
-    allows_statements: bool,
-    /// The time since which the journal has no statement with an unread echo.
-    settled_since: Option<Instant>,
+    /// When the last statement was queued.
+    last_statement: Option<Instant>,
 }
 
 impl TableLink {
@@ -217,25 +216,10 @@ impl TableLink {
         outcome.ok().and_then(Result::ok).unwrap_or(Err(Rejection::Interrupted))
     }
 
-    /// Returns whether the active run takes statements.
-    pub fn allows_statements(&self) -> bool {
-        self.0.run.lock().as_ref().is_some_and(|run| run.allows_statements)
-    }
-
-    /// Lets the active run take statements. Call it once only nodes that know echoes can run the table.
-    pub fn allow_statements(&self) {
-        if let Some(run) = &mut *self.0.run.lock() {
-            run.allows_statements = true;
-            run.settled_since = run.settled_since.map(|_| Instant::now());
-        }
-    }
-
-    /// Reverses [`TableLink::allow_statements`] if the run has had no statement and no unread echo for this long.
-    pub fn try_forbid_statements(&self, idle: Duration) -> bool {
-        let is_idle = |run: &&mut RunState| {
-            run.queue.is_empty() && run.settled_since.is_some_and(|since| since.elapsed() >= idle)
-        };
-        self.0.run.lock().as_mut().filter(is_idle).map(|run| run.allows_statements = false).is_some()
+    /// Returns whether the active run has had a statement so recently that more are likely.
+    pub(crate) fn expects_statements(&self) -> bool {
+        let last = self.0.run.lock().as_ref().and_then(|run| run.last_statement);
+        last.is_some_and(|last| last.elapsed() < RECENT_STATEMENT)
     }
 
     /// Sets the shard of the change log, for the active run and for later ones. A shard must never return once it was replaced.
@@ -264,9 +248,13 @@ impl TableLink {
         definition: String,
     ) -> ActiveRun {
         let shards: Arc<[ShardId]> = inputs.chain([journal]).collect();
-        let (queue, allows_statements, settled_since) = Default::default();
         let mut run = self.0.run.lock();
-        *run = Some(RunState { shards: shards.clone(), definition, queue, allows_statements, settled_since });
+        *run = Some(RunState {
+            shards: shards.clone(),
+            definition,
+            queue: VecDeque::new(),
+            last_statement: None,
+        });
         self.0.published.send_replace(None);
         ActiveRun { queue: StatementQueue { link: self.clone(), shards } }
     }
@@ -297,11 +285,10 @@ impl RunState {
         }
         if queued.request.statement.definition != self.definition {
             Err(Rejection::Outdated)
-        } else if !self.allows_statements {
-            Err(Rejection::NotAllowed)
         } else if self.queue.len() >= MAX_QUEUED {
             Err(Rejection::QueueFull)
         } else {
+            self.last_statement = Some(Instant::now());
             self.queue.push_back(queued);
             Ok(())
         }
@@ -348,7 +335,6 @@ impl StatementQueue {
     /// Takes the next statement, if the table has reached its tails.
     pub fn pop(&self, positions: &BTreeMap<ShardId, Lsn>) -> Option<Queued> {
         self.link.with_run(&self.shards, |run| {
-            run.settled_since = None;
             if run.has_ready(positions) { run.queue.pop_front() } else { None }
         })?
     }
@@ -379,11 +365,6 @@ impl ActiveRun {
     fn replace(&self, rows: Option<Arc<Published>>) {
         // The previous rows are freed outside the lock.
         drop(self.link().with_run(&self.queue.shards, |_| self.link().0.published.send_replace(rows)));
-    }
-
-    /// Notes that the journal has no statement with an unread echo.
-    pub fn note_settled(&self) {
-        self.link().with_run(&self.queue.shards, |run| *run.settled_since.get_or_insert_with(Instant::now));
     }
 }
 

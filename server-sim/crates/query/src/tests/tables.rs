@@ -46,7 +46,6 @@ impl Owner {
                 .await
         });
         tokio::time::timeout(HANG_TIMEOUT, published.wait_for(Option::is_some)).await.unwrap().unwrap();
-        link.allow_statements();
         Owner { log: harness.log.clone(), link, hold, quiesce, task }
     }
 
@@ -174,18 +173,12 @@ async fn a_statement_that_is_outdated_late_or_held_is_never_applied() {
 }
 
 #[tokio::test]
-async fn waiting_statements_share_a_commit_and_end_once_their_echoes_are_read() {
+async fn waiting_statements_share_a_commit() {
     let harness = Harness::new(ProducerLimits::default()).await;
     let owner = Owner::start(&harness, 1, &harness.log, None).await;
     assert!(join_all((0..30).map(|_| owner.execute("a+1"))).await.into_iter().eq((1..=30).map(Ok)));
     let chunk = harness.log.read(OWN, FIRST_LSN, ReadLimits { max_batches: 30, max_bytes: 1 << 20 }).await;
     assert!(chunk.unwrap().batches.len() < 30);
-    let is_forbidden = async || {
-        harness.log.append(OWN, batch_of(&["b+1".into()])).await.unwrap();
-        owner.link.try_forbid_statements(Duration::ZERO).then_some(())
-    };
-    eventually("the echoes are read", HANG_TIMEOUT, is_forbidden).await;
-    assert_eq!(owner.execute("a+1").await, Err(Rejection::NotAllowed));
 }
 
 #[tokio::test]

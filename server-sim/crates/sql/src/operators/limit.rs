@@ -68,10 +68,6 @@ impl Operator for Limit {
         self.input.pace()
     }
 
-    fn observe_earlier_release(&mut self, is_present: bool) {
-        self.input.observe_earlier_release(is_present);
-    }
-
     fn observe_commit(&mut self, is_open: bool) {
         self.input.observe_commit(is_open);
     }

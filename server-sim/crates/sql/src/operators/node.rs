@@ -119,9 +119,6 @@ pub(crate) trait Node: Send {
     /// Receives the progress of the current commit, before each step.
     fn observe_commit(&mut self, _progress: CommitProgress) {}
 
-    /// Learns before each step whether a node of release 0.7 could take over the state.
-    fn observe_earlier_release(&mut self, _is_present: bool) {}
-
     /// Whether the operator adds the [old rows](crate::operators::flow) to an output that keeps them.
     fn emits_old_rows(&self) -> bool {
         false

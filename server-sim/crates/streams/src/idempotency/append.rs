@@ -56,9 +56,6 @@ impl Streams {
     ) -> Result<AnnotatedAppend> {
         let annotations = annotations_of(&batch)?;
         let stream = self.live_stream_of(shard)?;
-        if !annotations.is_empty() {
-            self.check_annotation_support()?;
-        }
         if !annotations.due_ms.is_empty()
             && let Err(refusal) = self.accept_schedule(&stream, &annotations.due_ms).await
         {

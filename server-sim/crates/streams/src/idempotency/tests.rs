@@ -61,7 +61,7 @@ impl World {
         let mut node = Streams::open_with(self.store.log(), self.store.meta(), clock).await.unwrap();
         Arc::get_mut(&mut node).unwrap().keys = KeyRegistry::with_memory(bytes);
         // Small pages, so that a key log has several.
-        node.configure_annotations(100, || None);
+        node.set_max_batch_bytes(100);
         node
     }
 }

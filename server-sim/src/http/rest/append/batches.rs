@@ -170,9 +170,6 @@ impl Batches {
         if self.annotations.is_none() {
             // The earlier batches have no room for annotations.
             self.settle().await?;
-            if let Err(error) = self.node.as_server().streams.check_annotation_support() {
-                return self.refuse_line(line, error).await;
-            }
             self.batcher.reserve_per_record(MAX_BYTES_PER_RECORD);
             self.annotations = Some(HashMap::new());
         }

@@ -52,8 +52,8 @@ struct Sql {
     /// `SELECT` statements and for `RETURNING`: if the result has warnings, end the array with such an element.
     #[serde(default)]
     warnings: bool,
-    /// A change of a table waits for its outcome, and returns `[{"row_count": n}]` or its error. While the cluster has a node
-    /// before 0.8, it returns record ids instead. `WITH (WAIT = …)` in the statement takes precedence.
+    /// A change of a table waits for its outcome, and returns `[{"row_count": n}]` or its error.
+    /// `WITH (WAIT = …)` in the statement takes precedence.
     #[serde(default)]
     wait: bool,
     /// Run the statement in strict mode, unless it has `WITH (STRICT = …)`.

@@ -1,5 +1,6 @@
 //! The values of the version fields, and their meaning.
 
+use crate::cluster::features::listed;
 use hstream_query::engine::{Context, Dialect, Engine, SqlError};
 use hstream_query::internal::{Cause, FeatureNames, Schema, feature};
 use serde::{Deserialize, Serialize};
@@ -14,8 +15,8 @@ pub(super) const PUSH_FORMAT: u32 = 2;
 pub(super) const DIALECT_FORMAT: u32 = 3;
 /// The format of queries with the [second plan](SecondPlan).
 pub(super) const SECOND_PLAN_FORMAT: u32 = 4;
-/// The highest format that this release reads. Release 0.7 would delete the journal of a query with a higher one.
-pub(crate) const NEWEST_FORMAT: u32 = SECOND_PLAN_FORMAT;
+/// The highest format that this release reads. Earlier releases would delete the journal of a query with a higher one.
+pub(super) const NEWEST_FORMAT: u32 = SECOND_PLAN_FORMAT;
 /// Stored in place of dialect 2 if a query needs features by name. Release 0.7 ignores those, but it neither runs, replaces nor
 /// copies a query whose dialect it lacks.
 pub(super) const NEEDS_FEATURES: u32 = u32::MAX;
@@ -81,9 +82,4 @@ pub(crate) fn check_engine(engine: &dyn Engine, context: &Context) -> Result<(),
         _ if context.dialect > engine.dialect() => Err(Cause::Release.error(REASON)),
         _ => Ok(()),
     }
-}
-
-/// Lists features in a message.
-pub(crate) fn listed(features: &FeatureNames) -> String {
-    Vec::from_iter(features.iter().map(String::as_str)).join(" and ")
 }

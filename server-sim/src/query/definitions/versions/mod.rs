@@ -6,6 +6,7 @@ pub(crate) mod fields;
 use super::capability::SqlCapability;
 use super::definition::Definition;
 use super::inputs::{Input, Schemas, ViewCopy};
+use super::release::StoredRelease;
 use crate::store::StoreError;
 use crate::task::{decode_definition, new_task};
 use bytes::Bytes;
@@ -114,11 +115,23 @@ impl Definition {
             .collect()
     }
 
-    /// Whether a node has the dialect, the functions and the features of the query.
+    /// Returns the feature for the query's functions, unless all nodes that may share the cluster have them.
+    pub(in crate::query) fn function_features(&self) -> FeatureNames {
+        self.release
+            .filter(|release| *release > StoredRelease::PRECEDING)
+            .map(StoredRelease::feature)
+            .into_iter()
+            .collect()
+    }
+
+    /// Returns all features that a node needs in order to run the query.
+    pub(in crate::query) fn node_features(&self) -> FeatureNames {
+        &self.needed_features() | &self.function_features()
+    }
+
+    /// Whether a node's engine has the dialect of the query.
     pub(super) fn is_supported_by(&self, node: &SqlCapability) -> bool {
         self.dialect_number() <= node.dialect
-            && self.release <= node.release
-            && self.needed_features().is_subset(&node.features)
     }
 
     /// Like [`check_engine`], and covers the copies of views.

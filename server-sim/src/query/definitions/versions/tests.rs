@@ -93,16 +93,11 @@ fn features_add_only_top_level_fields_and_a_dialect_that_release_0_7_refuses() {
 
 #[test]
 fn a_node_needs_the_features_of_a_query_and_of_its_views() {
-    let published_by_0_7 =
-        json!({"session": 1, "sql": true, "push": true, "dialect": 2, "format": 4, "release": [0, 7]});
-    let mut node: SqlCapability = serde_json::from_value(published_by_0_7).unwrap();
-    assert!(view(&[], &[]).is_supported_by(&node));
-    let query = view(&["a"], &[&view(&["b"], &[])]);
-    for feature in ["a", "b"] {
-        assert!(!query.is_supported_by(&node));
-        node.features.insert(feature.to_owned());
-    }
-    assert!(query.is_supported_by(&node));
+    let mut query = view(&["a"], &[&view(&["b"], &[])]);
+    query.release = Some(StoredRelease::PRECEDING);
+    assert_eq!(Vec::from_iter(query.node_features()), ["a", "b"]);
+    query.release = serde_json::from_value(json!([7, 1])).unwrap();
+    assert_eq!(Vec::from_iter(query.node_features()), ["a", "b", "release 7.1"]);
     assert!(query.check_engine(&hstream_sql::Sql).unwrap_err().text.ends_with("it uses a and b"));
 }
 

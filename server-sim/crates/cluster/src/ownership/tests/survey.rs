@@ -50,19 +50,20 @@ async fn check(entry: &Value, first: LeaseRecord, next: LeaseRecord) -> (Option<
 
 #[tokio::test(start_paused = true)]
 async fn only_an_older_node_that_renews_its_lease_is_found() {
-    let (older, preceding) = (json!({"session": 5}), json!({"session": 5, "shared_subscriptions": true}));
+    let (of_0_6, of_0_7) = (json!({"session": 5}), json!({"session": 5, "shared_subscriptions": true}));
     let at = |session, beat| unversioned(session, |record| record.beat = beat);
     let keyless = |beat| unversioned(6, |record| (record.beat, record.call_key) = (beat, None));
     let released = || unversioned(5, |record| record.released = true);
     for (case, entry, first, next, version, waits) in [
-        ("running", &older, at(5, 0), at(5, 1), Some("0.6.0"), true),
-        ("without capabilities", &preceding, keyless(0), keyless(1), Some("0.6.0 or earlier"), true),
-        ("killed", &older, at(5, 0), at(5, 0), None, true),
-        ("stopped", &older, released(), released(), None, false),
-        ("stopping", &older, at(5, 0), released(), None, true),
-        ("upgraded meanwhile", &older, at(5, 0), current(6), None, true),
-        ("starting as 0.7", &older, at(6, 0), at(6, 1), None, false),
-        ("0.7", &preceding, at(5, 0), at(5, 1), None, false),
+        ("running", &of_0_6, at(5, 0), at(5, 1), Some("0.6.0"), true),
+        ("without capabilities", &of_0_7, keyless(0), keyless(1), Some("0.6.0 or earlier"), true),
+        ("killed", &of_0_6, at(5, 0), at(5, 0), None, true),
+        ("stopped", &of_0_6, released(), released(), None, false),
+        ("stopping", &of_0_6, at(5, 0), released(), None, true),
+        ("upgraded meanwhile", &of_0_6, at(5, 0), current(6), None, true),
+        ("starting as 0.7", &of_0_6, at(6, 0), at(6, 1), Some("0.7.0 or earlier"), true),
+        ("0.7", &of_0_7, at(5, 0), at(5, 1), Some("0.7.0"), true),
+        ("current", &of_0_7, current(6), current(7), None, false),
     ] {
         assert_eq!(check(entry, first, next).await, (version.map(str::to_owned), waits), "{case}");
     }

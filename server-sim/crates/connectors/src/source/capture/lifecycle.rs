@@ -1,12 +1,10 @@
 //! Creates and removes the commit logs of sources, and allocates their epochs.
 
-use crate::context::ConnectorContext;
 use crate::run::{Failure, Run};
 use hstream_records::commit_log::{Link, SourceLog};
 use hstream_store::{Expect, MetaStore, ShardId, ShardSpec, StoreError, concurrently, now_ms};
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_streams::stream::{NewStream, Stream, Streams};
-use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Name prefix of the hidden streams.
@@ -52,24 +50,6 @@ pub(crate) async fn remove_log(meta: &dyn MetaStore, streams: &Streams, producer
         Some(log) => remove(meta, streams, &log).await,
         None => Ok(()),
     }
-}
-
-/// Removes the logs of sources that a node of release 0.7 has deleted. It uses the store only if there are any.
-pub(crate) async fn remove_orphaned_logs(context: &ConnectorContext) -> Result<()> {
-    let orphans = |mut logs: Vec<Arc<Stream>>| {
-        let used: HashSet<String> =
-            context.catalog.read().definitions().map(|one| log_name(one.producer())).collect();
-        logs.retain(|log| !used.contains(&log.name));
-        logs
-    };
-    let suspects = orphans(context.streams.with_prefix(LOG_PREFIX));
-    if !suspects.is_empty() {
-        context.catalog.catch_up().await?;
-        for log in orphans(suspects) {
-            remove(&*context.meta, &context.streams, &log).await?;
-        }
-    }
-    Ok(())
 }
 
 /// Removes a log and its metadata. The stream goes last, so that another call can finish after a crash.

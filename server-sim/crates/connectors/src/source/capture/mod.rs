@@ -24,7 +24,7 @@ mod sequence;
 mod snapshots;
 mod table;
 
-pub(crate) use lifecycle::{remove_log, remove_orphaned_logs};
+pub(crate) use lifecycle::remove_log;
 pub(super) use policy::Policy;
 pub(crate) use policy::check_pattern;
 pub(super) use recovery::Recovered;

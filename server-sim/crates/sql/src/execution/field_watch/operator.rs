@@ -90,10 +90,6 @@ impl Operator for WatchedOperator {
         self.operator.rows()
     }
 
-    fn observe_earlier_release(&mut self, is_present: bool) {
-        self.operator.observe_earlier_release(is_present);
-    }
-
     fn observe_commit(&mut self, is_open: bool) {
         self.operator.observe_commit(is_open);
     }

@@ -154,10 +154,6 @@ impl TableOperator for OwnedTable {
 }
 
 impl Operator for OwnedTable {
-    fn observe_earlier_release(&mut self, is_present: bool) {
-        self.table.observe_earlier_release(is_present);
-    }
-
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
         self.replay(key, Some(state)).map(|_| key.starts_with(&self.prefix) || key == self.check_key)
     }

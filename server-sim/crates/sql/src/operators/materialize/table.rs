@@ -383,10 +383,6 @@ impl Node for Table {
         self.incomplete.part(part, each);
     }
 
-    fn observe_earlier_release(&mut self, is_present: bool) {
-        self.truncation.can_roll_back = is_present;
-    }
-
     fn is_busy(&self) -> bool {
         self.rows.has_outdated()
             || self.truncation.is_busy()

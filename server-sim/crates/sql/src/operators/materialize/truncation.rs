@@ -8,9 +8,6 @@
 //! | 3 | the [`Phase`]; empty if rows of a first generation remain to be removed |
 //! | 3, row id | the generation in which the row was written, as 8 big-endian bytes; empty for the first |
 //! | 5 | empty; release 0.7 would remove the wrong rows, and refuses this key |
-//!
-//! Release 0.7 ignores the states, so it takes an unfinished snapshot for a truncation. While it could run the table, the
-//! marks stay few enough to be removed in one step, so that the key 5 is never needed.
 
 use super::table_rows::{TableRows, set_state_key};
 use crate::operators::flow::Origin;
@@ -21,18 +18,13 @@ use crate::state::key_range::KeyRange;
 use crate::state::ordered_key;
 use crate::state::row_tree::RowTree;
 use hstream_query::engine::SqlError;
-use hstream_query::internal::step_limit;
 use hstream_query::part_of;
-use std::sync::LazyLock;
 
 /// The first byte of the keys.
 pub(super) const TRUNCATION: u8 = 3;
 pub(super) const GUARD: u8 = 5;
 /// The memory that a step needs for the removal of a mark, apart from its key.
 const REMOVAL_BYTES: usize = 96;
-/// The size of the marks that one step removes for the sake of release 0.7. A snapshot keeps the earlier rows up to half of it.
-static MAX_REMOVAL_BYTES: LazyLock<usize> =
-    LazyLock::new(|| if cfg!(test) { 128 << 10 } else { step_limit(1 << 30) / 2 });
 
 /// It is stored as two numbers of 8 big-endian bytes and one byte.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -78,8 +70,6 @@ impl Phase {
 pub(super) struct Truncation {
     phase: Phase,
     has_guard: bool,
-    /// Whether release 0.7 must be able to continue after each step.
-    pub(super) can_roll_back: bool,
     /// The time of the deletions. It is 0 after a restart.
     time_ms: u64,
     /// The state of each mark, by ordered key.
@@ -103,18 +93,12 @@ impl Truncation {
 
     /// Whether the earlier rows cannot stay until the end of the snapshot.
     pub(super) fn must_end_deferral(&self, is_full: bool) -> bool {
-        let is_too_large =
-            || self.survivors.len() * REMOVAL_BYTES + self.held_bytes() > *MAX_REMOVAL_BYTES / 2;
-        self.phase.is_deferred && (is_full || (self.can_roll_back && (self.has_guard || is_too_large())))
-    }
-
-    fn max_removal_bytes(&self) -> usize {
-        if self.can_roll_back { *MAX_REMOVAL_BYTES } else { *MAX_OUTPUT_BYTES }
+        self.phase.is_deferred && is_full
     }
 
     /// Returns to the first generation, if one step can remove all marks.
     fn try_reset(&mut self, changes: &mut Changes) {
-        if self.survivors.len() * REMOVAL_BYTES < self.max_removal_bytes() && self.forget_survivors(changes) {
+        if self.survivors.len() * REMOVAL_BYTES < *MAX_OUTPUT_BYTES && self.forget_survivors(changes) {
             self.phase = Phase::default();
         }
     }
@@ -133,9 +117,6 @@ impl Truncation {
     pub(super) fn defer(&mut self, time_ms: u64, changes: &mut Changes) {
         if self.phase.hidden_below == 0 {
             self.try_reset(changes);
-        } else if self.can_roll_back {
-            // Only a second generation could keep the survivors of an unfinished removal.
-            return self.begin(time_ms, changes);
         }
         // Every shard has the record that begins a snapshot.
         if !self.phase.is_deferred || self.survivors.len() > 0 {
@@ -223,7 +204,7 @@ impl Truncation {
     /// Removes some marks. Returns whether they were the last.
     fn forget_survivors(&mut self, changes: &mut Changes) -> bool {
         let (mut key, mut bytes) = (Vec::new(), 0);
-        while bytes < self.max_removal_bytes() {
+        while bytes < *MAX_OUTPUT_BYTES {
             let Some((last, _)) = self.survivors.range(&KeyRange::ALL).next_back() else { return true };
             last.clone_into(&mut key);
             self.survivors.remove(&key);

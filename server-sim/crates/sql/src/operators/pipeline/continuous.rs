@@ -150,10 +150,6 @@ impl Operator for Continuous {
         })
     }
 
-    fn observe_earlier_release(&mut self, is_present: bool) {
-        self.pipeline.has_earlier_release = is_present;
-    }
-
     fn observe_commit(&mut self, is_open: bool) {
         self.pipeline.is_commit_open = is_open;
     }

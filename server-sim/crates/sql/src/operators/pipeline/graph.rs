@@ -37,8 +37,6 @@ pub(crate) struct Pipeline {
     is_behind: bool,
     /// See [`CommitProgress::is_open`].
     pub(super) is_commit_open: bool,
-    /// Whether a node of release 0.7 could take over the state.
-    pub(super) has_earlier_release: bool,
     /// Set in a view that follows a table. Each stage takes it for its step.
     failed: Option<Box<FailedRows>>,
     failed_prefix: Vec<u8>,
@@ -68,7 +66,6 @@ impl Pipeline {
             shards,
             is_behind: true,
             is_commit_open: false,
-            has_earlier_release: false,
             failed: None,
             failed_prefix: Vec::new(),
         }
@@ -137,7 +134,6 @@ impl Pipeline {
             };
             let has_work_left =
                 [0, 1].map(|side| inputs.get(side).is_some_and(|input| is_unfinished[*input]));
-            node.observe_earlier_release(self.has_earlier_release);
             node.observe_commit(CommitProgress { is_open: self.is_commit_open, has_work_left, has_changes });
             is_unfinished[index] = inputs.iter().any(|input| is_unfinished[*input]);
             let earlier = inputs.iter().map(|input| withheld[*input]).min().unwrap_or(END);

@@ -89,10 +89,6 @@ impl Node for ViewCopy {
         self.view.observe_shards(shards);
     }
 
-    fn observe_earlier_release(&mut self, is_present: bool) {
-        self.view.observe_earlier_release(is_present);
-    }
-
     fn max_step_rows(&self) -> usize {
         self.view.max_step_rows()
     }

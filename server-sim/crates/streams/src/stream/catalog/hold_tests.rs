@@ -9,7 +9,7 @@ use hstream_store::{Lsn, NewBatch, ReadLimits};
 use hstream_testkit::sample;
 use parking_lot::Mutex;
 use rand::prelude::*;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 const RETENTION_SECS: u32 = 10;
@@ -280,24 +280,17 @@ async fn a_size_limit_follows_the_holder_without_further_appends() {
 }
 
 #[tokio::test]
-async fn holds_begin_when_all_nodes_support_them_and_an_earlier_release_cannot_restore_the_expiry() {
-    let (world, is_mixed) = (World::new().await, Arc::new(AtomicBool::new(true)));
-    let (stream, flag) = (world.stream(), is_mixed.clone());
-    world.streams.check_hold_support(move || flag.load(Ordering::SeqCst).then_some(3));
-    assert!(world.streams.prepare_hold(stream.id).await.unwrap().unwrap().contains("node 3"));
+async fn maintenance_prepares_the_hold_of_a_stored_reader_and_no_change_restores_the_expiry() {
+    let world = World::new().await;
+    let stream = world.stream();
     let (holder, other) = (world.add_reader(1, true), world.add_reader(2, false));
     world.append(stream.shards[0].id, 1).await;
     world.streams.count_removals().await;
-    for (mixed, at_risk) in [(true, vec![holder, other.clone()]), (false, vec![other])] {
-        is_mixed.store(mixed, Ordering::SeqCst);
-        world.streams.prepare_holds().await.unwrap();
-        assert_eq!(world.store_expires(), mixed);
-        assert_eq!(world.streams.holds(&stream).await.unwrap().unsupported_node, mixed.then_some(3));
-        assert_eq!(
-            Vec::from_iter(world.streams.unread_expiries().await.into_iter().map(|(id, ..)| id)),
-            at_risk
-        );
-    }
+    let at_risk =
+        async || Vec::from_iter(world.streams.unread_expiries().await.into_iter().map(|(id, ..)| id));
+    assert_eq!((at_risk().await, world.store_expires()), (vec![holder, other.clone()], true));
+    world.streams.prepare_holds().await.unwrap();
+    assert_eq!((at_risk().await, world.store_expires()), (vec![other], false));
     world.store.log().set_retention(&shard_ids(&stream), RETENTION_SECS, now_ms()).await.unwrap();
     assert!(!world.store_expires());
 }

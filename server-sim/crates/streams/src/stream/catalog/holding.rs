@@ -12,21 +12,11 @@ use crate::error::{Class, Result, ServerError};
 use hstream_records::internal::Schema;
 use hstream_store::{Lsn, Measured, ReadLimits, ShardId, concurrently};
 use std::collections::{BTreeSet, HashMap};
-use std::fmt;
 use std::sync::{Arc, Weak};
 
 /// The revision of the unlimited retention of a held shard. No change overrides it, even from an earlier release.
 pub(super) const HELD_REVISION: u64 = u64::MAX;
 pub(super) const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 0 };
-
-/// Returns a node that may ignore holds.
-pub(super) struct SupportCheck(Box<dyn Fn() -> Option<u32> + Send + Sync>);
-
-impl fmt::Debug for SupportCheck {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SupportCheck")
-    }
-}
 
 /// A holder and its durable positions.
 pub(super) struct Hold {
@@ -58,16 +48,6 @@ impl Streams {
         self.readers.known().into_iter().map(|listed| listed.reader).collect()
     }
 
-    /// Sets the function that finds a node which may ignore holds. Only the first call has an effect.
-    #[doc(hidden)]
-    pub fn check_hold_support(&self, unsupported_node: impl Fn() -> Option<u32> + Send + Sync + 'static) {
-        let _ = self.hold_support.set(SupportCheck(Box::new(unsupported_node)));
-    }
-
-    fn unsupported_node(&self) -> Option<u32> {
-        self.hold_support.get().and_then(|check| (check.0)())
-    }
-
     fn held(&self, stream: &Stream) -> Option<Held> {
         self.read().entry(&stream.name).filter(|named| named.stream.id == stream.id)?.altered?.held
     }
@@ -84,9 +64,8 @@ impl Streams {
         schema: Option<Arc<Schema>>,
     ) -> Result<Arc<Stream>> {
         self.check_window(idempotency_window_secs, new.backlog_secs)?;
-        let shard_secs = if self.unsupported_node().is_some() { new.backlog_secs } else { 0 };
         let stream = self
-            .create_with(new, shard_secs, Altered { idempotency_window_secs, ..Altered::default() }, schema)
+            .create_with(new, 0, Altered { idempotency_window_secs, ..Altered::default() }, schema)
             .await?;
         if let Err(error) = self.prepare_hold(stream.id).await {
             tracing::debug!(stream = stream.name, %error, "the maintenance task will prepare the hold");
@@ -103,16 +82,15 @@ impl Streams {
     #[doc(hidden)]
     pub async fn prepare_hold(&self, stream: StreamId) -> Result<Option<String>> {
         let Some(stream) = self.by_id(stream) else { return Ok(None) };
-        let unsupported_node = self.unsupported_node();
-        if unsupported_node.is_none() && self.held(&stream).is_none() {
+        if self.held(&stream).is_none() {
             self.take_over_expiry(&stream).await?;
         }
         let all = self.measure_after(&stream, &|_| 0).await.unwrap_or_default();
         let earlier_records_expire_ms = self.earlier_records_expire_ms(&stream, all);
-        Ok(StreamHolds { unsupported_node, earlier_records_expire_ms, ..StreamHolds::default() }.notice())
+        Ok(StreamHolds { earlier_records_expire_ms, ..StreamHolds::default() }.notice())
     }
 
-    /// Prepares the streams whose holders were created while a node did not support holds.
+    /// Prepares the held streams that are not prepared yet: after a store error, or if an earlier release stored their holders.
     ///
     /// # Errors
     /// Returns any store error.
@@ -120,7 +98,7 @@ impl Streams {
     pub async fn prepare_holds(&self) -> Result<()> {
         let ids: BTreeSet<StreamId> =
             self.readers.known().into_iter().flat_map(|listed| listed.reader.held).collect();
-        if ids.is_empty() || self.unsupported_node().is_some() {
+        if ids.is_empty() {
             return Ok(());
         }
         let retentions = self.shard_retentions();
@@ -215,7 +193,6 @@ impl Streams {
             holders: self.measure_holds(stream, &holds).await?,
             held_bytes: all.bytes,
             bytes_above_limit: if limit == 0 { 0 } else { all.bytes.saturating_sub(limit) },
-            unsupported_node: self.unsupported_node(),
             earlier_records_expire_ms: self.earlier_records_expire_ms(stream, all),
         })
     }

@@ -1,4 +1,4 @@
-//! The catalog's part of idempotency keys: a stream's window, its key log, and the support of the other nodes.
+//! The catalog's part of idempotency keys: a stream's window and its key log.
 
 use super::super::index::{Altered, live_key};
 use super::super::{Stream, StreamId};
@@ -8,24 +8,10 @@ use futures::FutureExt as _;
 use hstream_store::append_time::{MAX_CLOCK_SKEW_MS, is_ahead};
 use hstream_store::{ShardId, StoreError};
 use hstreamdb_proto::annotations::{DEFAULT_WINDOW_SECS, MAX_WINDOW_SECS};
-use std::fmt;
 use std::sync::Arc;
 
 /// The name of a key log is this prefix and the id of its stream.
 const KEY_LOG_PREFIX: &str = ".keys-";
-
-/// The facts about the node that appends with annotations depend on.
-pub(super) struct AnnotationSupport {
-    max_batch_bytes: usize,
-    /// Describes a node that would ignore annotations.
-    earlier_node: Box<dyn Fn() -> Option<String> + Send + Sync>,
-}
-
-impl fmt::Debug for AnnotationSupport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AnnotationSupport")
-    }
-}
 
 /// Returns the longest window of a stream. The store expires records without saving their keys.
 fn max_window_secs(backlog_secs: u32) -> u32 {
@@ -37,36 +23,14 @@ fn key_log_name(stream: &Stream) -> String {
 }
 
 impl Streams {
-    /// Sets the size limit of a batch, and the function that describes a node which would ignore annotations. Only the
-    /// first call has an effect.
+    /// Sets the size limit of a batch with its annotations. Only the first call has an effect.
     #[doc(hidden)]
-    pub fn configure_annotations(
-        &self,
-        max_batch_bytes: usize,
-        earlier_node: impl Fn() -> Option<String> + Send + Sync + 'static,
-    ) {
-        let _ = self
-            .annotation_support
-            .set(AnnotationSupport { max_batch_bytes, earlier_node: Box::new(earlier_node) });
-    }
-
-    /// Checks that all present nodes support idempotency keys and scheduled delivery.
-    ///
-    /// # Errors
-    /// [`Class::Unimplemented`] otherwise.
-    #[doc(hidden)]
-    pub fn check_annotation_support(&self) -> Result<()> {
-        let Some(node) = self.annotation_support.get().and_then(|support| (support.earlier_node)()) else {
-            return Ok(());
-        };
-        let text = format!(
-            "{node} runs an earlier release, which has no idempotency keys and no scheduled delivery; upgrade it"
-        );
-        Err(ServerError::new(Class::Unimplemented, text))
+    pub fn set_max_batch_bytes(&self, bytes: usize) {
+        let _ = self.max_batch_bytes.set(bytes);
     }
 
     pub(crate) fn max_batch_bytes(&self) -> usize {
-        self.annotation_support.get().map_or(usize::MAX, |support| support.max_batch_bytes)
+        self.max_batch_bytes.get().copied().unwrap_or(usize::MAX)
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
@@ -81,7 +45,7 @@ impl Streams {
     /// Validates the chosen window of a stream with this retention.
     ///
     /// # Errors
-    /// The window is out of range, or a node does not support it.
+    /// The window is out of range.
     #[doc(hidden)]
     pub fn check_window(&self, window_secs: Option<u32>, backlog_secs: u32) -> Result<()> {
         let Some(secs) = window_secs else { return Ok(()) };
@@ -92,7 +56,7 @@ impl Streams {
                 format!("the idempotency window is {secs} seconds, but must be 1 to {max}, which is {bound}");
             return Err(ServerError::new(Class::InvalidRequest, text));
         }
-        self.check_annotation_support()
+        Ok(())
     }
 
     fn settings_of(&self, stream: &Stream) -> Altered {

@@ -81,8 +81,7 @@ pub struct Streams {
     others: OnceLock<Arc<dyn StreamReaders>>,
     readers: ReaderCatalogs,
     tallies: Tallies,
-    hold_support: OnceLock<holding::SupportCheck>,
-    annotation_support: OnceLock<key_settings::AnnotationSupport>,
+    max_batch_bytes: OnceLock<usize>,
     pub(crate) keys: KeyRegistry,
 }
 
@@ -139,7 +138,7 @@ impl Streams {
         };
         let ids = Ids::above(meta.clone(), clock, last_id.saturating_add(1));
         let name_locks = (0..NAME_LOCKS).map(|_| tokio::sync::Mutex::default()).collect();
-        let (others, readers, hold_support, annotation_support, keys) = Default::default();
+        let (others, readers, max_batch_bytes, keys) = Default::default();
         let streams = Streams {
             log,
             meta,
@@ -151,8 +150,7 @@ impl Streams {
             others,
             readers,
             tallies,
-            hold_support,
-            annotation_support,
+            max_batch_bytes,
             keys,
         };
         let leaving = streams.read().leaving();

@@ -27,8 +27,6 @@ pub struct StreamHolds {
     pub held_bytes: u64,
     /// The amount by which `held_bytes` exceeds the size limit.
     pub bytes_above_limit: u64,
-    /// A node that may ignore holds, because it runs an earlier release or is starting.
-    pub unsupported_node: Option<u32>,
     /// When the last of the held records that have a TTL expires, in Unix milliseconds.
     pub earlier_records_expire_ms: Option<u64>,
 }
@@ -36,20 +34,13 @@ pub struct StreamHolds {
 impl StreamHolds {
     /// Returns a warning if held records can still be removed.
     pub fn notice(&self) -> Option<String> {
-        let unsupported = self.unsupported_node.map(|node| {
-            format!(
-                "Holds are not in force, because node {node} runs an earlier release or is starting. They begin when all nodes \
-                 are upgraded and running."
-            )
-        });
-        let earlier = self.earlier_records_expire_ms.map(|ms| {
+        self.earlier_records_expire_ms.map(|ms| {
             format!(
                 "Records from before the stream's first hold keep their lifetime on NATS, and the last of them expires in {} \
                  seconds. Process them before they expire, or copy them to another stream.",
                 ms.saturating_sub(now_ms()) / 1000
             )
-        });
-        unsupported.into_iter().chain(earlier).reduce(|first, second| format!("{first} {second}"))
+        })
     }
 }
 

@@ -75,18 +75,18 @@ impl Running {
 }
 
 #[test]
-fn an_earlier_release_can_continue_a_restarted_or_large_snapshot() {
+fn a_restarted_or_large_snapshot_keeps_the_earlier_rows_until_its_end() {
     let table = Running::new(TABLE);
     for mut running in [table.reader("SELECT id, n FROM t"), table] {
         running.feed(&[1, 2].map(|id| row(id, r#""n":1"#, "")));
-        running.operator.observe_earlier_release(true);
         running.feed(&[begin(), row(1, r#""n":2"#, ""), begin(), row(2, r#""n":3"#, "")]);
         assert_eq!(running.rows(), "1 2; 2 3");
         for first in (10..1010).step_by(200) {
-            assert!(!running.states.keys().any(|key| key.ends_with(&[GUARD]) && key.len() == 6));
             running.feed(&Vec::from_iter((first..first + 200).map(|id| row(id, r#""n":4"#, ""))));
         }
-        assert_eq!(running.rows().split("; ").count(), 1001, "the old row is removed early");
+        assert_eq!(running.rows().split("; ").count(), 1002);
+        running.feed(&[row(2, r#""n":3"#, "last")]);
+        assert_eq!(running.rows().split("; ").count(), 1001);
     }
 }
 
