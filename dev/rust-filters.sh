@@ -7,7 +7,8 @@ any_of() (
 )
 
 # These need the server of an earlier release, which dev/upgrade.sh builds.
-upgrade_tests='binary(=cluster_upgrade)'
+upgrade_tests='(binary(=processes) & test(/^upgrade::/))'
+server_sql_tests='(binary(=processes) & test(/^sql::/))'
 
 # Only in `make test-all`.
 extended_tests=$(any_of \
@@ -15,16 +16,17 @@ extended_tests=$(any_of \
     "$upgrade_tests" \
     'package(hstream-cluster) & test(/::full_size::/)' \
     'package(hstream-source) & kind(test) & test(/^mysql::|::since_18::/)' \
-    'binary(=connectors) & test(/^connectors::published::/)')
+    'binary(=processes) & test(/^connectors::published::/)')
 
 # `make test-system`.
 system_tests="($(any_of \
     'test(/(^|::)(system|privileged)::/)' \
-    'binary(/^(cluster|cluster_end|gossip|jetstream|published|shared_store)$/)' \
-    'binary(=connectors) & test(/^connectors::(capture|cluster|file_sinks|included_cluster|memory|migrations|mirrors|moving|silent_node|table_sinks)::/)' \
-    'binary(=meta_store) - test(/^contract::embedded::/)' \
+    'binary(=published)' \
+    'binary(=faults) & test(/^cluster::/)' \
+    'binary(=processes) & test(/^(cluster|cluster_end|gossip|jetstream|shared_store|sql::memory_limit)::/)' \
+    'binary(=processes) & test(/^connectors::(capture|cluster|file_sinks|included_cluster|memory|migrations|mirrors|moving|silent_node|table_sinks)::/)' \
+    'binary(=processes) & test(/^meta_store::/) - test(/^meta_store::contract::embedded::/)' \
     'binary(=node) & test(/^http::console_peers::/)' \
-    'binary(=sql) & test(/^memory_limit::/)' \
     'package(hstream-cluster) & test(/^gossip::tests::(dissemination|handshake|hostile|isolation_probe|joining)::/)' \
     'package(hstream-connectors) & test(/^process::(tests::portable|portable::tests)::/)' \
     'package(hstream-destination) & kind(test) & test(/^(databases::(mirrors|pooler|snapshots|user_tables)|object_files::(formats|type_changes))::/)' \
@@ -38,9 +40,9 @@ default_tests="(not ($system_tests | $extended_tests))"
 # The server's tests that take their store from HSTREAM_TEST_STORE. `make test-all` repeats them on NATS.
 tests_for_any_store="(package(hstream-server) & $(any_of \
     'binary(=node) & test(/^(admin|appends|atomicity|clients|holds|lifecycle|poison|reads|stats|streams|subscription_policies|subscriptions|surprises)::/)' \
-    'binary(/^(cluster|process)$/)') - test(/(^|::)(embedded|command_line|configurations)::/))"
+    'binary(=processes) & test(/^(cluster|program)::/)') - test(/(^|::)(embedded|command_line|configurations)::/))"
 
 # Those of them whose subject is in the store. `make test-system` repeats these.
 store_tests="($tests_for_any_store & $(any_of \
     'binary(=node) & test(/^(appends|atomicity|holds|lifecycle|reads|streams|subscription_policies|subscriptions|surprises::(offsets|trims))::/)' \
-    'binary(=cluster) & test(/^(catalog|subscriptions)::/)'))"
+    'binary(=processes) & test(/^cluster::(catalog|subscriptions)::/)'))"

@@ -33,9 +33,9 @@ size() {
 
 # The part `server` runs every Rust test that none of these filters selects.
 client_tests='(package(/^hstreamdb/) | package(hstream-cli))'
-consumer_simulation='(binary(consumer_histories) & test(=simulated_histories_hold))'
-sql_tests='(package(hstream-query) | binary(sql))'
-connector_tests='(package(hstream-source) | package(hstream-destination) | binary(connectors))'
+consumer_simulation='test(=consumer_histories::simulated_histories_hold)'
+sql_tests="(package(hstream-query) | $server_sql_tests)"
+connector_tests='(package(hstream-source) | package(hstream-destination) | (binary(=processes) & test(/^connectors::/)))'
 gossip_tests='(package(hstream-cluster) & test(/^swim::/))'
 
 part_client() {

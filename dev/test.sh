@@ -69,7 +69,7 @@ run_test() {
 
 run_test_sql() {
     build
-    rust_suite sql "$default_tests & (package(hstream-sql) | binary(sql))"
+    rust_suite sql "$default_tests & (package(hstream-sql) | $server_sql_tests)"
 }
 
 run_test_system() {

@@ -43,10 +43,10 @@ server_of() {
 # Builds the tests of nodes, and prints the name and the program of each.
 list_tests() {
     local program
-    cargo test --locked --no-run --message-format json-render-diagnostics --test cluster_upgrade |
+    cargo test --locked --no-run --message-format json-render-diagnostics --test processes |
         sed -nE 's/.*"executable":"([^"]*\/deps\/[^"]*)".*/\1/p' |
         while read -r program; do
-            "$program" --list --format terse | sed -n "s|\(.*\): test\$|\1 $program|p" || exit 1
+            "$program" --list --format terse | sed -n "s|^\(upgrade::.*\): test\$|\1 $program|p" || exit 1
         done
 }
 

@@ -1,7 +1,7 @@
 //! Integration tests of the client against real nodes. Most run on the clock and network of `simulation`.
 //!
-//! The tests form one binary, because each binary links the client and the whole server. `cluster` and
-//! `histories` are separate: the first runs one cluster at a time, and the second starts itself as a server.
+//! The tests form one binary, because each binary links the client and the whole server. Clusters and histories are in
+//! `faults.rs`, which starts itself as a server.
 
 mod members;
 mod node_under_test;

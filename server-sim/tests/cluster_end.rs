@@ -1,4 +1,4 @@
-//! Tests that a dropped cluster leaks nothing, whatever state its nodes were in. This test has its own
+//! Tests that a dropped cluster leaks nothing, whatever state its nodes were in. This test needs its own
 //! process, because it counts process-wide resources.
 
 use hstream_server::cluster::MemberState;

@@ -1,7 +1,6 @@
 //! Tests that clients that hold on to resources get only their share and do not affect other clients.
 
-mod support;
-
+use crate::support::*;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::SendStream;
 use h2::client::{ResponseFuture, SendRequest};
@@ -13,7 +12,6 @@ use hstreamdb_proto::metadata::READ_GAPS;
 use prost::Message;
 use std::path::Path;
 use std::time::Duration;
-use support::*;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tonic::Code;

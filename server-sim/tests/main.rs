@@ -1,8 +1,7 @@
 //! Black-box tests of in-process nodes, over real sockets.
 //!
-//! The tests share one program, because each program links the whole server. Tests that spawn processes have
-//! their own programs: a child briefly holds its parent's file locks, and the tests here reopen data
-//! directories. So do tests that measure the whole process.
+//! The tests share one program, because each program links the whole server. Tests that spawn processes are in
+//! `processes.rs`: a child briefly holds its parent's file locks, and the tests here reopen data directories.
 
 mod support;
 

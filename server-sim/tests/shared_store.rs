@@ -1,8 +1,7 @@
 //! Tests of nodes that store their data on NATS: standalone, as separate processes, and several in one
 //! process.
 
-mod support;
-
+use crate::support::*;
 use hstream_server::node::{Node, NodeConfig, StartError};
 use hstream_server::store::jetstream::JetStreamOptions;
 use hstream_testkit::nats::{Nats, NatsOptions};
@@ -11,7 +10,6 @@ use hstreamdb_proto::api::*;
 use std::path::Path;
 use std::sync::LazyLock;
 use std::time::Duration;
-use support::*;
 use tonic::Code;
 
 /// A NATS deployment whose payload limit fits the default maximum batch size.

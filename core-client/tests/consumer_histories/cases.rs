@@ -1,6 +1,6 @@
 //! Small fixed plans, each for one way in which scheduling can stall. All rules apply to each.
 
-use crate::{
+use crate::consumer_histories::{
     history::Outcome,
     plan::{Api, BatchLimits, Exit, LinkRate, Ordering, Plan, RecordPlan, Step, WorkerPlan, ms},
     seeds,

@@ -1,6 +1,6 @@
 //! Records the events of a round, as the application sees them.
 
-use crate::plan::{Exit, LinkFault};
+use crate::consumer_histories::plan::{Exit, LinkFault};
 use hstreamdb::RecordId;
 use parking_lot::Mutex;
 use std::{

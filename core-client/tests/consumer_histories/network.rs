@@ -1,6 +1,6 @@
 //! The machines of a round, each behind its own link. They work on simulated and on real time.
 
-use crate::{
+use crate::consumer_histories::{
     plan::{LinkFault, LinkRate},
     tap::Tap,
 };

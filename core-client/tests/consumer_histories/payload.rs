@@ -1,6 +1,6 @@
 //! The payload of a record: its number, the padding, and a trailer by which a tap recognises it.
 
-use crate::plan::Plan;
+use crate::consumer_histories::plan::Plan;
 use hstreamdb::ReceivedRecord;
 use std::io::BufRead as _;
 

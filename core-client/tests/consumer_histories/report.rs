@@ -1,12 +1,12 @@
 //! Describes failed rounds, and sets up tracing.
 
-use crate::{
+use crate::consumer_histories::{
     check::{self, Rule, Violation},
     history::{Entry, Event, WorkerEvent},
     plan::Plan,
     seeds::SEEDS,
-    simulation,
 };
+use crate::simulation;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,

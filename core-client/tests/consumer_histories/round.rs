@@ -1,6 +1,6 @@
 //! Runs one plan: appends and faults first, then a calm period until the subscription is drained.
 
-use crate::{
+use crate::consumer_histories::{
     check::{LEASE, RECOVERY},
     history::{Entry, Event, History, WorkerEvent},
     network::{Machine, Network},

@@ -2,7 +2,8 @@
 //!
 //! A new process makes a run independent of earlier seeds: tokio derives its randomness from a global counter.
 
-use crate::{cases, plan::Plan, report, round, server::Server, simulation};
+use crate::consumer_histories::{cases, plan::Plan, report, round, server::Server};
+use crate::simulation;
 use hstream_testkit::sample;
 use std::{
     env,
@@ -51,7 +52,7 @@ fn plan_of(seed_or_case: &str) -> Plan {
 /// Simulates a plan, and returns its report and its history.
 pub fn run_child(seed_or_case: &str) -> (String, String) {
     let output = Command::new(env::current_exe().unwrap())
-        .args(["seeds::helper::simulate_one_seed", "--exact", "--ignored", "--nocapture"])
+        .args(["consumer_histories::seeds::helper::simulate_one_seed", "--exact", "--ignored", "--nocapture"])
         .env(CHILD_SEED, seed_or_case)
         .stderr(Stdio::inherit())
         .output()

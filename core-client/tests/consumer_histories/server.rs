@@ -1,10 +1,10 @@
 //! The server of a round: a node on simulated time, or a process. One of two nodes runs at a time.
 
-use crate::{
+use crate::consumer_histories::{
     network::{Machine, Network},
     plan::{Exit, Plan},
-    simulation::{self, SimulatedNode},
 };
+use crate::simulation::{self, SimulatedNode};
 use hstream_server::node::{NodeConfig, Stores};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, free_port};
 use std::time::Duration;

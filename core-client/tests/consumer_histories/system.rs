@@ -1,6 +1,6 @@
 //! Histories in real time, with failover between two server processes.
 
-use crate::{
+use crate::consumer_histories::{
     plan::{FIRST_SCHEDULE_SEED, Plan},
     report, round, seeds,
     server::Server,

@@ -2,7 +2,7 @@
 //!
 //! It misses the rare record whose trailer is divided between two HTTP/2 frames.
 
-use crate::{
+use crate::consumer_histories::{
     history::{Event, History, WorkerEvent},
     payload::{TRAILER_BYTES, trailers},
 };

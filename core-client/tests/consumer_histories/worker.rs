@@ -1,6 +1,6 @@
 //! A worker: an application with its own client, machine and consumer.
 
-use crate::{
+use crate::consumer_histories::{
     history::{Event, History, Outcome, WorkerEvent},
     network::{Machine, Network},
     payload::number_of,

@@ -52,7 +52,9 @@ async fn workers_produce_each_result_once_through_kills() {
 async fn run_and_kill_workers(url: &str) {
     let workers = (0..WORKERS).map(|_| {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["helper::work_until_killed", "--exact", "--ignored", "--nocapture"]).env(URL, url);
+        command
+            .args(["histories::helper::work_until_killed", "--exact", "--ignored", "--nocapture"])
+            .env(URL, url);
         spawn_blocking(move || ServerProcess::start_command(command).unwrap().kill())
     });
     assert!(join_all(workers).await.iter().all(Result::is_ok));

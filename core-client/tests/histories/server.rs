@@ -65,7 +65,7 @@ impl Server {
             Server::Process { directory, running } => {
                 let mut command = Command::new(std::env::current_exe().unwrap());
                 command
-                    .args(["helper::serve_until_killed", "--exact", "--ignored", "--nocapture"])
+                    .args(["histories::helper::serve_until_killed", "--exact", "--ignored", "--nocapture"])
                     .env(DIRECTORY, directory.path().join("data"));
                 let process =
                     tokio::task::spawn_blocking(move || ServerProcess::start_command(command)).await;

@@ -1,7 +1,7 @@
 //! Tests that all nodes see the same catalog.
 
-use crate::lookups::{clients, owner};
-use crate::wire::{Client, append, create, payloads, poll, read_all, shards, stream};
+use crate::cluster::lookups::{clients, owner};
+use crate::support::{Client, append, create, payloads, poll, read_all, shards, stream};
 use hstreamdb_proto::api::*;
 use tonic::Code;
 
@@ -46,7 +46,7 @@ async fn unsubscribe(clients: &mut [Client], id: &str) {
 
 #[tokio::test]
 async fn catalog_changes_are_immediately_visible_on_all_nodes() {
-    let cluster = crate::support::steady_cluster(3).await;
+    let cluster = crate::cluster::support::steady_cluster(3).await;
     let mut clients = clients(&cluster).await;
     for round in 0..9 {
         let (one, two, three) = (round % 3, (round + 1) % 3, (round + 2) % 3);
@@ -83,7 +83,7 @@ async fn catalog_changes_are_immediately_visible_on_all_nodes() {
 
 #[tokio::test]
 async fn concurrent_stream_creations_on_all_nodes_have_one_winner() {
-    let cluster = crate::support::steady_cluster(3).await;
+    let cluster = crate::cluster::support::steady_cluster(3).await;
     let mut clients = clients(&cluster).await;
     for round in 0..10 {
         let name = format!("s{round}");
@@ -103,7 +103,7 @@ async fn concurrent_stream_creations_on_all_nodes_have_one_winner() {
 
 #[tokio::test]
 async fn node_catches_up_after_losing_the_store() {
-    let cluster = crate::support::cluster(2).await;
+    let cluster = crate::cluster::support::cluster(2).await;
     let mut clients = clients(&cluster).await;
     create(&mut clients[0], "before", 1).await;
     assert_eq!(names(&mut clients[1]).await, ["before"]);

@@ -1,6 +1,6 @@
 //! Tests of clusters whose nodes differ in their default SQL dialect, or in their release.
 
-use crate::support::{DEADLINE, Wire, cluster, wire};
+use crate::cluster::support::{DEADLINE, Wire, cluster, wire};
 use hstream_query::engine::{Command, Context, Dialect, Engine, Operator, Query, SqlError};
 use hstream_query::internal::{FeatureNames, Release, WithDefaultDialect};
 use hstream_server::local_cluster::TestCluster;

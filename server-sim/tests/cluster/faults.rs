@@ -1,6 +1,6 @@
 //! Tests of node failures, and of how the other nodes detect them.
 
-use crate::support::{DEADLINE, cluster};
+use crate::cluster::support::{DEADLINE, cluster};
 use hstream_server::cluster::MemberState;
 use hstream_server::local_cluster::{NodeStatus, TestClusterError};
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! Tests of calls that reach another node than the one that must serve them, as behind a load balancer.
 
-use crate::lookups::{another, clients, owner, subscribe};
-use crate::node_status::command;
-use crate::support::{append, cluster, steady_cluster};
-use crate::wire::consumer::Consumer;
-use crate::wire::{create, payloads, poll, refusal, special};
+use crate::cluster::lookups::{another, clients, owner, subscribe};
+use crate::cluster::node_status::command;
+use crate::cluster::support::{append, cluster, steady_cluster};
+use crate::support::consumer::Consumer;
+use crate::support::{create, payloads, poll, refusal, special};
 use hstream_server::local_cluster::TestCluster;
 use hstreamdb::{Client, ErrorKind, Offset, Stat, SubscriptionOptions, TaskState};
 use hstreamdb_proto::api::*;

@@ -1,6 +1,6 @@
 //! Tests of the failover of queries that read views.
 
-use crate::support::{DEADLINE, cluster};
+use crate::cluster::support::{DEADLINE, cluster};
 use hstream_testkit::eventually;
 use hstreamdb::{Client, Offset, ResourceKind, plain_row};
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Tests of lookups.
 
-use crate::node_status::{client, command};
-use crate::wire::consumer::Consumer;
-use crate::wire::{Client, create};
+use crate::cluster::node_status::{client, command};
+use crate::support::consumer::Consumer;
+use crate::support::{Client, create};
 use hstream_server::local_cluster::TestCluster;
 use hstreamdb_proto::api::*;
 use std::collections::BTreeSet;
@@ -41,7 +41,7 @@ pub fn another(owner: u32, nodes: u32) -> u32 {
 
 #[tokio::test]
 async fn lookups_agree_on_all_nodes_and_spread_resources() {
-    let cluster = crate::support::steady_cluster(3).await;
+    let cluster = crate::cluster::support::steady_cluster(3).await;
     let mut clients = clients(&cluster).await;
     let mut placed: Vec<BTreeSet<u32>> = Vec::new();
     for number in 0..40_u64 {
@@ -90,7 +90,7 @@ async fn lookups_agree_on_all_nodes_and_spread_resources() {
 
 #[tokio::test]
 async fn unclaimed_subscription_can_be_deleted_on_any_node() {
-    let cluster = crate::support::steady_cluster(3).await;
+    let cluster = crate::cluster::support::steady_cluster(3).await;
     let mut clients = clients(&cluster).await;
     create(&mut clients[0], "s", 1).await;
     for client in &mut clients {
@@ -103,7 +103,7 @@ async fn unclaimed_subscription_can_be_deleted_on_any_node() {
 
 #[tokio::test]
 async fn owner_is_stored_on_attach_and_not_on_lookup() {
-    let cluster = crate::support::steady_cluster(2).await;
+    let cluster = crate::cluster::support::steady_cluster(2).await;
     let mut clients = clients(&cluster).await;
     create(&mut clients[0], "s", 1).await;
     subscribe(&mut clients[0], "sub", "s").await;

@@ -1,10 +1,10 @@
 //! Tests of a cluster whose nodes are configured differently.
 
-use crate::lookups::{owner, subscribe};
-use crate::node_status::{client, describe, usable};
-use crate::support::DEADLINE;
-use crate::wire::consumer::Consumer;
-use crate::wire::{append, connect, create, on_chosen_store, poll};
+use crate::cluster::lookups::{owner, subscribe};
+use crate::cluster::node_status::{client, describe, usable};
+use crate::cluster::support::DEADLINE;
+use crate::support::consumer::Consumer;
+use crate::support::{append, connect, create, on_chosen_store, poll};
 use hstream_server::cluster::gossip::GossipError;
 use hstream_server::cluster::ownership::lease_holders;
 use hstream_server::cluster::{ClusterConfig, MemberState, NodeId};

@@ -1,6 +1,6 @@
 //! Tests of the node states that clients and operators see, and of the admin commands for nodes.
 
-use crate::wire::{Client, DEADLINE, connect, on_chosen_store, poll};
+use crate::support::{Client, DEADLINE, connect, on_chosen_store, poll};
 use hstream_server::cluster::MemberState;
 use hstream_server::listener::parse_listeners;
 use hstream_server::local_cluster::TestCluster;
@@ -35,7 +35,7 @@ pub async fn command(client: &mut Client, command: &str) -> serde_json::Value {
 
 #[tokio::test]
 async fn every_node_describes_the_whole_cluster_and_itself_first() {
-    let cluster = crate::support::cluster(3).await;
+    let cluster = crate::cluster::support::cluster(3).await;
     for node in 1..=3 {
         let mut client = client(&cluster, node).await;
         // Gossip spreads the last phase change shortly after the nodes become ready.
@@ -66,7 +66,7 @@ async fn every_node_describes_the_whole_cluster_and_itself_first() {
 
 #[tokio::test]
 async fn cluster_uptime_survives_a_node_restart() {
-    let cluster = crate::support::builder().nodes(2).start().await.unwrap();
+    let cluster = crate::cluster::support::builder().nodes(2).start().await.unwrap();
     let mut one = client(&cluster, 1).await;
     poll("a second has passed", async || describe(&mut one).await.cluster_up_time >= 1).await;
     cluster.restart(2).await.unwrap();
@@ -77,7 +77,12 @@ async fn cluster_uptime_survives_a_node_restart() {
 
 /// Starts three nodes with a suspicion timeout far longer than the deadline.
 async fn patient() -> TestCluster {
-    crate::support::builder().nodes(3).gossip(crate::support::patient_gossip()).start().await.unwrap()
+    crate::cluster::support::builder()
+        .nodes(3)
+        .gossip(crate::cluster::support::patient_gossip())
+        .start()
+        .await
+        .unwrap()
 }
 
 #[tokio::test]
@@ -104,7 +109,7 @@ async fn suspect_that_renews_its_lease_is_not_declared_dead_early() {
 
 #[tokio::test]
 async fn silent_node_is_unavailable_then_dead_and_not_offered_to_clients() {
-    let cluster = crate::support::cluster(3).await;
+    let cluster = crate::cluster::support::cluster(3).await;
     let mut one = client(&cluster, 1).await;
     poll("all are running", async || usable(&describe(&mut one).await).len() == 3).await;
     cluster.kill(2).await.unwrap();
@@ -129,7 +134,7 @@ async fn silent_node_is_unavailable_then_dead_and_not_offered_to_clients() {
 
 #[tokio::test]
 async fn gracefully_stopped_node_is_no_longer_listed() {
-    let cluster = crate::support::cluster(3).await;
+    let cluster = crate::cluster::support::cluster(3).await;
     let mut one = client(&cluster, 1).await;
     poll("all are running", async || usable(&describe(&mut one).await).len() == 3).await;
     cluster.stop(3).await.unwrap();
@@ -176,7 +181,7 @@ async fn clients_get_the_addresses_of_their_listener_for_every_node() {
 
 #[tokio::test]
 async fn cluster_with_several_seeds_delays_lookups_until_init() {
-    let cluster = crate::support::builder().nodes(3).auto_init(false).start().await.unwrap();
+    let cluster = crate::cluster::support::builder().nodes(3).auto_init(false).start().await.unwrap();
     let mut clients = Vec::new();
     for node in 1..=3 {
         clients.push(client(&cluster, node).await);
@@ -191,7 +196,7 @@ async fn cluster_with_several_seeds_delays_lookups_until_init() {
         assert_eq!(ready, serde_json::json!({ "type": "error", "content": "Cluster is not ready!" }));
     }
     // Calls that need no placement are served.
-    crate::wire::create(&mut clients[0], "early", 1).await;
+    crate::support::create(&mut clients[0], "early", 1).await;
     let mut patient = clients[2].clone();
     let waiting = tokio::spawn(async move {
         patient.lookup_subscription(LookupSubscriptionRequest { subscription_id: "s".into() }).await
@@ -219,7 +224,7 @@ async fn cluster_with_several_seeds_delays_lookups_until_init() {
 
 #[tokio::test]
 async fn cluster_restarts_after_a_full_outage_without_a_second_init() {
-    let cluster = crate::support::builder().nodes(2).auto_init(false).start().await.unwrap();
+    let cluster = crate::cluster::support::builder().nodes(2).auto_init(false).start().await.unwrap();
     command(&mut client(&cluster, 1).await, "server init").await;
     cluster.await_ready(DEADLINE).await.unwrap();
     cluster.kill(1).await.unwrap();

@@ -1,8 +1,8 @@
 //! Tests of consumers that connect to a node that does not own their subscription.
 
-use crate::lookups::{another, clients, owner, subscribe};
-use crate::wire::consumer::{Consumer, fetch_request};
-use crate::wire::{Client, append, create, on_chosen_store, payloads, poll, refusal};
+use crate::cluster::lookups::{another, clients, owner, subscribe};
+use crate::support::consumer::{Consumer, fetch_request};
+use crate::support::{Client, append, create, on_chosen_store, payloads, poll, refusal};
 use hstream_server::auth::Tokens;
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
@@ -27,7 +27,7 @@ struct Fixture {
 
 impl Fixture {
     async fn new() -> Self {
-        let cluster = crate::support::cluster(3).await;
+        let cluster = crate::cluster::support::cluster(3).await;
         let mut clients = clients(&cluster).await;
         let shard = create(&mut clients[0], "s", 1).await[0];
         subscribe(&mut clients[0], "sub", "s").await;
@@ -71,7 +71,7 @@ async fn proxied_consumer_gets_records_metadata_and_ack_confirmations() {
             continue;
         }
         consumer.ack(received.record_ids.clone()).await;
-        texts.extend(crate::wire::payloads(&[received]));
+        texts.extend(crate::support::payloads(&[received]));
         if texts.len() == 2 {
             scene.append(&["c"]).await;
         }
@@ -151,7 +151,7 @@ async fn acks_sent_before_a_cancel_reach_the_owner() {
     let texts: Vec<String> = (0..200).map(|number| number.to_string()).collect();
     scene.append(&texts.iter().map(String::as_str).collect::<Vec<_>>()).await;
     let link = Link::start(scene.cluster.address(scene.other).unwrap().port(), 1).await.unwrap();
-    let client = crate::wire::connect(link.port()).await;
+    let client = crate::support::connect(link.port()).await;
     let mut consumer = Consumer::attach(&client, "sub", "c").await.unwrap();
     let mut ids = Vec::new();
     while ids.len() < texts.len() {
@@ -265,7 +265,7 @@ async fn stalled_proxied_consumer_does_not_block_others() {
     }
     let _silent = Consumer::attach(&scene.at(scene.other), "sub", "silent").await.unwrap();
     // Use a separate connection to the same node, or the two consumers would share a flow-control window.
-    let own = crate::node_status::client(&scene.cluster, scene.other).await;
+    let own = crate::cluster::node_status::client(&scene.cluster, scene.other).await;
     let mut busy = Consumer::attach(&own, &twin, "busy").await.unwrap();
     for _ in 0..24 {
         assert_eq!(busy.take().await[0].len(), large.len());
@@ -309,7 +309,7 @@ async fn proxy_accepts_client_tokens_and_the_internal_port_does_not() {
         keys.insert("authorization", "Basic secret".parse().unwrap());
     };
     let mut clients = clients(&cluster).await;
-    let mut request = Request::new(crate::wire::stream("s", 1));
+    let mut request = Request::new(crate::support::stream("s", 1));
     with_token(request.metadata_mut());
     clients[0].create_stream(request).await.unwrap();
     let mut request = Request::new(Subscription {

@@ -1,8 +1,8 @@
 //! Tests of queries in a cluster: failover with exactly-once results, and the status that each node reports.
 
-use crate::subscriptions::texts;
-use crate::support::{DEADLINE, Wire, append, cluster, steady_cluster, wires};
-use crate::wire::{create, on_chosen_store, poll};
+use crate::cluster::subscriptions::texts;
+use crate::cluster::support::{DEADLINE, Wire, append, cluster, steady_cluster, wires};
+use crate::support::{create, on_chosen_store, poll};
 use hstream_query::numbering::{Numbering, check};
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;

@@ -1,8 +1,8 @@
 //! Tests with metadata written by a later release.
 
-use crate::support::DEADLINE;
-use crate::wire::consumer::Consumer;
-use crate::wire::{append, connect, create, payloads, poll, read_all, special};
+use crate::cluster::support::DEADLINE;
+use crate::support::consumer::Consumer;
+use crate::support::{append, connect, create, payloads, poll, read_all, special};
 use hstream_server::cluster::ClusterConfig;
 use hstream_server::net::Net;
 use hstream_server::node::{Node, NodeConfig, Stores};

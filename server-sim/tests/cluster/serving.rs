@@ -1,6 +1,6 @@
 //! Tests of clients that use several nodes.
 
-use crate::support::{DEADLINE, append, cluster, steady_cluster, wires};
+use crate::cluster::support::{DEADLINE, append, cluster, steady_cluster, wires};
 use hstreamdb::{Client, Record, StreamOptions};
 use hstreamdb_proto::api::*;
 use std::collections::HashSet;

@@ -1,9 +1,9 @@
 //! Tests of clients whose node cannot reach the store.
 
-use crate::lookups::clients;
-use crate::node_status::{describe, states, usable};
-use crate::support::{DEADLINE, builder, cluster};
-use crate::wire::{Client, append, create, payloads, poll, read_all, refusal, stamped};
+use crate::cluster::lookups::clients;
+use crate::cluster::node_status::{describe, states, usable};
+use crate::cluster::support::{DEADLINE, builder, cluster};
+use crate::support::{Client, append, create, payloads, poll, read_all, refusal, stamped};
 use hstreamdb_proto::api::*;
 use std::time::Duration;
 use tonic::{Code, Streaming};

@@ -1,6 +1,6 @@
 //! Tests of subscription failover: another node takes over, and acknowledgements are preserved.
 
-use crate::support::{DEADLINE, cluster, wire};
+use crate::cluster::support::{DEADLINE, cluster, wire};
 use hstream_server::local_cluster::TestCluster;
 use hstream_testkit::eventually_mut;
 use hstreamdb::{Client, Consumer, ReceivedBatch, Record, StartFrom, StreamOptions, SubscriptionOptions};
@@ -91,8 +91,8 @@ async fn failover_does_not_redeliver_committed_records() {
     take(&consumer, 0..20).await;
     consumer.flush_acks().await.unwrap();
     let mut node = wire(&scene.cluster, 1).await;
-    let shard = crate::wire::shards(&mut node, "s").await[0];
-    let last = crate::wire::read_all(&mut node, shard).await.pop().unwrap().record_ids[0].batch_id;
+    let shard = crate::support::shards(&mut node, "s").await[0];
+    let last = crate::support::read_all(&mut node, shard).await.pop().unwrap().record_ids[0].batch_id;
     eventually_mut("the checkpoint is written", DEADLINE, async || scene.checkpoint().await == last).await;
     let (owner, before) = (scene.owner().await, scene.checkpoint().await);
     scene.cluster.kill(owner).await.unwrap();

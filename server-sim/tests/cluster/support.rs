@@ -1,6 +1,6 @@
 //! Helpers for the cluster tests.
 
-use crate::wire::on_chosen_store;
+use crate::support::on_chosen_store;
 use hstream_server::cluster::GossipSettings;
 use hstream_server::local_cluster::{TestCluster, TestClusterBuilder};
 use hstream_server::node::NodeConfig;

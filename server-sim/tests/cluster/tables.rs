@@ -1,6 +1,6 @@
 //! Tests of declared columns and tables across the nodes of a cluster.
 
-use crate::support::{DEADLINE, Wire, cluster, steady_cluster, wires};
+use crate::cluster::support::{DEADLINE, Wire, cluster, steady_cluster, wires};
 use hstream_testkit::eventually;
 use hstreamdb::plain_row;
 use hstreamdb_proto::api::CommandQuery;

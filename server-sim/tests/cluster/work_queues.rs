@@ -1,9 +1,9 @@
 //! Tests of delays, delivery counts and strict order across a failover.
 
-use crate::support::{append, cluster, wire};
-use crate::wire::fetch::subscription;
-use crate::wire::worker::{Worker, create_with};
-use crate::wire::{create, poll};
+use crate::cluster::support::{append, cluster, wire};
+use crate::support::fetch::subscription;
+use crate::support::worker::{Worker, create_with};
+use crate::support::{create, poll};
 use hstreamdb_proto::api::LookupSubscriptionRequest;
 use hstreamdb_proto::directives::Directive;
 use hstreamdb_proto::metadata::STRICT_ORDER;

@@ -1,10 +1,10 @@
 //! A cluster of gossip processes and its network, with the faults that tests inject.
 
-use crate::DEADLINE;
-use crate::namespaces::Namespaces;
-use crate::node::View;
-use crate::process::Process;
-use crate::relay::PathConditions;
+use crate::gossip::DEADLINE;
+use crate::gossip::namespaces::Namespaces;
+use crate::gossip::node::View;
+use crate::gossip::process::Process;
+use crate::gossip::relay::PathConditions;
 use hstream_testkit::{eventually_blocking, sample};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ impl Cluster {
         let namespaces = Namespaces::create(count);
         let relay = Process::start(
             namespaces.relay(),
-            "helper::be_the_relay",
+            "gossip::helper::be_the_relay",
             &format!("{count} {}", sample::seed()),
         );
         let mut cluster = Cluster {
@@ -44,7 +44,7 @@ impl Cluster {
         for node in 1..=count {
             let process = Process::start(
                 cluster._namespaces.node(node),
-                "helper::be_a_node",
+                "gossip::helper::be_a_node",
                 &format!("{node} {count}"),
             );
             cluster.nodes.insert(node, process);

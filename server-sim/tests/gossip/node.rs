@@ -1,7 +1,7 @@
 //! A process that runs only gossip.
 
-use crate::namespaces::{address, known_as};
-use crate::process::say;
+use crate::gossip::namespaces::{address, known_as};
+use crate::gossip::process::say;
 use hstream_server::cluster::gossip::{Gossip, GossipKey, GossipStart};
 use hstream_server::cluster::ownership::Session;
 use hstream_server::cluster::{GossipSettings, Member, MemberState, Members, NodeId, Phase, Seed};

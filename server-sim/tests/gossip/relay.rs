@@ -1,8 +1,8 @@
 //! The relay between the nodes: it owns their advertised addresses and forwards their traffic.
 
-use crate::namespaces::{address, known_as};
-use crate::node::PORT;
-use crate::process::say;
+use crate::gossip::namespaces::{address, known_as};
+use crate::gossip::node::PORT;
+use crate::gossip::process::say;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use std::collections::HashMap;

@@ -11,16 +11,15 @@ mod cross_origin;
 mod large;
 mod metrics;
 mod queues;
-mod request;
 mod rest;
 mod stream_changes;
 
+pub use crate::support::request::{Answer, Blocks, ask};
 use crate::support::*;
 use axum::http::Method;
 use hstream_server::auth::Tokens;
 use hstream_server::http::HttpListen;
 use hstream_server::node::{Node, NodeConfig, StartError};
-pub use request::{Answer, Blocks, ask};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Tests of nodes that start concurrently on new NATS servers.
 
-use crate::subscribing::subscribe;
+use crate::support::subscribing::subscribe;
 use futures::StreamExt as _;
 use hstream_server::store::jetstream::{JetStreamOptions, JetStreamStore};
 use hstream_testkit::nats::{Nats, NatsOptions};

@@ -1,7 +1,7 @@
 //! Tests that idempotency keys hold across nodes, kills, trims and restores.
 
-use crate::moving::{embedded, numbered, numbers, on_nats, run, start};
-use crate::named_producers::cluster;
+use crate::jetstream::moving::{embedded, numbered, numbers, on_nats, run, start};
+use crate::jetstream::named_producers::cluster;
 use futures::future::join_all;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstreamdb::{Client, Offset, StreamOptions};

@@ -1,6 +1,6 @@
 //! Tests of a store outage and its recovery.
 
-use crate::replicas::one_copy;
+use crate::jetstream::replicas::one_copy;
 use crate::support::*;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, eventually_mut};

@@ -1,6 +1,6 @@
 //! Tests of a store that goes back in time: its record ids, and the clients that keep running.
 
-use crate::moving::{embedded, numbered, numbers, on_nats, run, start};
+use crate::jetstream::moving::{embedded, numbered, numbers, on_nats, run, start};
 use crate::support::DEADLINE;
 use hstream_testkit::{Flow, Link, Port, ServerOptions, ServerProcess, Way, eventually};
 use hstreamdb::{

@@ -1,6 +1,6 @@
 //! Tests of replicas that do not fit into the NATS account.
 
-use crate::replicas::one_copy;
+use crate::jetstream::replicas::one_copy;
 use crate::support::*;
 use hstream_server::cluster::Phase;
 use hstream_server::node::NodeConfig;

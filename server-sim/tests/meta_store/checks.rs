@@ -1,6 +1,6 @@
 //! Tests that start-up reports each misconfiguration of real NATS servers in one sentence.
 
-use crate::engines::{DEADLINE, namespace, nats, options, value};
+use crate::meta_store::engines::{DEADLINE, namespace, nats, options, value};
 use hstream_server::store::Expect;
 use hstream_server::store::jetstream::{JetStreamOptions, JetStreamStore, OpenError};
 use hstream_testkit::free_port;

@@ -1,6 +1,6 @@
 //! Tests of the contract that every metadata store must meet, from any node.
 
-use crate::engines::{DEADLINE, Engine, all, change, value};
+use crate::meta_store::engines::{DEADLINE, Engine, all, change, value};
 use bytes::Bytes;
 use hstream_server::store::{
     Expect, Guard, MetaChange, MetaMirror, MetaStore, MetaWatch, StoreError, StoreId, Versioned, WatchEvent,
@@ -14,11 +14,11 @@ macro_rules! contract {
     ($($name:ident)*) => {
         mod embedded {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn $name() { super::$name(crate::engines::Engine::embedded().await).await })*
+            async fn $name() { super::$name(crate::meta_store::engines::Engine::embedded().await).await })*
         }
         mod jetstream {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn $name() { super::$name(crate::engines::Engine::jetstream().await).await })*
+            async fn $name() { super::$name(crate::meta_store::engines::Engine::jetstream().await).await })*
         }
     };
 }

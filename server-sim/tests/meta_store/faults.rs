@@ -1,7 +1,7 @@
 //! Tests of a node with a faulty network, and of corrupted data.
 
-use crate::engines::{DEADLINE, all, namespace, nats, open, options, value};
-use crate::subscribing::subscribe;
+use crate::meta_store::engines::{DEADLINE, all, namespace, nats, open, options, value};
+use crate::support::subscribing::subscribe;
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use futures::StreamExt as _;

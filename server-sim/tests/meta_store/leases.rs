@@ -1,6 +1,6 @@
 //! Tests of leases and owner records (docs/decisions/0019) on a remote store.
 
-use crate::engines::{DEADLINE, namespace, nats, open, value};
+use crate::meta_store::engines::{DEADLINE, namespace, nats, open, value};
 use hstream_server::cluster::ownership::{Claim, Kind, Ownership, Session, SessionStart};
 use hstream_server::cluster::{Member, MemberState, Members, NodeId, Phase};
 use hstream_server::listener::{Address, Advertised};

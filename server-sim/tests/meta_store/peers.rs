@@ -1,6 +1,6 @@
 //! Tests with three NATS peers whose leaders die, freeze and return.
 
-use crate::engines::{DEADLINE, namespace, open, options, value};
+use crate::meta_store::engines::{DEADLINE, namespace, open, options, value};
 use hstream_server::store::jetstream::JetStreamStore;
 use hstream_server::store::{Expect, MetaStore, StoreError, Versioned};
 use hstream_testkit::eventually;

@@ -1,8 +1,8 @@
 //! Tests of the log lines that destructive and configuring calls leave.
 
-use crate::TIMEOUT;
-use crate::lifecycle::run;
-use crate::with_tokens::{ADMIN, Server, logged};
+use crate::sql::TIMEOUT;
+use crate::sql::lifecycle::run;
+use crate::sql::with_tokens::{ADMIN, Server, logged};
 use hstream_testkit::{ServerOptions, ServerProcess, eventually};
 use hstreamdb::{Client, DeleteStreamOptions, Offset, Record, StreamOptions, SubscriptionOptions};
 use hstreamdb_proto::api::{AdminCommandRequest, CommandQuery};

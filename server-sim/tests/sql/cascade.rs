@@ -1,8 +1,8 @@
 //! Tests of `DROP … CASCADE`.
 
-use crate::TIMEOUT;
-use crate::declarations::{assert_refused, rows, texts};
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::TIMEOUT;
+use crate::sql::declarations::{assert_refused, rows, texts};
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::{ServerOptions, ServerProcess, eventually};
 use hstreamdb::{Client, SubscriptionOptions};
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Tests of one `SELECT` over several views, while records arrive.
 
-use crate::lifecycle::{read, run};
-use crate::schemas::select;
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::lifecycle::{read, run};
+use crate::sql::schemas::select;
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstreamdb::{Parameters, Record, StreamOptions};
 use serde_json::json;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,9 +46,11 @@ async fn views_of_one_node_are_read_at_the_same_records_and_miss_none() {
         }
     };
     let read_all = async {
-        tokio::time::timeout(crate::TIMEOUT, async { tokio::join!(compare("a, b, c"), compare("c, b, a")) })
-            .await
-            .unwrap();
+        tokio::time::timeout(crate::sql::TIMEOUT, async {
+            tokio::join!(compare("a, b, c"), compare("c, b, a"))
+        })
+        .await
+        .unwrap();
         is_done.store(true, Ordering::Relaxed);
     };
     let (count, ()) = tokio::join!(append, read_all);

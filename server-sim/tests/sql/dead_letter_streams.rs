@@ -1,8 +1,8 @@
 //! Tests of the rights on the dead-letter stream of a subscription, and of its deletion.
 
-use crate::TIMEOUT;
-use crate::lifecycle::run;
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::TIMEOUT;
+use crate::sql::lifecycle::run;
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::eventually;
 use hstreamdb::{Client, Consumer, DeleteStreamOptions, ErrorKind, Record, SubscriptionOptions};
 use serde_json::Value;
@@ -29,7 +29,7 @@ async fn reject_one(admin: &Client, worker: &Consumer) {
 
 /// Returns the number of dead letters and the lag.
 async fn counts(admin: &Client) -> (usize, u64) {
-    (crate::results(admin, "d").await.len(), admin.subscription_lag("jobs").await.unwrap().records)
+    (crate::sql::results(admin, "d").await.len(), admin.subscription_lag("jobs").await.unwrap().records)
 }
 
 async fn until_dead_letters(admin: &Client, count: usize) {

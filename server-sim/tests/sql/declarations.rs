@@ -1,7 +1,7 @@
 //! Tests of the statements that declare, show and fill the columns of streams.
 
-use crate::with_tokens::{ADMIN, Server};
-use crate::{TIMEOUT, results, start};
+use crate::sql::with_tokens::{ADMIN, Server};
+use crate::sql::{TIMEOUT, results, start};
 use hstream_testkit::{Port, eventually};
 use hstreamdb::{Client, ErrorKind, Record, plain_row};
 use serde_json::{Value, json};

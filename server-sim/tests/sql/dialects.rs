@@ -1,7 +1,7 @@
 //! Tests of `--sql-dialect` and of the option `DIALECT`. The results in dialect 1 are those of release 0.6 Views.
 
-use crate::with_tokens::{ADMIN, Server};
-use crate::{TIMEOUT, results};
+use crate::sql::with_tokens::{ADMIN, Server};
+use crate::sql::{TIMEOUT, results};
 use hstream_testkit::eventually;
 use hstreamdb::{Client, Parameters, Row, plain_row};
 use serde_json::{Value, json};

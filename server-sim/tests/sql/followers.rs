@@ -1,10 +1,10 @@
 //! Tests of the queries that follow the change log of a table.
 
-use crate::lifecycle::{read, run, shown};
-use crate::table_lifecycle::expect_refusal;
-use crate::tables::{assert_warns, read_warnings};
-use crate::with_tokens::{ADMIN, Server};
-use crate::{TIMEOUT, results};
+use crate::sql::lifecycle::{read, run, shown};
+use crate::sql::table_lifecycle::expect_refusal;
+use crate::sql::tables::{assert_warns, read_warnings};
+use crate::sql::with_tokens::{ADMIN, Server};
+use crate::sql::{TIMEOUT, results};
 use hstream_testkit::eventually;
 use serde_json::json;
 

@@ -1,11 +1,11 @@
 //! Tests of the holds of tables, views and queries, and of their reports of lost records.
 
-use crate::lifecycle::{read, run, shown, trim_at};
-use crate::schemas::warnings;
-use crate::table_lifecycle::expect_refusal;
-use crate::tables::{assert_warns, read_warnings};
-use crate::with_tokens::{ADMIN, Server};
-use crate::{TIMEOUT, start};
+use crate::sql::lifecycle::{read, run, shown, trim_at};
+use crate::sql::schemas::warnings;
+use crate::sql::table_lifecycle::expect_refusal;
+use crate::sql::tables::{assert_warns, read_warnings};
+use crate::sql::with_tokens::{ADMIN, Server};
+use crate::sql::{TIMEOUT, start};
 use hstream_testkit::{Port, eventually};
 use hstreamdb::{Client, ErrorKind, Offset};
 use serde_json::json;

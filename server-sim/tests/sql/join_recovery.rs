@@ -1,8 +1,8 @@
 //! Tests that joins and other pipelines continue exactly after kills, and from the data directory of an earlier release.
 
-use crate::lifecycle::{read, run};
-use crate::views_as_sources::expect;
-use crate::{TIMEOUT, new_results, results, start};
+use crate::sql::lifecycle::{read, run};
+use crate::sql::views_as_sources::expect;
+use crate::sql::{TIMEOUT, new_results, results, start};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, sample};
 use hstreamdb::{Client, Offset, Record, StreamOptions};
 use serde_json::json;

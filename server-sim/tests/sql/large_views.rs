@@ -1,8 +1,8 @@
 //! Tests of view reads that have many pages, are forwarded, stall or meet a failover.
 
-use crate::TIMEOUT;
-use crate::results::all;
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::TIMEOUT;
+use crate::sql::results::all;
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_server::limits::Limits;
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;

@@ -1,7 +1,7 @@
 //! Tests of what queries and views report and keep when they are stopped, replaced or lose their source.
 
-use crate::with_tokens::{ADMIN, Server};
-use crate::{TIMEOUT, results, start};
+use crate::sql::with_tokens::{ADMIN, Server};
+use crate::sql::{TIMEOUT, results, start};
 use hstream_testkit::{Port, eventually, sample};
 use hstreamdb::{Client, DeleteStreamOptions, Error, ErrorKind, Record, RecordBatch, plain_row};
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
@@ -219,7 +219,7 @@ async fn batch_with_many_results_is_processed_exactly_once_across_a_kill() {
     // The batch needs several journal entries, so the kill finds the query within it.
     // Under the memory limit, an entry has an eighth of its full size.
     let (keys, flags) = sample::some_or_all((64, &["--memory-limit=256MiB"][..]), (3000, &[]));
-    let start = |folder: &std::path::Path, port| crate::start_with(folder, port, flags);
+    let start = |folder: &std::path::Path, port| crate::sql::start_with(folder, port, flags);
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();

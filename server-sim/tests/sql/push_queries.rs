@@ -1,7 +1,7 @@
 //! Tests of our client's push queries: visibility, cleanup, and their rows when servers fail.
 
-use crate::TIMEOUT;
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::TIMEOUT;
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
 use hstream_testkit::nats::Nats;
@@ -169,7 +169,7 @@ mod extended {
     #[ignore = "takes five minutes"]
     async fn idle_and_unread_queries_outlast_their_expiry_time_and_a_restart() {
         let (folder, port) = (TempDir::new().unwrap(), Port::keep());
-        let server = crate::start(folder.path(), port.number());
+        let server = crate::sql::start(folder.path(), port.number());
         let client = Client::connect(&server.url()).await.unwrap();
         for stream in ["quiet", "busy"] {
             client.create_stream(stream, StreamOptions::new().shard_count(1)).await.unwrap();
@@ -186,7 +186,7 @@ mod extended {
         // Wait longer than the client's reconnect timeout: idle time must not count as an outage.
         assert!(timeout(Duration::from_secs(65), idle.next()).await.is_err());
         server.kill().unwrap();
-        let _server = crate::start(folder.path(), port.number());
+        let _server = crate::sql::start(folder.path(), port.number());
         assert!(timeout(Duration::from_secs(250), idle.next()).await.is_err());
 
         append(&client, "quiet", 0..1).await;

@@ -1,7 +1,7 @@
 //! Tests of stored queries whose statement an earlier release accepted by mistake.
 
-use crate::lifecycle::{read, run, until_aborted};
-use crate::start;
+use crate::sql::lifecycle::{read, run, until_aborted};
+use crate::sql::start;
 use hstream_server::store::Expect;
 use hstream_server::store::disk::LocalDisk;
 use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};

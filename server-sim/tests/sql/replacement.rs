@@ -1,10 +1,10 @@
 //! Tests of the warnings of `CREATE`, and of replacements that would mix counts of different records.
 
-use crate::TIMEOUT;
-use crate::declarations::assert_refused;
-use crate::lifecycle::{read, run, trim};
-use crate::schemas::{select, warnings};
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::TIMEOUT;
+use crate::sql::declarations::assert_refused;
+use crate::sql::lifecycle::{read, run, trim};
+use crate::sql::schemas::{select, warnings};
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::eventually;
 use serde_json::json;
 

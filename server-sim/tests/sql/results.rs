@@ -1,7 +1,7 @@
 //! Tests of `client.query` and REST with every kind of result: values, parameters, warnings and new statements.
 
-use crate::TIMEOUT;
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::TIMEOUT;
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::eventually;
 use hstreamdb::{
     Client, DeleteStreamOptions, ErrorKind, Offset, Parameters, Record, Rows, SqlValue, plain_row,
@@ -123,7 +123,7 @@ async fn a_push_query_ends_at_its_limit_and_removes_itself() {
     assert_eq!(rows.columns(), ["n", "city"]);
     run(&client, "INSERT INTO orders (city, n) VALUES ('a', 1), ('b', 2), ('c', 3)").await;
     assert_eq!(all(&mut rows).await, json!([{"n": 1, "city": "a"}, {"n": 2, "city": "b"}]));
-    let is_removed = async || (crate::push_queries::push_queries(&server).await == 0).then_some(());
+    let is_removed = async || (crate::sql::push_queries::push_queries(&server).await == 0).then_some(());
     eventually("the query is removed", TIMEOUT, is_removed).await;
     rows.close().await.unwrap();
     let mut none = client.query("SELECT * FROM orders EMIT CHANGES LIMIT 0").await.unwrap();

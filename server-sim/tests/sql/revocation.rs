@@ -1,7 +1,7 @@
 //! Tests of queries, connectors and open calls when the token file changes.
 
-use crate::with_tokens::{ADMIN, Body, Server};
-use crate::{TIMEOUT, results};
+use crate::sql::with_tokens::{ADMIN, Body, Server};
+use crate::sql::{TIMEOUT, results};
 use hstream_testkit::eventually;
 use hstreamdb::{AuthToken, Client, Consumer, Error, ErrorKind, Reader, Record, Rows, SubscriptionOptions};
 use serde_json::{Value, json};

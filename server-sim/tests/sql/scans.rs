@@ -1,9 +1,9 @@
 //! Tests of `SELECT` over stored records.
 
-use crate::TIMEOUT;
-use crate::large_views::{start_cluster, through_another_node};
-use crate::results::all;
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::TIMEOUT;
+use crate::sql::large_views::{start_cluster, through_another_node};
+use crate::sql::results::all;
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_server::limits::Limits;
 use hstream_testkit::eventually;
 use hstreamdb::{

@@ -1,8 +1,8 @@
 //! Tests of the columns that statements and stored queries get for the names in their text.
 
-use crate::lifecycle::{read, refusal, run};
-use crate::with_tokens::{ADMIN, Server};
-use crate::{TIMEOUT, start};
+use crate::sql::lifecycle::{read, refusal, run};
+use crate::sql::with_tokens::{ADMIN, Server};
+use crate::sql::{TIMEOUT, start};
 use hstream_testkit::Port;
 use hstreamdb::{Client, Parameters, plain_row};
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;

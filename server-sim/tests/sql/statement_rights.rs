@@ -1,7 +1,7 @@
 //! Tests every SQL statement against every right. A new kind of statement does not compile until `kinds!`
 //! lists it, and then fails until [`cases`] gives the rights that it requires.
 
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_query::engine::{Command, Context, Dialect, Engine as _, Kind, Statement};
 use hstreamdb::{Client, ErrorKind};
 use serde_json::Value;
@@ -277,7 +277,7 @@ async fn each_statement_takes_exactly_its_rights() {
         if let Some(before) = &before {
             assert_eq!(state(&admin).await, *before, "{sql} with {rights:?} has changed something");
         }
-        client.close(crate::TIMEOUT).await.unwrap();
+        client.close(crate::sql::TIMEOUT).await.unwrap();
     }
 }
 

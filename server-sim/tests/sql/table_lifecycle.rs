@@ -1,10 +1,10 @@
 //! Tests of how tables are created, read by other queries, altered and dropped.
 
-use crate::lifecycle::{read, refusal, run, trim};
-use crate::schemas::{select, warnings};
-use crate::tables::{assert_warns, read_warnings};
-use crate::with_tokens::{ADMIN, Server};
-use crate::{TIMEOUT, start};
+use crate::sql::lifecycle::{read, refusal, run, trim};
+use crate::sql::schemas::{select, warnings};
+use crate::sql::tables::{assert_warns, read_warnings};
+use crate::sql::with_tokens::{ADMIN, Server};
+use crate::sql::{TIMEOUT, start};
 use hstream_server::store::Expect;
 use hstream_server::store::disk::LocalDisk;
 use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};

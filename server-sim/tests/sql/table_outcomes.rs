@@ -1,8 +1,8 @@
 //! Tests of the server's part in statements that return their outcome, and of the hidden change log.
 
-use crate::lifecycle::{read, refusal, run};
-use crate::with_tokens::{ADMIN, Server};
-use crate::{TIMEOUT, results};
+use crate::sql::lifecycle::{read, refusal, run};
+use crate::sql::with_tokens::{ADMIN, Server};
+use crate::sql::{TIMEOUT, results};
 use hstream_testkit::eventually;
 use hstreamdb::{Client, ErrorKind, plain_row};
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Tests of reads of tables, on their owner and on other nodes.
 
-use crate::large_views::{start_cluster, through_another_node};
-use crate::lifecycle::run;
-use crate::results::all;
+use crate::sql::large_views::{start_cluster, through_another_node};
+use crate::sql::lifecycle::run;
+use crate::sql::results::all;
 use hstream_server::limits::Limits;
 use hstreamdb::{Client, Parameters};
 use serde_json::json;

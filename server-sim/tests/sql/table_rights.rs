@@ -1,10 +1,10 @@
 //! Tests that tables and declarations reveal nothing to a token without the rights, and that such a token learns the reason.
 
-use crate::TIMEOUT;
-use crate::lifecycle::{read, refusal, run};
-use crate::schemas::warnings;
-use crate::table_lifecycle::expect_refusal;
-use crate::with_tokens::{ADMIN, Server};
+use crate::sql::TIMEOUT;
+use crate::sql::lifecycle::{read, refusal, run};
+use crate::sql::schemas::warnings;
+use crate::sql::table_lifecycle::expect_refusal;
+use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::eventually;
 use hstreamdb::{Client, ErrorKind};
 use serde_json::{Value, json};

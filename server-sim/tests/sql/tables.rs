@@ -1,8 +1,8 @@
 //! Tests of tables against real servers: statements, concurrent updates, kills, removed records and reads by key.
 
-use crate::lifecycle::{read, refusal, run, shown, trim_at};
-use crate::schemas::warnings;
-use crate::{TIMEOUT, results, start};
+use crate::sql::lifecycle::{read, refusal, run, shown, trim_at};
+use crate::sql::schemas::warnings;
+use crate::sql::{TIMEOUT, results, start};
 use hstream_testkit::{Port, eventually, sample};
 use hstreamdb::{Client, Offset, Parameters, Record, plain_row};
 use serde_json::{Value, json};

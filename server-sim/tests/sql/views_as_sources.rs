@@ -1,8 +1,8 @@
 //! Tests of continuous queries that read views or several streams: their rights, and changes to their sources.
 
-use crate::lifecycle::{read, refusal, run, shown, trim, until_aborted};
-use crate::with_tokens::{ADMIN, Server};
-use crate::{TIMEOUT, results};
+use crate::sql::lifecycle::{read, refusal, run, shown, trim, until_aborted};
+use crate::sql::with_tokens::{ADMIN, Server};
+use crate::sql::{TIMEOUT, results};
 use hstream_testkit::eventually;
 use hstreamdb::{Client, DeleteStreamOptions, ErrorKind};
 use hstreamdb_proto::api::CreateQueryWithNamespaceRequest;

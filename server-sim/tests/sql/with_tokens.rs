@@ -1,7 +1,7 @@
 //! A server process with a token file, an HTTP port and the connector programs of the server's tests.
 
-use crate::TIMEOUT;
-use crate::python::python;
+use crate::sql::TIMEOUT;
+use crate::support::python::python;
 use hstream_testkit::{Port, ServerOptions, ServerProcess};
 use hstreamdb::Client;
 use serde_json::json;

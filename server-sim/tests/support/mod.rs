@@ -5,6 +5,8 @@ pub mod clock;
 pub mod consumer;
 pub mod fetch;
 pub mod python;
+pub mod request;
+pub mod subscribing;
 pub mod worker;
 
 use bytes::Bytes;

@@ -1,8 +1,8 @@
 //! Tests of idempotency keys and scheduled delivery with nodes of a release that lacks them.
 
-use crate::release::{Feature, old_server_that, preceding_server};
-use crate::seats;
 use crate::support::{connect, create, payloads, poll, read_all};
+use crate::upgrade::release::{Feature, old_server_that, preceding_server};
+use crate::upgrade::seats;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb::{AlterStreamOptions, Client, ErrorKind, Record, StreamOptions};

@@ -1,8 +1,8 @@
 //! Tests of delivery reports through a relaying node of the earlier release.
 
-use crate::release::preceding_server;
 use crate::support::{connect, poll};
-use crate::{DEADLINE, seats};
+use crate::upgrade::release::preceding_server;
+use crate::upgrade::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{RpcProxy, server_binary};
 use hstreamdb::{Client, ReceivedBatch, Record, StartFrom, StreamOptions, SubscriptionOptions};

@@ -1,9 +1,9 @@
 //! Tests of the client's management calls with a server that has only the admin commands.
 
-use crate::release::{Feature, old_server_that};
-use crate::stored_state::{client_of, start};
 use crate::support::fetch::subscription;
 use crate::support::{append, connect, create};
+use crate::upgrade::release::{Feature, old_server_that};
+use crate::upgrade::stored_state::{client_of, start};
 use hstream_testkit::Store;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstreamdb::{AlterStreamOptions, Offset};

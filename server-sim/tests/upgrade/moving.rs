@@ -1,7 +1,7 @@
 //! Tests a move to NATS that begins with a data directory of an earlier release.
 
-use crate::release::{Feature, old_server};
 use crate::support::{append, connect, create, payloads, read_all};
+use crate::upgrade::release::{Feature, old_server};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! Tests of named producers across an upgrade and a rollback.
 
-use crate::release::{Feature, old_server_that};
 use crate::support::{append, connect, create, payloads, read_all};
+use crate::upgrade::release::{Feature, old_server_that};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb::{Client, ErrorKind, Record, StreamOptions, SubscriptionOptions};
 

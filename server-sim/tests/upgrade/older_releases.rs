@@ -1,12 +1,12 @@
 //! Tests with a release that is too old to share a cluster with this one.
 
-use crate::queries::until_all_run;
-use crate::release::too_old_server;
 use crate::support::consumer::Consumer;
 use crate::support::fetch::subscription;
 use crate::support::worker::{create_with, table};
 use crate::support::{append, connect, create, payloads, poll, read_all};
-use crate::{DEADLINE, NodeSlot, seats};
+use crate::upgrade::queries::until_all_run;
+use crate::upgrade::release::too_old_server;
+use crate::upgrade::{DEADLINE, NodeSlot, seats};
 use hstream_server::store::jetstream::{JetStreamOptions, JetStreamStore};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, eventually, server_binary};

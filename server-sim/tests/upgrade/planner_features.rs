@@ -1,8 +1,8 @@
 //! Tests the preceding release with a query whose planner feature it lacks.
 
-use crate::DEADLINE;
-use crate::release::preceding_server;
-use crate::stored_state::{client_of, start, view};
+use crate::upgrade::DEADLINE;
+use crate::upgrade::release::preceding_server;
+use crate::upgrade::stored_state::{client_of, start, view};
 use hstream_server::store::Expect;
 use hstream_server::store::disk::LocalDisk;
 use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};

@@ -1,9 +1,9 @@
 //! Tests of the two plans of continuous queries, and of tables, with the data of a release that has only the first plan.
 
-use crate::queries::execute_at;
-use crate::release::{Feature, old_server_that};
 use crate::support::poll;
-use crate::{DEADLINE, NodeSlot, single_seat};
+use crate::upgrade::queries::execute_at;
+use crate::upgrade::release::{Feature, old_server_that};
+use crate::upgrade::{DEADLINE, NodeSlot, single_seat};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{eventually, server_binary};
 

@@ -1,8 +1,8 @@
 //! Tests of queries, views and push queries across an upgrade.
 
-use crate::release::{Feature, old_server_that, old_server_with, preceding_server};
 use crate::support::{connect, poll};
-use crate::{DEADLINE, NodeSlot, seats, single_seat};
+use crate::upgrade::release::{Feature, old_server_that, old_server_with, preceding_server};
+use crate::upgrade::{DEADLINE, NodeSlot, seats, single_seat};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, server_binary};
 use hstreamdb::{Client, ErrorKind, Offset, Record, RecordBatch, Row, Rows, plain_row};

@@ -1,9 +1,9 @@
 //! Tests of changed retention with nodes of an earlier release.
 
-use crate::release::{Feature, old_server_with, preceding_server};
-use crate::seats;
 use crate::support::worker::table;
 use crate::support::{append, connect, create, payloads, poll, read_all};
+use crate::upgrade::release::{Feature, old_server_with, preceding_server};
+use crate::upgrade::seats;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb_proto::api::GetStreamRequest;

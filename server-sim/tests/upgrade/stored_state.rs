@@ -1,11 +1,11 @@
 //! Tests that joins, named producers and work queues continue with the state that another release has stored.
 
-use crate::queries::until_all_run;
-use crate::release::{Feature, old_server_with, preceding_server};
 use crate::support::fetch::subscription;
 use crate::support::worker::{Worker, create_with};
 use crate::support::{self, append_request, batch, connect, create, payloads, poll, read_all, record};
-use crate::{DEADLINE, seats};
+use crate::upgrade::queries::until_all_run;
+use crate::upgrade::release::{Feature, old_server_with, preceding_server};
+use crate::upgrade::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, server_binary};
 use hstreamdb::{Client, Offset, Record, plain_row};

@@ -1,9 +1,9 @@
 //! Tests that queries keep their copies of tables across an upgrade, and how they come to follow the change log.
 
-use crate::queries::{execute_at, until_all_run};
-use crate::release::{Feature, old_server_with, preceding_server};
-use crate::stored_state::{client_of, start, view};
-use crate::{DEADLINE, seats};
+use crate::upgrade::queries::{execute_at, until_all_run};
+use crate::upgrade::release::{Feature, old_server_with, preceding_server};
+use crate::upgrade::stored_state::{client_of, start, view};
+use crate::upgrade::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Store, eventually, server_binary};
 use hstreamdb::Client;

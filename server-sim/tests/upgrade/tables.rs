@@ -1,10 +1,10 @@
 //! Tests that a capture source, tables, views over them and a sink continue with the state that another release has stored.
 
-use crate::queries::until_all_run;
-use crate::release::{Feature, old_server_with, preceding_server};
-use crate::stored_state::{client_of, start, view};
-use crate::table_logs::advice;
-use crate::{DEADLINE, seats};
+use crate::upgrade::queries::until_all_run;
+use crate::upgrade::release::{Feature, old_server_with, preceding_server};
+use crate::upgrade::stored_state::{client_of, start, view};
+use crate::upgrade::table_logs::advice;
+use crate::upgrade::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Postgres, Store, eventually, server_binary};
 use hstreamdb::{Client, Offset};

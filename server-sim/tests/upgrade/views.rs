@@ -1,7 +1,7 @@
 //! Tests of view reads while the cluster has nodes of an earlier release.
 
-use crate::release::{Feature, old_server_that, preceding_server};
-use crate::{DEADLINE, seats};
+use crate::upgrade::release::{Feature, old_server_that, preceding_server};
+use crate::upgrade::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, server_binary};
 use hstreamdb::{Client, ErrorKind, Parameters, ResourceKind};

@@ -1,9 +1,9 @@
 //! Tests of work queues with a release that lacks them, or that stores them differently.
 
-use crate::release::{Feature, old_server_that};
 use crate::support::fetch::subscription;
 use crate::support::worker::{Worker, create_with, table};
 use crate::support::{append_request, batch, connect, create, record};
+use crate::upgrade::release::{Feature, old_server_that};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb_proto::api::{RecordId, Subscription};
 use hstreamdb_proto::directives::Directive;

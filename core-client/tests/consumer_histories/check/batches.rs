@@ -4,7 +4,7 @@
 //! a tenth, and its first two calls per handler, which can start while the first records arrive.
 
 use super::{Rule, Violation, timeline::Timeline, waits::Wait};
-use crate::plan::BatchLimits;
+use crate::consumer_histories::plan::BatchLimits;
 use std::collections::BTreeSet;
 
 /// More than a record's key, number and trailer.

@@ -8,7 +8,7 @@ use super::{
     LEASE, Rule, Violation,
     timeline::{Period, Seek, Timeline},
 };
-use crate::plan::Api;
+use crate::consumer_histories::plan::Api;
 use std::time::Duration;
 
 pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {

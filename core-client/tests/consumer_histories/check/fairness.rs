@@ -8,7 +8,7 @@ use super::{
     timeline::{NEVER, Run, Timeline},
     waits::{SAMPLE_INTERVAL, Wait, moving_time},
 };
-use crate::{history::Outcome, plan::Ordering};
+use crate::consumer_histories::{history::Outcome, plan::Ordering};
 use std::{collections::BTreeSet, time::Duration};
 
 /// A record moves after two and a half typical jobs of another worker, which has prefetched one more per handler.

@@ -8,7 +8,7 @@ use super::{
     timeline::{Period, Run, Timeline},
     waits::{SAMPLE_INTERVAL, Wait, moving_time, released, waits_for_timeout},
 };
-use crate::{history::Outcome, plan::Ordering};
+use crate::consumer_histories::{history::Outcome, plan::Ordering};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -9,7 +9,7 @@ use super::{
     timeline::{Period, Run, Timeline},
     waits::Wait,
 };
-use crate::plan::Ordering;
+use crate::consumer_histories::plan::Ordering;
 use std::collections::BTreeSet;
 
 pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violation>) {

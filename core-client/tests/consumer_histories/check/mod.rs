@@ -14,7 +14,7 @@ mod timeline;
 mod transfers;
 mod waits;
 
-use crate::{
+use crate::consumer_histories::{
     history::{Entry, Event},
     plan::Plan,
 };

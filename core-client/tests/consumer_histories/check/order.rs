@@ -11,7 +11,7 @@ use super::{
     LEASE, Rule, Violation,
     timeline::{NEVER, Period, Run, Timeline},
 };
-use crate::{history::Outcome, plan::Api};
+use crate::consumer_histories::{history::Outcome, plan::Api};
 
 pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     if !timeline.plan.subscription.strict_order {

@@ -7,7 +7,7 @@ use super::{
     Rule, Violation,
     timeline::{Period, Timeline},
 };
-use crate::{history::Outcome, plan::ms};
+use crate::consumer_histories::{history::Outcome, plan::ms};
 
 pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     for (run, before) in timeline.starts() {

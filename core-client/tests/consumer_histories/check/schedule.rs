@@ -7,7 +7,7 @@ use super::{
     timeline::{Period, Timeline},
     waits::Wait,
 };
-use crate::plan::ms;
+use crate::consumer_histories::plan::ms;
 
 pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violation>) {
     let plan = timeline.plan;

@@ -6,7 +6,7 @@ use super::{
     Rule, Violation,
     timeline::{NEVER, Timeline},
 };
-use crate::history::Outcome;
+use crate::consumer_histories::history::Outcome;
 
 pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     let mut violated = |kind, record, detail| {

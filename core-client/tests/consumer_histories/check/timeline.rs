@@ -1,7 +1,7 @@
 //! Arranges a history as records, runs and periods, for the rules.
 
 use super::LEASE;
-use crate::{
+use crate::consumer_histories::{
     history::{Entry, Event, Outcome, WorkerEvent},
     plan::{Api, Exit, Ordering, Plan, RecordPlan, ms},
 };

@@ -12,7 +12,7 @@ use super::{
     timeline::{Arrival, Period, Timeline},
     waits::barred_time,
 };
-use crate::plan::Ordering;
+use crate::consumer_histories::plan::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// About what a record takes on the wire apart from its padding.

@@ -8,7 +8,7 @@ use super::{
     LEASE, RECOVERY,
     timeline::{Period, Run, Timeline},
 };
-use crate::{history::Outcome, plan::ms};
+use crate::consumer_histories::{history::Outcome, plan::ms};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The resolution of the rules for waits.

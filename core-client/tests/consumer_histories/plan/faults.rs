@@ -4,7 +4,7 @@ use super::{
     Api, Exit, Focus, LinkFault, Ordering, Plan, Position, RecordPlan, Step, SubscriptionPlan, WorkerPlan,
     ms, pick,
 };
-use crate::history::Outcome;
+use crate::consumer_histories::history::Outcome;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 /// A new session receives a record of this size in pieces.

@@ -1,7 +1,7 @@
 //! Narrows some plans to settings that a rule depends on. Independent choices would combine them too rarely.
 
 use super::{Api, Ordering, Plan, Position, Step, ms, pick};
-use crate::history::Outcome;
+use crate::consumer_histories::history::Outcome;
 use rand::{Rng as _, rngs::StdRng};
 
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -7,7 +7,7 @@ mod workload;
 
 pub use schedule::DISTANT;
 
-use crate::history::Outcome;
+use crate::consumer_histories::history::Outcome;
 use focus::Focus;
 use hstreamdb::{FailureAction, OrderBy, RunOptions, StartFrom, SubscriptionOptions};
 use rand::{rngs::StdRng, seq::IndexedRandom as _};

@@ -3,7 +3,7 @@
 use super::{
     Api, BatchLimits, Exit, LinkFault, LinkRate, Ordering, Plan, RecordPlan, Step, WorkerPlan, ms, pick,
 };
-use crate::history::Outcome;
+use crate::consumer_histories::history::Outcome;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 /// The server's limit of 1 MiB includes the record's header.

@@ -2,7 +2,7 @@
 
 use super::super::io_node::TIMEOUT;
 use super::node::{JSON, Node};
-use super::request::ask;
+use crate::support::request::ask;
 use axum::http::Method;
 use hstream_testkit::eventually;
 use serde_json::json;

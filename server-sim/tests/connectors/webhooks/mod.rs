@@ -5,6 +5,3 @@ mod guards;
 mod node;
 mod receiving;
 mod relaying;
-#[allow(dead_code, reason = "the tests of the HTTP port use the rest")]
-#[path = "../../http/request.rs"]
-mod request;

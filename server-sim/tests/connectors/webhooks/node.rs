@@ -1,7 +1,7 @@
 //! A server process with an HTTP port, and a sender of webhook requests.
 
 use super::super::io_node::{TIMEOUT, python};
-use super::request::{Answer, ask};
+use crate::support::request::{Answer, ask};
 use axum::http::Method;
 use hstream_testkit::{ServerOptions, ServerProcess, eventually, free_port};
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use super::super::io_node::TIMEOUT;
 use super::node::{JSON, Node, sign};
-use super::request::ask;
+use crate::support::request::ask;
 use crate::support::{connect, payloads, read_all, shards};
 use axum::http::Method;
 use hstream_testkit::nats::{Nats, NatsOptions};

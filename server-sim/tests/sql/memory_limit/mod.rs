@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Twice the usual deadline, because one wait covers the work on hundreds of MiB.
-const TIMEOUT: Duration = crate::TIMEOUT.saturating_mul(2);
+const TIMEOUT: Duration = crate::sql::TIMEOUT.saturating_mul(2);
 /// A value of 4 kB for each record. The records stay small, so that a debug build fills its memory quickly.
 const WIDE: &str = "CONCAT(u, REPEAT('x', 4000))";
 const WIDE_PER_MIB: u64 = 262;

@@ -1,7 +1,7 @@
 //! Tests of webhooks on a server that requires client certificates.
 
-use crate::configurations::credentials::{CERTIFICATES, file_for};
-use crate::{embedded_options, logged};
+use crate::program::configurations::credentials::{CERTIFICATES, file_for};
+use crate::program::{embedded_options, logged};
 use hstream_testkit::{Port, ServerOptions, ServerProcess};
 use std::path::Path;
 use std::sync::Arc;

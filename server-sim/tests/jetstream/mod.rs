@@ -1,10 +1,5 @@
 //! Black-box tests of nodes on JetStream, with real NATS servers and processes.
 
-#[path = "../support/subscribing.rs"]
-mod subscribing;
-#[path = "../support/mod.rs"]
-mod support;
-
 mod backup;
 mod concurrent_starts;
 mod deploy;

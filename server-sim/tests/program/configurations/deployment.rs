@@ -3,7 +3,7 @@
 use super::configuration::Configuration;
 use super::credentials::{CERTIFICATES, TOKEN};
 use super::sandbox::{Sandbox, extra_listeners};
-use crate::{BINARY, Killed};
+use crate::program::{BINARY, Killed};
 use hstream_testkit::eventually;
 use hstream_testkit::nats::Nats;
 use hstreamdb::{Client, Offset, Record, StreamOptions};

@@ -1,7 +1,7 @@
 //! Tests of SIGHUP.
 
+use crate::program::{BINARY, Killed, logged};
 use crate::support::DEADLINE;
-use crate::{BINARY, Killed, logged};
 use hstream_testkit::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;

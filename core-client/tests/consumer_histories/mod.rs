@@ -12,8 +12,6 @@ mod report;
 mod round;
 mod seeds;
 mod server;
-#[path = "../simulation/mod.rs"]
-mod simulation;
 mod system;
 mod tap;
 mod worker;

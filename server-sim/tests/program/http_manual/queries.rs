@@ -1,12 +1,9 @@
 //! Tests of queries on the server program's HTTP port: REST calls, metrics and the console.
 
-#[path = "../http/request.rs"]
-mod request;
-
+use crate::support::request::{Answer, Blocks, ask};
 use crate::support::*;
 use axum::http::Method;
 use hstream_testkit::{ServerOptions, ServerProcess};
-use request::{Answer, Blocks, ask};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 

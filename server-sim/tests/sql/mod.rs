@@ -15,8 +15,6 @@ mod lifecycle;
 #[cfg(target_os = "linux")]
 mod memory_limit;
 mod push_queries;
-#[path = "../support/python.rs"]
-mod python;
 mod refused_statements;
 mod replacement;
 mod results;

@@ -1,8 +1,5 @@
 //! Black-box tests of a cluster, with real nodes, sockets and the real client.
 
-#[path = "../support/mod.rs"]
-mod wire;
-
 mod catalog;
 mod dialects;
 mod faults;

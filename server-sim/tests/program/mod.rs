@@ -6,10 +6,10 @@ mod configurations;
 mod hangup;
 mod http_manual;
 mod machine;
-mod support;
 mod test_folders;
 mod webhook_tls;
 
+use crate::support::*;
 use hstream_testkit::{ServerOptions, ServerProcess, Store};
 use hstreamdb_proto::api::*;
 use std::io::{BufRead as _, BufReader};
@@ -19,7 +19,6 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use support::*;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_hstream-server");
 

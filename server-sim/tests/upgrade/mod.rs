@@ -2,41 +2,26 @@
 //! older servers and runs these tests with each in `HSTREAM_OLD_SERVER`. Only the preceding release shares a cluster
 //! with this one.
 
-#[path = "upgrade/queries.rs"]
-mod queries;
-mod support;
-
-#[path = "upgrade/annotations.rs"]
 mod annotations;
-#[path = "upgrade/attempts.rs"]
 mod attempts;
-#[path = "upgrade/management.rs"]
 mod management;
-#[path = "upgrade/moving.rs"]
 mod moving;
-#[path = "upgrade/named_producers.rs"]
 mod named_producers;
-#[path = "upgrade/older_releases.rs"]
 mod older_releases;
-#[path = "upgrade/planner_features.rs"]
 mod planner_features;
-#[path = "upgrade/plans.rs"]
 mod plans;
-#[path = "upgrade/release.rs"]
+mod queries;
 mod release;
-#[path = "upgrade/retention.rs"]
 mod retention;
-#[path = "upgrade/stored_state.rs"]
 mod stored_state;
-#[path = "upgrade/table_logs.rs"]
 mod table_logs;
-#[path = "upgrade/tables.rs"]
 mod tables;
-#[path = "upgrade/views.rs"]
 mod views;
-#[path = "upgrade/work_queues.rs"]
 mod work_queues;
 
+use crate::support::consumer::fetch_request;
+use crate::support::fetch::subscription;
+use crate::support::{append, batch, connect, payloads, poll, read_all, record, shards};
 use futures::StreamExt as _;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, server_binary};
@@ -52,9 +37,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use support::consumer::fetch_request;
-use support::fetch::subscription;
-use support::{append, batch, connect, payloads, poll, read_all, record, shards};
 use tonic::Request;
 use tonic::transport::Channel;
 

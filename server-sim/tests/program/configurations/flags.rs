@@ -3,8 +3,8 @@
 use super::configuration::Configuration;
 use super::credentials::{CERTIFICATES, NATS_ACCOUNT};
 use super::deployment::check;
+use crate::program::{options, run};
 use crate::support::{append, connect, create, payloads, read_all};
-use crate::{options, run};
 use clap::CommandFactory as _;
 use hstream_server::config::Arguments;
 use hstream_testkit::nats::{Nats, NatsOptions, NatsTls};

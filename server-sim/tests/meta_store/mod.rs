@@ -6,5 +6,3 @@ mod engines;
 mod faults;
 mod leases;
 mod peers;
-#[path = "../support/subscribing.rs"]
-mod subscribing;

@@ -26,7 +26,7 @@ mod system {
 
     #[test]
     fn examples_of_the_http_manual_work_one_after_another() {
-        let examples = include_str!("../../../docs/reference/interfaces/http.md").split("```sh\n").skip(1);
+        let examples = include_str!("../../../../docs/reference/interfaces/http.md").split("```sh\n").skip(1);
         let examples: Vec<&str> = examples.map(|rest| rest.split("```").next().unwrap()).collect();
         assert!(examples.len() > 4);
         let dir = tempfile::tempdir().unwrap();
