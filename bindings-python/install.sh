@@ -33,5 +33,8 @@ bindings-python/wheel.sh
 bindings-python/venv.sh python3 .setup/python .setup/wheel/hstreamdb-*.whl ${1+"$@"}
 [[ $level != test-* ]] || bindings-python/abi.sh --install
 [ -z "$others" ] || while read -r version python; do
-    bindings-python/venv.sh "$python" ".setup/python-$version" .setup/wheel/hstreamdb-*.whl "${for_every_version[@]}" </dev/null
+    packages=("${for_every_version[@]}")
+    # The oldest version imports the optional modules, too.
+    [ "$version" != 3.7 ] || packages+=(pandas pyarrow pytest)
+    bindings-python/venv.sh "$python" ".setup/python-$version" .setup/wheel/hstreamdb-*.whl "${packages[@]}" </dev/null
 done <<<"$others"

@@ -14,8 +14,7 @@ case ${1:-}:${HSTREAM_TEST_ALL:+all} in
 system:*)
     runs=("$python" "$tests"/system/test_*.py)
     if [ -n "$(bindings-python/interpreters.sh 3.7)" ]; then
-        # These depend most on the interpreter: event loops, threads, signals, forks, exit and annotations.
-        runs+=(.setup/python-3.7/bin/python "$tests"/test_{codecs,coroutine_functions,edges,models,process,records,scheduling,structured,sync}.py)
+        runs+=(.setup/python-3.7/bin/python "$tests"/system/test_imports.py "$tests"/test_{coroutine_functions,extras,records}.py)
     else
         runs+=(--skipped "Python 3.7 is not installed")
     fi
@@ -24,6 +23,7 @@ system:*)
     runs=("$python" "$tests"/system/test_*.py "$tests"/test_*.py)
     while read -r version _; do
         runs+=(".setup/python-$version/bin/python" "$tests"/test_*.py)
+        [ "$version" != 3.7 ] || runs+=("$tests"/system/test_imports.py)
     done < <(bindings-python/interpreters.sh)
     ;;
 *)

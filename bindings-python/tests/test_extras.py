@@ -22,7 +22,7 @@ class Extras(ServerTestCase):
     def extra(self, name):
         try:
             return importlib.import_module("hstreamdb." + name)
-        except ImportError as error:
+        except ModuleNotFoundError as error:
             self.skipTest(str(error))
 
     def test_arrow_tables_go_in_and_come_out(self):

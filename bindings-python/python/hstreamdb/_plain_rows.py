@@ -2,12 +2,18 @@
 
 import asyncio
 import json
-from typing import Any, Dict, List, Literal, Optional
+import sys
+from typing import Any, Dict, List, Optional
 
 from ._native import Producer, SyncProducer
 from .errors import InvalidArgumentError
 
-OnMisfit = Optional[Literal["warn", "refuse", "ignore"]]
+if sys.version_info >= (3, 8):
+    from typing import Literal
+
+    OnMisfit = Optional[Literal["warn", "refuse", "ignore"]]
+else:
+    OnMisfit = Optional[str]
 
 
 def append_rows(producer: Any, rows: List[Dict[str, Any]], keys: Any, convert: bool, on_misfit: OnMisfit) -> Any:
