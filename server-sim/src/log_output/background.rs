@@ -61,6 +61,7 @@ impl<W: Write> Write for DropReporter<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::mpsc::{Receiver, Sender, channel};
     use std::sync::{Mutex, MutexGuard};
 
     #[derive(Clone, Default)]
@@ -86,39 +87,48 @@ mod tests {
         }
     }
 
+    /// Passes each line on, and then blocks while the sender of `gate` exists.
+    struct Gated {
+        lines: Sender<String>,
+        gate: Receiver<()>,
+    }
+
+    impl Write for Gated {
+        fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+            self.lines.send(String::from_utf8_lossy(line).into_owned()).unwrap();
+            self.gate.recv().unwrap_err();
+            Ok(line.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    /// Logs the numbers below `count` while the output is blocked, shuts the log down, and returns what it has written.
+    fn log_while_blocked(count: usize) -> Vec<String> {
+        let ((lines, written), (blocker, gate)) = (channel(), channel());
+        let (mut log, end) = write_to(Gated { lines, gate }, Line::Text { color: false });
+        log.write_all(b"first").unwrap();
+        assert_eq!(written.recv().unwrap(), "first");
+        for number in 0..count {
+            log.write_all(number.to_string().as_bytes()).unwrap();
+        }
+        drop((blocker, end, log));
+        written.iter().collect()
+    }
+
     #[test]
     fn shutdown_flushes_queued_lines() {
-        let written = Written::default();
-        let (mut log, end) = write_to(written.clone(), Line::Text { color: false });
-        for number in 0..1000 {
-            writeln!(log, "{number}").unwrap();
-        }
-        drop(end);
-        let lines = written.lines();
-        assert_eq!((lines.len(), lines.last().map(String::as_str)), (1000, Some("999")));
+        assert!(log_while_blocked(1000).into_iter().eq((0..1000).map(|number| number.to_string())));
     }
 
     #[test]
     fn blocked_output_drops_and_counts_lines_without_blocking_threads() {
-        let written = Written::default();
-        let (mut log, end) = write_to(written.clone(), Line::Text { color: false });
-        // Writes block while the test holds this lock.
-        let still = written.lock();
-        for number in 0..MAX_QUEUED_LINES + 100 {
-            log.write_all(format!("{number}\n").as_bytes()).unwrap();
-        }
-        drop(still);
-        drop(end);
-        let mut lines = written.lines();
+        let mut lines = log_while_blocked(MAX_QUEUED_LINES + 100);
         let last = lines.pop().unwrap();
-        let missing = MAX_QUEUED_LINES + 100 - lines.len();
-        // At most one line was in flight.
-        assert!((99..=100).contains(&missing), "{missing}");
-        assert!(
-            last.starts_with("[WARNING][") && last.contains(&format!("]{missing} lines are missing here")),
-            "{last}"
-        );
-        assert!(lines.iter().enumerate().all(|(number, line)| *line == number.to_string()));
+        assert!(last.starts_with("[WARNING][") && last.contains("]100 lines are missing here"), "{last}");
+        assert!(lines.into_iter().eq((0..MAX_QUEUED_LINES).map(|number| number.to_string())));
     }
 
     #[test]
