@@ -9,6 +9,8 @@ trap 'exit 130' INT TERM
 export HSTREAM_TEST_TIMES=$scratch/tests
 touch "$HSTREAM_TEST_TIMES" "$scratch/counts"
 suite_timeout=30m
+logs=target/test-logs/${1:-}
+mkdir -p "$logs"
 
 # timed NAME COMMAND...: records the wall, user and system seconds of a command.
 timed() {
@@ -22,36 +24,33 @@ count() {
     echo "$*" >>"$scratch/counts"
 }
 
-# logged LOG COMMAND...: shows the output of a command, and keeps it in a file.
+# logged LOG COMMAND...: writes the output of a command to a file. Not a pipe: a process that outlives its suite would keep it open.
 logged() {
-    local log=$1 running
+    local log=$1
     shift
-    : >"$log"
     # In the background, where a shell lets programs ignore Ctrl-C; some tests are about it.
     env --default-signal=INT timeout --kill-after=30 "$suite_timeout" "$@" >"$log" 2>&1 &
-    running=$!
-    # Not a pipe: a process that outlives its suite would keep it open.
-    tail -n +1 -s 0.2 -f --pid="$running" "$log" &
     wait "$!"
-    wait "$running"
 }
 
 # suite NAME COMMAND...: adds up the lines `WHAT: P passed, F failed[, S skipped]` and cargo's `test result:` of the output. They begin
 # at the left: cargo-nextest indents its summary and what a failed test has printed. A suite that crashes, times out or reports no test
-# counts as one failure.
+# counts as one failure. Only a failed suite shows its output, because tests provoke errors on purpose.
 suite() {
-    local name=$1 log=$scratch/$1.log status passed failed skipped
+    local name=$1 log=$logs/$1.log status passed failed skipped
     shift
-    printf '\n== %s\n' "$name"
+    printf '\n== %s (output in %s)\n' "$name" "$log"
     timed "$name" logged "$log" "$@"
     status=$?
-    [ "$status" != 124 ] || echo "$name: not done after $suite_timeout"
+    [ "$status" != 124 ] || echo "$name: not done after $suite_timeout" >>"$log"
     read -r passed failed skipped < <(sed -nE \
         -e 's/^[a-zA-Z][^:]*: ([0-9]+) passed, ([0-9]+) failed(, ([0-9]+) skipped)?$/\1 \2 \4/p' \
         -e 's/^test result: [a-zA-Z]+\. ([0-9]+) passed; ([0-9]+) failed; ([0-9]+) ignored.*/\1 \2 \3/p' "$log" |
         awk '{ p += $1; f += $2; s += $3 } END { print p + 0, f + 0, s + 0 }')
     [ "$status" = 0 ] || [ "$failed" -gt 0 ] || failed=1
     [ "$((passed + failed + skipped))" -gt 0 ] || failed=1
+    [ "$failed" = 0 ] || cat "$log"
+    echo "$name: $passed passed, $failed failed, $skipped skipped"
     count "$name" "$passed" "$failed" "$skipped"
 }
 
@@ -64,9 +63,9 @@ report() {
     sort -rn "$HSTREAM_TEST_TIMES" | awk -F'\t' 'NR <= 10 { printf "%8.1f s  %s: %s\n", $1, $2, $3 }'
     # A CI service may keep only the end of the output.
     while read -r name _ failed _; do
-        if [ "$failed" = 0 ] || [ ! -f "$scratch/$name.log" ]; then continue; fi
+        if [ "$failed" = 0 ] || [ ! -f "$logs/$name.log" ]; then continue; fi
         printf '\nThe last lines of %s\n' "$name"
-        tail -n 30 "$scratch/$name.log" | cut -c 1-500
+        tail -n 30 "$logs/$name.log" | cut -c 1-500
     done <"$scratch/counts"
     printf '\nHSTREAM_TEST_SEED=%s\n' "$HSTREAM_TEST_SEED"
     awk '$3 { print "Failures in the suite " $1 } { p += $2; f += $3; s += $4 }

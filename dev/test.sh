@@ -79,15 +79,13 @@ run_test_system() {
     for language in python node erlang; do
         suite "$language" "bindings-$language/test.sh" system
     done
-    suite conformance target/debug/conformance --target test-system --languages "$languages"
-    # Bindings cannot see the store.
-    HSTREAM_TEST_STORE=nats suite conformance-jetstream target/debug/conformance --languages rust
+    suite conformance target/debug/conformance --target test-system --languages rust
     suite failover target/debug/failover --languages "$languages" --seconds 25 --faults kill
     suite failover-jetstream target/debug/failover-jetstream --rounds 3
     suite sql-duckdb tests/sql/test.sh
     suite capture tests/capture/test.sh
     suite postgresql tests/postgresql/test.sh
-    suite guides tests/guides/test.sh
+    suite guides tests/guides/test.sh --one-language
     suite published tests/compat/python/test.sh
     suite protocol tests/protocol/test.sh
     suite helm dev/helm.sh

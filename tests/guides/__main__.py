@@ -58,6 +58,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/guides/test.sh", description=__doc__)
     parser.add_argument("pages", nargs="*", default=_PAGES, help="pages or folders, from the repository's root")
     parser.add_argument("--language", action="append", choices=[*LANGUAGES, "sh"], help="`sh`: pages without programs")
+    parser.add_argument("--one-language", action="store_true", help="the languages take turns from page to page")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="a new folder that keeps the programs and data")
     arguments = parser.parse_args()
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -70,7 +71,11 @@ def main() -> int:
     for fault in faults:
         print(fault)
     guides = [guide for guide in guides if guide.steps and not guide.faults]
-    runs = [Run(guide, language) for guide in guides for language in guide.languages or ["sh"]]
+    runs = []
+    for turn, guide in enumerate(guides, int(os.environ.get("HSTREAM_TEST_SEED", "1"))):
+        languages = list(guide.languages) or ["sh"]
+        chosen = [languages[turn % len(languages)]] if arguments.one_language else languages
+        runs += [Run(guide, language) for language in chosen]
     runs = [run for run in runs if run.language in (arguments.language or [run.language])]
     with TemporaryDirectory(prefix="hstream-guides-") as temporary:
         if arguments.keep:

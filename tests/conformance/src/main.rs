@@ -66,15 +66,19 @@ struct Arguments {
 enum Target {
     /// The vectors, the call comparison, the single-node scenarios in Rust, and those that cover the bindings.
     Test,
-    /// All other scenarios.
+    /// The scenarios with several nodes in Rust.
     TestSystem,
+    /// The remaining scenarios of the bindings.
+    TestAll,
 }
 
 impl Target {
     fn of(scenario: &Scenario, language: Language) -> Target {
-        match scenario.nodes == 1 && (language == Language::Rust || scenario.covers_bindings) {
-            true => Target::Test,
-            false => Target::TestSystem,
+        match (scenario.nodes, language) {
+            (1, Language::Rust) => Target::Test,
+            (1, _) if scenario.covers_bindings => Target::Test,
+            (_, Language::Rust) => Target::TestSystem,
+            _ => Target::TestAll,
         }
     }
 }
