@@ -1,9 +1,7 @@
 //! Tests of idempotency keys and scheduled delivery with nodes of a release that lacks them.
 
-use crate::support::{connect, create, payloads, poll, read_all};
-use crate::upgrade::release::{Feature, old_server_that, preceding_server};
-use crate::upgrade::seats;
-use hstream_testkit::nats::{Nats, NatsOptions};
+use crate::support::{connect, create, payloads, read_all};
+use crate::upgrade::release::{Feature, old_server_that};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb::{AlterStreamOptions, Client, ErrorKind, Record, StreamOptions};
 use std::time::Duration;
@@ -61,38 +59,3 @@ async fn the_earlier_release_reads_keyed_records_and_keeps_their_keys() {
     assert!(append(server.port(), keyed("a")).await.unwrap());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn keys_and_delays_are_refused_while_any_node_runs_the_earlier_release() {
-    let (old, new) = (preceding_server(), server_binary());
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = seats(&nats, logs.path());
-    std::thread::scope(|scope| {
-        for (seat, release) in seats.iter_mut().zip([&old, &new, &new]) {
-            scope.spawn(move || seat.start(release));
-        }
-    });
-    let ports = Vec::from_iter(seats.iter().map(|seat| seat.options.port));
-    let shard = create(&mut connect(ports[1]).await, "s", 1).await[0];
-    let assert_all_refuse = async || {
-        for port in &ports {
-            let mut client = connect(*port).await;
-            poll("the node sees three", async || {
-                client.describe_cluster(()).await.is_ok_and(|seen| seen.into_inner().server_nodes.len() == 3)
-            })
-            .await;
-        }
-        for port in &ports {
-            assert_refused(*port).await;
-        }
-    };
-    assert_all_refuse().await;
-    seats[0].replace(&new);
-    poll("the upgrade is known", async || {
-        append(ports[1], keyed("a")).await.is_ok_and(|is_duplicate| is_duplicate)
-    })
-    .await;
-    seats[0].replace(&old);
-    assert_all_refuse().await;
-    assert_eq!(payloads(&read_all(&mut connect(ports[0]).await, shard).await), ["a"]);
-}

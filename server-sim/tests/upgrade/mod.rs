@@ -11,6 +11,7 @@ mod older_releases;
 mod planner_features;
 mod plans;
 mod queries;
+mod queues_and_mirrors;
 mod release;
 mod retention;
 mod stored_state;

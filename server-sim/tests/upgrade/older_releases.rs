@@ -5,7 +5,7 @@ use crate::support::fetch::subscription;
 use crate::support::worker::{create_with, table};
 use crate::support::{append, connect, create, payloads, poll, read_all};
 use crate::upgrade::queries::until_all_run;
-use crate::upgrade::release::too_old_server;
+use crate::upgrade::release::{old_version, too_old_server};
 use crate::upgrade::{DEADLINE, NodeSlot, seats};
 use hstream_server::store::jetstream::{JetStreamOptions, JetStreamStore};
 use hstream_testkit::nats::{Nats, NatsOptions};
@@ -41,7 +41,8 @@ async fn node_refuses_to_join_older_nodes_and_continues_their_work_after_a_stop(
     let before = metadata(&nats).await;
     let options = ServerOptions { binary: new.clone(), ..seats[2].options.clone() };
     let Err(refused) = ServerProcess::start(&options) else { panic!("the node has started") };
-    for part in ["node 1 at", "version 0.6.0", "to 0.7.0 first", "stop all older nodes"] {
+    let version = if old_version() == "0.7.0" { "version 0.7.0" } else { "version 0.6.0" };
+    for part in ["node 1 at", version, "to 0.8.0 first", "stop all older nodes"] {
         assert!(refused.to_string().contains(part), "{refused}");
     }
     assert_eq!(metadata(&nats).await, before);

@@ -23,7 +23,7 @@ pub(crate) fn old_server() -> PathBuf {
     std::env::var_os("HSTREAM_OLD_SERVER").expect("dev/upgrade.sh sets HSTREAM_OLD_SERVER").into()
 }
 
-fn old_version() -> String {
+pub(crate) fn old_version() -> String {
     let output = Command::new(old_server()).arg("--version").output().unwrap().stdout;
     String::from_utf8(output).unwrap().split_whitespace().nth(1).unwrap().to_owned()
 }
@@ -59,10 +59,12 @@ pub(crate) enum Feature {
     Tables,
     /// Idempotency keys and scheduled delivery.
     Annotations,
+    /// Holds, job queues, mirrors, and queries that follow the change log of a table.
+    ChangeLogs,
 }
 
 impl Feature {
-    const ALL: [Feature; 8] = [
+    const ALL: [Feature; 9] = [
         Feature::Sql,
         Feature::StandardSql,
         Feature::NamedProducers,
@@ -71,6 +73,7 @@ impl Feature {
         Feature::Imports,
         Feature::Tables,
         Feature::Annotations,
+        Feature::ChangeLogs,
     ];
 
     /// Starts a server and asks it whether it has this feature.
@@ -90,7 +93,7 @@ impl Feature {
                 return client.execute_query(CommandQuery { stmt_text }).await.is_ok();
             }
             Feature::NamedProducers => metadata::CAPABILITY_NAMED_PRODUCERS,
-            Feature::Annotations => metadata::CAPABILITY_ANNOTATED_APPENDS,
+            Feature::Annotations | Feature::ChangeLogs => metadata::CAPABILITY_ANNOTATED_APPENDS,
             Feature::WorkQueues => metadata::CAPABILITY_WORK_QUEUES,
             // These have no capability of their own. They came with the same release as this one.
             Feature::StandardSql | Feature::RetentionChanges | Feature::Imports => {

@@ -1,11 +1,8 @@
 //! Tests that queries keep their copies of tables across an upgrade, and how they come to follow the change log.
 
-use crate::upgrade::queries::{execute_at, until_all_run};
-use crate::upgrade::release::{Feature, old_server_with, preceding_server};
+use crate::upgrade::release::{Feature, old_server_that};
 use crate::upgrade::stored_state::{client_of, start, view};
-use crate::upgrade::{DEADLINE, seats};
-use hstream_testkit::nats::{Nats, NatsOptions};
-use hstream_testkit::{Store, eventually, server_binary};
+use hstream_testkit::{Store, server_binary};
 use hstreamdb::Client;
 use serde_json::json;
 
@@ -30,7 +27,7 @@ pub(crate) async fn advice(client: &Client, id: &str) -> Option<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn stored_queries_keep_their_copies_and_their_state_until_the_user_upgrades_them() {
-    let (old, folder) = (old_server_with(&[Feature::Tables]).await, tempfile::tempdir().unwrap());
+    let (old, folder) = (old_server_that(&[Feature::Tables], &[Feature::ChangeLogs]).await, tempfile::tempdir().unwrap());
     let views = [
         TOTAL,
         "CREATE OR REPLACE VIEW seen AS SELECT SUM(total.n) AS n FROM s CROSS JOIN total;",
@@ -79,7 +76,7 @@ async fn stored_queries_keep_their_copies_and_their_state_until_the_user_upgrade
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn changes_that_stored_copies_cannot_apply_are_refused_until_they_are_upgraded() {
-    let (old, folder) = (old_server_with(&[Feature::Tables]).await, tempfile::tempdir().unwrap());
+    let (old, folder) = (old_server_that(&[Feature::Tables], &[Feature::ChangeLogs]).await, tempfile::tempdir().unwrap());
     let server = start(&old, folder.path(), Store::Embedded);
     let (top, ended) =
         ("CREATE VIEW top AS SELECT MAX(n) AS n FROM total;", "CREATE VIEW ended AS SELECT id FROM t;");
@@ -122,34 +119,3 @@ async fn changes_that_stored_copies_cannot_apply_are_refused_until_they_are_upgr
     assert_eq!(view(&client, "top").await, [json!({"n": 131})]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn a_view_follows_the_log_once_all_nodes_can_and_stays_exact_if_an_earlier_node_returns() {
-    let (old, new) = (preceding_server(), server_binary());
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = seats(&nats, logs.path());
-    std::thread::scope(|scope| {
-        seats
-            .iter_mut()
-            .zip([&new, &new, &old])
-            .for_each(|(seat, release)| drop(scope.spawn(|| seat.start(release))));
-    });
-    until_all_run(&seats).await;
-    let client = client_of(seats[0].options.port).await;
-    run(&client, &[TABLE[0], TABLE[1], TOTAL]).await;
-    assert_eq!(execute_at(&seats[2], "SELECT * FROM total;").await, Ok(205));
-
-    tokio::task::block_in_place(|| seats[2].replace(&new));
-    until_all_run(&seats).await;
-    eventually("the status has the advice", DEADLINE, async || advice(&client, "total").await).await;
-    run(&client, &[TOTAL]).await;
-    eventually("the copy is gone", DEADLINE, async || advice(&client, "total").await.is_none().then_some(()))
-        .await;
-    for (returned, total) in [(1, 206), (2, 207)] {
-        tokio::task::block_in_place(|| seats[returned].replace(&old));
-        until_all_run(&seats).await;
-        execute_at(&seats[0], "UPDATE t SET n = n + 1 WHERE id = 1;").await.unwrap();
-        let read = async || execute_at(&seats[0], "SELECT * FROM total;").await;
-        assert_eq!(eventually("the view is served", DEADLINE, read).await, total);
-    }
-}

@@ -4,14 +4,36 @@ use crate::upgrade::queries::until_all_run;
 use crate::upgrade::release::{Feature, old_server_with, preceding_server};
 use crate::upgrade::stored_state::{client_of, start, view};
 use crate::upgrade::table_logs::advice;
-use crate::upgrade::{DEADLINE, seats};
+use crate::upgrade::{DEADLINE, NodeSlot, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Postgres, Store, eventually, server_binary};
 use hstreamdb::{Client, Offset};
 use serde_json::json;
+use std::path::Path;
 
 const REVENUE: &str = "SELECT c.country, COUNT(*) AS orders, SUM(o.total) AS total \
                        FROM orders o JOIN customers c ON o.customer = c.id GROUP BY c.country";
+
+/// Returns the settings with which a connector reaches a database.
+pub(crate) fn connection(postgres: &Postgres) -> String {
+    format!(
+        r#""host" = '127.0.0.1', "port" = {}, "user" = 'tester', "password" = '{}', "database" = 'postgres'"#,
+        postgres.port(),
+        Postgres::PASSWORD.replace('\'', "''"),
+    )
+}
+
+/// Starts three nodes, each with its own folder for connectors.
+pub(crate) async fn cluster_with_connectors(nats: &Nats, folder: &Path, binary: &Path) -> Vec<NodeSlot> {
+    let mut seats = seats(nats, folder);
+    for (at, seat) in seats.iter_mut().enumerate() {
+        let tasks = folder.join(format!("tasks-{at}"));
+        seat.options.flags.extend(["--io-tasks-path".to_owned(), tasks.display().to_string()]);
+    }
+    std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(binary)))));
+    until_all_run(&seats).await;
+    seats
+}
 
 /// Runs in rounds. PostgreSQL has the same rows as the tables, and computes the expected result.
 struct Shop {
@@ -29,11 +51,7 @@ impl Shop {
             "{orders}; {customers}; CREATE TABLE report (country text PRIMARY KEY, orders bigint, total numeric);
              INSERT INTO orders SELECT id, id % 5 + 1, id * 1.25 FROM generate_series(1, 100) id"
         ));
-        let database = format!(
-            r#""host" = '127.0.0.1', "port" = {}, "user" = 'tester', "password" = '{}', "database" = 'postgres'"#,
-            postgres.port(),
-            Postgres::PASSWORD.replace('\'', "''"),
-        );
+        let database = connection(&postgres);
         let client = client_of(port).await;
         for sql in [
             format!(r#"CREATE SOURCE CONNECTOR shop FROM postgresql WITH ({database}, "tables" = 'orders');"#),
@@ -123,7 +141,9 @@ async fn tables_and_connectors_survive_upgrade_and_rollback_of_a_data_directory(
         shop.round(server.port()).await;
     }
     shop.check_hold(server.port()).await;
-    shop.follow_logs(server.port()).await;
+    if !Feature::ChangeLogs.is_in(&old).await {
+        shop.follow_logs(server.port()).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -131,13 +151,7 @@ async fn tables_and_connectors_survive_upgrade_and_rollback_of_a_data_directory(
 async fn tables_and_connectors_survive_a_rolling_upgrade_and_rollback() {
     let (old, new) = (preceding_server(), server_binary());
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = seats(&nats, logs.path());
-    for (at, seat) in seats.iter_mut().enumerate() {
-        let tasks = logs.path().join(format!("tasks-{at}"));
-        seat.options.flags.extend(["--io-tasks-path".to_owned(), tasks.display().to_string()]);
-    }
-    std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
-    until_all_run(&seats).await;
+    let mut seats = cluster_with_connectors(&nats, logs.path(), &old).await;
     let mut shop = Shop::start(seats[0].options.port).await;
     for (replaced, release, called) in [(0, &new, 0), (1, &new, 2), (2, &new, 1), (1, &old, 1), (1, &new, 0)]
     {

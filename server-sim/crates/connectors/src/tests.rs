@@ -128,6 +128,26 @@ fn is(activity: Activity) -> impl Fn(&ConnectorInfo) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connector_waits_for_a_node_with_its_features() {
+    let harness = Harness::new().await;
+    let registry = Registry::default().with(harness.endless("exec sleep 1000"));
+    let mut stored = Definition::new("shop".into(), ConnectorKind::Source, "capture".into(), 1);
+    stored.features.insert("a later setting".into());
+    harness.meta().put(&Definition::key("shop"), stored.encode().unwrap(), Expect::Any).await.unwrap();
+
+    let earlier = harness.start(registry.clone()).await;
+    let reason = "the connector needs a later setting; upgrade these nodes, which run an earlier release: 1";
+    until(&earlier, "shop", |shown| format!("{:?}", shown.status).contains(reason)).await;
+    let refusal = earlier.alter(&Principal::anonymous(), "shop", "{}").await.unwrap_err();
+    assert!(refusal.to_string().contains(reason), "{refusal}");
+    earlier.close(HANG_TIMEOUT).await;
+
+    let session = Session::exclusive_with(NodeId(1), stored.features);
+    let later = harness.start_as(registry, Ownership::alone(Arc::new(session))).await;
+    until(&later, "shop", is(Activity::Running)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connectors_beyond_max_running_are_queued() {
     let harness = Harness::new().await;
     let mut registry = Registry::default().with(harness.program("endless", ACCEPT, "exec sleep 1000"));
