@@ -2,7 +2,7 @@
 
 use crate::sql::TIMEOUT;
 use crate::sql::declarations::assert_refused;
-use crate::sql::lifecycle::{read, run, trim};
+use crate::sql::lifecycle::{read, refusal, run, trim};
 use crate::sql::schemas::{select, warnings};
 use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::eventually;
@@ -125,4 +125,34 @@ async fn a_cascade_keeps_the_state_of_readers_that_ignore_a_new_column() {
     assert_eq!(read(&client, "total").await.unwrap(), json!([{"n": 3}]));
     run(&client, &["ALTER TABLE t ADD m INT WITH (CASCADE = TRUE);"]).await;
     assert_eq!(read(&client, "total").await.unwrap(), json!([{"n": 3}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_mode_counts_the_records_again_or_is_refused() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    let view = |options: &str| {
+        format!(
+            "CREATE OR REPLACE VIEW v AS SELECT k, SUM(price * qty) AS r FROM e GROUP BY k WITH ({options});"
+        )
+    };
+    let rows = json!([{"k": "a", "r": 30}]);
+    run(&client, &["CREATE STREAM e;", "INSERT INTO e (k, price, qty) VALUES ('a', 10, 3);"]).await;
+    for options in [
+        "START = EARLIEST",
+        "START = EARLIEST, STRICT = TRUE",
+        "STRICT = FALSE",
+        "STRICT = TRUE, STATE = KEEP",
+    ] {
+        run(&client, &[&view(options)]).await;
+        assert_eq!(read(&client, "v").await.unwrap(), rows, "{options}");
+    }
+    trim(&server, "e").await;
+    for options in ["STRICT = FALSE", "START = EARLIEST", "STATE = KEEP"] {
+        let why = refusal(&client, &view(options)).await;
+        assert!(why.contains("the other mode computes r differently"), "{why}");
+    }
+    assert_eq!(read(&client, "v").await.unwrap(), rows);
+    run(&client, &[&view("STATE = DISCARD")]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), json!([]));
 }

@@ -58,4 +58,3 @@ async fn the_earlier_release_reads_keyed_records_and_keeps_their_keys() {
     let server = start(server_binary());
     assert!(append(server.port(), keyed("a")).await.unwrap());
 }
-

@@ -48,8 +48,12 @@ impl Service {
         mirror.query("CREATE TABLE orders (id BIGINT PRIMARY KEY, n INT)");
         let [from, to] = [&source, &mirror].map(connection);
         for sql in [
-            &format!(r#"CREATE SOURCE CONNECTOR shop FROM postgresql WITH ({from}, "table_pattern" = 'public.*');"#),
-            &format!(r#"CREATE SINK CONNECTOR copy TO postgresql WITH ({to}, "source" = 'shop', "hold_records" = TRUE);"#),
+            &format!(
+                r#"CREATE SOURCE CONNECTOR shop FROM postgresql WITH ({from}, "table_pattern" = 'public.*');"#
+            ),
+            &format!(
+                r#"CREATE SINK CONNECTOR copy TO postgresql WITH ({to}, "source" = 'shop', "hold_records" = TRUE);"#
+            ),
             "CREATE STREAM events;",
             "CREATE TABLE stock (id BIGINT PRIMARY KEY, n INT);",
             "CREATE VIEW halves AS SELECT id % 2 AS half, SUM(n) AS n FROM stock GROUP BY 1;",

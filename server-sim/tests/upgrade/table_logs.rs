@@ -27,7 +27,8 @@ pub(crate) async fn advice(client: &Client, id: &str) -> Option<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn stored_queries_keep_their_copies_and_their_state_until_the_user_upgrades_them() {
-    let (old, folder) = (old_server_that(&[Feature::Tables], &[Feature::ChangeLogs]).await, tempfile::tempdir().unwrap());
+    let (old, folder) =
+        (old_server_that(&[Feature::Tables], &[Feature::ChangeLogs]).await, tempfile::tempdir().unwrap());
     let views = [
         TOTAL,
         "CREATE OR REPLACE VIEW seen AS SELECT SUM(total.n) AS n FROM s CROSS JOIN total;",
@@ -76,7 +77,8 @@ async fn stored_queries_keep_their_copies_and_their_state_until_the_user_upgrade
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn changes_that_stored_copies_cannot_apply_are_refused_until_they_are_upgraded() {
-    let (old, folder) = (old_server_that(&[Feature::Tables], &[Feature::ChangeLogs]).await, tempfile::tempdir().unwrap());
+    let (old, folder) =
+        (old_server_that(&[Feature::Tables], &[Feature::ChangeLogs]).await, tempfile::tempdir().unwrap());
     let server = start(&old, folder.path(), Store::Embedded);
     let (top, ended) =
         ("CREATE VIEW top AS SELECT MAX(n) AS n FROM total;", "CREATE VIEW ended AS SELECT id FROM t;");
@@ -118,4 +120,3 @@ async fn changes_that_stored_copies_cannot_apply_are_refused_until_they_are_upgr
     run(&client, &[&["REFRESH VIEW top;", "DROP VIEW ended;"][..], &changes, &alterations].concat()).await;
     assert_eq!(view(&client, "top").await, [json!({"n": 131})]);
 }
-

@@ -1,6 +1,6 @@
 //! Decides what becomes of the state of a query whose statement is replaced.
 
-use crate::error::Result;
+use crate::error::{Result, ServerError};
 use crate::query::definitions::definition::{Definition, start_positions};
 use crate::query::definitions::inputs::{Input, StreamInput};
 use crate::query::definitions::report::GONE;
@@ -48,18 +48,25 @@ impl Queries {
             return Ok(Continuation::Reset { notice: Some(DISCARDED_ON_REQUEST.to_owned()) });
         }
         let chosen = self.continuation_as(before, after, new).await;
-        if !matches!(chosen, Ok(Continuation::Resume { .. }))
-            && let Some(kept) = self.with_plan_of(before, after)
-            && let Ok(Continuation::Resume { notice: None }) = self.continuation_as(before, &kept, new).await
-        {
-            let is_harmless = policy == Some(StatePolicy::Rebuild) || !self.has_stateful_readers(before);
-            if (after.is_function_of_tables() && is_harmless) || self.can_rebuild(before, after).await? {
-                return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
+        let is_lossless = matches!(chosen, Ok(Continuation::Resume { notice: None }));
+        let Some(kept) = self.with_plan_of(before, after).filter(|_| !is_lossless) else { return chosen };
+        let notice = match (self.continuation_as(before, &kept, new).await, &chosen) {
+            (Ok(Continuation::Resume { notice: None }), _) => {
+                let is_harmless = policy == Some(StatePolicy::Rebuild) || !self.has_stateful_readers(before);
+                if (after.is_function_of_tables() && is_harmless) || self.can_rebuild(before, after).await? {
+                    return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
+                }
+                PLAN_KEPT.to_owned()
             }
-            *after = kept;
-            return Ok(Continuation::Resume { notice: Some(PLAN_KEPT.to_owned()) });
-        }
-        chosen
+            // The statement itself costs some state, and its new plan would cost more.
+            (
+                Ok(Continuation::Resume { notice: Some(loss) }),
+                Ok(Continuation::Resume { notice: Some(other) }),
+            ) if loss != *other => format!("{loss}; otherwise {PLAN_KEPT}"),
+            _ => return chosen,
+        };
+        *after = kept;
+        Ok(Continuation::Resume { notice: Some(notice) })
     }
 
     /// Whether a query that reads a view would lose state or repeat results, if its own statement were repeated after a rebuild.
@@ -105,9 +112,21 @@ impl Queries {
         let changes_types = changes.changes_types && (was_grouped || has_pipeline);
         let keeps_groups = has_same_groups && !changes_types;
         let known = known_streams(&old_inputs, &new_inputs);
+        // Other parameters are a change of the statement, and have its effects.
+        let changes_meaning = changes.changes_meaning && before.context().parameters == context.parameters;
+        if changes_meaning
+            && keeps_groups
+            && !changes.new_columns.is_empty()
+            && before.is_strict() != after.is_strict()
+            && !self.can_rebuild(before, after).await?
+        {
+            return Err(other_mode(before, &changes));
+        }
         if !new.options.from_earliest || known.is_empty() {
-            let would_be_false =
-                if keeps_groups { changes.mixes_ages } else { changes_types && (repeats || has_same_groups) };
+            let would_be_false = match keeps_groups {
+                true => changes.mixes_ages || changes_meaning,
+                false => (changes_meaning && repeats) || (changes_types && (repeats || has_same_groups)),
+            };
             if would_be_false && self.can_rebuild(before, after).await? {
                 return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
             }
@@ -125,7 +144,7 @@ impl Queries {
                 false => Continuation::Resume { notice: Some(GROUPS_DISCARDED.to_owned()) },
             });
         }
-        if repeats && keeps_groups {
+        if repeats && keeps_groups && !changes_meaning {
             return Ok(Continuation::Resume { notice: None });
         }
         if before.is_view {
@@ -193,6 +212,17 @@ impl Queries {
         log.catch_up(&Vec::from_iter(starts().map(|(shard, ..)| *shard))).await?;
         Ok(starts().all(|(shard, start, _)| log.trim_point(*shard).is_ok_and(|first| first <= *start)))
     }
+}
+
+/// Returns the error for a change of mode that would erase totals.
+fn other_mode(query: &Definition, changes: &Replacement) -> ServerError {
+    refused(format!(
+        "{} was not replaced, because the other mode computes {} differently, and the records cannot be counted again; keep the \
+         mode WITH (STRICT = {}), or start with empty groups WITH (STATE = DISCARD)",
+        query.reader_id(),
+        changes.new_columns.join(", "),
+        if query.is_strict() { "TRUE" } else { "FALSE" },
+    ))
 }
 
 /// Returns the warning for groups whose columns do not count the same records.

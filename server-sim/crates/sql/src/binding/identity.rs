@@ -11,7 +11,7 @@ use crate::values::declared::ColumnType;
 use crate::values::quoted;
 use crate::values::record::Column;
 
-pub(super) fn of(expression: &Expression, columns: &[Column]) -> String {
+pub(crate) fn of(expression: &Expression, columns: &[Column]) -> String {
     if let Some([released, _]) = corrected_parts(expression) {
         return of(&Expression::Constant(released.clone()), columns);
     }

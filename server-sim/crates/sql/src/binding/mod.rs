@@ -20,7 +20,7 @@ mod expression;
 mod from;
 mod grouping;
 mod grouping_sets;
-mod identity;
+pub(crate) mod identity;
 mod inference;
 mod insert;
 mod insert_select;

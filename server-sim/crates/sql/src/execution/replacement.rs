@@ -3,7 +3,7 @@
 use super::words::words;
 use crate::binding::{self, Purpose};
 use crate::expressions::Expression;
-use crate::logical::select::{Item, Select};
+use crate::logical::select::{Aggregate, GroupKey, Item, Select};
 use crate::planning;
 use hstream_query::engine::{Context, Query};
 use hstream_query::internal::{Replacement, Schema, SchemaColumn, SchemaKind};
@@ -23,17 +23,26 @@ pub(crate) fn compare(old: (&Query, &Context), new: (&Query, &Context)) -> Repla
 
 fn compare_groups(old: &Select, new: &Select, replacement: &mut Replacement) {
     let (Some(before), Some(grouping)) = (&old.grouping, &new.grouping) else { return };
-    let condition =
-        |select: &Select| select.filter.as_ref().map(|(_, text)| text.split_whitespace().collect::<String>());
-    replacement.changes_condition = condition(old) != condition(new);
+    // Only this format finds a stored aggregate by its text.
+    let is_by_text = old.rules.state_format.identifies_by_text();
+    let is_kept = |aggregate: &Aggregate| {
+        let mut known = before.aggregates.iter();
+        known
+            .any(|known| known.identity == aggregate.identity || (is_by_text && known.text == aggregate.text))
+    };
+    let [(old_text, old_identity), (new_text, new_identity)] = [old, new].map(condition);
+    let has_other_condition = !is_by_text && old_text == new_text && old_identity != new_identity;
+    let is_other_aggregate =
+        |one: &Aggregate| !is_kept(one) && before.aggregates.iter().any(|known| known.text == one.text);
+    let is_other_key = |(old, new): (&GroupKey, &GroupKey)| {
+        !is_by_text && old.text == new.text && old.identity != new.identity
+    };
+    replacement.changes_condition = old_text != new_text || has_other_condition;
+    replacement.changes_meaning = has_other_condition
+        || grouping.aggregates.iter().any(is_other_aggregate)
+        || before.by.iter().zip(&grouping.by).any(is_other_key);
     let is_new = |column: usize| {
-        let aggregate = grouping.aggregates.get(column.checked_sub(grouping.first_aggregate())?)?;
-        Some(
-            before
-                .aggregates
-                .iter()
-                .all(|known| known.identity != aggregate.identity && known.text != aggregate.text),
-        )
+        Some(!is_kept(grouping.aggregates.get(column.checked_sub(grouping.first_aggregate())?)?))
     };
     let fields = new.items.iter().filter_map(|item| match item {
         Item::Field(name, expression) => Some((name.as_str(), expression)),
@@ -48,6 +57,12 @@ fn compare_groups(old: &Select, new: &Select, replacement: &mut Replacement) {
             replacement.mixes_ages |= ages.contains(&false);
         }
     }
+}
+
+/// Returns the text of `WHERE` without spaces, and its identity.
+fn condition(select: &Select) -> (String, String) {
+    let Some((condition, text)) = &select.filter else { return Default::default() };
+    (text.split_whitespace().collect(), binding::identity::of(condition, &select.columns))
 }
 
 /// Whether a stream that both queries name has got or lost its declaration, or that of a column which both may read.
