@@ -1,5 +1,6 @@
 //! Tests of SQL against real server processes, some of which are killed.
 
+mod arrival_order;
 mod audit_log;
 mod cascade;
 mod common_snapshot;

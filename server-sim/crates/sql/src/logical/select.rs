@@ -134,6 +134,11 @@ impl Grouping {
         first.map_or(key, |index| self.first_aggregate() + index)
     }
 
+    /// Whether an aggregate such as `LAST` needs the rows of all shards in order of append time.
+    pub(crate) fn needs_time_order(&self) -> bool {
+        self.aggregates.iter().any(|aggregate| aggregate.function.follows_arrival())
+    }
+
     /// The column of the first aggregate.
     pub(crate) fn first_aggregate(&self) -> usize {
         self.by.len() + if self.window.is_some() { WINDOW.len() } else { 0 }

@@ -94,6 +94,14 @@ impl Builder<'_> {
     /// The slots below this one are those of copied views.
     pub(super) const FIRST_SLOT: usize = MAX_SOURCES;
 
+    /// Makes the rows of all shards arrive in order of append time. A join that runs once keeps its own order.
+    pub(super) fn read_in_time_order(&mut self, rows: &Edge) {
+        self.graph.schedule.needs_time_order = true;
+        if let ([stream], false) = (&rows.sources[..], rows.is_view) {
+            self.graph.ordered.push(*stream);
+        }
+    }
+
     pub(super) fn prefix_of(&self, slot: usize) -> Result<Vec<u8>, SqlError> {
         let slot = u8::try_from(slot).map_err(|_| too_large())?;
         Ok([&self.prefix[..], &state_prefix(self.context.generation, slot)].concat())

@@ -178,6 +178,9 @@ impl Builder<'_> {
         let Select { grouping: Some(grouping), columns, items, .. } = &mut select else {
             return Ok(input.clone());
         };
+        if grouping.needs_time_order() {
+            self.read_in_time_order(input);
+        }
         let own = TimeOptions {
             grace: grouping.grace.or(own.grace),
             idle_timeout: grouping.idle_timeout.or(own.idle_timeout),

@@ -108,6 +108,8 @@ impl Builder<'_> {
             if plan.is_arrival_order {
                 self.graph.schedule.needs_time_order = true;
                 self.graph.ordered.extend(&edge.sources);
+            } else if plan.order.is_empty() {
+                self.read_in_time_order(&edge);
             }
             let (keeps_time, running) = (plan.is_per_window, Running::of(&plan));
             let (node, is_updating) = over::node(plan, self.graph.mode)?;

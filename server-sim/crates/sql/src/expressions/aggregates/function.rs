@@ -160,6 +160,13 @@ impl Function {
         }
     }
 
+    /// Whether the result depends on the order in which the rows arrive.
+    pub(crate) fn follows_arrival(&self) -> bool {
+        matches!(self.kind, Kind::First | Kind::Last | Kind::ArrayAgg | Kind::ObjectAgg | Kind::StringAgg(_))
+            && self.order.is_empty()
+            && !self.is_determined
+    }
+
     /// Whether merging the states of consecutive rows gives their result, in a time that does not depend on their number.
     pub(crate) fn merges_cheaply(&self) -> bool {
         use Kind::{ApproximateCount, Average, Bits, Bivariate, Count, Max, Min, Sum, Variance};

@@ -106,6 +106,7 @@ pub(crate) struct GroupBy {
     has_pages: bool,
     /// See [`Rules::large_steps`](hstream_query::internal::Rules::large_steps).
     prefers_large_steps: bool,
+    needs_time_order: bool,
     /// See [`Operator::due_ms`].
     due: Option<i64>,
     max_held_bytes: usize,
@@ -146,6 +147,7 @@ impl GroupBy {
             retention,
             has_pages: false,
             prefers_large_steps: select.rules.large_steps && !grouping.is_distinct && !grouping.is_final,
+            needs_time_order: grouping.needs_time_order(),
             due: None,
             max_held_bytes: MAX_HELD_BYTES,
             wall_clock,
@@ -399,6 +401,10 @@ impl Operator for GroupBy {
 
     fn holdup(&mut self) -> Option<hstream_query::internal::Holdup> {
         self.clock.watermark()?.holdup(false)
+    }
+
+    fn needs_time_order(&self) -> bool {
+        self.needs_time_order
     }
 
     fn prefers_large_steps(&self) -> bool {
