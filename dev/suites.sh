@@ -5,12 +5,13 @@ scratch=$(mktemp -d)
 # `timeout` passes the signal on to all that it has started.
 trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$scratch"' EXIT
 trap 'exit 130' INT TERM
-# Every suite adds a line for each of its tests: seconds, suite, name.
-export HSTREAM_TEST_TIMES=$scratch/tests
-touch "$HSTREAM_TEST_TIMES" "$scratch/counts"
-suite_timeout=30m
 logs=target/test-logs/${1:-}
 mkdir -p "$logs"
+# Every suite adds a line for each of its tests: seconds, suite, name.
+export HSTREAM_TEST_TIMES=$PWD/$logs/times.tsv
+: >"$HSTREAM_TEST_TIMES"
+touch "$scratch/counts"
+suite_timeout=30m
 
 # timed NAME COMMAND...: records the wall, user and system seconds of a command.
 timed() {

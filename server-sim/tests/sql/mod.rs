@@ -11,6 +11,7 @@ mod field_warnings;
 mod followers;
 mod holds;
 mod join_recovery;
+mod json_booleans;
 mod large_views;
 mod lifecycle;
 #[cfg(target_os = "linux")]

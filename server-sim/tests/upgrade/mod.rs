@@ -4,6 +4,7 @@
 
 mod annotations;
 mod attempts;
+mod corrections;
 mod management;
 mod moving;
 mod named_producers;

@@ -113,7 +113,7 @@ impl Connectors {
     /// Runs `status` and stores the outcome, if this node owns the source.
     async fn ask_status(&self, definition: &Definition) -> Result<()> {
         let (context, name) = (&self.context, &definition.name);
-        let Some(program) = context.runnable_program(&definition) else {
+        let Some(program) = context.runnable_program(definition) else {
             return Ok(());
         };
         let is_owner = context.ownership.owner_of(Kind::Connector, name).await? == context.ownership.me();

@@ -2,7 +2,7 @@
 
 use super::parts::{Parts, conflict, find_subscription};
 use crate::auth::Right;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
 use crate::operations::detached::run_detached;

@@ -1,6 +1,5 @@
 //! Checks the queries whose results a table applies, and warns where the table will differ from their `SELECT`.
 
-use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
 use hstream_query::internal::{feature, quoted_name};

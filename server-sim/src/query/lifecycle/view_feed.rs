@@ -8,7 +8,6 @@ use crate::query::definitions::statement::{NewQuery, refused};
 use crate::query::running::manager::Queries;
 use crate::task::{Activity, DesiredState};
 use hstream_connectors::view_feed::CHANGE_COLUMN;
-use hstream_query::internal::feature;
 
 /// The constant key of a view that has only one row.
 const SINGLE_ROW_KEY: &str = "_hstream_row";

@@ -22,10 +22,10 @@ use tokio_util::sync::CancellationToken;
 const INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Job {
-    OpenLog,
-    TrimLog,
-    CloseLog,
+enum LogJob {
+    Open,
+    Trim,
+    Close,
 }
 
 /// Runs until `closed` is cancelled. Each table has at most one job of each kind, and no job waits for another table.
@@ -33,7 +33,7 @@ pub(crate) async fn keep_up(queries: Weak<Queries>, closed: CancellationToken) {
     let Some(mut changes) = queries.upgrade().map(|own| own.context.catalog.changes()) else { return };
     let (mut ticks, mut unread_since, mut active) = (interval(INTERVAL), BTreeMap::new(), BTreeSet::new());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut jobs = FuturesUnordered::<BoxFuture<'static, (String, Job)>>::new();
+    let mut jobs = FuturesUnordered::<BoxFuture<'static, (String, LogJob)>>::new();
     loop {
         let is_tick = tokio::select! {
             () = closed.cancelled() => return,
@@ -48,7 +48,7 @@ pub(crate) async fn keep_up(queries: Weak<Queries>, closed: CancellationToken) {
         let tables = queries.tables_with_upkeep();
         let mut due = if is_tick { queries.periodic_jobs(&tables, &mut unread_since) } else { Vec::new() };
         due.extend(
-            tables.into_iter().filter(|table| queries.lacks_log(table)).map(|table| (table, Job::OpenLog)),
+            tables.into_iter().filter(|table| queries.lacks_log(table)).map(|table| (table, LogJob::Open)),
         );
         for (table, job) in due.into_iter().filter(|(table, job)| active.insert((table.id.clone(), *job))) {
             jobs.push(Box::pin(run(queries.clone(), table, job)));
@@ -56,12 +56,12 @@ pub(crate) async fn keep_up(queries: Weak<Queries>, closed: CancellationToken) {
     }
 }
 
-async fn run(queries: Arc<Queries>, table: Arc<Definition>, job: Job) -> (String, Job) {
+async fn run(queries: Arc<Queries>, table: Arc<Definition>, job: LogJob) -> (String, LogJob) {
     let done = match (job, &table.change_log) {
-        (Job::OpenLog, _) => queries.open_log(&table.id).await,
-        (Job::TrimLog, Some(log)) => queries.trim_log(log).await,
-        (Job::CloseLog, Some(log)) => queries.close_log(&table.id, log).await,
-        (Job::TrimLog | Job::CloseLog, None) => Ok(()),
+        (LogJob::Open, _) => queries.open_log(&table.id).await,
+        (LogJob::Trim, Some(log)) => queries.trim_log(log).await,
+        (LogJob::Close, Some(log)) => queries.close_log(&table.id, log).await,
+        (LogJob::Trim | LogJob::Close, None) => Ok(()),
     };
     drop(queries);
     if let Err(error) = done {
@@ -93,7 +93,7 @@ impl Queries {
         &self,
         tables: &[Arc<Definition>],
         unread_since: &mut BTreeMap<StreamId, Instant>,
-    ) -> Vec<(Arc<Definition>, Job)> {
+    ) -> Vec<(Arc<Definition>, LogJob)> {
         let (earlier, mut jobs) = (std::mem::take(unread_since), Vec::new());
         // A backup copies the ends of the logs after its snapshot point.
         if tables.is_empty() || self.context.quiesce.keeps_journals() {
@@ -112,7 +112,7 @@ impl Queries {
             unread_since.extend(since.map(|since| (log.stream, since)));
             let ends =
                 since.is_some_and(|since| since.elapsed() >= LINGER) && !self.is_log_requested(&table.id);
-            jobs.push((table.clone(), if ends { Job::CloseLog } else { Job::TrimLog }));
+            jobs.push((table.clone(), if ends { LogJob::Close } else { LogJob::Trim }));
         }
         jobs
     }

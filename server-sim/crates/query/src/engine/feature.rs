@@ -35,6 +35,7 @@ features! {
     SIGNED_QUANTIFIER = "a sign after ALL or DISTINCT",
     SOURCE_OPTIONS = "the table options INPUT, FOLLOW_SOURCE and LINEAGE",
     STRICT = "strict mode",
+    CORRECTIONS = "the corrected expressions of release 0.9",
 }
 
 // The features of release 0.7. A definition has one mark for all of them, so this list never grows.

@@ -281,7 +281,7 @@ impl Binder<'_> {
         let aliases = std::mem::replace(&mut self.aliases, Aliases::Hidden);
         let call = self.aggregate_call(name.clone(), function);
         (self.no_aggregates, self.aliases) = (None, aliases);
-        let (bound, inputs, types) = aggregates::bind(call?).map_err(|why| self.error(at, &why))?;
+        let (bound, inputs, types) = self.bound_aggregate(at, call?)?;
         let clauses = usize::from(!function.within_group.is_empty()) + usize::from(function.filter.is_some());
         let end = (0..=clauses).fold(at, |from, _| self.source.after_parentheses(from));
         let text = format!("{name}{}", self.source.compact(at + 1..end));

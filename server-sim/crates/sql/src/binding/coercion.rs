@@ -197,7 +197,20 @@ impl Binder<'_> {
     }
 
     /// Binds a cast with PostgreSQL's meaning.
-    pub(super) fn declared_cast(&self, at: usize, value: Bound, to: ColumnType) -> Result<Bound, SqlError> {
+    pub(super) fn declared_cast(
+        &self,
+        at: usize,
+        value: Bound,
+        mut to: ColumnType,
+    ) -> Result<Bound, SqlError> {
+        self.note_cast(&value, to);
+        // In PostgreSQL, the type of an array does not fix its dimensions.
+        if let Some(from) = array_of(value.types).filter(|from| (1..from.levels).contains(&to.levels))
+            && self.rules.strict
+            && self.corrects()
+        {
+            to.levels = from.levels;
+        }
         let value = match (to.levels, to.scalar.kind()) {
             (0, Type::Text) if to.scalar != Scalar::Uuid => self.in_postgres_text(at, value)?,
             (0, Type::Integer) => self.whole_digits(at, value)?,

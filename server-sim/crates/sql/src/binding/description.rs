@@ -7,18 +7,17 @@ use super::prepared_read::PreparedRead;
 use super::purpose::Purpose;
 use super::scope::Binder;
 use super::visible::Known;
+use crate::expressions::Expression;
 use crate::logical::query::Blocks;
 use crate::logical::select::Item;
 use crate::values::declared::{ColumnType, Scalar};
+use crate::values::record::WHOLE_ROW;
 use crate::values::{Type, Types};
 use hstream_query::engine::{Command, Context, Query, Source, SqlError, Statement};
 use hstream_query::internal::{Attachment, Description, ResultColumn, SessionUse, ViewQueries};
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-
-/// The name of the column for `*` over a source without known columns.
-const WHOLE_ROW: &str = "record";
 
 /// The types of the columns of views that declare none, by the names of the view and of the column.
 type ViewTypes = BTreeMap<String, BTreeMap<String, Types>>;
@@ -126,7 +125,9 @@ impl Binder<'_> {
     pub(super) fn described_as_json(&self, function: &str, arguments: &[Bound], result: Types) -> Types {
         let is_json = self.parameters.findings.is_some()
             && (matches!(function, "->" | "->$" | "#>" | "[]" | "||" | "-") || function.starts_with("JSON"))
-            && arguments.iter().any(|argument| argument.types.declared() == Some(Scalar::Json.into()))
+            && (arguments.iter().any(|argument| argument.types.declared() == Some(Scalar::Json.into()))
+                || (function == "JSON_EXTRACT_PATH"
+                    && matches!(arguments, [Bound { expression: Expression::Constant(_), .. }, ..])))
             && result.may_be(Type::Json)
             && ColumnType::of_types(result).is_none();
         if is_json { Scalar::Json.types() } else { result }

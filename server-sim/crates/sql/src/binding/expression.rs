@@ -6,6 +6,7 @@ use super::lists::{all_patterns, listed};
 use super::scope::Binder;
 use super::session_json::refuse_null;
 use super::set_functions::is_element_position;
+use super::whole_row;
 use crate::expressions::functions::{self, Function};
 use crate::expressions::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operation};
 use crate::syntax::{NEGATIVE_INDEX, SUBQUERIES, ast::Located, position, postgres_operators};
@@ -110,7 +111,10 @@ impl Binder<'_> {
     /// Binds the condition of `WHERE`, `HAVING` or `FILTER`.
     pub(super) fn condition(&mut self, at: usize, expr: &Expr) -> Outcome {
         self.at = at;
-        match self.bind(expr)? {
+        let reads_json = self.reads_json.replace(false);
+        let bound = self.bind(expr);
+        self.reads_json = reads_json;
+        match bound? {
             bound @ Bound {
                 expression: Expression::Call { operation: Operation::Compare(_) | Operation::And, .. },
                 ..
@@ -129,8 +133,10 @@ impl Binder<'_> {
         // Parentheses are no operation, and the parser has limited them.
         let level = usize::from(!matches!(expr, Expr::Nested(_)));
         self.levels += level;
+        let reads_json = self.reads_json;
+        self.reads_json = whole_row::reads_json(expr, reads_json);
         let bound = if self.levels > MAX_LEVELS + 1 { Err(self.too_deep(self.at)) } else { self.node(expr) };
-        (self.at, self.levels) = (outer, self.levels - level);
+        (self.at, self.levels, self.reads_json) = (outer, self.levels - level, reads_json);
         bound
     }
 
@@ -200,6 +206,7 @@ impl Binder<'_> {
                     return Ok(column);
                 }
                 let whole = self.bind(root)?;
+                self.check_slices(root, &whole, access_chain)?;
                 let part = access_chain.iter().try_fold(whole, |value, access| self.access(value, access))?;
                 Ok(if is_element_position(root, access_chain) {
                     part.with_type(Scalar::Integer)

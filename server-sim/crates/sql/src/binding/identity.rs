@@ -78,9 +78,10 @@ fn name(operation: &Operation) -> String {
         Operation::IntegerArithmetic(operator, Width::Undeclared) => {
             return format!("INT {}", operator.symbol());
         }
-        Operation::Function(_) | Operation::Compiled(_) => {
-            operation.function().map_or("", |function| function.name)
-        }
+        Operation::Function(_) | Operation::Compiled(_) => match operation.function() {
+            Some(function) if function.is_revised => return format!("{} REVISED", function.name),
+            function => function.map_or("", |function| function.name),
+        },
         Operation::Aggregate(index) => return format!("#{index}"),
         Operation::Cast(Target { to, levels, modifier }) => {
             let modifier = match modifier {

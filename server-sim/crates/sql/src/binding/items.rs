@@ -35,6 +35,7 @@ impl Binder<'_> {
                     let label = self.rules.session.then(|| self.label(select, value, alias.as_deref()));
                     let name = column_name(value, alias.as_deref().or(label.as_deref()), self.source);
                     let mut selected = self.selected(value, |expression| Item::Field(name, expression))?;
+                    self.note_selected_null(&selected.item);
                     selected.label = label;
                     if alias.is_none() {
                         self.respell(&mut selected.item);

@@ -6,7 +6,7 @@ use super::bound::Bound;
 use super::coercion::{array_of, is_untyped};
 use super::scope::Binder;
 use crate::expressions::functions::{
-    CONCAT_OPERATOR, JSON_CONCAT, JSON_CONCAT_LITERAL, LITERAL_AS_JSON, LITERAL_CONCAT_JSON,
+    CONCAT_OPERATOR, JSON_CONCAT, JSON_CONCAT_LITERAL, LITERAL_AS_JSON, LITERAL_CONCAT_JSON, jsonb,
 };
 use crate::expressions::{Expression, Operation};
 use crate::values::declared::{ColumnType, Scalar};
@@ -63,7 +63,13 @@ impl Binder<'_> {
             without_parentheses(expr),
             Expr::BinaryOp { op: BinaryOperator::Arrow | BinaryOperator::HashArrow, .. }
         );
-        (is_part || bound.types.declared() == Some(Scalar::Json.into()))
+        let is_subscript = || {
+            matches!(&bound.expression, Expression::Call { operation: Operation::Function(function), .. } if std::ptr::eq(*function, &jsonb::PARTS[0]))
+                && matches!(without_parentheses(expr), Expr::CompoundFieldAccess { .. })
+                && !self.has_undeclared_sources
+                && self.corrects()
+        };
+        (is_part || bound.types.declared() == Some(Scalar::Json.into()) || is_subscript())
             && self.is_declared(&bound.expression)
     }
 

@@ -68,7 +68,10 @@ impl Binder<'_> {
             ast::Value::SingleQuotedString(text) => Value::text(text.clone()),
             ast::Value::Placeholder(name) => return self.parameter(self.at, name),
             ast::Value::Number(digits, _) => {
-                self.number(digits).ok_or_else(|| self.error(self.at, "this number is too large"))?
+                let number =
+                    self.number(digits).ok_or_else(|| self.error(self.at, "this number is too large"))?;
+                self.note_number(digits, &number);
+                number
             }
             ast::Value::HexStringLiteral(_) if self.rules.session => {
                 return Err(

@@ -19,6 +19,10 @@ impl Binder<'_> {
         if !self.rules.coerces_operands {
             return self.plain_call(at, operation, arguments);
         }
+        self.note_difference(&operation, &arguments);
+        if let Some(equality) = self.jsonb_equality(at, &operation, &arguments) {
+            return equality;
+        }
         if operation.function() == Some(&CONCAT_OPERATOR)
             && let Some((operation, types)) = self.json_concatenation(&arguments)
         {

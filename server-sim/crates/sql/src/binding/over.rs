@@ -74,7 +74,7 @@ impl Binder<'_> {
             }
             _ if aggregates::names().any(|known| known == name) => {
                 let call = self.aggregate_call(name.to_owned(), function)?;
-                let (function, inputs, types) = aggregates::bind(call).map_err(|why| self.error(at, &why))?;
+                let (function, inputs, types) = self.bound_aggregate(at, call)?;
                 let frame = self.frame(at, spec.window_frame.as_ref(), order.len())?;
                 (OverFunction::Aggregate { function, inputs, frame }, types)
             }

@@ -47,6 +47,8 @@ pub(super) struct Binder<'a> {
     pub(super) rules: Rules,
     /// Set within `CASE`, `COALESCE` and the like, where a constant that fails may never be used.
     pub(super) is_conditional: bool,
+    /// Whether the current operation reads its operands as JSON. `None` outside of an operation.
+    pub(super) reads_json: Option<bool>,
     /// The position for errors about syntax that has none of its own.
     pub(super) at: usize,
     pub(super) levels: usize,
@@ -119,6 +121,7 @@ impl<'a> Binder<'a> {
             source,
             rules: context.rules(),
             is_conditional: false,
+            reads_json: None,
             at: 0,
             levels: 0,
             qualifiers: None,
@@ -192,6 +195,9 @@ impl<'a> Binder<'a> {
         if self.rules.session {
             self.adapt_to_jsonb(at, &mut operation, &mut arguments)?;
         }
+        if let Operation::Function(function) = &mut operation {
+            *function = self.revised(function, &arguments);
+        }
         let (arguments, types): (Vec<_>, Vec<_>) =
             arguments.into_iter().map(|one| (one.expression, one.types)).unzip();
         self.count_patterns(at, usize::from(has_pattern(&operation, &arguments)))?;
@@ -252,7 +258,7 @@ impl<'a> Binder<'a> {
 
     pub(super) fn types_of(column: &Column) -> Types {
         match column {
-            Column::Field(_) | Column::Hidden(_) => Types::ANY,
+            Column::Field(_) | Column::Hidden(_) | Column::Row => Types::ANY,
             Column::Declared(column) => column.types(),
             Column::Key | Column::Id => Types::of(Type::Text),
             Column::Presence(_) => Types::of(Type::Boolean),

@@ -35,6 +35,7 @@ impl Binder<'_> {
     ) -> Result<(Block, Options), SqlError> {
         self.check_clauses(select, purpose, is_root)?;
         let from = select.from.as_ref();
+        self.scope.groups_by_record = super::whole_row::is_group_key(select);
         let selected = self.items(select)?;
         self.scope.preferred = from.map(|_| 0);
         let mut window =
@@ -61,6 +62,9 @@ impl Binder<'_> {
             return Err(self.error(*at, "DISTINCT ON needs a value that is not constant"));
         }
         let (mut order, distinct_keys) = self.with_distinct_keys(order, distinct_on)?;
+        if let Some((at, _)) = select.distinct_on.first().filter(|_| !select.order_by.is_empty()) {
+            self.check_distinct_sets(*at, &order)?;
+        }
         self.aliases = Aliases::Hidden;
 
         let is_grouped = !select.group_by.is_empty() || !self.aggregates.is_empty();

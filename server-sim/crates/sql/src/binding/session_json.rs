@@ -36,10 +36,11 @@ pub(super) fn part_index(function: &Function) -> Option<usize> {
 }
 
 /// Replaces a `->` or `#>` that gives the value of an expression. Returns whether there is one.
-fn replace_part(expression: &mut Expression, parts: &'static [Function; 2]) -> bool {
+fn replace_part(expression: &mut Expression, parts: &'static [Function]) -> bool {
     match expression {
         Expression::Call { operation: Operation::Function(function), .. } => {
-            let part = part_index(function).and_then(|index| parts.get(index));
+            let is_part = part_index(function).is_some() || ptr::eq(*function, &jsonb::AT_KEYS[0]);
+            let part = parts.iter().find(|part| is_part && part == function);
             *function = part.unwrap_or(*function);
             part.is_some()
         }
@@ -56,7 +57,7 @@ pub(super) fn refuse_null(expression: &mut Expression) {
 }
 
 /// Lets an operand give [`jsonb::NULL`]. Returns whether it can.
-fn keep_null(expression: &mut Expression) -> bool {
+pub(super) fn keep_null(expression: &mut Expression) -> bool {
     if is_null_literal(expression) {
         *expression = Expression::Constant(jsonb::NULL);
         return true;
@@ -77,7 +78,7 @@ fn unparsed(expression: &Expression) -> Option<&str> {
     (operation.function() == Some(&jsonb::PARSED)).then_some(text)
 }
 
-fn is_null_literal(expression: &Expression) -> bool {
+pub(super) fn is_null_literal(expression: &Expression) -> bool {
     unparsed(expression).is_some_and(|text| text.trim_ascii() == "null")
 }
 

@@ -46,12 +46,15 @@ impl Binder<'_> {
             || (self.is_undeclared(whole) && !is_part(&whole.expression) && index.types.may_be(Type::Integer))
     }
 
-    /// Whether a subscript takes an element of a JSON array, as `->` does.
+    /// Whether a subscript takes an element or a field of a JSON document, as `->` does.
     pub(super) fn is_json_element(&self, whole: &Bound, index: &Bound) -> bool {
         self.rules.strict
-            && index.types.only() == Some(Type::Integer)
             && self.may_be_document(whole)
             && (whole.types.declared() == Some(Scalar::Json.into()) || is_part(&whole.expression))
+            && match index.types.only() {
+                Some(Type::Text) => !self.has_undeclared_sources && self.corrects(),
+                kind => kind == Some(Type::Integer),
+            }
     }
 
     /// PostgreSQL's form of `->` and the like. Other operators stay as they are.
@@ -139,6 +142,7 @@ impl Binder<'_> {
 
     /// Binds the call of a scalar function with PostgreSQL's meaning.
     pub(super) fn strict_scalar(&self, at: usize, name: &str, mut of: Vec<Bound>) -> Outcome {
+        self.revise_arguments(at, name, &mut of)?;
         match (name, &mut of[..]) {
             ("TRIM" | "BTRIM" | "LTRIM" | "RTRIM", [_]) => of.push(Bound::text(" ")),
             ("TIMEZONE", [zone, _]) => {

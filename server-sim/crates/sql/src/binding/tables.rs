@@ -26,6 +26,7 @@ impl Binder<'_> {
                 }
                 None => return self.unknown(at, column),
             },
+            (Column::Field(name), None) if self.means_whole_row(name) => (Column::Row, Types::ANY, None),
             _ => (column.clone(), Self::types_of(&column), None),
         };
         let named =

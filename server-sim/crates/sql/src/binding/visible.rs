@@ -161,6 +161,8 @@ pub(super) struct Scope {
     /// The numbers that its columns have as outer columns of subqueries.
     pub(super) read_by_subqueries: Vec<usize>,
     pub(super) has_group_by: bool,
+    /// Whether the field `record` is a `GROUP BY` value.
+    pub(super) groups_by_record: bool,
     pub(super) has_grouping_sets: bool,
     /// The position of the first `GROUP BY` value.
     pub(super) group_by: Option<usize>,

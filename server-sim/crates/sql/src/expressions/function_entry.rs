@@ -34,6 +34,8 @@ pub(crate) struct Function {
     pub(crate) takes_null: bool,
     /// Whether equal arguments can give different results.
     pub(crate) is_volatile: bool,
+    /// Whether it replaces a function of the same name, whose wrong results stored queries keep.
+    pub(crate) is_revised: bool,
     /// The first release that has the function.
     pub(crate) since: Release,
     pub(crate) body: Body,
@@ -114,6 +116,7 @@ impl Function {
             returns,
             takes_null: false,
             is_volatile: false,
+            is_revised: false,
             since: Release::BASE,
             body,
             reference: Reference { arguments: "", description: "", example: ("", "") },
@@ -140,6 +143,10 @@ impl Function {
 
     pub(crate) const fn volatile(self) -> Function {
         Function { is_volatile: true, ..self }
+    }
+
+    pub(crate) const fn revised(self) -> Function {
+        Function { is_revised: true, ..self }
     }
 
     /// Records the release that adds the function. No continuous query can call it while a node runs an earlier one.

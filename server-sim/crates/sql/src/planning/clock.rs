@@ -118,7 +118,7 @@ impl Builder<'_> {
             // A row keeps its key, its time and its id, but not its attributes.
             let field = match column {
                 Column::Field(_) if has_all => None,
-                Column::Attributes => {
+                Column::Attributes | Column::Row => {
                     *column = Column::Hidden(column.name().to_owned());
                     Some(hidden_field(column.name()))
                 }

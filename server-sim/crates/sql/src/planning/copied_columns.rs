@@ -105,7 +105,7 @@ fn of_tables(block: &mut Block) -> Vec<ReadColumns> {
             tables.iter_mut().enumerate().filter(|(table, _)| owner.is_none_or(|(own, _)| own == table))
         {
             match column {
-                Column::Presence(_) => *read = None,
+                Column::Presence(_) | Column::Row => *read = None,
                 _ => read.iter_mut().for_each(|read| read.extend(column.field())),
             }
         }

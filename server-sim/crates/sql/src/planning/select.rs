@@ -277,7 +277,9 @@ impl Builder<'_> {
             None => {
                 // Later operators can change the time of a row, and keep no attributes.
                 let stored = |column: &Column| match column {
-                    Column::Time | Column::Attributes => Column::Hidden(column.name().to_owned()),
+                    Column::Time | Column::Attributes | Column::Row => {
+                        Column::Hidden(column.name().to_owned())
+                    }
                     other => other.clone(),
                 };
                 let last: Vec<Column> = select.columns.iter().map(stored).collect();

@@ -52,6 +52,12 @@ impl Binder<'_> {
             };
             self.conversion(at, &TO_OID, value, to.base, needs)?
         } else if to.base == Base::Char {
+            if matches!(&value.expression, Expression::Constant(Value::Text(text)) if text.len() == 4 && text.starts_with('\\'))
+            {
+                return Err(
+                    self.error(at, "an octal escape in a \"char\" is not supported: write the character")
+                );
+            }
             self.declared_cast(at, value, as_type(Scalar::VarChar(1)))?
         } else if is_text && to.static_type().is_vector() {
             let elements = self.scalar(at, "STRING_TO_ARRAY", vec![value, Bound::text(" ")])?;

@@ -2,7 +2,7 @@
 
 use super::change_record::{Change, Deferred, change_record};
 use super::clauses::{Parameters, RowScope, Stored};
-use super::row_expression::{Clause, is_volatile};
+use super::row_expression::{CORRECTED_MARK, Clause, is_volatile};
 use crate::binding::purpose::Purpose;
 use crate::binding::scope::Binder;
 use crate::logical::assignment::assign;
@@ -164,7 +164,7 @@ impl Binder<'_> {
             .bind_error(at, &format!("{problem}: results fill the columns by name, so name them with AS")))
     }
 
-    /// Binds the clauses of a record. Returns `None` unless each copy of the table, in any release, gets the same result.
+    /// Binds the clauses of a record. Returns `None` unless each copy of the table gets the same result.
     fn deferred(
         &mut self,
         scope: RowScope<'_>,
@@ -175,9 +175,9 @@ impl Binder<'_> {
         let (mut uses_now, mut is_repeatable) = (false, true);
         let mut keep = |stored: Stored| {
             uses_now |= stored.expression.uses_now();
-            is_repeatable &= stored.is_released && !is_volatile(&stored.expression);
+            is_repeatable &= !stored.needs.later_functions && !is_volatile(&stored.expression);
             parameters.add(stored.parameters);
-            stored.text
+            if stored.needs.corrections { format!("{CORRECTED_MARK}{}", stored.text) } else { stored.text }
         };
         deferred.condition = condition.map(&mut keep);
         for ((_, written), column) in

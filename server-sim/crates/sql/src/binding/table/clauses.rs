@@ -1,6 +1,6 @@
 //! Binds the clauses of `INSERT`, `UPDATE` and `DELETE`, for change records and for statements with an outcome alike.
 
-use super::row_expression::{Clause, cached_row_expression, quoted, typed_row_expression};
+use super::row_expression::{Clause, Needs, cached_row_expression, quoted, typed_row_expression};
 use crate::binding::bound::Bound;
 use crate::binding::json_operands::malformed_literal;
 use crate::binding::scope::Binder;
@@ -15,6 +15,7 @@ use crate::values::declared::{DeclaredColumn, Scalar};
 use crate::values::{Types, Value};
 use chrono::{DateTime, Utc};
 use hstream_query::engine::{Context, SqlError};
+use hstream_query::internal::feature::CORRECTIONS;
 use sqlparser::ast::Expr;
 use std::collections::BTreeMap;
 
@@ -46,8 +47,7 @@ pub(super) struct Stored {
     pub(super) expression: Expression,
     pub(super) types: Types,
     pub(super) text: String,
-    /// Whether release 0.7 can bind the text.
-    pub(super) is_released: bool,
+    pub(super) needs: Needs,
     pub(super) parameters: Parameters,
 }
 
@@ -286,8 +286,8 @@ impl Binder<'_> {
             true => cached_row_expression(scope.table, clause, &text, self.rules.strict, context),
             false => typed_row_expression(scope.table, clause, &text, context()),
         };
-        let (expression, types, is_released) = bound.map_err(|why| self.bind_error(at, &why))?;
-        Ok(Stored { expression, types, text, is_released, parameters })
+        let (expression, types, needs) = bound.map_err(|why| self.bind_error(at, &why))?;
+        Ok(Stored { expression, types, text, needs, parameters })
     }
 
     /// The context for a text that [`Binder::spelled`] has built.
@@ -297,6 +297,7 @@ impl Binder<'_> {
         }
         let mut context = Context::latest().with_parameters(parameters.to_json().unwrap_or_default());
         context.is_strict = self.rules.strict;
+        context.features.insert(CORRECTIONS.0.to_owned());
         context
     }
 

@@ -13,6 +13,7 @@ use crate::syntax::with_cursor;
 use crate::values::record::Column;
 use crate::values::{Types, Value};
 use hstream_query::engine::{Context, SqlError};
+use hstream_query::internal::feature::CORRECTIONS;
 use hstream_query::internal::{Release, Schema};
 use std::sync::Arc;
 
@@ -23,7 +24,19 @@ pub(crate) enum Clause {
     Where,
 }
 
-type Typed = (Expression, Types, bool);
+/// Begins the stored text of a clause that needs [`CORRECTIONS`]. Release 0.8 skips it as a comment, whereas it would drop a
+/// change with a further field.
+pub(super) const CORRECTED_MARK: &str = "/*0.9*/";
+
+/// The features of a clause that depend on the release.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Needs {
+    /// Whether release 0.7 lacks one of its functions.
+    pub(super) later_functions: bool,
+    pub(super) corrections: bool,
+}
+
+type Typed = (Expression, Types, Needs);
 
 /// Binds an expression whose column numbers are those of the table.
 ///
@@ -35,11 +48,12 @@ pub(crate) fn row_expression(
     text: &str,
     parameters: &str,
 ) -> Result<Expression, String> {
-    typed_row_expression(table, clause, text, Context::latest().with_parameters(parameters))
-        .map(|(expression, ..)| expression)
+    let mut context = Context::latest().with_parameters(parameters);
+    context.features.extend(text.starts_with(CORRECTED_MARK).then(|| CORRECTIONS.0.to_owned()));
+    typed_row_expression(table, clause, text, context).map(|(expression, ..)| expression)
 }
 
-/// Like [`row_expression`], with the types of an assigned value, and whether release 0.7 has all its functions.
+/// Like [`row_expression`], with the types of an assigned value, and its needs.
 pub(super) fn typed_row_expression(
     table: &TablePlan,
     clause: Clause,
@@ -51,14 +65,17 @@ pub(super) fn typed_row_expression(
         Clause::Set => over_row(table, &format!("({text}\n) AS \"\t\""), "", context)?,
         Clause::Where => over_row(table, "1 AS \"\t\"", &format!(" WHERE ({text}\n)"), context)?,
     };
-    let is_released = blocks.newest_function.is_none_or(|(_, release)| release <= Release::new(0, 7));
+    let needs = Needs {
+        later_functions: blocks.newest_function.is_some_and(|(_, release)| release > Release::new(0, 7)),
+        corrections: blocks.features.names_to_store().contains(CORRECTIONS.0),
+    };
     let Select { columns, mut items, filter, .. } = blocks.root.select;
     let expression = match (clause, items.pop(), filter) {
         (Clause::Set, Some(Item::Field(_, value)), None) if items.is_empty() => value,
         (Clause::Where, _, Some((condition, _))) => condition,
         _ => return Err(format!("{text} is not one expression")),
     };
-    Ok((renumbered(table, &columns, expression)?, types.first().copied().unwrap_or(Types::ANY), is_released))
+    Ok((renumbered(table, &columns, expression)?, types.first().copied().unwrap_or(Types::ANY), needs))
 }
 
 /// Like [`typed_row_expression`], from a cache, for a text without parameters. Replays rely on the same result each time.

@@ -160,7 +160,7 @@ fn index_of(column: &Column, source: &[&str], view: Option<&str>) -> Result<usiz
     let index = source
         .iter()
         .position(|known| *known == name)
-        .filter(|_| matches!(column, Column::Field(_) | Column::Declared(_)));
+        .filter(|_| matches!(column, Column::Field(_) | Column::Declared(_) | Column::Row));
     index.ok_or_else(|| {
         bind_error(match view {
             None => format!("there is no column {name}, because the SELECT has no FROM clause"),

@@ -195,7 +195,7 @@ fn identity(element: &str) -> Cow<'_, str> {
     }
 }
 
-fn index_of(of: &[Value<'_>]) -> Result<Option<usize>, String> {
+pub(super) fn index_of(of: &[Value<'_>]) -> Result<Option<usize>, String> {
     let element = of[1].to_json();
     let element = identity(&element);
     Ok(of[0].elements()?.into_iter().position(|other| identity(other) == element))

@@ -134,7 +134,7 @@ pub(super) fn type_name(value: &Value<'_>) -> &'static str {
     }
 }
 
-fn at_keys<'a>(of: &[Value<'a>]) -> Outcome<'a> {
+pub(super) fn at_keys<'a>(of: &[Value<'a>]) -> Outcome<'a> {
     if !DOCUMENT.may_be(of[0].kind()) {
         return Err(of[0].type_error("an object or an array"));
     }

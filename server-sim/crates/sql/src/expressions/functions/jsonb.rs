@@ -5,6 +5,7 @@ use super::json::type_name;
 use super::navigation::document;
 use super::postgres_text::POSTGRES_TEXT;
 use crate::expressions::cast::to_array;
+use crate::expressions::evaluate::decide;
 use crate::expressions::function_entry::{Function, Outcome};
 use crate::values::{Type, Types, Value, json, quoted};
 use hstreamdb_proto::label::name::ALL as LABELS;
@@ -24,9 +25,12 @@ pub(crate) static PARTS: [Function; 4] = [
     Function::new("->>", FIELD, TEXT, |of| unquoted(field(of))),
     Function::new("#>>", PATH, TEXT, |of| unquoted(path(of)?)),
 ];
-/// The first two [`PARTS`], which give [`NULL`] instead.
-pub(crate) static KEEPING_NULL: [Function; 2] =
-    [Function::new("->", FIELD, ANY, |of| Ok(field(of))), Function::new("#>", PATH, ANY, path)];
+/// The first two [`PARTS`] and the first of [`AT_KEYS`], which give [`NULL`] instead.
+pub(crate) static KEEPING_NULL: [Function; 3] = [
+    Function::new("->", FIELD, ANY, |of| Ok(field(of))),
+    Function::new("#>", PATH, ANY, path),
+    Function::new("JSON_EXTRACT_PATH", FIELD, ANY, |of| Ok(descendant(&of[0], &of[1..]))).variadic(),
+];
 /// The first two [`PARTS`], which fail instead.
 pub(crate) static REFUSING_NULL: [Function; 2] = [
     Function::new("->", FIELD, ANY, |of| not_null(field(of))),
@@ -40,6 +44,15 @@ pub(crate) static AT_KEYS: [Function; 2] = [
     Function::new("JSON_EXTRACT_PATH_TEXT", FIELD, TEXT, |of| unquoted(descendant(&of[0], &of[1..])))
         .variadic(),
 ];
+
+/// `x IN (a, …)` for JSON values. [`NULL`] is one, and values of different types are unequal.
+pub(crate) static AMONG: Function = Function::new("JSONB IN", &[ANY; 2], BOOLEAN, |of| {
+    let equals =
+        |other: &Value<'_>| (!of[0].is_null() && !other.is_null()).then(|| of[0].is(other) == Ok(true));
+    decide(true, of[1..].iter().map(equals).map(Ok))
+})
+.variadic()
+.accepting_null();
 
 /// Parses a `TEXT` operand of [`PARTS`] or [`AT_KEYS`], so that malformed text fails.
 pub(crate) static OF_TEXT: Function = Function::new("JSON OF TEXT", &[TEXT], ANY, |of| document(&of[0]));

@@ -17,12 +17,14 @@ mod parameters;
 mod postgres_text;
 mod printf;
 mod regexps;
+pub(crate) mod revised;
 pub(crate) mod strict;
 mod strings;
 #[cfg(test)]
 mod tests;
 mod time_conversions;
 mod time_format;
+mod time_template;
 mod times;
 mod trigonometry;
 mod type_checks;

@@ -32,6 +32,24 @@ impl NumberFormat {
         })
     }
 
+    /// Whether [`NumberFormat::write`] can end with the point.
+    pub(super) fn may_end_with_point(&self) -> bool {
+        self.fraction
+            .as_ref()
+            .is_some_and(|digits| digits.is_empty() || (self.is_unpadded && !digits.contains('0')))
+    }
+
+    /// Like [`NumberFormat::write`]. Zero has a digit, and a template without places has no point.
+    pub(super) fn write_revised(&self, value: &Value<'_>) -> Result<String, String> {
+        let mut text = self.write(value)?;
+        if self.fraction.as_deref() == Some("") {
+            text.pop();
+        } else if text == "." {
+            text = if self.whole.is_empty() { ".0" } else { "0." }.to_owned();
+        }
+        Ok(text)
+    }
+
     pub(super) fn write(&self, value: &Value<'_>) -> Result<String, String> {
         let too_large = || value.type_error("a number that fits this format");
         let scale = self.fraction.as_ref().map_or(0, String::len);

@@ -162,19 +162,21 @@ pub(crate) static AT_TIME_ZONE: Function =
     });
 
 /// The optional zone at an index.
-fn zone(of: &[Value<'_>], index: usize) -> Result<Zone, String> {
+pub(super) fn zone(of: &[Value<'_>], index: usize) -> Result<Zone, String> {
     of.get(index).map_or(Ok(Zone::UTC), |name| time::zone(text(name)?))
 }
 
 fn formatter(of: &[Value<'_>], syntax: Syntax) -> Result<Kernel, String> {
     let (format, zone) = (Format::new(&of[1], syntax)?, zone(of, 2)?);
-    kernel(move |of| {
-        let time = match &of[0] {
-            Value::Time(time) => zone.to_utc(NaiveDate::default().and_time(*time)),
-            other => instant(other)?,
-        };
-        format.write(time, zone).map(Value::text)
-    })
+    kernel(move |of| format.write(formatted_time(&of[0], zone)?, zone).map(Value::text))
+}
+
+/// The instant that a format shows for a value. A time of day belongs to 1 January 1970.
+pub(super) fn formatted_time(value: &Value<'_>, zone: Zone) -> Result<DateTime<Utc>, String> {
+    match value {
+        Value::Time(time) => Ok(zone.to_utc(NaiveDate::default().and_time(*time))),
+        other => instant(other),
+    }
 }
 
 fn parser(

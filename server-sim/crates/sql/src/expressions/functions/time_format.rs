@@ -8,7 +8,7 @@ use chrono::{DateTime, Datelike as _, NaiveDateTime, SubsecRound as _, Timelike 
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 
-const MAX_FORMAT_BYTES: usize = 32 << 10;
+pub(super) const MAX_FORMAT_BYTES: usize = 32 << 10;
 
 /// The syntax of a format.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -52,7 +52,7 @@ const MYSQL: Tokens = &[
 
 impl Syntax {
     /// Recognises the syntax of a format. `self` is the answer if the format could have either.
-    fn of(self, format: &str) -> Syntax {
+    pub(super) fn of(self, format: &str) -> Syntax {
         let has = |tokens: &[&str]| tokens.iter().any(|token| format.contains(token));
         match self {
             Syntax::Strftime => self,
@@ -258,21 +258,26 @@ impl Format {
             _ => Cow::Borrowed(item),
         });
         chrono::format::parse(&mut parsed, text, items).ok()?;
-        if parsed.timestamp().is_some() {
-            return parsed.to_datetime().ok().map(|time| time.to_utc());
-        }
-        let has_time = parsed.hour_mod_12().is_some();
-        // A setter fails and changes nothing if the text gave the field another value.
-        let _ = (parsed.set_hour12(12), parsed.set_ampm(false), parsed.set_minute(0), parsed.set_second(0));
-        if parsed.to_naive_date().is_err() && parsed.ordinal().is_none() && parsed.isoweek().is_none() {
-            let _ = (parsed.set_month(1), parsed.set_day(1));
-            if parsed.year().or(parsed.year_mod_100()).is_none() {
-                parsed.set_year(1970).ok()?;
-            }
-        }
-        let local = parsed.to_naive_date().ok()?.and_time(parsed.to_naive_time().ok()?);
-        Some(parsed.to_fixed_offset().ok().filter(|_| has_time).map_or(zone, Zone::Fixed).to_utc(local))
+        completed(parsed, zone)
     }
+}
+
+/// Builds a time from its parsed fields, as [`Format::read`] describes.
+pub(super) fn completed(mut parsed: Parsed, zone: Zone) -> Option<DateTime<Utc>> {
+    if parsed.timestamp().is_some() {
+        return parsed.to_datetime().ok().map(|time| time.to_utc());
+    }
+    let has_time = parsed.hour_mod_12().is_some();
+    // A setter fails and changes nothing if the text gave the field another value.
+    let _ = (parsed.set_hour12(12), parsed.set_ampm(false), parsed.set_minute(0), parsed.set_second(0));
+    if parsed.to_naive_date().is_err() && parsed.ordinal().is_none() && parsed.isoweek().is_none() {
+        let _ = (parsed.set_month(1), parsed.set_day(1));
+        if parsed.year().or(parsed.year_mod_100()).is_none() {
+            parsed.set_year(1970).ok()?;
+        }
+    }
+    let local = parsed.to_naive_date().ok()?.and_time(parsed.to_naive_time().ok()?);
+    Some(parsed.to_fixed_offset().ok().filter(|_| has_time).map_or(zone, Zone::Fixed).to_utc(local))
 }
 
 impl Style {

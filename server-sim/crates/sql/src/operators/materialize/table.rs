@@ -199,7 +199,7 @@ impl Table {
             self.check.iter_mut().for_each(|check| check.restart(origin.position.0));
             if captured.snapshot == Some(SnapshotMark::Begin) && !self.store().is_empty() {
                 self.incomplete.resolve_all(&mut outcome.changes);
-                return self.truncation.defer(origin.time_ms, &mut outcome.changes);
+                return self.truncation.defer(&mut outcome.changes);
             }
             return self.truncate(origin.time_ms, &mut outcome.changes);
         }

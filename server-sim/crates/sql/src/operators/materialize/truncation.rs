@@ -114,7 +114,7 @@ impl Truncation {
     }
 
     /// Makes all stored rows count as deleted from [`Truncation::end_deferral`] on, unless they are written before that.
-    pub(super) fn defer(&mut self, time_ms: u64, changes: &mut Changes) {
+    pub(super) fn defer(&mut self, changes: &mut Changes) {
         if self.phase.hidden_below == 0 {
             self.try_reset(changes);
         }

@@ -21,6 +21,8 @@ pub(crate) enum Column {
     Time,
     /// `@attributes`: an object with string values.
     Attributes,
+    /// The field [`WHOLE_ROW`] if the row has it, and otherwise all fields as an object.
+    Row,
 }
 
 impl Column {
@@ -32,6 +34,7 @@ impl Column {
             Column::Id => "@id",
             Column::Time => "@time",
             Column::Attributes => "@attributes",
+            Column::Row => WHOLE_ROW,
         }
     }
 
@@ -46,10 +49,18 @@ impl Column {
             Column::Field(name) => Some(name.clone()),
             Column::Declared(column) => Some(column.name.clone()),
             Column::Hidden(name) => Some(hidden_field(name)),
-            Column::Presence(_) | Column::Key | Column::Id | Column::Time | Column::Attributes => None,
+            Column::Presence(_)
+            | Column::Key
+            | Column::Id
+            | Column::Time
+            | Column::Attributes
+            | Column::Row => None,
         }
     }
 }
+
+/// The name of the column for `*` over a source without known columns.
+pub(crate) const WHOLE_ROW: &str = "record";
 
 /// The first character of the name of a hidden field.
 pub(crate) const HIDDEN: char = '\0';

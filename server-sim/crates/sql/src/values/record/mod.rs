@@ -5,7 +5,7 @@ mod header;
 mod reading;
 mod writing;
 
-pub(crate) use column::{Column, HIDDEN, hidden_field};
+pub(crate) use column::{Column, HIDDEN, WHOLE_ROW, hidden_field};
 #[cfg(test)]
 pub(crate) use header::payload;
 pub(crate) use header::{fields_of, key_and_fields};

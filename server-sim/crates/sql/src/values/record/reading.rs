@@ -1,6 +1,6 @@
 //! Reads the rows of stored batches, and the columns of each row.
 
-use super::column::Column;
+use super::column::{Column, HIDDEN, WHOLE_ROW};
 use super::header::{fields_of, header_fields, header_key, is_json, take_apart};
 use crate::values::declared::DeclaredColumn;
 use crate::values::struct_codec::{self, FieldIndex, FieldOrder, Name};
@@ -9,6 +9,7 @@ use chrono::DateTime;
 use hstream_query::engine::Rows;
 use hstreamdb_proto::api::RecordId;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -58,6 +59,7 @@ impl<'a> Records<'a> {
     ) -> Records<'a> {
         let rows = Vec::with_capacity(batches.iter().map(|batch| batch.records.len()).sum());
         let mut records = Records { rows, converted: Vec::new() };
+        let wanted = wanted.filter(|columns| columns.others.iter().all(|(column, _)| *column != Column::Row));
         let is_wanted = |name: &[u8]| wanted.is_none_or(|columns| columns.needs(name));
         for batch in batches {
             for (index, record) in (batch.first..).zip(batch.records) {
@@ -275,6 +277,7 @@ impl<'a> Records<'a> {
                     attributes.iter().map(|(name, text)| (*name, quoted(&String::from_utf8_lossy(text)))),
                 )
             }
+            Column::Row => whole_row(self.fields(row)),
             Column::Field(_) | Column::Declared(_) | Column::Hidden(_) => Value::Null,
         }
     }
@@ -315,6 +318,19 @@ impl Columns {
     pub(crate) fn is_empty(&self) -> bool {
         self.fields.is_empty() && self.others.is_empty()
     }
+}
+
+/// The value of [`Column::Row`].
+fn whole_row(fields: &[u8]) -> Value<'_> {
+    let members = struct_codec::members(fields)
+        .map_while(|member| member)
+        .filter(|(name, _)| !name.starts_with(HIDDEN));
+    let mut values = BTreeMap::from_iter(
+        members.map(|(name, value)| (name, struct_codec::read(value).unwrap_or(Value::Null))),
+    );
+    values
+        .remove(WHOLE_ROW)
+        .unwrap_or_else(|| Value::object(values.iter().map(|(name, value)| (*name, value.to_json()))))
 }
 
 /// Decodes the value of a field.

@@ -53,6 +53,8 @@ A `format` has one of four syntaxes, which the functions recognise by their toke
 | PostgreSQL | `YYYY-MM-DD HH24:MI:SS` | `DD`, `HH24`, `MI` or `Mon` |
 | Java, as in Flink and ksqlDB | `yyyy-MM-dd HH:mm:ss` | `HH:mm`, or `MM` with `yy` or `dd` |
 
+`TO_CHAR` has all fields and modifiers of PostgreSQL, with English names. `TO_DATE` and `TO_TIMESTAMP` refuse a few, such as `J` and `WW`, and `TZ` reads only UTC.
+
 ",
         "JSON" => "A `json` argument is an object, an array, or a string that contains JSON. Indexes in paths start at 0.\n\n",
         "Arrays" => "The positions of these functions count from 1. The subscript `a[i]` counts from 0, or from 1 for a declared array.\n\n",

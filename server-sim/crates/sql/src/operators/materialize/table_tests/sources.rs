@@ -1,6 +1,5 @@
 //! Snapshots, migrations, and the comparison of a table with its capture source.
 
-use super::super::truncation::GUARD;
 use super::{Running, view_query};
 use crate::Sql;
 use crate::testing::{RAW, field_values};
