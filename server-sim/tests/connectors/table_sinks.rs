@@ -73,14 +73,15 @@ async fn a_table_equals_its_view_after_the_sink_the_table_or_changes_were_lost()
 async fn readers_of_a_table_never_see_a_part_of_its_replacement() {
     let (postgres, node) = (Postgres::start().expect("a PostgreSQL server"), IoNode::start().await);
     node.sql("CREATE TABLE big (id BIGINT PRIMARY KEY);").await;
-    append_texts(&node, "big", (0..25_000).map(|id| format!(r#"{{"id":{id}}}"#))).await;
+    let rows = hstream_testkit::sample::some_or_all(11_000, 25_000);
+    append_texts(&node, "big", (0..rows).map(|id| format!(r#"{{"id":{id}}}"#))).await;
     node.sql("SELECT COUNT(*) FROM big;").await;
     postgres.query("CREATE TABLE big (id bigint PRIMARY KEY); INSERT INTO big VALUES (-1)");
     sink(&node, &postgres, json!({"view": "big", "state_every": {"records": 100}})).await;
     let count = eventually("a change of the table", TIMEOUT, || async {
         Some(postgres.query("SELECT count(*) FROM big")).filter(|count| *count != [["1"]])
     });
-    assert_eq!(count.await, [["25000"]]);
+    assert_eq!(count.await, [[rows.to_string()]]);
     append_texts(&node, "big", [TRUNCATE, r#"{"id":7}"#].map(str::to_owned)).await;
     until_rows(&postgres, "big", "id", "7").await;
 }

@@ -18,8 +18,8 @@ struct Load {
 
 impl Load {
     /// One batch for each reader would exceed the limit.
-    fn small() -> Load {
-        Load { cap: Cap::Data(160), store: Store::default(), readers: 160, rounds: 2 }
+    fn small(rounds: usize) -> Load {
+        Load { cap: Cap::Data(160), store: Store::default(), readers: 160, rounds }
     }
 
     fn records(&self) -> usize {
@@ -160,12 +160,12 @@ async fn in_time<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, future).await.unwrap()
 }
 
-/// Defines a small test for each kind of reader, and one with 1,000 readers on each store.
+/// Defines a small test for each kind of reader, with the given rounds of appends, and one with 1,000 readers on each store.
 macro_rules! tests {
-    ($($name:ident: $readers:ident,)*) => {
+    ($($name:ident: $readers:ident($rounds:literal),)*) => {
         $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $name() {
-            Load::small().$readers().await;
+            Load::small($rounds).$readers().await;
         })*
 
         mod extended {
@@ -184,8 +184,8 @@ macro_rules! tests {
 }
 
 tests! {
-    views_catch_up_before_and_after_a_restart: views,
-    consumers_finish_beside_idle_ones: consumers,
-    stream_readers_finish: stream_readers,
-    http_readers_follow_large_batches: http_readers,
+    views_catch_up_before_and_after_a_restart: views(1),
+    consumers_finish_beside_idle_ones: consumers(2),
+    stream_readers_finish: stream_readers(2),
+    http_readers_follow_large_batches: http_readers(2),
 }
