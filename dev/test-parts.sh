@@ -1,7 +1,8 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # The variables are shared with dev/test.sh, which reads this file.
-# The parts of `make test-all`. Each is a function part_NAME, can run alone, and should take at most 20 minutes on two cores.
+# The parts of `make test-all`. Each is a function part_NAME, can run alone, and should take at most 20 minutes on two cores,
+# except for `repeats`.
 
-all_parts=(client consumer_simulation server sql sql_engine sql_comparison jetstream connectors oldest_databases gossip python free_threaded node erlang conformance http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
+all_parts=(client consumer_simulation server sql sql_engine sql_comparison jetstream connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
 
 # shellcheck source=dev/database-versions.sh
 source dev/database-versions.sh
@@ -130,6 +131,16 @@ part_conformance() {
     suite conformance target/debug/conformance --broken --languages "raw,$languages"
     HSTREAM_TEST_STORE=nats suite conformance-jetstream target/debug/conformance --languages "raw,$(size rust "$languages")"
     suite conformance-nginx target/debug/conformance --nginx --languages "raw,$(size rust "$languages")"
+}
+
+# Looks for races in the tests of `make test`, at their usual sizes.
+part_repeats() {
+    local suite_timeout=5h usual_size=(env -u HSTREAM_TEST_ALL) core
+    core=$(python3 -c 'import os; print(min(os.sched_getaffinity(0)))')
+    build test
+    default_suites -on-one-core "${usual_size[@]}" taskset --cpu-list "$core"
+    default_suites -under-load "${usual_size[@]}" python3 -B dev/repeats/load.py
+    suite short "${usual_size[@]}" python3 -B dev/repeats/short.py "$HSTREAM_TEST_TIMES" "$(size 200 1000)"
 }
 
 part_http() {

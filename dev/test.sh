@@ -18,7 +18,7 @@ export ERL_FLAGS="+sbwt none +sbwtdcpu none +sbwtdio none ${ERL_FLAGS:-}"
 languages=rust,python,node,erlang
 
 compile() {
-    dev/build.sh --workspace --lib --bins --tests --examples --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES"
+    dev/build.sh --workspace --lib --bins --tests --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES"
 }
 
 install_packages() {
@@ -52,18 +52,25 @@ rust_suite() {
     suite "$1" dev/rust-tests.sh "$@"
 }
 
+# default_suites SUFFIX [WRAPPER...]: the suites of `make test`, each with the suffix in its name, and started by the wrapper.
+default_suites() {
+    local suffix=$1 language
+    shift
+    # A test that needs one of these belongs to `make test-system`. It must fail here even if they are installed.
+    local -x HSTREAM_NATS_SERVER=/only/in/make-test-system HSTREAM_POSTGRES_BIN=/only/in/make-test-system
+    suite "rust$suffix" "$@" dev/rust-tests.sh rust "$default_tests"
+    suite "doctests$suffix" "$@" cargo test -q --locked --doc
+    for language in python node erlang; do
+        suite "$language$suffix" "$@" "bindings-$language/test.sh"
+    done
+    suite "conformance$suffix" "$@" target/debug/conformance --target test --languages "$languages"
+    suite "values$suffix" "$@" tests/values/test.sh
+    suite "examples$suffix" "$@" examples/test.sh
+}
+
 run_test() {
     build test
-    # A test that needs one of these belongs to `make test-system`. It must fail here even if they are installed.
-    export HSTREAM_NATS_SERVER=/only/in/make-test-system HSTREAM_POSTGRES_BIN=/only/in/make-test-system
-    rust_suite rust "$default_tests"
-    suite doctests cargo test -q --locked --doc
-    for language in python node erlang; do
-        suite "$language" "bindings-$language/test.sh"
-    done
-    suite conformance target/debug/conformance --target test --languages "$languages"
-    suite values tests/values/test.sh
-    suite examples examples/test.sh
+    default_suites ""
     check_nothing_was_recompiled
 }
 
