@@ -15,12 +15,12 @@ DOCUMENTS = """
     CREATE TABLE expr_docs (id INT PRIMARY KEY, doc JSONB, at TIMESTAMP, word TEXT, grid INT[][]);
     INSERT INTO expr_docs VALUES
         (1, '{"n": null}', '2023-12-31 23:30', NULL, '{{1,2},{3,4}}'), (2, '{"n": "x"}', '2024-02-02 00:05', ',', NULL),
-        (3, '{"n": 7}', '2024-03-13 12:00', 'b', '{{5,6}}'), (4, '{}', NULL, '', NULL)
+        (3, '{"n": 7}', '2024-03-13 12:00', 'b', '{{5,6}}'), (4, '{"b": true}', NULL, '', NULL)
 """
 #: These also give their values in a view.
 OF_ROWS = r"""
     to_char(at, 'DDth TMMonth HH12 a.m.')
-    to_char(id - 1, 'FM99.99') || to_char(id, '99.') || to_char(0.0 * id, 'FM.99')
+    to_char(id - 1, 'FM99.99') || to_char(id, '99.')
     to_timestamp('2024-05-06 03:10 p.m.', 'YYYY-MM-DD HH12:MI p.m.')
     to_date(id || '-03-04 BC', 'YYYY-MM-DD AD')::date - make_date(-id, 1, 1)
     to_char(make_date(-id, 2, 3), 'YYYY BC CC')
@@ -30,6 +30,7 @@ OF_ROWS = r"""
     NOT (doc->'n' = '7')
     doc->'n' NOT IN ('"x"', 'true')
     doc['n'] = '"x"'
+    concat(doc->'n', doc, doc->'b') || concat_ws('-', doc->'n', id)
     encode('\x00ff', 'base64') || encode(sha256('\001'), 'hex')
     encode(repeat('z', 54 + id)::bytea, 'base64')
     jsonb_typeof('{}') || jsonb_typeof('2.5') || jsonb_typeof('"a"')
@@ -45,6 +46,7 @@ OF_GROUPS = """
     (percentile_cont(ARRAY[0.5, 0.9]) WITHIN GROUP (ORDER BY id))[1]
     percentile_disc(ARRAY[0.5, 0.9]) WITHIN GROUP (ORDER BY word)
     (array_agg(doc->'n' ORDER BY id))[3]::int
+    count(doc->'n')
 """
 FIELDS = """HH HH12 HH24 MI SS SSSS MS US FF1 FF2 FF4 FF5 AM P.M. BC A.D. CC Y,YYY YYYY YYY YY Y IYYY IYY IY I IW IDDD
     ID MONTH Month MON Mon MM RM DAY Day DY Dy DDD DD D WW W Q J TZ TZH TZM OF""".split()

@@ -156,3 +156,26 @@ async fn a_change_of_mode_counts_the_records_again_or_is_refused() {
     run(&client, &[&view("STATE = DISCARD")]).await;
     assert_eq!(read(&client, "v").await.unwrap(), json!([]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_mode_never_mixes_or_erases_state_silently() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    let insert = r#"INSERT INTO e (k, d) VALUES ('a', '{"b": true}'::JSONB);"#;
+    for (select, after_trim) in [
+        ("COUNT(*) AS n FROM e GROUP BY d->>'b'", "the groups keep the earlier ones"),
+        ("COUNT(*) FILTER (WHERE d->>'b' = 'true') AS n FROM e", "the groups keep the earlier ones"),
+        ("COUNT(*) AS n FROM e WHERE d->>'b' = 'true'", "applies only to new records"),
+        ("COUNT(*) AS n FROM e GROUP BY TRIM(k)", "computes its groups differently"),
+        ("COUNT(*) AS n FROM e GROUP BY k ORDER BY n LIMIT 3", "has discarded its state"),
+    ] {
+        let view = |options: &str| format!("CREATE OR REPLACE VIEW v AS SELECT {select} WITH ({options});");
+        run(&client, &["CREATE STREAM e;", insert, &view("START = EARLIEST"), "SELECT * FROM v;"]).await;
+        run(&client, &[&view("STRICT = TRUE"), insert]).await;
+        assert_eq!(read(&client, "v").await.unwrap(), json!([{"n": 2}]), "{select}");
+        trim(&server, "e").await;
+        let why = refusal(&client, &view("STATE = KEEP")).await;
+        assert!(why.contains(after_trim), "{why}");
+        run(&client, &["DROP STREAM e CASCADE;"]).await;
+    }
+}

@@ -114,10 +114,13 @@ impl Queries {
         let known = known_streams(&old_inputs, &new_inputs);
         // Other parameters are a change of the statement, and have its effects.
         let changes_meaning = changes.changes_meaning && before.context().parameters == context.parameters;
+        let changes_mode = before.is_strict() != after.is_strict();
+        let erases_totals = !has_same_groups || !changes.new_columns.is_empty();
+        // A new plan of a pipeline, and a new type, discard the state with a warning.
         if changes_meaning
-            && keeps_groups
-            && !changes.new_columns.is_empty()
-            && before.is_strict() != after.is_strict()
+            && changes_mode
+            && erases_totals
+            && !(has_pipeline || changes_types)
             && !self.can_rebuild(before, after).await?
         {
             return Err(other_mode(before, &changes));
@@ -125,7 +128,10 @@ impl Queries {
         if !new.options.from_earliest || known.is_empty() {
             let would_be_false = match keeps_groups {
                 true => changes.mixes_ages || changes_meaning,
-                false => (changes_meaning && repeats) || (changes_types && (repeats || has_same_groups)),
+                false => {
+                    (changes_meaning && (repeats || changes_mode))
+                        || (changes_types && (repeats || has_same_groups))
+                }
             };
             if would_be_false && self.can_rebuild(before, after).await? {
                 return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
@@ -220,7 +226,7 @@ fn other_mode(query: &Definition, changes: &Replacement) -> ServerError {
         "{} was not replaced, because the other mode computes {} differently, and the records cannot be counted again; keep the \
          mode WITH (STRICT = {}), or start with empty groups WITH (STATE = DISCARD)",
         query.reader_id(),
-        changes.new_columns.join(", "),
+        if changes.new_columns.is_empty() { "its groups".to_owned() } else { changes.new_columns.join(", ") },
         if query.is_strict() { "TRUE" } else { "FALSE" },
     ))
 }
@@ -235,6 +241,9 @@ fn partial_counts(changes: &Replacement, offers_rebuild: bool) -> Option<String>
         _ if !columns.is_empty() => format!("new aggregates count only new records, which affects {columns}"),
         Replacement { changes_condition: true, .. } => {
             "the new WHERE applies only to new records, and the groups keep their earlier counts".to_owned()
+        }
+        Replacement { changes_meaning: true, .. } => {
+            "the other mode can give other values for parts of JSON documents, and the groups keep the earlier ones".to_owned()
         }
         _ => return None,
     };

@@ -77,6 +77,13 @@ impl Binder<'_> {
                     *value = Bound::constant(Value::Bytes(bytes.into())).with_type(Scalar::Bytes);
                 }
             }
+            ("CONCAT", values) | ("CONCAT_WS" | "FORMAT", [_, values @ ..]) => {
+                for value in values {
+                    if let Some(json) = self.jsonb_value(value.clone()).filter(|_| self.corrects()) {
+                        *value = self.plain_call(at, Operation::Function(&jsonb::AS_TEXT), vec![json])?;
+                    }
+                }
+            }
             ("JSON_TYPEOF" | "JSONB_TYPEOF", [value]) => {
                 if let Some(json) =
                     untyped_text(value).and_then(Value::of_any_json).filter(|_| self.corrects())
@@ -119,6 +126,12 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// Returns a declared document or a part of one, in a form that can give JSON's `null`.
+    fn jsonb_value(&self, mut value: Bound) -> Option<Bound> {
+        let is_json = keep_null(&mut value.expression) || value.types.declared() == Some(Scalar::Json.into());
+        (is_json && !self.has_undeclared_sources).then_some(value)
+    }
+
     /// Binds `=`, `<>` or `IN` of a part of a document in strict mode, where JSON's `null` is a value. Returns `None` for other
     /// operations, and for an equality that can be the key of a join.
     pub(super) fn jsonb_equality(&self, at: usize, operation: &Operation, of: &[Bound]) -> Option<Outcome> {
@@ -149,7 +162,7 @@ impl Binder<'_> {
     pub(super) fn bound_aggregate(
         &self,
         at: usize,
-        call: aggregates::Call,
+        mut call: aggregates::Call,
     ) -> Result<(aggregates::Function, Vec<Expression>, Types), SqlError> {
         let declared = call.declared;
         self.note_aggregate(&call);
@@ -160,6 +173,17 @@ impl Binder<'_> {
         {
             let advice = "use DECODE(STRING_AGG(ENCODE(x, 'hex'), ''), 'hex')";
             return Err(self.error(at, &format!("STRING_AGG of BYTEA is not supported: {advice}")));
+        }
+        if self.rules.strict
+            && let ("COUNT", false, [(expression, types)]) =
+                (&*call.name, call.is_distinct, &mut call.arguments[..])
+            && let Some(part) = self.jsonb_value(Bound { expression: expression.clone(), types: *types })
+            && !matches!(expression, Expression::Column(_))
+            && self.corrects()
+        {
+            // JSON's `null` counts, and has the name of a type.
+            let name = self.plain_call(at, Operation::Function(&jsonb::TYPE_NAME), vec![part])?;
+            (*expression, *types) = (name.expression, name.types);
         }
         let (function, inputs, types) = aggregates::bind(call).map_err(|why| self.error(at, &why))?;
         let array = declared

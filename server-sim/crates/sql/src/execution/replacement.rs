@@ -3,7 +3,8 @@
 use super::words::words;
 use crate::binding::{self, Purpose};
 use crate::expressions::Expression;
-use crate::logical::select::{Aggregate, GroupKey, Item, Select};
+use crate::expressions::adapted::as_written;
+use crate::logical::select::{Aggregate, Item, Select};
 use crate::planning;
 use hstream_query::engine::{Context, Query};
 use hstream_query::internal::{Replacement, Schema, SchemaColumn, SchemaKind};
@@ -17,6 +18,9 @@ pub(crate) fn compare(old: (&Query, &Context), new: (&Query, &Context)) -> Repla
     };
     if let (Some(old), Some(new)) = (single_select(old), single_select(new)) {
         compare_groups(&old, &new, &mut replacement);
+    } else if old.1.is_strict != new.1.is_strict {
+        let [old, new] = [old, new].map(|(query, context)| binding::canonical_text(query, context).ok());
+        replacement.changes_meaning = old.is_some() && old == new;
     }
     replacement
 }
@@ -31,16 +35,25 @@ fn compare_groups(old: &Select, new: &Select, replacement: &mut Replacement) {
             .any(|known| known.identity == aggregate.identity || (is_by_text && known.text == aggregate.text))
     };
     let [(old_text, old_identity), (new_text, new_identity)] = [old, new].map(condition);
-    let has_other_condition = !is_by_text && old_text == new_text && old_identity != new_identity;
-    let is_other_aggregate =
-        |one: &Aggregate| !is_kept(one) && before.aggregates.iter().any(|known| known.text == one.text);
-    let is_other_key = |(old, new): (&GroupKey, &GroupKey)| {
-        !is_by_text && old.text == new.text && old.identity != new.identity
-    };
+    let differ = |(one, other)| old.rules.strict != new.rules.strict && calls_other_form(one, other);
+    let mut filters = old.filter.iter().zip(&new.filter).map(|(old, new)| (&old.0, &new.0));
+    let has_other_condition =
+        !is_by_text && old_text == new_text && (old_identity != new_identity || filters.any(differ));
+    let has_other_aggregate = grouping.aggregates.iter().any(|one| {
+        before.aggregates.iter().any(|known| match is_kept(one) {
+            true => known.identity == one.identity && known.inputs.iter().zip(&one.inputs).any(differ),
+            false => known.text == one.text,
+        })
+    });
+    let keys = || before.by.iter().zip(&grouping.by);
+    let repeats_keys = before.by.len() == grouping.by.len()
+        && keys().all(|(old, new)| old.text == new.text || old.identity == new.identity);
+    let has_other_key = !is_by_text
+        && keys()
+            .any(|(old, new)| old.identity != new.identity || differ((&old.expression, &new.expression)));
     replacement.changes_condition = old_text != new_text || has_other_condition;
-    replacement.changes_meaning = has_other_condition
-        || grouping.aggregates.iter().any(is_other_aggregate)
-        || before.by.iter().zip(&grouping.by).any(is_other_key);
+    replacement.changes_meaning =
+        repeats_keys && (has_other_condition || has_other_aggregate || has_other_key);
     let is_new = |column: usize| {
         Some(!is_kept(grouping.aggregates.get(column.checked_sub(grouping.first_aggregate())?)?))
     };
@@ -57,6 +70,19 @@ fn compare_groups(old: &Select, new: &Select, replacement: &mut Replacement) {
             replacement.mixes_ages |= ages.contains(&false);
         }
     }
+}
+
+/// Whether expressions with one identity call different functions of the same name, such as the `->>` of each mode.
+fn calls_other_form(old: &Expression, new: &Expression) -> bool {
+    let (
+        Expression::Call { operation: before, arguments: old, .. },
+        Expression::Call { operation: after, arguments: new, .. },
+    ) = (as_written(old), as_written(new))
+    else {
+        return false;
+    };
+    before.function().zip(after.function()).is_some_and(|(before, after)| !std::ptr::eq(before, after))
+        || old.iter().zip(new).any(|(old, new)| calls_other_form(old, new))
 }
 
 /// Returns the text of `WHERE` without spaces, and its identity.
