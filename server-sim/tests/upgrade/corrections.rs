@@ -7,6 +7,7 @@ use crate::upgrade::tables::cluster_with_connectors;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Store, server_binary};
 use hstreamdb::{Client, Offset};
+use hstreamdb_proto::api::CommandQuery;
 use serde_json::json;
 
 const STREAM: &str = "CREATE STREAM s (doc JSONB);";
@@ -85,7 +86,9 @@ async fn a_corrected_view_needs_all_nodes_and_avoids_those_that_return() {
             assert_eq!(view(&client, name).await, [json!({"k": "true", "n": count})], "{name}");
         }
     }
-    let response = run(&client, &create("mixed")).await;
+    // The client could choose an older node, which does not know what it lacks.
+    let mut newer = crate::support::connect(seats[0].options.port).await;
+    let response = format!("{:?}", newer.execute_query(CommandQuery { stmt_text: create("mixed") }).await);
     let expected = "planned without the corrected expressions of release 0.9, because these nodes run an earlier release: 2, 3";
     assert!(response.contains(expected), "{response}");
 }
