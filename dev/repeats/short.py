@@ -1,4 +1,4 @@
-"""short.py TIMES ROUNDS: repeats the faster half of the Rust tests that a file of HSTREAM_TEST_TIMES lists.
+"""short.py TIMES ROUNDS: repeats the fastest 60 % of the Rust tests that a file of HSTREAM_TEST_TIMES lists.
 
 Each run has its own process. The tests are each other's load: every round has another order and another number of
 processes, and in every second one each process has a single core. cargo-nextest's stress mode varies none of these.
@@ -53,7 +53,7 @@ def short_tests(times: Path) -> list[Test]:
     ranked = sorted((float(seconds), name) for seconds, suite, name in rows if suite == "rust")
     names = [name.split(" ") for name in dict.fromkeys(name for _, name in ranked)]
     tests = [Test(programs[program]["binary-path"], programs[program]["cwd"], name) for program, name in names]
-    return tests[: len(tests) // 2]
+    return tests[: len(tests) * 3 // 5]
 
 
 def main(times: str, rounds: str) -> int:
