@@ -74,6 +74,8 @@ pub fn integer(number: &str) -> Option<Cow<'_, str>> {
     if !number.contains(['.', 'e', 'E']) {
         return Some(Cow::Borrowed(number));
     }
+    // A word such as `error` would pass for an exponent without digits.
+    number.parse::<f64>().ok()?;
     let Decimal { negative, digits, exponent } = Decimal::of(number);
     if digits.is_empty() {
         return Some(Cow::Borrowed("0"));

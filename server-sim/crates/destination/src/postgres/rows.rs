@@ -281,7 +281,9 @@ mod tests {
         assert_eq!(push("boolean", "true"), row("true"));
         assert_eq!(push("boolean", "1"), Err(ConversionError::Type));
         assert_eq!(push("bigint", r#""17""#), row("17"));
-        assert_eq!(push("bigint", r#""seventeen""#), Err(ConversionError::Type));
+        for word in [r#""seventeen""#, r#""error""#, r#""E5""#, r#"".""#] {
+            assert_eq!(push("bigint", word), Err(ConversionError::Type), "{word}");
+        }
         assert_eq!(push("numeric(10,2)", "true"), Err(ConversionError::Type));
         for fitting in ["9999.99", "-0.10000", "0", "0e9", "12345e-2", "1e3"] {
             assert_eq!(push("numeric(6,2)", fitting), row(fitting));
