@@ -238,7 +238,7 @@ mod tests {
                 for row in &rows {
                     writer.write_record(row.iter().map(|cell| guarded(cell).into_owned())).unwrap();
                     // Rows without any value make no record.
-                    if row.iter().any(|cell| !cell.trim_ascii().is_empty()) {
+                    if row.iter().any(|cell| !guarded(cell).trim_ascii().is_empty()) {
                         let object: Map<_, _> = names.iter().cloned().zip(row.iter().map(|cell| cell.as_str().into())).collect();
                         let key = number::key_of_cell(&row[0]);
                         records.push_record(&Record::raw(Value::Object(object).to_string()).with_key(key));
