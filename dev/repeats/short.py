@@ -1,6 +1,6 @@
 """short.py TIMES ROUNDS: repeats the fastest 60 % of the Rust tests that a file of HSTREAM_TEST_TIMES lists.
 
-Each run has its own process. The tests are each other's load: every round has another order and another number of
+Each run has its own process. The tests are each other's load: every round has another seed, order and number of
 processes, and in every second one each process has a single core. cargo-nextest's stress mode varies none of these.
 """
 
@@ -57,11 +57,11 @@ def short_tests(times: Path) -> list[Test]:
 
 
 def main(times: str, rounds: str) -> int:
-    seed = os.environ.get("HSTREAM_TEST_SEED", "1")
-    os.environ["PROPTEST_RNG_SEED"] = seed
+    seed = int(os.environ.get("HSTREAM_TEST_SEED", "1"))
     tests, chance = short_tests(Path(times)), random.Random(seed)
     failures: Counter[Test] = Counter()
     for number in range(1, int(rounds) + 1):
+        os.environ["HSTREAM_TEST_SEED"] = os.environ["PROPTEST_RNG_SEED"] = str(seed + number)
         chance.shuffle(tests)
         cores = [[chance.choice(CORES)] if number % 2 else CORES for _ in tests]
         with ThreadPoolExecutor(len(CORES) * chance.randint(1, MAX_PROCESSES_PER_CORE)) as pool:
@@ -69,7 +69,8 @@ def main(times: str, rounds: str) -> int:
                 if output is not None:
                     failures[test] += 1
                     if failures[test] == 1:
-                        print(f"failed {test.name}\n{textwrap.indent(output, '    ')}")
+                        print(f"failed {test.name} with HSTREAM_TEST_SEED={seed + number}")
+                        print(textwrap.indent(output, "    "))
         print(f"round {number} is done", flush=True)
     for test, count in failures.most_common():
         print(f"{count} of {rounds} runs failed for {test.name}")
