@@ -28,6 +28,7 @@ pub(crate) fn node(plan: UnnestPlan) -> Result<Box<dyn Node>, SqlError> {
         omitted: hidden_field(ARRAY_FIELD),
         is_updating: plan.has_updating_input,
         text: plan.text,
+        reached: i64::MIN,
     }))
 }
 
@@ -38,6 +39,8 @@ struct Unnest {
     omitted: String,
     is_updating: bool,
     text: String,
+    /// The last watermark of the output since the start. It stays while only deletions wait, because they have no time.
+    reached: i64,
 }
 
 #[derive(Debug)]
@@ -139,7 +142,9 @@ impl Node for Unnest {
             self.work.drain(self.is_updating, sink);
         }
         let earliest = self.work.queue.earliest_ms().and_then(|time| i64::try_from(time).ok());
-        Ok(if self.is_busy() { watermark.min(earliest.unwrap_or(i64::MIN)) } else { watermark })
+        self.reached =
+            if self.is_busy() { watermark.min(earliest.unwrap_or(self.reached)) } else { watermark };
+        Ok(self.reached)
     }
 
     fn describe(&self) -> Vec<String> {

@@ -81,6 +81,20 @@ fn the_stored_format_does_not_change() {
     assert_eq!(stored, expected);
 }
 
+#[test]
+fn the_watermark_stays_while_only_a_deletion_waits() {
+    let (mut operator, mut deletion) = (harness(false, true), Output::default());
+    let mut row = Output::default();
+    // Its elements take two steps, and the second cannot delete them as well.
+    push(&mut row, Some(b"a"), 1, &counting(0, 31));
+    operator.step(row, 1);
+    deletion.delete(b"a");
+    operator.step(deletion, 2);
+    assert_eq!((operator.node.is_busy(), operator.watermark), (true, 1));
+    operator.run(Output::default(), 2);
+    assert_eq!((operator.current().len(), operator.watermark), (0, 2));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..hstream_testkit::sample::seeded() })]
 
@@ -121,7 +135,11 @@ proptest! {
                 rows.insert(id, length.map(|length| expected(n, length, is_outer)).unwrap_or_default());
             }
             operator.step(input, 1);
-            restarts.then(|| operator.restart());
+            if restarts {
+                // As in a pipeline, which does not store the watermarks of its stages.
+                operator.watermark = i64::MIN;
+                operator.restart();
+            }
         }
         let mut input = Output::default();
         rows.keys().for_each(|id| input.settle(&[*id]));
