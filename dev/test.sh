@@ -17,8 +17,9 @@ export HSTREAM_PUBLISHED_DESCRIPTOR=$PWD/.setup/published/hstreamdb-api-0.6.1.bi
 export ERL_FLAGS="+sbwt none +sbwtdcpu none +sbwtdio none ${ERL_FLAGS:-}"
 languages=rust,python,node,erlang
 
+# cargo-nextest would otherwise build the examples later.
 compile() {
-    dev/build.sh --workspace --lib --bins --tests --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES"
+    dev/build.sh --workspace --lib --bins --tests --examples --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES"
 }
 
 install_packages() {
