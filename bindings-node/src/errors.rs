@@ -16,6 +16,8 @@ pub fn to_json(error: &Error) -> String {
         "resource": error.resource(),
         "status": error.status(),
         "code": error.code(),
+        "sqlstate": error.sqlstate(),
+        "position": error.position().map(|(line, column)| serde_json::json!({ "line": line, "column": column })),
         "message": error.message(),
         "extra": extra,
         "node": error.node(),

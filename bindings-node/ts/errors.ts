@@ -27,6 +27,8 @@ export interface ErrorDetails {
   resource?: string
   status?: number
   code?: number
+  sqlstate?: string
+  position?: { line: number; column: number }
   serverMessage?: string
   extra?: unknown
   node?: string
@@ -46,6 +48,10 @@ export class HStreamError extends Error {
   readonly status: number | undefined
   /** Error code of the server. */
   readonly code: number | undefined
+  /** PostgreSQL's code for the kind of error, such as `23505` for a duplicate key. */
+  readonly sqlstate: string | undefined
+  /** The place of the error in the SQL statement. Both numbers start at 1. */
+  readonly position: { line: number; column: number } | undefined
   /** The message that the server sent. */
   readonly serverMessage: string | undefined
   /** Additional data from the server, as parsed JSON. */
@@ -64,6 +70,8 @@ export class HStreamError extends Error {
     this.resource = details.resource ?? undefined
     this.status = details.status ?? undefined
     this.code = details.code ?? undefined
+    this.sqlstate = details.sqlstate ?? undefined
+    this.position = details.position ?? undefined
     this.serverMessage = details.serverMessage ?? undefined
     this.extra = details.extra ?? undefined
     this.node = details.node ?? undefined

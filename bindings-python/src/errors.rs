@@ -17,8 +17,19 @@ struct Tree {
 static TREE: PyOnceLock<Tree> = PyOnceLock::new();
 
 /// Attributes with class-level defaults, so that they also exist on instances that a test creates.
-const ATTRIBUTES: [&str; 9] =
-    ["kind", "status", "code", "message", "extra", "node", "operation", "resource", "errors"];
+const ATTRIBUTES: [&str; 11] = [
+    "kind",
+    "status",
+    "code",
+    "sqlstate",
+    "position",
+    "message",
+    "extra",
+    "node",
+    "operation",
+    "resource",
+    "errors",
+];
 
 fn tree(py: Python<'_>) -> PyResult<&Tree> {
     TREE.get_or_try_init(py, || {
@@ -166,6 +177,8 @@ fn exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     instance.setattr("resource", error.resource())?;
     instance.setattr("status", error.status())?;
     instance.setattr("code", error.code())?;
+    instance.setattr("sqlstate", error.sqlstate())?;
+    instance.setattr("position", error.position())?;
     instance.setattr("message", error.message())?;
     instance.setattr("node", error.node())?;
     instance.setattr("tries", error.tries())?;

@@ -27,6 +27,7 @@ pub(crate) fn as_json(error: &anyhow::Error) -> Json {
         "message": message(error),
         "kind": of_client.map(|error| error.kind().name()),
         "code": of_client.and_then(hstreamdb::Error::code),
+        "sqlstate": of_client.and_then(hstreamdb::Error::sqlstate),
         "may_have_been_applied": of_client.is_some_and(hstreamdb::Error::may_have_been_applied),
     }})
 }

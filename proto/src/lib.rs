@@ -34,6 +34,8 @@ mod record_id;
 #[doc(hidden)]
 pub mod sessions;
 #[doc(hidden)]
+pub mod sql_error;
+#[doc(hidden)]
 pub mod sql_value;
 pub mod structure;
 mod unary;

@@ -1,18 +1,13 @@
-"""SQLSTATEs. The server derives those of its SQL engine from phrases in the messages."""
+"""The SQLSTATE of each kind of error."""
 
 from __future__ import annotations
 
-import re
 import unittest
 from typing import Any
 
 import psycopg
 from harness import both
-from server import ROOT
 from test_describe import SETUP, failure, outcome
-
-TABLE = (ROOT / "server-sim/src/statement/diagnosis.rs").read_text().split("const CODES")[1].split("];\n")[0]
-PHRASES = [text for text in re.findall(r'"(.*?)"', TABLE) if " " in text]
 
 #: Those of class 42 are reported when the statement is prepared.
 ERRORS = {
@@ -159,19 +154,15 @@ class Errors(unittest.TestCase):
         self.addCleanup(self.ours.close)
         self.addCleanup(self.theirs.close)
 
-    def test_each_phrase_occurs_and_gives_its_code(self) -> None:
-        messages = ""
+    def test_each_kind_has_its_code(self) -> None:
         for code, sql in cases(ERRORS):
             step = 0 if code.startswith("42") else -1
             with self.subTest(sql):
                 self.assertEqual([code, code], [outcome(one, sql)[step] for one in (self.theirs, self.ours)])
-            messages += self.ours.pgconn.error_message.decode()
         for errors, sessions in [(LATE_ERRORS, [self.theirs, self.ours]), (OWN_ERRORS, [self.ours])]:
             for code, sql in cases(errors):
                 with self.subTest(sql):
                     self.assertEqual({code}, {simple(session, sql) for session in sessions})
-                messages += self.ours.pgconn.error_message.decode()
-        self.assertEqual([], [phrase for phrase in PHRASES if phrase not in messages])
 
     def test_a_value_or_a_name_does_not_select_the_code(self) -> None:
         for sql in QUOTING:

@@ -249,6 +249,8 @@
     message := binary(),
     status := non_neg_integer() | undefined,
     code := integer() | undefined,
+    sqlstate => binary() | undefined,
+    position => {Line :: pos_integer(), Column :: pos_integer()} | undefined,
     extra := binary() | undefined,
     node := binary() | undefined,
     may_have_been_applied := boolean(),

@@ -97,6 +97,8 @@ failed(Kind, Message, Applied) ->
         message => Message,
         status => undefined,
         code => undefined,
+        sqlstate => undefined,
+        position => undefined,
         extra => undefined,
         node => undefined,
         retryable => false,

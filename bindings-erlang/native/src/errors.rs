@@ -7,7 +7,7 @@ use rustler::{Atom, Encoder, Env, Term};
 mod atoms {
     rustler::atoms! {
         error, undefined, kind, message, operation, resource, status, code, extra, node, tries, retryable,
-        may_have_been_applied
+        may_have_been_applied, sqlstate, position
     }
 }
 
@@ -27,6 +27,8 @@ pub fn error_map<'a>(env: Env<'a>, error: &Error) -> Term<'a> {
         (atoms::resource(), optional(env, error.resource())),
         (atoms::status(), optional(env, error.status())),
         (atoms::code(), optional(env, error.code())),
+        (atoms::sqlstate(), optional(env, error.sqlstate())),
+        (atoms::position(), optional(env, error.position())),
         (atoms::extra(), optional(env, error.extra_json())),
         (atoms::node(), optional(env, error.node())),
         (atoms::tries(), error.tries().encode(env)),

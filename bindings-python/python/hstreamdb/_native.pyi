@@ -2447,6 +2447,10 @@ class HStreamError(Exception):
     status: Optional[int]
     #: Error code of the server.
     code: Optional[int]
+    #: PostgreSQL's code for the kind of error, such as "23505" for a duplicate key.
+    sqlstate: Optional[str]
+    #: The line and the column in the SQL statement, both from 1.
+    position: Optional[Tuple[int, int]]
     message: Optional[str]
     #: Additional data from the server, as parsed JSON.
     extra: Any

@@ -4,6 +4,7 @@ use super::statement::Statement;
 use crate::show::Show;
 use crate::text::plain;
 use anyhow::Error;
+use hstreamdb_proto::sql_error::{Position, with_position};
 use std::fmt::Write as _;
 use unicode_width::UnicodeWidthChar as _;
 
@@ -33,18 +34,12 @@ pub(super) fn report(error: &Error, statement: &Statement, show: Show) {
 /// Returns the message with its position in the input, and the position within the statement if the server reports one.
 fn message(error: &Error, statement: &Statement) -> (String, Option<(usize, usize)>) {
     let input = statement.input.as_deref();
-    let of_server = error.downcast_ref::<hstreamdb::Error>().into_iter().flat_map(|error| {
-        let extra = error.extra().and_then(|extra| extra.as_str());
-        extra.into_iter().chain([error.message()])
-    });
-    for text in of_server {
-        if let Some((before, (line, column), behind)) = split_at_position(text) {
-            let first = if line == 1 { statement.column } else { 1 };
-            let (in_input, at) = (statement.line + line.saturating_sub(1), first + column.saturating_sub(1));
-            let input = input.map(|input| format!("{input}: ")).unwrap_or_default();
-            let text = format!("{input}{before}<line {in_input}, column {at}>{behind}");
-            return (text, Some((line, column)));
-        }
+    if let Some(error) = error.downcast_ref::<hstreamdb::Error>()
+        && let Some(position) = error.position()
+    {
+        let detail = error.extra().and_then(|extra| extra.as_str()).unwrap_or(error.message());
+        let input = input.map(|input| format!("{input}: ")).unwrap_or_default();
+        return (input + &with_position(detail, position, in_input(position, statement)), Some(position));
     }
     let location = match input {
         Some(input) => format!("{input}: line {}: ", statement.line),
@@ -54,12 +49,10 @@ fn message(error: &Error, statement: &Statement) -> (String, Option<(usize, usiz
     (format!("{location}{}", crate::error::message(error)), None)
 }
 
-/// Splits a text at `<line 2, column 8>`.
-fn split_at_position(text: &str) -> Option<(&str, (usize, usize), &str)> {
-    let (before, rest) = text.split_once("<line ")?;
-    let (location, behind) = rest.split_once('>')?;
-    let (line, column) = location.split_once(", column ")?;
-    Some((before, (line.parse().ok()?, column.parse().ok()?), behind))
+/// Converts a position in a statement to one in its input.
+fn in_input((line, column): Position, statement: &Statement) -> Position {
+    let first = if line == 1 { statement.column } else { 1 };
+    (statement.line.saturating_add(line.saturating_sub(1)), first.saturating_add(column.saturating_sub(1)))
 }
 
 /// Formats a line with a marker under one column. A long line is cut to the part around it.
@@ -97,12 +90,11 @@ mod tests {
     #[test]
     fn error_positions_are_relative_to_the_input() {
         let said = |text: &str, input| message(&refused(text), &statement(input));
-        let (text, location) = said("Parse exception at <line 2, column 7>: found FORM", Some("a.sql"));
-        assert_eq!(text, "a.sql: Parse exception at <line 13, column 7>: found FORM");
-        assert_eq!(location, Some((2, 7)));
-        let (text, _) = said("Parse exception at <line 1, column 8>: no", None);
-        assert_eq!(text, "Parse exception at <line 12, column 22>: no");
-        for odd in ["at <line x, column 2>", "<line 1", "<line 99999999999999999999, column 1>"] {
+        assert_eq!(
+            [(2, 7), (1, 8)].map(|position| in_input(position, &statement(None))),
+            [(13, 7), (12, 22)]
+        );
+        for odd in ["no such view", "the value <line 1, column 2>: no"] {
             let (text, location) = said(odd, Some("a.sql"));
             assert_eq!(
                 (text.starts_with("a.sql: line 12: execute query: "), location),

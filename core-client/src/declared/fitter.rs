@@ -178,11 +178,11 @@ impl Fitter {
             let takes_nan = self.target.is_table() && !self.target.is_key(column);
             column.read_non_finite(field.into_iter()).filter(|_| takes_nan).map(Some).ok_or_else(|| {
                 let reason = if is_null {
-                    why.clone()
+                    why.to_string()
                 } else {
                     format!("column {name}: the value ({kind}) does not fit {data_type}")
                 };
-                Misfit::of_value(name, reason, why)
+                Misfit::of_value(name, reason, why.into())
             })
         })
     }

@@ -11,6 +11,7 @@ pub(crate) use http_response::HttpResponse;
 pub use kind::ErrorKind;
 pub(crate) use unseen::UnseenRecords;
 
+use hstreamdb_proto::sql_error::{Position, with_position};
 use serde_json::Value;
 use std::{borrow::Cow, error::Error as StdError, fmt, sync::Arc, time::Duration};
 
@@ -44,6 +45,8 @@ struct Inner {
     code: Option<i32>,
     message: String,
     extra: Option<Value>,
+    sqlstate: Option<String>,
+    position: Option<Position>,
     retryable: bool,
     may_have_been_applied: bool,
     transport: bool,
@@ -67,6 +70,8 @@ impl Error {
             code: None,
             message: String::new(),
             extra: None,
+            sqlstate: None,
+            position: None,
             retryable: matches!(kind, ErrorKind::Unavailable | ErrorKind::Routing | ErrorKind::Overloaded),
             may_have_been_applied: kind == ErrorKind::OutcomeUnknown,
             transport: false,
@@ -216,6 +221,24 @@ impl Error {
     /// Returns the server's error code, if it sent one.
     pub fn code(&self) -> Option<i32> {
         self.0.code
+    }
+
+    /// PostgreSQL's code for the kind of error that the server has reported, such as `23505` for a duplicate key.
+    /// Servers before 0.9 report none.
+    pub fn sqlstate(&self) -> Option<&str> {
+        self.0.sqlstate.as_deref()
+    }
+
+    /// The line and the column of the error in its SQL statement. Both start at 1, and columns count characters.
+    pub fn position(&self) -> Option<(usize, usize)> {
+        self.0.position
+    }
+
+    /// Moves the position, also in the message.
+    #[must_use]
+    pub(crate) fn with_position(mut self, new: Position) -> Self {
+        let old = self.inner_mut().position.replace(new).unwrap_or(new);
+        self.map_message(|text| with_position(text, old, new))
     }
 
     /// Returns the message, which is the server's if it sent one. It may be empty if the kind is self-explanatory.

@@ -10,6 +10,7 @@ use hstreamdb_proto::{
     api::ErrorCode,
     error_body::ErrorBody,
     metadata::{OTHER_CLUSTER, producer_error},
+    sql_error::{Diagnosis, released},
 };
 use std::{borrow::Cow, error::Error as StdError, sync::Arc};
 use tonic::Code;
@@ -64,6 +65,13 @@ impl Error {
             Some(response) => response.may_have_been_applied(),
             None if transport => !is_unprocessed(status),
             None => is_unclear(status.code(), body.as_ref()),
+        };
+        inner.sqlstate = Diagnosis::code_in(status.metadata()).map(str::to_owned);
+        inner.position = match &inner.sqlstate {
+            Some(_) => Diagnosis::position_in(status.metadata()),
+            None => released::position(
+                body.as_ref().and_then(|body| body.extra.as_str()).unwrap_or(status.message()),
+            ),
         };
         match body {
             Some(body) => {

@@ -6,9 +6,6 @@ use crate::{
 };
 use hstreamdb_proto::parse::sql::{StatementKind, Token, code, without_comments};
 
-/// The prefix of a server's error position in the first line.
-const FIRST_LINE: &str = "<line 1, column ";
-
 /// A `SELECT` that can follow `CREATE STREAM … AS`. Every remaining character keeps its original line and
 /// column.
 #[derive(Debug, Clone)]
@@ -75,7 +72,10 @@ impl Statement {
     /// Maps the position in a server error for [`filling`](Self::filling) back to the user's text.
     pub fn adjust_position(error: Error, stream: &str) -> Error {
         let before = opening(stream).len();
-        error.map_message(|words| shift_position_left(words, before))
+        match error.position() {
+            Some((1, column)) => error.with_position((1, column.saturating_sub(before).max(1))),
+            _ => error,
+        }
     }
 }
 
@@ -92,16 +92,6 @@ fn no_select(first: Option<&str>) -> Error {
     let advice = spelling::advice("[; {execute_query} runs other statements]");
     Error::new(ErrorKind::InvalidArgument, "query")
         .with_message(format!("{found}, and a query must be a SELECT{advice}"))
-}
-
-/// Shifts a first-line position in a server message left by `columns`.
-fn shift_position_left(words: &str, columns: usize) -> String {
-    let moved = words.split_once(FIRST_LINE).and_then(|(head, rest)| {
-        let (column, tail) = rest.split_at(rest.find(|letter: char| !letter.is_ascii_digit())?);
-        let column = column.parse::<usize>().ok()?.saturating_sub(columns).max(1);
-        Some(format!("{head}{FIRST_LINE}{column}{tail}"))
-    });
-    moved.unwrap_or_else(|| words.to_owned())
 }
 
 #[cfg(test)]
@@ -180,14 +170,7 @@ mod tests {
         };
         let before = "CREATE STREAM s AS ".len();
         assert_eq!(placed(1, before + 8), "Parse exception at <line 1, column 8>: no <line 1, column 99>");
+        assert_eq!(placed(2, 30), "Parse exception at <line 2, column 30>: no <line 1, column 99>");
         assert_eq!(placed(1, 3), "Parse exception at <line 1, column 1>: no <line 1, column 99>");
-    }
-
-    #[test]
-    fn positions_after_the_first_line_are_not_shifted() {
-        for words in ["Parse exception at <line 2, column 30>: x", "Codegen exception: x", "<line 1, column "]
-        {
-            assert_eq!(shift_position_left(words, 19), words);
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! Reads a [change](crate::change::payload) for a table, including the forms that only statements write.
 
 use crate::change::payload::{self, Detector, FieldValue, Reader};
+use crate::sql_error::Fault;
 use crate::sql_value::Value;
 use crate::sql_value::declared::DeclaredColumn;
 use crate::sql_value::struct_codec::{self, Field};
@@ -50,7 +51,7 @@ const DELETE: Action<'static> = Action::Delete { clauses: &[] };
 impl<'r> Change<'r> {
     /// # Errors
     /// The record has none of the forms.
-    pub fn parse(table: &impl Table, record: &'r [u8]) -> Result<Change<'r>, String> {
+    pub fn parse(table: &impl Table, record: &'r [u8]) -> Result<Change<'r>, Fault> {
         let fields = fields_of(record)?;
         let detector = detect(&fields, table.input());
         // A primary key is never an object, so a plain row that has only such names has no object as its `key`.
@@ -75,14 +76,14 @@ impl<'r> Change<'r> {
         key: Option<&'r [u8]>,
         row: Option<&'r [u8]>,
         action: Action<'r>,
-    ) -> Result<Change<'r>, String> {
+    ) -> Result<Change<'r>, Fault> {
         let mut fields = fields_of(row.unwrap_or_default())?;
         fields.extend(fields_of(key.unwrap_or_default())?);
         Ok(Change { fields, action })
     }
 
     /// Reads the record of a statement, or names the fault of a malformed wrapper.
-    fn irregular(table: &impl Table, wrapper: &Fields<'r>) -> Result<Change<'r>, String> {
+    fn irregular(table: &impl Table, wrapper: &Fields<'r>) -> Result<Change<'r>, Fault> {
         let part = |name| match find(wrapper, name) {
             Some(value) if !is_null(value) => {
                 object(value).map(Some).ok_or_else(|| format!("\"{name}\" must be an object or null"))
@@ -91,7 +92,7 @@ impl<'r> Change<'r> {
         };
         let (value, update, delete) = (part(field::VALUE)?, part(field::UPDATE)?, part(field::DELETE)?);
         if table.follows_stream() && update.or(delete).is_some() {
-            return Err("\"update\" and \"delete\" are only for the stream of a table".to_owned());
+            return Err("\"update\" and \"delete\" are only for the stream of a table".into());
         }
         let action = match (value, update, delete) {
             (_, Some(clauses), None) => Action::Update { clauses, inserts: value.is_some() },
@@ -100,7 +101,7 @@ impl<'r> Change<'r> {
                 Action::Upsert { unchanged: unchanged(find(wrapper, field::UNCHANGED))? }
             }
             (None, None, None) if find(wrapper, field::VALUE).is_some() => DELETE,
-            _ => return Err("a change needs either \"value\", \"update\" or \"delete\"".to_owned()),
+            _ => return Err("a change needs either \"value\", \"update\" or \"delete\"".into()),
         };
         Change::of_parts(part(field::KEY)?, value, action)
     }
@@ -147,13 +148,13 @@ fn plain_action(
     table: &impl Table,
     fields: &Fields<'_>,
     change: payload::Change<&[u8]>,
-) -> Result<Action<'static>, String> {
+) -> Result<Action<'static>, Fault> {
     let upsert = Action::Upsert { unchanged: Vec::new() };
     if let Some((name, change)) = table.change_column().and_then(|name| Some((name, find(fields, name)?))) {
         return match struct_codec::read(change).unwrap_or(Value::Null) {
             Value::Text(change) if change == "delete" => Ok(DELETE),
             Value::Text(change) if change == "insert" || change == "update" => Ok(upsert),
-            other => Err(format!("{name}: {}", other.type_error("insert, update or delete"))),
+            other => Err(other.type_error("insert, update or delete").about(name)),
         };
     }
     // A table that declares the marking field keeps the deleted rows.
@@ -161,19 +162,19 @@ fn plain_action(
     Ok(if is_deleted { DELETE } else { upsert })
 }
 
-fn unchanged(list: Option<&[u8]>) -> Result<Vec<String>, String> {
+fn unchanged(list: Option<&[u8]>) -> Result<Vec<String>, Fault> {
     let Some(list) = list.filter(|list| !is_null(list)) else {
         return Ok(Vec::new());
     };
     let names = struct_codec::read(list).and_then(|list| serde_json::from_str(&list.to_json()).ok());
-    names.ok_or_else(|| "\"unchanged\" must be an array of column names".to_owned())
+    names.ok_or_else(|| "\"unchanged\" must be an array of column names".into())
 }
 
 /// # Errors
 /// The Struct is damaged.
 #[inline]
-pub fn fields_of(object: &[u8]) -> Result<Fields<'_>, String> {
-    struct_codec::entries(object).collect::<Option<_>>().ok_or_else(|| "the record is damaged".to_owned())
+pub fn fields_of(object: &[u8]) -> Result<Fields<'_>, Fault> {
+    struct_codec::entries(object).collect::<Option<_>>().ok_or_else(|| "the record is damaged".into())
 }
 
 #[inline]

@@ -2,6 +2,7 @@
 
 use super::decimal::MAX_DIGITS;
 use super::types::{ColumnType, Scalar, Type, Types};
+use crate::sql_error::{Fault, SqlState};
 use std::fmt;
 
 /// Maximum nesting of array types.
@@ -30,12 +31,12 @@ const NAMES: [(Scalar, &[&str]); 17] = [
 
 impl ColumnType {
     /// Parses any accepted spelling, such as `numeric(12, 2)`, `INT[]` or `ARRAY<STRING>`.
-    pub fn parse(text: &str) -> Result<ColumnType, String> {
+    pub fn parse(text: &str) -> Result<ColumnType, Fault> {
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_uppercase();
         let (mut name, mut levels) = (text.as_str(), 0);
         while let Some(element) = element_name(name) {
             if levels == MAX_ARRAY_LEVELS {
-                return Err(format!("an array type has at most {MAX_ARRAY_LEVELS} levels"));
+                return Err(format!("an array type has at most {MAX_ARRAY_LEVELS} levels").into());
             }
             (name, levels) = (element.trim(), levels + 1);
         }
@@ -110,7 +111,7 @@ fn element_name(name: &str) -> Option<&str> {
 }
 
 impl Scalar {
-    fn parse(text: &str) -> Result<Scalar, String> {
+    fn parse(text: &str) -> Result<Scalar, Fault> {
         if text.split_once('<').is_some_and(|(name, _)| matches!(name.trim(), "STRUCT" | "MAP")) {
             return Ok(Scalar::Json);
         }
@@ -119,9 +120,9 @@ impl Scalar {
         let name = format!("{} {}", before.trim(), after.trim());
         let Some((scalar, _)) = NAMES.iter().find(|(_, names)| names.contains(&name.trim())) else {
             let known = NAMES.map(|(_, names)| names[0]).join(", ");
-            return Err(format!(
+            return Err(SqlState::UndefinedObject.fault(format!(
                 "there is no type {text:.40}; the types are {known}, and arrays such as TEXT[]"
-            ));
+            )));
         };
         let invalid = || format!("{text:.40} has invalid numbers in its parentheses");
         let numbers = numbers.split_terminator(',').map(|number| number.trim().parse::<u32>());
@@ -135,23 +136,24 @@ impl Scalar {
                 Scalar::Text | Scalar::Char(_) | Scalar::Boolean | Scalar::Uuid | Scalar::Json | Scalar::Date,
                 _,
             ) => {
-                return Err(invalid());
+                return Err(invalid().into());
             }
             // A display width, or the precision of a float or a time. The column keeps all digits.
             (scalar, [_]) => scalar,
-            _ => return Err(invalid()),
+            _ => return Err(invalid().into()),
         })
     }
 
     /// A greater precision than a DECIMAL has is accepted, as in `DECIMAL(65, 2)`. A value that does not fit then fails.
-    pub fn decimal(precision: u32, scale: u32) -> Result<Scalar, String> {
+    pub fn decimal(precision: u32, scale: u32) -> Result<Scalar, Fault> {
         match precision.min(MAX_DIGITS) {
             precision if precision > 0 && scale <= precision => {
                 Ok(Scalar::Decimal { precision: precision as u8, scale: scale as u8 })
             }
             _ => Err(format!(
                 "a DECIMAL needs a positive precision, and a scale of at most the precision and {MAX_DIGITS}"
-            )),
+            )
+            .into()),
         }
     }
 

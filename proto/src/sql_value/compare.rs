@@ -2,12 +2,13 @@
 
 use super::decimal::digits_order;
 use super::{Type, Value, midnight, plausible_millis};
+use crate::sql_error::Fault;
 use std::cmp::Ordering;
 
 impl Value<'_> {
     /// Whether two non-NULL values are equal.
     #[inline]
-    pub fn is(&self, other: &Value<'_>) -> Result<bool, String> {
+    pub fn is(&self, other: &Value<'_>) -> Result<bool, Fault> {
         match (self, other) {
             (Value::Json(left), Value::Json(right)) if left == right => Ok(true),
             (Value::Json(_), Value::Json(_)) => Ok(self.oversized_order(other).is_some_and(Ordering::is_eq)),
@@ -17,7 +18,7 @@ impl Value<'_> {
 
     /// Compares two non-NULL values. A string or a number that is compared with a time is converted to one.
     #[inline]
-    pub fn order(&self, other: &Value<'_>) -> Result<Ordering, String> {
+    pub fn order(&self, other: &Value<'_>) -> Result<Ordering, Fault> {
         match self.plain_order(other) {
             Some(order) => Ok(order),
             None => self.check_digits().and(other.check_digits()).and_then(|()| self.converted_order(other)),
@@ -93,17 +94,17 @@ impl Value<'_> {
         }
     }
 
-    fn converted_order(&self, other: &Value<'_>) -> Result<Ordering, String> {
+    fn converted_order(&self, other: &Value<'_>) -> Result<Ordering, Fault> {
         let order = match (self.converted(other.kind()), other.converted(self.kind())) {
             (Some(left), _) => left?.plain_order(other),
             (_, Some(right)) => self.plain_order(&right?),
             _ => None,
         };
-        order.ok_or_else(|| format!("{}, and cannot be compared", self.type_error(other.kind().name())))
+        order.ok_or_else(|| self.incomparable(other.kind()))
     }
 
     /// Converts the value for a comparison with a value of another type.
-    fn converted(&self, other: Type) -> Option<Result<Value<'static>, String>> {
+    fn converted(&self, other: Type) -> Option<Result<Value<'static>, Fault>> {
         Some(match (self, other) {
             (Value::Text(text), Type::Time | Type::Timestamp | Type::Interval) => other.read(text),
             (Value::Text(text), Type::Date) => Type::Timestamp.read(text).or_else(|_| other.read(text)),

@@ -6,6 +6,7 @@ use super::decimal::{Decimal, MAX_SCALE};
 use super::number::finite;
 use super::types::{ColumnType, Scalar, Type};
 use super::{Value, checked_millis, midnight, plausible_millis, time_text};
+use crate::sql_error::{Fault, SqlState};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use chrono::{DateTime, Utc};
 use std::borrow::Cow;
@@ -51,13 +52,13 @@ impl ColumnType {
     ///
     /// # Errors
     /// The value does not fit. The message shows it and names the type.
-    pub fn convert<'a>(self, value: Value<'a>) -> Result<Value<'a>, String> {
+    pub fn convert<'a>(self, value: Value<'a>) -> Result<Value<'a>, Fault> {
         if self.holds(&value) {
             return Ok(value);
         }
         self.converted(&value).ok_or_else(|| {
             let is_time = self.scalar.kind() == Type::Timestamp && self.levels == 0;
-            match value.to_float().filter(|_| is_time).and_then(|millis| of_millis(millis).err()) {
+            let text = match value.to_float().filter(|_| is_time).and_then(|millis| of_millis(millis).err()) {
                 Some(_) => {
                     format!("{} does not fit {self}, which reads a number as milliseconds", value.shown())
                 }
@@ -65,8 +66,19 @@ impl ColumnType {
                     format!("{} (STRING) does not fit {self}", value.to_json())
                 }
                 None => format!("{} does not fit {self}", value.shown()),
-            }
+            };
+            self.misfit(&value).fault(text)
         })
+    }
+
+    /// The kind of error for a value that does not fit.
+    fn misfit(self, value: &Value<'_>) -> SqlState {
+        match (self.scalar, self.scalar.kind()) {
+            _ if value.kind() != Type::Text && string(value) != Some("") => SqlState::OutOfRange,
+            (Scalar::VarChar(_) | Scalar::Char(_), _) => SqlState::StringTooLong,
+            (_, Type::Date | Type::Time | Type::Timestamp | Type::Interval) => SqlState::InvalidDatetime,
+            _ => SqlState::InvalidText,
+        }
     }
 
     fn converted<'a>(self, value: &Value<'a>) -> Option<Value<'a>> {
@@ -207,7 +219,7 @@ fn instant(value: &Value<'_>) -> Option<DateTime<Utc>> {
     }
 }
 
-fn of_millis(millis: f64) -> Result<DateTime<Utc>, String> {
+fn of_millis(millis: f64) -> Result<DateTime<Utc>, Fault> {
     if !LAST_DAY_MILLIS.contains(&millis) {
         checked_millis(millis as i64)?;
     }

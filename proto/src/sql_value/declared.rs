@@ -3,6 +3,7 @@
 pub use super::types::{ColumnType, Scalar};
 
 use super::{Type, Types, Value, struct_codec};
+use crate::sql_error::{Fault, SqlState};
 
 /// A column of a declared stream or a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -26,12 +27,15 @@ impl DeclaredColumn {
     ///
     /// # Errors
     /// The value does not fit, or is a NULL that the column refuses. The message names the column.
-    pub fn fit<'a>(&self, value: Value<'a>) -> Result<Value<'a>, String> {
+    pub fn fit<'a>(&self, value: Value<'a>) -> Result<Value<'a>, Fault> {
         match self.data_type {
-            _ if value.is_null() && self.not_null => {
-                Err(format!("column {}: the value is missing or NULL, but the column is NOT NULL", self.name))
+            _ if value.is_null() && self.not_null => Err(SqlState::NotNullViolation.fault(format!(
+                "column {}: the value is missing or NULL, but the column is NOT NULL",
+                self.name
+            ))),
+            Some(data_type) => {
+                data_type.convert(value).map_err(|why| why.about(format_args!("column {}", self.name)))
             }
-            Some(data_type) => data_type.convert(value).map_err(|why| format!("column {}: {why}", self.name)),
             None => Ok(value),
         }
     }
@@ -40,7 +44,7 @@ impl DeclaredColumn {
     ///
     /// # Errors
     /// The column takes none of the types.
-    pub fn check_assignment(&self, types: Types) -> Result<(), String> {
+    pub fn check_assignment(&self, types: Types) -> Result<(), Fault> {
         let Some((data_type, to)) = self.data_type.zip(self.types().only()) else { return Ok(()) };
         let fits = |from: Type| match (to, from) {
             (Type::Text, _) if data_type.scalar == Scalar::Uuid => matches!(from, Type::Text | Type::Bytes),
@@ -56,7 +60,11 @@ impl DeclaredColumn {
         if types == Types::NULL || types.iter().any(fits) {
             return Ok(());
         }
-        Err(format!("column {} is {data_type}, but this value is {}: cast it", self.name, types.names()))
+        Err(SqlState::DatatypeMismatch.fault(format!(
+            "column {} is {data_type}, but this value is {}: cast it",
+            self.name,
+            types.names()
+        )))
     }
 
     /// Whether the column needs all digits of a number, instead of the nearest float.
@@ -78,7 +86,7 @@ impl DeclaredColumn {
     ///
     /// # Errors
     /// As [`DeclaredColumn::fit`], or the field is damaged.
-    pub fn read<'a>(&self, fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<Value<'a>, String> {
+    pub fn read<'a>(&self, fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<Value<'a>, Fault> {
         self.fit(self.find(fields).ok_or_else(|| format!("{} is damaged", self.name))?)
     }
 
@@ -118,13 +126,13 @@ impl DeclaredColumn {
 ///
 /// # Errors
 /// A value does not fit, or the Struct is damaged. Nothing is written in that case.
-pub fn conform(columns: &[DeclaredColumn], fields: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+pub fn conform(columns: &[DeclaredColumn], fields: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {
     let fields: Option<smallvec::SmallVec<[_; 32]>> = struct_codec::entries(fields).collect();
     let (fields, start) = (fields.ok_or("the record is damaged")?, out.len());
     let written = columns.iter().try_for_each(|column| {
         let value = column.read(fields.iter().copied())?;
         struct_codec::write_field(out, &column.name, &value)
-            .map_err(|why| format!("column {}: {why}", column.name))
+            .map_err(|why| format!("column {}: {why}", column.name).into())
     });
     written.inspect_err(|_| out.truncate(start))
 }

@@ -25,6 +25,7 @@ pub use time_text::{checked_millis, from_millis, midnight, plausible_millis};
 pub use types::{Type, Types};
 
 use crate::label::{Label, name};
+use crate::sql_error::{Fault, SqlState};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Utc};
 use decimal::{Decimal, MAX_DIGITS, MAX_SCALE};
@@ -206,13 +207,13 @@ impl<'a> Value<'a> {
     }
 
     /// Fails for an [oversized decimal](Value::oversized_decimal).
-    pub fn check_digits(&self) -> Result<(), String> {
+    pub fn check_digits(&self) -> Result<(), Fault> {
         let Some(digits) = self.oversized_decimal() else { return Ok(()) };
         let dots = if digits.len() > SHOWN_CHARACTERS { "…" } else { "" };
-        Err(format!(
+        Err(SqlState::OutOfRange.fault(format!(
             "{digits:.SHOWN_CHARACTERS$}{dots} has too many digits for a DECIMAL, which has {MAX_DIGITS} and ends at most \
              {MAX_SCALE} places after the point: cast it to FLOAT, or to DECIMAL to round its fraction"
-        ))
+        )))
     }
 
     /// Creates an INTEGER, or a DECIMAL if the number is too large for one.
@@ -345,7 +346,7 @@ impl<'a> Value<'a> {
     }
 
     /// The elements of an array, each as canonical JSON.
-    pub fn elements(&self) -> Result<Vec<&str>, String> {
+    pub fn elements(&self) -> Result<Vec<&str>, Fault> {
         match self {
             Value::Json(text) if text.starts_with('[') => Ok(json::elements(text).collect()),
             other => Err(other.type_error("an array")),
@@ -353,7 +354,7 @@ impl<'a> Value<'a> {
     }
 
     /// The fields of an object in the order of their names, each with its value as canonical JSON.
-    pub fn fields(&self) -> Result<impl Iterator<Item = (Cow<'_, str>, &str)>, String> {
+    pub fn fields(&self) -> Result<impl Iterator<Item = (Cow<'_, str>, &str)>, Fault> {
         match self {
             Value::Json(text) if text.starts_with('{') => Ok(json::fields(text)),
             other => Err(other.type_error("an object")),
@@ -361,11 +362,22 @@ impl<'a> Value<'a> {
     }
 
     /// The error message for a value that does not have the expected type.
-    pub fn type_error(&self, expected: &str) -> String {
-        if let Err(why) = self.check_digits() {
-            return why;
-        }
-        format!("{} is not {expected}", self.shown())
+    pub fn type_error(&self, expected: &str) -> Fault {
+        self.input_error(SqlState::InvalidText, expected)
+    }
+
+    /// Like [`Value::type_error`], with the kind that the error has for a string.
+    pub fn input_error(&self, of_text: SqlState, expected: &str) -> Fault {
+        let state = (self.kind() == Type::Text).then_some(of_text);
+        self.check_digits()
+            .err()
+            .unwrap_or_else(|| Fault::new(state, format!("{} is not {expected}", self.shown())))
+    }
+
+    /// The error for a comparison with a value of another type.
+    pub fn incomparable(&self, other: Type) -> Fault {
+        SqlState::UndefinedFunction
+            .fault(format!("{}, and cannot be compared", self.type_error(other.name())))
     }
 
     /// The beginning of the value and its type, for a message.
@@ -379,7 +391,7 @@ impl<'a> Value<'a> {
 
 impl Type {
     /// Parses a date, a time, a timestamp or an interval. A date or a time can also be part of a timestamp.
-    pub fn read(self, text: &str) -> Result<Value<'static>, String> {
+    pub fn read(self, text: &str) -> Result<Value<'static>, Fault> {
         let timestamp = || time_text::timestamp(text);
         match self {
             Type::Date => timestamp().map(|time| Value::Date(time.date_naive())),
@@ -391,8 +403,10 @@ impl Type {
             _ => None,
         }
         .ok_or_else(|| match self {
-            Type::Interval => Value::text(text).type_error("an INTERVAL such as '90 minutes' or 'PT1H30M'"),
-            _ => Value::text(text).type_error(&format!("a {} in ISO 8601", self.name())),
+            Type::Interval => Value::text(text)
+                .input_error(SqlState::InvalidDatetime, "an INTERVAL such as '90 minutes' or 'PT1H30M'"),
+            _ => Value::text(text)
+                .input_error(SqlState::InvalidDatetime, &format!("a {} in ISO 8601", self.name())),
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Conversions between INTEGER, FLOAT and DECIMAL.
 
 use super::decimal::Decimal;
+use crate::sql_error::{Fault, SqlState};
 
 /// Integers up to this magnitude are exact as floats.
 pub const MAX_EXACT: u64 = 1 << 53;
@@ -22,8 +23,8 @@ pub fn whole(number: f64) -> Option<i64> {
 }
 
 /// A whole number as an integer.
-pub fn integer(number: f64) -> Result<i64, String> {
-    whole(number).ok_or_else(|| format!("{number:?} is too large for an INTEGER"))
+pub fn integer(number: f64) -> Result<i64, Fault> {
+    whole(number).ok_or_else(|| SqlState::OutOfRange.fault(format!("{number:?} is too large for an INTEGER")))
 }
 
 /// Returns `None` unless the result is finite, and normalises -0 to 0.

@@ -4,6 +4,7 @@ use super::Value;
 use super::conversion::from_hex;
 use super::decimal::{Decimal, MAX_DIGITS};
 use crate::label::name;
+use crate::sql_error::{Fault, SqlState};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -49,23 +50,23 @@ pub const JSON_NULL: &str = "a JSON null outside of an object or an array is not
     use NULL instead, as with NULLIF(value, 'null')";
 
 /// The error for an object that would be read back as a typed value.
-pub fn label_error(label: &str) -> String {
-    format!(
+pub fn label_error(label: &str) -> Fault {
+    SqlState::Unsupported.fault(format!(
         "a JSON object with the key {label} is not supported here, because records use it as a type label: \
          rename the key, or store the document as text"
-    )
+    ))
 }
 
 /// Converts JSON to the text from which [`Value::of_any_json`] reads the same value. Malformed text stays malformed.
 ///
 /// # Errors
 /// SQL has no such value.
-pub fn json(text: &str) -> Result<Cow<'_, str>, String> {
-    if text.trim_ascii() == "null" { Err(JSON_NULL.to_owned()) } else { json_part(text) }
+pub fn json(text: &str) -> Result<Cow<'_, str>, Fault> {
+    if text.trim_ascii() == "null" { Err(SqlState::Unsupported.fault(JSON_NULL)) } else { json_part(text) }
 }
 
 /// Like [`json()`], for a value that becomes part of a document, and so can be `null`.
-pub fn json_part(text: &str) -> Result<Cow<'_, str>, String> {
+pub fn json_part(text: &str) -> Result<Cow<'_, str>, Fault> {
     check_unlabelled(text)?;
     let (mut exact, mut copied, mut at, mut is_in_string) = (String::new(), 0, 0, false);
     while let Some(byte) = text.as_bytes().get(at) {
@@ -89,7 +90,7 @@ pub fn json_part(text: &str) -> Result<Cow<'_, str>, String> {
 }
 
 /// The value of a JSON number whose digits would change if it were read as a double.
-fn exact_number(text: &str) -> Result<Option<Value<'static>>, String> {
+fn exact_number(text: &str) -> Result<Option<Value<'static>>, Fault> {
     fn digits(number: &str) -> impl Iterator<Item = u8> {
         let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
         mantissa.trim_matches(['-', '0', '.']).bytes().filter(|byte| *byte != b'.')
@@ -107,16 +108,16 @@ fn exact_number(text: &str) -> Result<Option<Value<'static>>, String> {
         _ => Decimal::parse(number.to_string().trim_end_matches('0').trim_end_matches('.')),
     });
     let number = shortest.map(Value::Decimal).ok_or_else(|| {
-        format!(
+        SqlState::Unsupported.fault(format!(
             "the JSON number {text:.50} is not supported, because neither a double nor {MAX_DIGITS} digits can hold it: \
              round it, or write it as a string"
-        )
+        ))
     })?;
     Ok(Some(number.as_integer().map_or(number, Value::Integer)))
 }
 
 /// Refuses JSON with an object that would be read back as a typed value. Malformed text passes.
-pub fn check_unlabelled(json: &str) -> Result<(), String> {
+pub fn check_unlabelled(json: &str) -> Result<(), Fault> {
     let may_have_label = json.contains("\"$") || json.contains("\"\\u0024");
     let label = may_have_label.then(|| first_label(&serde_json::from_str(json).ok()?)).flatten();
     label.map_or(Ok(()), |label| Err(label_error(label)))

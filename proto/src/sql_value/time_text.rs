@@ -1,6 +1,7 @@
 //! Reads times from text and from numbers.
 
 use crate::parse::time::check;
+use crate::sql_error::{Fault, SqlState};
 use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, SubsecRound as _, TimeDelta, Utc};
 use std::ops::RangeInclusive;
 
@@ -24,28 +25,32 @@ pub fn from_millis(millis: f64) -> Option<DateTime<Utc>> {
 }
 
 /// Like [`from_millis`], for conversions that the statement does not ask for.
-pub fn plausible_millis(millis: f64) -> Result<DateTime<Utc>, String> {
+pub fn plausible_millis(millis: f64) -> Result<DateTime<Utc>, Fault> {
     if millis != 0.0 && millis.abs() < MIN_PLAUSIBLE_MILLIS {
         return Err(format!(
             "{millis} is too small for a time in milliseconds: convert seconds with TO_TIMESTAMP"
-        ));
+        )
+        .into());
     }
-    from_millis(millis).ok_or_else(|| format!("{millis:?} is too large for a time in milliseconds"))
+    from_millis(millis).ok_or_else(|| {
+        SqlState::OutOfRange.fault(format!("{millis:?} is too large for a time in milliseconds"))
+    })
 }
 
 /// Refuses a number that is evidently not in milliseconds since the Unix epoch.
-pub fn checked_millis(number: i64) -> Result<i64, String> {
+pub fn checked_millis(number: i64) -> Result<i64, Fault> {
     let looks_like = match number {
         _ if SPREADSHEET_DAYS.contains(&number) => "the day number of a spreadsheet",
         19_000_101..=20_991_231 if is_date(number) => "a date written as YYYYMMDD",
         19_000_101_000_000..=20_991_231_235_959 if is_date(number / 1_000_000) => {
             "a time written as YYYYMMDDhhmmss"
         }
-        _ => return check(number).map(|()| number),
+        _ => return Ok(check(number).map(|()| number)?),
     };
     Err(format!(
         "{number} looks like {looks_like}, milliseconds since 1970 are expected: convert it to a TIMESTAMP"
-    ))
+    )
+    .into())
 }
 
 fn is_date(number: i64) -> bool {

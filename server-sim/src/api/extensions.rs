@@ -3,7 +3,6 @@
 use super::append_batches::{append_annotated, append_batches};
 use super::open_producer::open_producer;
 use super::push_query::push_query;
-use super::select::select;
 use super::service::Api;
 use super::{audit, sql, streaming_read};
 use crate::cluster::ownership::Kind;
@@ -65,7 +64,7 @@ service! {
             = |node, request| streaming_read::shards(node, request).await.map_err(status);
         push_query(Streaming<wire::PushQueryRequest>) -> Self::PushQueryStream
             = |node, request| push_query(node, request).await.map_err(status);
-        select(Streaming<wire::SelectRequest>) -> Self::SelectStream = |node, request| select(node, request).await;
+        select(Streaming<wire::SelectRequest>) -> Self::SelectStream = |node, request| Err(Status::internal("RawService serves this call"));
         execute_with_parameters(wire::ExecuteWithParametersRequest) -> CommandQueryResponse
             = |node, request| sql::execute_with_parameters(node, request).await;
         execute(wire::ExecuteRequest) -> wire::ExecuteResponse = |node, request| sql::execute_with_defaults(node, request).await;

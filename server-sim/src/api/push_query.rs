@@ -11,6 +11,8 @@ use crate::query::{PushId, PushResults};
 use crate::reader::{self, ReadPlan, run};
 use crate::store::background;
 use futures::StreamExt as _;
+use hstream_query::internal::Warning;
+use hstreamdb_proto::extension::QueryWarning;
 use hstreamdb_proto::extension::{PushQueryRequest, PushQueryResponse};
 use hstreamdb_proto::metadata;
 use prost::Message as _;
@@ -85,7 +87,12 @@ async fn report_progress(
             current = results.new_warnings(&warnings) => (current, false),
         };
         warnings = current;
-        let response = PushQueryResponse { warnings: warnings.clone(), end, ..PushQueryResponse::default() };
+        let sent = warnings.iter().cloned().map(|Warning { reason, rows, message, .. }| QueryWarning {
+            reason,
+            rows,
+            message,
+        });
+        let response = PushQueryResponse { warnings: sent.collect(), end, ..PushQueryResponse::default() };
         let charge = node.responses.reserve(response.encoded_len()).await;
         if sender.send(Ok(Some((response, charge)))).await.is_err() || end {
             return Ok(());

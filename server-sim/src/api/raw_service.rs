@@ -6,6 +6,7 @@ use super::append;
 use super::audit::{self, Audited};
 use super::extensions::ExtensionApi;
 use super::response_encoder::with_encoded_body;
+use super::select::select;
 use super::service::Api;
 use super::sql;
 use crate::node_state::access::Access;
@@ -29,6 +30,7 @@ use tower::{ServiceExt as _, service_fn};
 
 const APPEND: &str = "/hstream.server.HStreamApi/Append";
 const EXECUTE_VIEW_QUERY: &str = "/hstream.server.HStreamApi/ExecuteViewQuery";
+const SELECT: &str = "/hstream.extension.Extensions/Select";
 const EXTENSIONS_PREFIX: &str = "/hstream.extension.Extensions/";
 
 /// The services that [`RawService`] implements.
@@ -57,7 +59,7 @@ fn moved_path(path: &str) -> Option<&'static str> {
         extension::OPEN_PRODUCER => "/hstream.extension.Extensions/OpenProducer",
         extension::READ_SHARDS => "/hstream.extension.Extensions/ReadShards",
         extension::PUSH_QUERY => "/hstream.extension.Extensions/PushQuery",
-        extension::SELECT => "/hstream.extension.Extensions/Select",
+        extension::SELECT => SELECT,
         extension::TEST_CONNECTOR => "/hstream.extension.Extensions/TestConnector",
         extension::LIST_SOURCE_STREAMS => "/hstream.extension.Extensions/ListSourceStreams",
         extension::RESET_CONNECTOR_STREAM => "/hstream.extension.Extensions/ResetConnectorStream",
@@ -139,6 +141,12 @@ impl Service<http::Request<Body>> for RawService {
             }
             EXECUTE_VIEW_QUERY | EXECUTE_VIEW_QUERY_WITH_NAMESPACE => self
                 .unary(request, |node, request| async move { sql::read_view_encoded(&node, request).await }),
+            SELECT => {
+                let (mut grpc, api) = (self.grpc(), self.api.clone());
+                let handler = |node, request| async move { select(&node, request).await };
+                let service = service_fn(move |request| audited(&api, handler, request));
+                Box::pin(async move { Ok(with_encoded_body(grpc.streaming(service, request).await)) })
+            }
             path if path.starts_with(EXTENSIONS_PREFIX) => {
                 self.extensions.call(request).map_ok(with_encoded_body).boxed()
             }

@@ -5,21 +5,23 @@ use super::subscription::first_of;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Charge, hand_over};
 use crate::node_state::access::Access;
+use crate::query::ResultPage;
 use crate::query::SqlText;
 use crate::routing::call::Call;
 use crate::routing::forwarded_identity::default_dialect;
+use crate::routing::remote_result::HAS_EFFECTS;
 use crate::statement::{Options, Outcome, OutcomeKind, Pages, Prepared, Streams, follows_streams};
 use crate::store::background;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use hstream_streams::status::status;
-use hstreamdb_proto::extension::{SelectRequest, SelectResponse};
+use hstreamdb_proto::extension::SelectRequest;
 use prost::Message as _;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
-type Responses = BoxStream<'static, Result<SelectResponse, Status>>;
-type Sender = mpsc::Sender<Result<(SelectResponse, Charge), Status>>;
+type Responses = BoxStream<'static, Result<ResultPage, Status>>;
+type Sender = mpsc::Sender<Result<(ResultPage, Charge), Status>>;
 
 pub(super) async fn select(
     node: &Access,
@@ -70,11 +72,13 @@ pub(super) async fn select(
         hand_over(charge);
         Ok(page)
     });
-    Ok(Response::new(pages.boxed()))
+    let mut response = Response::new(pages.boxed());
+    response.metadata_mut().insert(HAS_EFFECTS, 1.into());
+    Ok(response)
 }
 
 fn push_query_detected() -> Response<Responses> {
-    let response = SelectResponse { is_push_query: true, end: true, ..SelectResponse::default() };
+    let response = ResultPage { is_push_query: true, end: true, ..ResultPage::default() };
     Response::new(stream::iter([Ok(response)]).boxed())
 }
 

@@ -3,11 +3,11 @@
 use crate::error::{Class, Code, Result, ServerError};
 use crate::limits::charge_response;
 use crate::node_state::access::Access;
+use crate::query::ResultPage;
 use crate::query::warnings::BACKLOG;
 use crate::routing::remote_result::EncodedRows;
 use crate::statement::Opened;
 use bytes::Bytes;
-use hstreamdb_proto::extension::SelectResponse;
 use tokio::time::Instant;
 use tonic::Response;
 
@@ -73,7 +73,7 @@ pub(super) async fn whole_result(
 }
 
 /// Refuses the rows of a full table that lack acknowledged changes, because the response has no place for the warning.
-fn check_no_backlog(page: &SelectResponse) -> Result<()> {
+fn check_no_backlog(page: &ResultPage) -> Result<()> {
     let Some(backlog) = page.warnings.iter().find(|warning| warning.reason == BACKLOG) else { return Ok(()) };
     let text = format!(
         "{}; to read its rows without those changes, use client.select, `hstream sql` or POST /v1/sql",

@@ -15,11 +15,30 @@ pub(crate) struct Problem {
     pub(crate) code: u32,
     /// One sentence: what is wrong and what to do.
     pub(crate) message: String,
+    /// For a SQL statement, PostgreSQL's code for the kind of error, such as `23505` for a duplicate key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sqlstate: Option<&'static str>,
+    /// The place of the error in the statement, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) position: Option<SqlPosition>,
+}
+
+/// A place in a statement. Both numbers start at 1, and columns count characters.
+#[derive(Debug, Clone, Copy, Serialize, ToSchema)]
+pub(crate) struct SqlPosition {
+    pub(crate) line: usize,
+    pub(crate) column: usize,
 }
 
 impl Problem {
     pub(crate) fn new(status: StatusCode, message: &str) -> Problem {
-        Problem { status, code: status.as_u16().into(), message: message.to_owned() }
+        Problem {
+            status,
+            code: status.as_u16().into(),
+            message: message.to_owned(),
+            sqlstate: None,
+            position: None,
+        }
     }
 
     pub(crate) fn not_found(message: &str) -> Problem {

@@ -14,6 +14,7 @@ use crate::store::ShardId;
 use crate::stream::holds::{ReaderId, ReaderKind};
 use crate::stream::{ReplicaWarning, Stream, replica_warnings};
 use crate::subscription::Definition;
+use hstreamdb_proto::sql_error::SqlState;
 use std::ops::Deref;
 use std::sync::Arc;
 use tonic::{Code, Extensions};
@@ -387,11 +388,5 @@ impl NodeContext {
 /// Upstream clients retry on it.
 pub(crate) fn no_shard(shard: ShardId) -> ServerError {
     ServerError::plain(Code::Unavailable, format!("shard {shard} is not found; nothing was stored"))
-}
-
-/// Whether [`no_shard`] has built this error.
-pub(crate) fn is_no_shard(error: &ServerError) -> bool {
-    let detail = error.detail();
-    let shard = detail.split(' ').nth(1).and_then(|shard| shard.parse().ok());
-    shard.is_some_and(|shard| no_shard(shard).detail() == detail)
+        .with_state(SqlState::UndefinedTable)
 }

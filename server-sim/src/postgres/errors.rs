@@ -1,21 +1,17 @@
 //! Gives each server error its SQLSTATE and its position.
 
 use crate::error::{Class, Code, ServerError};
-use crate::node_state::access::is_no_shard;
-use crate::statement::Diagnosis;
 use hstream_pgwire::{Error, code};
 use hstreamdb_proto::parse::sql;
+use hstreamdb_proto::sql_error::SqlState;
 
 /// Converts the error of a statement that has changed nothing.
 pub(super) fn pg_error(error: &ServerError, sql: &str) -> Error {
-    let detail = error.detail();
-    if error.class() != Some(Class::InvalidQuerySql) {
-        let state = sqlstate(error);
-        let offset = (state == code::UNDEFINED_TABLE).then(|| relation_offset(sql, &detail)).flatten();
-        return Error { offset, ..Error::new(state, message(error, detail)) };
-    }
-    let diagnosis = Diagnosis::of(&detail, sql);
-    Error { offset: diagnosis.offset, ..Error::new(diagnosis.code, diagnosis.message) }
+    let (diagnosis, detail) = (error.diagnosis(), error.detail());
+    let missing = || (diagnosis.state == SqlState::UndefinedTable).then(|| relation_offset(sql, &detail))?;
+    let offset = diagnosis.offset_in(sql).or_else(missing);
+    let sentence = detail.get(diagnosis.message_start..).unwrap_or(&detail).to_owned();
+    Error { offset, ..Error::new(diagnosis.state.code(), message(error, sentence)) }
 }
 
 /// Finds the name of a missing relation. The engine takes it for an undeclared stream, and so reports no position.
@@ -34,7 +30,7 @@ fn relation_offset(text: &str, name: &str) -> Option<usize> {
 
 /// Converts the error of a change. A lost store or node, which has no class, leaves the outcome open.
 pub(super) fn write_error(error: &ServerError, sql: &str) -> Error {
-    if is_no_shard(error) {
+    if error.code() == Code::Unavailable && error.diagnosis().state == SqlState::UndefinedTable {
         return Error::new(code::UNDEFINED_TABLE, "the stream was dropped during the statement");
     }
     let is_lost = matches!(
@@ -47,48 +43,6 @@ pub(super) fn write_error(error: &ServerError, sql: &str) -> Error {
     Error::new(code::STATEMENT_COMPLETION_UNKNOWN, error.detail())
         .with_hint("The statement, or an earlier step of it, may have been applied. Check that before you repeat it.")
         .after_write()
-}
-
-fn sqlstate(error: &ServerError) -> &'static str {
-    use Class::*;
-    match (error.class(), error.code()) {
-        (Some(StreamNotFound | ViewNotFound | TableNotFound | NonExistentStream | ShardNotFound), _) => {
-            code::UNDEFINED_TABLE
-        }
-        (Some(StreamExists | ViewExists), _) => code::DUPLICATE_TABLE,
-        (Some(InvalidStreamName | InvalidQueryId | InvalidViewId | InvalidConnectorName), _) => {
-            code::INVALID_NAME
-        }
-        (Some(FoundSubscription | FoundAssociatedView), _) => code::DEPENDENT_OBJECTS_STILL_EXIST,
-        // Released programs get these errors without a class.
-        (None, Code::FailedPrecondition) if error.detail().ends_with(" CASCADE") => {
-            code::DEPENDENT_OBJECTS_STILL_EXIST
-        }
-        (None, Code::AlreadyExists) => code::DUPLICATE_TABLE,
-        (Some(DuplicateKey), _) => code::UNIQUE_VIOLATION,
-        (Some(NullViolation), _) => code::NOT_NULL_VIOLATION,
-        (Some(CardinalityViolation), _) => code::CARDINALITY_VIOLATION,
-        (Some(QueryOutOfMemory), _) => code::OUT_OF_MEMORY,
-        (Some(QueryLimitExceeded | InvalidRecordSize), _) => code::PROGRAM_LIMIT_EXCEEDED,
-        (Some(QueryEngineFailed), _) => code::INTERNAL_ERROR,
-        (Some(QueryNeedsUpgrade | InvalidSqlStatement), _) | (_, Code::Unimplemented) => {
-            code::FEATURE_NOT_SUPPORTED
-        }
-        (Some(QueryStateUnreadable | DecodeHStreamRecordErr), _) | (_, Code::DataLoss) => {
-            code::DATA_CORRUPTED
-        }
-        (Some(WrongServer), _) | (_, Code::Unavailable) => code::CANNOT_CONNECT_NOW,
-        (_, Code::InvalidArgument | Code::OutOfRange) => code::INVALID_PARAMETER_VALUE,
-        (_, Code::NotFound) => code::UNDEFINED_OBJECT,
-        (_, Code::AlreadyExists) => code::DUPLICATE_OBJECT,
-        (_, Code::PermissionDenied) => code::INSUFFICIENT_PRIVILEGE,
-        (_, Code::Unauthenticated) => code::INVALID_AUTHORIZATION_SPECIFICATION,
-        (_, Code::ResourceExhausted) => code::INSUFFICIENT_RESOURCES,
-        // Not 40001, on which applications repeat the earlier statements of their transaction.
-        (_, Code::FailedPrecondition | Code::Aborted) => code::OBJECT_NOT_IN_PREREQUISITE_STATE,
-        (_, Code::Cancelled | Code::DeadlineExceeded) => code::QUERY_CANCELED,
-        (_, Code::Ok | Code::Unknown | Code::Internal) => code::INTERNAL_ERROR,
-    }
 }
 
 /// The detail of many classes is only a name, which this turns into a sentence.

@@ -6,6 +6,7 @@
 use super::errors::pg_error;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Budget, MAX_UNCHARGED_RESPONSE_BYTES};
+use crate::query::ResultPage;
 use crate::query::warnings::{check_complete, check_unbroken};
 use crate::statement::{Changes, MAX_STALL, Opened, Pages, failure_to_error, stalled_client};
 use crate::store::background;
@@ -13,7 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use hstream_pgwire::{self as pgwire, Memory, Outcome, Page};
 use hstream_query::internal::Session;
-use hstreamdb_proto::extension::{QueryWarning, SelectResponse};
+use hstream_query::internal::Warning;
 use prost::Message as _;
 use std::pin::pin;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ impl Read {
         }
     }
 
-    fn check(&self, warnings: &[QueryWarning]) -> Result<()> {
+    fn check(&self, warnings: &[Warning]) -> Result<()> {
         if self.is_strict { check_complete(warnings) } else { Ok(()) }
     }
 
@@ -117,13 +118,13 @@ impl Read {
                         results = &mut step => break results.map_err(|failure| failure_to_error(&failure))?,
                     }
                     let page =
-                        reported.page(SelectResponse { warnings: checked_warnings()?, ..Default::default() });
+                        reported.page(ResultPage { warnings: checked_warnings()?, ..Default::default() });
                     self.send(page, &sender).await?;
                 };
                 // No row may follow a gap.
                 let warnings = checked_warnings()?;
                 if results.is_empty() {
-                    let last = SelectResponse { warnings, end: true, ..Default::default() };
+                    let last = ResultPage { warnings, end: true, ..Default::default() };
                     return self.send(reported.page(last), &sender).await;
                 }
                 let rows = results.into_iter().map(|result| payload(result.record)).collect::<Result<_>>()?;
@@ -163,11 +164,11 @@ fn payload(record: Bytes) -> Result<Bytes> {
 
 /// The warnings that the client has. Each response repeats all warnings with their current counts, but a notice cannot be replaced.
 #[derive(Default)]
-struct Reported(Vec<QueryWarning>);
+struct Reported(Vec<Warning>);
 
 impl Reported {
     /// Reports a warning when its reason first occurs, and again at the end if it has changed.
-    fn page(&mut self, SelectResponse { rows, mut warnings, end, .. }: SelectResponse) -> Page {
+    fn page(&mut self, ResultPage { rows, mut warnings, end, .. }: ResultPage) -> Page {
         warnings
             .retain(|new| !self.0.iter().any(|old| if end { old == new } else { old.reason == new.reason }));
         self.0.extend_from_slice(&warnings);
@@ -230,14 +231,10 @@ mod tests {
     fn a_growing_warning_is_reported_first_and_last() {
         let mut reported = Reported::default();
         let notices = [1, 2, 3].map(|rows| {
-            let warning =
-                |reason: &str, message| QueryWarning { reason: reason.to_owned(), rows: 0, message };
+            let warning = |reason: &str, message| Warning::new(reason, message);
             let warnings =
                 vec![warning("paused", "paused".to_owned()), warning("late", format!("{rows} late"))];
-            reported
-                .page(SelectResponse { warnings, end: rows == 3, ..Default::default() })
-                .warnings
-                .join(", ")
+            reported.page(ResultPage { warnings, end: rows == 3, ..Default::default() }).warnings.join(", ")
         });
         assert_eq!(notices, ["paused, 1 late", "", "3 late"]);
     }

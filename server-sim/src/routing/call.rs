@@ -5,6 +5,7 @@ use super::forwarding::{Destination, Role, forward};
 use super::origin::Origin;
 use super::peer::untyped_client;
 use super::placement;
+use super::released_texts;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
@@ -12,6 +13,7 @@ use crate::node_state::access::Access;
 use hstream_streams::status::status;
 use hstreamdb_proto::internal::call_unary;
 use hstreamdb_proto::metadata::{OWNER_UNREACHABLE, STATEMENT_OWNER};
+use hstreamdb_proto::sql_error::Diagnosis;
 use prost::Message;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -130,7 +132,11 @@ impl Call {
 
 /// Converts the status of a call to another node.
 pub(super) fn server_error(status: Status) -> ServerError {
-    ServerError::from_wire(status.code(), status.message())
+    let error = ServerError::from_wire(status.code(), status.message());
+    match Diagnosis::read(status.metadata()).or_else(|| released_texts::diagnosis(&error)) {
+        Some(diagnosis) => error.with_diagnosis(diagnosis),
+        None => error,
+    }
 }
 
 #[cfg(test)]

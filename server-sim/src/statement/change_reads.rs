@@ -4,12 +4,12 @@ use super::select::{ReadOrigin, Selection, Streams};
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
+use crate::query::SqlText;
 use crate::query::warnings::check_complete;
-use crate::query::{SqlText, is_own_failure, is_stale_source};
 use crate::routing::call::Call;
 use bytes::Bytes;
 use hstream_query::engine::{Command, Statement};
-use hstream_query::internal::{Holder, StateMemory, StatementRead, TableStatement, Verb, step_limit};
+use hstream_query::internal::{Effect, Holder, StateMemory, StatementRead, TableStatement, Verb, step_limit};
 
 /// Maximum size of the rows that one statement reads from other sources.
 const MAX_BYTES: usize = 256 << 20;
@@ -62,13 +62,17 @@ impl Inputs {
                 check_complete(&page.warnings)
                     .map_err(|error| not_applied(Class::TableNotRunning, &error.detail()))?;
             }
-            if let Some(failure) = page.warnings.iter().find(|warning| is_own_failure(warning)) {
+            if let Some(failure) = page
+                .warnings
+                .iter()
+                .find(|warning| matches!(warning.effect(), Effect::OwnFailure | Effect::Gap))
+            {
                 return Err(not_applied(Class::InvalidQuerySql, &failure.message));
             }
             // `NOT IN` would otherwise delete rows that have a match. An `INSERT` may copy the rows out of a stopped table.
-            if let Some(stale) =
-                page.warnings.iter().find(|warning| verb != Verb::Insert && is_stale_source(warning))
-            {
+            if let Some(stale) = page.warnings.iter().find(|warning| {
+                verb != Verb::Insert && matches!(warning.effect(), Effect::Stale | Effect::Stopped)
+            }) {
                 return Err(not_applied(Class::TableNotRunning, &stale.message));
             }
             self.grow(page.rows.iter().map(|row| size_of::<Bytes>() + row.len()).sum()).await?;

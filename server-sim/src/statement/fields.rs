@@ -156,7 +156,7 @@ impl Sample {
                     self.declaration.as_ref().filter(|_| record.len() <= MAX_RECORD_BYTES)
                     && let Err(why) = engine.check_record(schema, record)
                 {
-                    self.misfits.get_or_insert((0, why)).0 += 1;
+                    self.misfits.get_or_insert((0, why.into())).0 += 1;
                 }
                 object_of(record)
                     .into_iter()

@@ -8,6 +8,7 @@ use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
+use crate::query::invalid_value;
 use crate::stream::Stream;
 use hstream_query::engine::{Context, Output};
 use hstream_query::internal::{Schema, SchemaKind, TableStatement};
@@ -61,7 +62,7 @@ pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: 
     {
         let engine = queries(node)?.context().engine()?;
         let checked = rows.iter().try_for_each(|row| engine.check_record(&schema, &row.record));
-        checked.map_err(|why| ServerError::new(Class::InvalidQuerySql, why))?;
+        checked.map_err(|why| invalid_value(&why))?;
     }
     queries(node)?.check_copies_can_apply(node.caller(), name, rows)?;
     let mut batches = RowBatches::new(node, stream);

@@ -6,7 +6,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `prepared`, `outcome` | the entry point and its results |
-//! | `described`, `diagnosis` | the types of a statement and the SQLSTATE of its error, for the PostgreSQL port |
+//! | `described` | the types of a statement, for the PostgreSQL port |
 //! | `audit` | classifies a statement for the audit log |
 //! | `owner` | runs a statement on the owner of its target |
 //! | `dispatch` | maps each statement to its implementation on this node |
@@ -32,7 +32,6 @@ mod columns;
 mod create_query;
 mod create_stream;
 mod described;
-mod diagnosis;
 mod dispatch;
 mod fields;
 mod hold;
@@ -55,7 +54,6 @@ mod view_sinks;
 pub(crate) use changes::{Changes, failure_to_error, follows_streams};
 pub(crate) use columns::EARLIER_COLUMNS;
 pub(crate) use described::Described;
-pub(crate) use diagnosis::Diagnosis;
 pub(crate) use insert::InsertTarget;
 pub(crate) use outcome::{Outcome, OutcomeKind, Reply};
 pub(crate) use pg_catalog::{session, supported_form};

@@ -43,11 +43,18 @@ answer(ok) ->
     #{<<"ok">> => #{}};
 answer({ok, Ok}) ->
     #{<<"ok">> => Ok};
-answer({error, #{kind := Kind, code := Code, may_have_been_applied := Applied, message := Message}}) ->
+answer({error, #{kind := Kind, code := Code, may_have_been_applied := Applied, message := Message} = Error}) ->
+    Position =
+        case Error of
+            #{position := {Line, Column}} -> [Line, Column];
+            _ -> undefined
+        end,
     #{
         <<"error">> => #{
             <<"kind">> => atom_to_binary(Kind),
             <<"code">> => Code,
+            <<"sqlstate">> => maps:get(sqlstate, Error, undefined),
+            <<"position">> => Position,
             <<"may_have_been_applied">> => Applied,
             <<"message">> => Message
         }

@@ -312,8 +312,9 @@ function shown(batch) {
   }))
 }
 
-function failure({ kind, code, mayHaveBeenApplied, message }) {
-  return { kind, code, may_have_been_applied: mayHaveBeenApplied, message }
+function failure({ kind, code, sqlstate, position, mayHaveBeenApplied, message }) {
+  const place = position && [position.line, position.column]
+  return { kind, code, sqlstate, position: place, may_have_been_applied: mayHaveBeenApplied, message }
 }
 
 async function answer(call) {

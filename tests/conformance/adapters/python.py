@@ -36,6 +36,8 @@ def failure(error):
     return {
         "kind": error.kind,
         "code": error.code,
+        "sqlstate": error.sqlstate,
+        "position": error.position,
         "may_have_been_applied": error.may_have_been_applied,
         "message": str(error),
     }

@@ -36,6 +36,12 @@ pub struct Failure {
     /// Server code, if any.
     #[serde(default)]
     pub code: Option<i64>,
+    /// The SQLSTATE, if any.
+    #[serde(default)]
+    pub sqlstate: Option<String>,
+    /// The line and the column in a statement, if any.
+    #[serde(default)]
+    pub position: Option<(u64, u64)>,
     /// Whether a retry could create a duplicate.
     #[serde(default)]
     pub may_have_been_applied: bool,

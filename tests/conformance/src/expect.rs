@@ -17,6 +17,12 @@ pub fn failed(answer: Answer, expected: &ExpectedError) -> Result<()> {
     if let Some(code) = expected.code {
         ensure!(failure.code == Some(code), "it failed with {failure:?}");
     }
+    if expected.sqlstate.is_some() {
+        ensure!(
+            (&failure.sqlstate, failure.position) == (&expected.sqlstate, expected.position),
+            "it failed with {failure:?}"
+        );
+    }
     ensure!(failure.message.contains(&expected.says), "it failed with {failure:?}");
     if let Some(applied) = expected.may_have_been_applied {
         ensure!(failure.may_have_been_applied == applied, "it failed with {failure:?}");

@@ -465,6 +465,12 @@ pub struct ExpectedError {
     /// The expected server code, if specified.
     #[serde(default)]
     pub code: Option<i64>,
+    /// The SQLSTATE, if specified.
+    #[serde(default)]
+    pub sqlstate: Option<String>,
+    /// The line and the column in a statement, if specified.
+    #[serde(default)]
+    pub position: Option<(u64, u64)>,
     /// Whether a retry could duplicate a record, if specified.
     #[serde(default)]
     pub may_have_been_applied: Option<bool>,

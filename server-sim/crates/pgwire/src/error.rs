@@ -20,6 +20,8 @@ pub struct Error {
     pub is_fatal: bool,
     /// Whether the failed statement has stored something, or may have.
     pub has_written: bool,
+    /// Whether it is [`Error::result_type_changed`].
+    pub is_stale_plan: bool,
 }
 
 impl Error {
@@ -33,6 +35,7 @@ impl Error {
             offset: None,
             is_fatal: false,
             has_written: false,
+            is_stale_plan: false,
         }
     }
 
@@ -62,7 +65,10 @@ impl Error {
 
     /// The error of a prepared statement whose columns have changed. Drivers recognize it, and prepare again.
     pub fn result_type_changed() -> Error {
-        Error::new(code::FEATURE_NOT_SUPPORTED, "cached plan must not change result type")
+        Error {
+            is_stale_plan: true,
+            ..Error::new(code::FEATURE_NOT_SUPPORTED, "cached plan must not change result type")
+        }
     }
 
     /// Converts the offset to characters of `text`, in which the statement begins at the byte `start`.

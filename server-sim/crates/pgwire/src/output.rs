@@ -63,7 +63,7 @@ impl Output {
     pub(crate) fn error(&mut self, error: &Error) {
         let mut fields = fields(if error.is_fatal { "FATAL" } else { "ERROR" }, error);
         // JDBC and asyncpg recognize this error by the function that raises it in PostgreSQL.
-        if is_stale_plan(error) {
+        if error.is_stale_plan {
             fields.push((b'R', "RevalidateCachedQuery".into()));
         }
         self.send(ErrorResponse::new(fields));
@@ -71,7 +71,7 @@ impl Output {
 
     /// Takes back the last `bytes`, which answer a Bind, if PostgreSQL raises this error there. postgres.js retries only then.
     pub(crate) fn retract_bind(&mut self, bytes: usize, error: &Error) {
-        if is_stale_plan(error) {
+        if error.is_stale_plan {
             self.bytes.truncate(self.bytes.len().saturating_sub(bytes));
         }
     }
@@ -79,10 +79,6 @@ impl Output {
     pub(crate) fn warning(&mut self, warning: &Error) {
         self.send(NoticeResponse::new(fields("WARNING", warning)));
     }
-}
-
-fn is_stale_plan(error: &Error) -> bool {
-    error.message.starts_with(&Error::result_type_changed().message)
 }
 
 fn fields(severity: &str, error: &Error) -> Vec<(u8, String)> {

@@ -15,6 +15,7 @@ use crate::engine::{
 };
 use hstream_records::commit_log::TableSchema;
 use hstream_records::internal::Schema;
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
 /// An engine with another default dialect. It carries `--sql-dialect`, because a node's configuration cannot gain a field.
@@ -83,7 +84,7 @@ impl Engine for WithDefaultDialect {
         fn describe(text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError>;
         fn warnings(query: &Query, context: &Context) -> Vec<String>;
         fn replacement(old: (&Query, &Context), new: (&Query, &Context)) -> Replacement;
-        fn check_record(schema: &Schema, record: &bytes::Bytes) -> Result<(), String>;
+        fn check_record(schema: &Schema, record: &bytes::Bytes) -> Result<(), Fault>;
         fn conformer(schema: &Schema) -> Result<Conformer, SqlError>;
         fn table(query: &Query, context: &Context) -> Option<TableInfo>;
         fn view_fetches(select: &Query, context: &Context) -> Vec<ViewFetch>;

@@ -25,7 +25,9 @@ pub use crate::engine::statement::CatalogCommand;
 pub use crate::engine::table::{CapturedInput, Partitioner, SourceTables, TableInfo, ViewFetch};
 pub use crate::engine::table_operator::{Effects, Execution, TableOperator};
 pub use crate::engine::table_statement::{Applied, StatementRead, TableStatement, Verb};
-pub use crate::engine::watcher::{Coverage, Holdup, Warning, Watcher};
+pub use crate::engine::tagged_name::{state_of, tagged};
+pub use crate::engine::warning::{Effect, Warning};
+pub use crate::engine::watcher::{Coverage, Holdup, Watcher};
 pub use crate::engine::words::Words;
 pub use crate::eviction::Evictable;
 pub use crate::expired_batches::ExpiredBatches;
@@ -36,7 +38,6 @@ pub use crate::memory::{Holder, MemoryUsage, StateMemory, check_restored_bytes, 
 pub use crate::notice::Notice;
 pub use crate::run::{RunHooks, SourceLog, flush_journal};
 pub use crate::scan::paging::advance_read;
-pub use crate::scan::read_ahead::GONE_AT_START;
 pub use crate::scan::threads::in_parallel;
 pub use crate::serve::serve_with_hold;
 pub use crate::status::Fullness;

@@ -1,15 +1,17 @@
 //! The reasons why the rows of a table may be wrong. They travel with the rows: in snapshots, change logs and journals.
 
 use crate::engine::row_snapshot::RowSnapshot;
-use crate::engine::watcher::Warning;
+use crate::engine::warning::{Effect, Warning};
 use crate::engine::{RowSet, SqlError};
 use bytes::Bytes;
 use hstream_records::commit_log::TableCommit;
 use hstreamdb_proto::change::TableState;
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
-/// One reason why a table differs from its source.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
+/// One reason why a table differs from its source: the form in which logs and reports store such a [`Warning`].
+#[derive(Clone, PartialEq, Eq, prost::Message, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub struct Notice {
     /// A short, stable category.
     #[prost(string, tag = "1")]
@@ -23,6 +25,22 @@ pub struct Notice {
 }
 
 impl Notice {
+    /// The reason of a table that lacks the start of its snapshot.
+    pub const INCOMPLETE: &str = "incomplete";
+
+    /// Returns the warning for a reader of the table or view `own`.
+    pub fn to_warning(&self, own: &str) -> Warning {
+        let table = if self.table.is_empty() { own } else { &self.table };
+        let effect = match TableState::parse(&self.reason) {
+            Some(_) => Effect::Stale,
+            None if self.reason == Notice::INCOMPLETE => Effect::Incomplete,
+            None => Effect::Advice,
+        };
+        Warning::new(&self.reason, format!("table {table} may be wrong: {}", self.clause))
+            .about(table)
+            .with_effect(effect)
+    }
+
     pub(crate) fn catching_up(clause: &str) -> Notice {
         Notice {
             reason: TableState::CatchingUp.name().to_owned(),
@@ -48,7 +66,7 @@ impl Notice {
 
 impl From<Warning> for Notice {
     fn from(warning: Warning) -> Notice {
-        Notice { reason: warning.reason.to_owned(), clause: warning.message, table: String::new() }
+        Notice { reason: warning.reason, clause: warning.message, table: String::new() }
     }
 }
 
@@ -85,7 +103,7 @@ impl RowSet for NoticedRows {
         self.rows.failures()
     }
 
-    fn view_failures(&self) -> Option<&[(String, u64, String)]> {
+    fn view_failures(&self) -> Option<&[(String, u64, Fault)]> {
         self.rows.view_failures()
     }
 

@@ -2,7 +2,8 @@
 
 use crate::capacity::TableLimit;
 use crate::engine::change_class::ColumnSet;
-use crate::engine::watcher::{Holdup, Warning};
+use crate::engine::warning::Warning;
+use crate::engine::watcher::Holdup;
 use crate::notice::Notice;
 use crate::positions::Positions;
 use crate::watermark::IDLE_LAG_MS;

@@ -43,6 +43,7 @@ use hstream_query::internal::{
     Conformer, Description, FeatureNames, Partitioner, Relation, Release, Replacement, RequestDefaults,
     Schema, SchemaKind, ServerOptions, TableInfo, TableSchema, ViewFetch, ViewQueries, Words, feature,
 };
+use hstreamdb_proto::sql_error::Fault;
 use logical::query::VIEW_NEEDS_GROUPS;
 use operators::group_by::{self, GroupBy};
 use operators::limit::Limit;
@@ -260,7 +261,7 @@ impl Engine for Sql {
         execution::replacement::compare(old, new)
     }
 
-    fn check_record(&self, schema: &Schema, record: &bytes::Bytes) -> Result<(), String> {
+    fn check_record(&self, schema: &Schema, record: &bytes::Bytes) -> Result<(), Fault> {
         match schema.kind {
             SchemaKind::Table => operators::materialize::check_change(schema, record),
             _ => binding::check_record(schema, record),

@@ -247,6 +247,9 @@ classes! {
 
     /// A statement waits for its outcome, and its table has stopped.
     TableNotRunning => FailedPrecondition, QueryNotRunning as TABLE_NOT_RUNNING, "TableNotRunning";
+    /// Internal. Holds a plain error with its diagnosis. No method reports this class.
+    #[doc(hidden)]
+    Unclassified => Unknown, InternalError, "Unclassified";
 }
 
 impl ServerError {
@@ -263,15 +266,15 @@ impl ServerError {
     /// The class, if it has one.
     pub fn class(&self) -> Option<Class> {
         match self {
+            ServerError::Plain { .. } | ServerError::Classified { class: Class::Unclassified, .. } => None,
             ServerError::Classified { class, .. } => Some(*class),
-            ServerError::Plain { .. } => None,
         }
     }
 
     /// Returns the status code.
     #[doc(hidden)]
     pub fn code(&self) -> Code {
-        match self {
+        match &*self.bare() {
             ServerError::Classified { class, .. } => class.status(),
             ServerError::Plain { status, .. } => *status,
         }
@@ -280,7 +283,7 @@ impl ServerError {
     /// Returns the detail if it is a text, and otherwise the whole message.
     #[doc(hidden)]
     pub fn detail(&self) -> String {
-        match self {
+        match &*self.bare() {
             ServerError::Classified { extra: Value::String(text), .. } => text.clone(),
             other => other.to_string(),
         }
@@ -300,7 +303,7 @@ impl ServerError {
 
     /// Returns the gRPC status code and message to send.
     pub fn to_wire(&self) -> (Code, String) {
-        match self {
+        match &*self.bare() {
             ServerError::Classified { class, extra } => {
                 let body = ErrorBody {
                     error: class.number(),
@@ -316,7 +319,7 @@ impl ServerError {
 
 impl std::fmt::Display for ServerError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
+        match &*self.bare() {
             ServerError::Classified { class, extra: Value::Null } => f.write_str(class.message()),
             ServerError::Classified { class, extra: Value::String(extra) } => {
                 write!(f, "{}: {extra}", class.message())

@@ -7,6 +7,7 @@
 
 pub mod auth;
 pub mod connection;
+mod diagnosis;
 pub mod error;
 mod heartbeat;
 #[doc(hidden)]

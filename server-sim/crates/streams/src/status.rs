@@ -11,7 +11,8 @@ use tonic::Status;
 const MAX_DETAIL: usize = 4096;
 
 /// Converts an error to a gRPC status, truncating long details.
-pub fn status(mut error: ServerError) -> Status {
+pub fn status(error: ServerError) -> Status {
+    let (diagnosis, mut error) = (error.known_diagnosis(), error.bare().into_owned());
     let mut room = MAX_DETAIL;
     match &mut error {
         ServerError::Classified { extra: Value::String(text), .. } | ServerError::Plain { text, .. } => {
@@ -27,7 +28,9 @@ pub fn status(mut error: ServerError) -> Status {
         ServerError::Classified { .. } => {}
     }
     let (code, message) = error.to_wire();
-    Status::new(code, message)
+    let mut status = Status::new(code, message);
+    diagnosis.into_iter().for_each(|diagnosis| diagnosis.write(status.metadata_mut()));
+    status
 }
 
 /// Truncates `text` to the remaining `room`, and subtracts its encoded size from `room`.

@@ -27,7 +27,7 @@ pub(super) fn problem(error: &ServerError) -> Problem {
     let gone = |what: &str| {
         Problem::not_found(&format!("There is no {what} of this name. It may have been deleted."))
     };
-    match error {
+    match &*error.bare() {
         ServerError::Classified { class: Class::StreamNotFound, .. } => gone("stream"),
         ServerError::Classified { class: Class::SubscriptionNotFound, .. } => gone("subscription"),
         ServerError::Classified { class: Class::ConnectorNotFound, .. } => gone("connector"),

@@ -1,5 +1,6 @@
 //! Makes gRPC calls on behalf of an HTTP request, to this node, which forwards them to the owner of their resource.
 
+use super::grpc_status::sql_status_to_problem;
 use super::grpc_status::status_to_problem;
 use crate::api::response;
 use crate::cluster::NodeId;
@@ -133,7 +134,7 @@ impl Calls {
         let outcome = response::within(limit, node.config.store.is_some() && timeout.is_none(), run).await;
         let reply = outcome.and_then(|outcome| outcome.and_then(Outcome::into_reply).map_err(status));
         self.context.call_counts.add_grpc(method, reply.as_ref().map_or_else(Status::code, |_| Code::Ok));
-        reply.map_err(status_to_problem)
+        reply.map_err(sql_status_to_problem)
     }
 
     /// Makes a management call.

@@ -1,11 +1,12 @@
 //! Converts gRPC errors to HTTP errors.
 
 use crate::error::ServerError;
-use crate::http::problem::Problem;
+use crate::http::problem::{Problem, SqlPosition};
 use axum::http::StatusCode;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;
+use hstreamdb_proto::sql_error::Diagnosis;
 use serde_json::Value;
 use tonic::{Code, Status};
 
@@ -48,6 +49,18 @@ pub(in crate::http) fn status_to_problem(status: Status) -> Problem {
 /// Converts an error that has not passed gRPC in the same way.
 pub(super) fn error_to_problem(error: ServerError) -> Problem {
     status_to_problem(status(error))
+}
+
+/// Like [`status_to_problem`], with the SQLSTATE and the position.
+pub(super) fn sql_status_to_problem(status: Status) -> Problem {
+    let diagnosis = Diagnosis::read(status.metadata());
+    let position =
+        diagnosis.and_then(|known| known.position).map(|(line, column)| SqlPosition { line, column });
+    Problem { sqlstate: diagnosis.map(|known| known.state.code()), position, ..status_to_problem(status) }
+}
+
+pub(super) fn sql_problem(error: ServerError) -> Problem {
+    sql_status_to_problem(status(error))
 }
 
 /// Renames the field in a message of the form `FIELD is VALUE…`.

@@ -1,9 +1,9 @@
 //! The interface between `COPY … FROM` and the stream or table that it fills.
 
 use crate::node_state::access::Access;
-use crate::statement::Diagnosis;
 use futures::future::BoxFuture;
 use hstream_pgwire::{Error, Result};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::Value;
 
 /// Buffers rows, and stores them in parts.
@@ -34,6 +34,6 @@ impl From<Error> for FailedPart {
 }
 
 /// Converts the message for a value that does not fit its column.
-pub(super) fn misfit(why: String) -> Error {
-    Error::new(Diagnosis::of(&why, "").code, why)
+pub(super) fn misfit(why: Fault) -> Error {
+    Error::new(why.state.unwrap_or(SqlState::InvalidStatement).code(), why)
 }

@@ -7,6 +7,7 @@ use crate::task::{Activity, DesiredState, Intent, Status};
 use bytes::Bytes;
 use hstream_query as engine;
 use hstream_query::internal::Notice;
+use hstream_query::internal::Warning;
 use hstreamdb_proto::api::TaskStatusPb;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -37,7 +38,7 @@ pub struct Report {
     pub warnings: Vec<Warning>,
     /// The reasons why the table, or tables that the query follows, may be wrong.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub notices: Vec<TableNotice>,
+    pub notices: Vec<Notice>,
     /// The reason why results wait although the query has read all records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holdup: Option<Holdup>,
@@ -56,39 +57,6 @@ pub struct Report {
     /// The records that were removed before the query read them, after [`Report::count_removed`].
     #[serde(skip)]
     pub removed_unread: RemovedUnread,
-}
-
-/// A warning that is not about particular rows.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Warning {
-    /// A short, stable category.
-    pub reason: String,
-    /// A sentence for the user.
-    pub message: String,
-}
-
-/// The stored form of a [`Notice`].
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct TableNotice {
-    /// The followed table, or empty for the query's own.
-    pub table: String,
-    /// A short, stable category.
-    pub reason: String,
-    /// The explanation.
-    pub clause: String,
-}
-
-impl From<Notice> for TableNotice {
-    fn from(Notice { table, reason, clause }: Notice) -> TableNotice {
-        TableNotice { table, reason, clause }
-    }
-}
-
-/// Converts notices to their stored form.
-pub fn notices(notices: &[Notice]) -> Vec<TableNotice> {
-    notices.iter().cloned().map(TableNotice::from).collect()
 }
 
 /// A wait for the event-time watermark.
@@ -110,12 +78,6 @@ impl Holdup {
         };
         Some(format!("waits{time}: {}; WITH (IDLE_TIMEOUT = INTERVAL …) shortens the wait", self.cause))
     }
-}
-
-/// Converts the warnings of a run to their stored form.
-pub fn warnings(stats: &engine::QueryStats) -> Vec<Warning> {
-    let warnings = stats.warnings().into_iter();
-    warnings.map(|warning| Warning { reason: warning.reason.to_owned(), message: warning.message }).collect()
 }
 
 /// Rows that were dropped for one reason.
@@ -153,8 +115,8 @@ impl Report {
             dropped,
             positions: now.positions.into_iter().collect(),
             held_bytes: now.held_bytes as u64,
-            warnings: warnings(stats),
-            notices: notices(&stats.notices()),
+            warnings: stats.warnings(),
+            notices: stats.notices(),
             holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
             initial_results: stats.initial_results(),
             build: stats.build(),

@@ -8,6 +8,7 @@ use crate::stream::StreamId;
 use hstream_query::Engine;
 use hstream_query::engine::{Command, Context, Options, Query, SqlError, Statement};
 use hstream_query::internal::{Cause, ServerOptions};
+use hstreamdb_proto::sql_error::{Diagnosis, Fault, SqlState};
 use std::time::Duration;
 
 /// Default retention of a stream that is created for a query.
@@ -60,10 +61,17 @@ pub(crate) enum QueryTarget {
 
 /// Converts an error of the engine for the client. It gets the class of its cause.
 pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
+    let with_stage = |default: SqlState| {
+        let (state, detail) = (error.fault().state.unwrap_or(default), error.to_string());
+        let diagnosis =
+            Diagnosis { state, position: error.at, message_start: detail.len() - error.text.len() };
+        ServerError::new(Class::InvalidQuerySql, detail).with_diagnosis(diagnosis)
+    };
     let class = match Cause::of(error) {
-        None | Some(Cause::Plan | Cause::Evaluation) => {
-            return ServerError::new(Class::InvalidQuerySql, error.to_string());
-        }
+        Some(Cause::Parse) => return with_stage(SqlState::SyntaxError),
+        Some(Cause::Bind) | None => return with_stage(SqlState::InvalidStatement),
+        Some(Cause::Dialect | Cause::Plan) => return with_stage(SqlState::Unsupported),
+        Some(Cause::Evaluation) => return with_stage(SqlState::DataException),
         Some(Cause::NoTable) => Class::TableNotFound,
         Some(Cause::DuplicateKey) => Class::DuplicateKey,
         Some(Cause::NotNull) => Class::NullViolation,
@@ -75,6 +83,12 @@ pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
         Some(Cause::Internal) => Class::QueryEngineFailed,
     };
     ServerError::new(class, error.text.as_str())
+}
+
+/// Converts a fault that has no stage.
+pub(crate) fn invalid_value(why: &Fault) -> ServerError {
+    ServerError::new(Class::InvalidQuerySql, &**why)
+        .with_state(why.state.unwrap_or(SqlState::InvalidStatement))
 }
 
 /// Refuses a valid statement for a reason that the engine cannot see.

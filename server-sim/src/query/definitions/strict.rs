@@ -5,6 +5,7 @@ use super::inputs::Input;
 use super::statement::invalid_sql;
 use crate::error::Result;
 use hstream_query::internal::{Cause, feature, quoted_name};
+use hstreamdb_proto::sql_error::Fault;
 
 const STOPPED: &str = "a row has failed in strict mode: ";
 
@@ -24,11 +25,11 @@ impl Definition {
     }
 
     /// Refuses the read of a strict view that has current failures: their reason, number and message.
-    pub(in crate::query) fn check_failures(&self, failures: &[(String, u64, String)]) -> Result<()> {
+    pub(in crate::query) fn check_failures(&self, failures: &[(String, u64, Fault)]) -> Result<()> {
         let Some((_, _, why)) = failures.first().filter(|_| self.fails_reads()) else { return Ok(()) };
         let text =
             format!("{} cannot be read, because {STOPPED}{why}; correct or delete the row", self.reader_id());
-        Err(invalid_sql(&Cause::Evaluation.error(text)))
+        Err(invalid_sql(&Cause::Evaluation.error(why.reworded(text))))
     }
 
     /// See [`Context::skips_errors_before_ms`](hstream_query::engine::Context::skips_errors_before_ms).

@@ -16,8 +16,8 @@ use crate::reader::ShardRange;
 use crate::store::{Expect, Lsn, ShardId};
 use crate::task::DesiredState;
 use bytes::Bytes;
+use hstream_query::internal::Warning;
 use hstream_query::internal::session;
-use hstreamdb_proto::extension::QueryWarning;
 use sha2::{Digest as _, Sha256};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -193,7 +193,7 @@ impl PushResults {
     }
 
     /// Returns the warnings about dropped rows and missing fields.
-    pub fn warnings(&self) -> Vec<QueryWarning> {
+    pub fn warnings(&self) -> Vec<Warning> {
         let mut warnings = about_query(&self.queries.report_with_losses(&self.definition));
         let notices = self.queries.report_of(&self.definition.id).notices;
         warnings.extend(self.queries.table_warnings(&self.definition, &notices));
@@ -201,7 +201,7 @@ impl PushResults {
     }
 
     /// Waits until the warnings differ from `known`, and returns them.
-    pub async fn new_warnings(&self, known: &[QueryWarning]) -> Vec<QueryWarning> {
+    pub async fn new_warnings(&self, known: &[Warning]) -> Vec<Warning> {
         loop {
             sleep(MAINTENANCE_INTERVAL).await;
             let warnings = self.warnings();

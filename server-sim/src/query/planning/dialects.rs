@@ -113,7 +113,7 @@ impl Queries {
             return invalid_sql(error);
         }
         let advice = format!("to use dialect {0}, end the statement with WITH (DIALECT = {0})", latest.0);
-        ServerError::new(Class::InvalidQuerySql, format!("{error}; {advice}"))
+        invalid_sql(&SqlError { text: format!("{}; {advice}", error.text), ..*error })
     }
 
     /// Parses a statement that a client has sent to this node.

@@ -5,9 +5,9 @@ use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::followed::{LogInput, follows_tables};
 use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
-use crate::query::definitions::report::Warning;
 use crate::query::running::manager::Queries;
 use hstream_connectors::view_feed::CHANGE_COLUMN;
+use hstream_query::internal::Warning;
 use hstream_query::internal::{FeatureNames, quoted_name};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl Queries {
             Vec::from_iter(tables).join(" and of table "),
             views.concat(),
         );
-        Some(Warning { reason: "copy".to_owned(), message })
+        Some(Warning::new("copy", message))
     }
 }
 

@@ -19,6 +19,7 @@ use hstream_connectors::view_feed::sink_name;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::FeatureNames;
 use hstream_query::{Failure, ViewState};
+use hstreamdb_proto::sql_error::SqlState;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,7 +110,7 @@ impl Queries {
         let text = format!(
             "{noun} {name} is read by {readers}; run TERMINATE QUERY or DROP VIEW for each reader first, or use DROP {kind} {name} CASCADE"
         );
-        Err(ServerError::plain(Code::FailedPrecondition, text))
+        Err(ServerError::plain(Code::FailedPrecondition, text).with_state(SqlState::DependentObjects))
     }
 
     /// Returns the warning for a replaced view whose readers keep an earlier definition.

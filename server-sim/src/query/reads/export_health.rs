@@ -1,9 +1,9 @@
 //! Describes the tables behind an exported view, for the status of its sink.
 
 use super::warnings::uncleared_rows;
-use crate::query::definitions::report::TableNotice;
 use crate::query::running::manager::Queries;
 use hstream_connectors::view_feed::ViewHealth;
+use hstream_query::internal::Notice;
 use hstream_task::TableState;
 use hstreamdb_proto::api::TaskStatusPb;
 
@@ -18,7 +18,7 @@ impl Queries {
         let Ok(query) = self.view(view).await else { return health };
         let mut notices = self.report_of(&query.id).notices;
         self.add_source_states(&query, &mut notices).await;
-        for TableNotice { table, reason, clause } in notices {
+        for Notice { table, reason, clause } in notices {
             let table = if table.is_empty() { view } else { &table };
             let summary = clause.split_once(": ").map_or(&*clause, |(summary, _)| summary);
             let text = format!("table {table} may be wrong: {summary}; a SELECT from it has the details");

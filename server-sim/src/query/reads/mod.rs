@@ -2,6 +2,7 @@
 
 mod export_health;
 pub(super) mod held_views;
+pub(super) mod page;
 pub(super) mod pins;
 pub(super) mod sampled_warnings;
 pub(super) mod scan;

@@ -2,6 +2,7 @@
 //!
 //! A scan runs on the node that received the call, and stores nothing.
 
+use super::page::ResultPage;
 use super::pins::Pins;
 use super::scan_memory::{Reservation, ScanBudget};
 use super::scan_views::{ScanView, ScanViews};
@@ -9,14 +10,16 @@ use super::warnings;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::limits::Limits;
 use crate::query::definitions::definition::Definition;
+use crate::query::definitions::report::GONE;
 use crate::query::running::manager::Queries;
 use crate::store::{LogStore, ShardId, StoreError, background, now_ms};
 use crate::stream::Stream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::Failure;
 use hstream_query::engine::{Context, FiniteQuery, Query, ScanRange, Source, SqlError};
+use hstream_query::internal::{Effect, Warning};
 use hstream_query::scan::{KeyPlacement, ReadAhead, Scan, ScanInput, ShardSpan, StreamShard};
-use hstreamdb_proto::extension::{QueryWarning, ScanProgress, SelectResponse};
+use hstreamdb_proto::extension::ScanProgress;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -227,7 +230,7 @@ struct ScanTask {
     progress: ScanProgress,
 }
 
-type Updates = mpsc::Sender<Result<SelectResponse>>;
+type Updates = mpsc::Sender<Result<ResultPage>>;
 
 impl ScanTask {
     async fn run(mut self, read: impl FnOnce() -> ReadAhead, updates: Updates) {
@@ -238,7 +241,7 @@ impl ScanTask {
     }
 
     /// Returns the last update.
-    async fn steps(&mut self, read: impl FnOnce() -> ReadAhead, updates: &Updates) -> Result<SelectResponse> {
+    async fn steps(&mut self, read: impl FnOnce() -> ReadAhead, updates: &Updates) -> Result<ResultPage> {
         let mut stored = None;
         if !self.streams.is_empty() {
             self.memory.resize(ReadAhead::MIN_BYTES).await?;
@@ -281,7 +284,7 @@ impl ScanTask {
         input.ok_or_else(unfinished)
     }
 
-    async fn step(&mut self, input: ScanInput) -> Result<SelectResponse, Failure> {
+    async fn step(&mut self, input: ScanInput) -> Result<ResultPage, Failure> {
         let (records, bytes) = input.stored();
         let rows = self.scan.step(input, STEP_BYTES).await?;
         self.progress.records += records;
@@ -289,14 +292,20 @@ impl ScanTask {
         self.progress.total_records = self.progress.total_records.max(self.progress.records);
         let query = self.scan.query()?;
         let has_grown = std::mem::replace(&mut self.columns, query.columns().len()) != self.columns;
-        let skipped =
-            self.scan.skipped().map(|(reason, records, why)| warnings::skipped_records(reason, records, why));
+        let skipped = self.scan.skipped().map(|(reason, records, why)| {
+            let is_gap = reason != GONE || self.scan.has_late_trim();
+            warnings::skipped_records(reason, records, why).with_effect(if is_gap {
+                Effect::Gap
+            } else {
+                Effect::OwnFailure
+            })
+        });
         let failed = query.failures().into_iter();
-        let failed =
-            failed.map(|(reason, rows, why)| warnings::dropped_rows("this SELECT", reason, rows, &why));
-        let advice =
-            query.warnings().into_iter().map(|one| warnings::about_statement(one.reason, one.message));
-        Ok(SelectResponse {
+        let failed = failed.map(|(reason, rows, why)| {
+            warnings::dropped_rows("this SELECT", reason, rows, &why).with_effect(Effect::OwnFailure)
+        });
+        let advice = query.warnings();
+        Ok(ResultPage {
             rows,
             columns: if has_grown { query.columns().to_vec() } else { Vec::new() },
             warnings: self.views.warnings().chain(skipped).chain(failed).chain(advice).collect(),
@@ -319,12 +328,12 @@ impl ScanTask {
 /// The handle of a scan. Dropping it cancels the scan.
 #[derive(Debug)]
 pub struct RunningScan {
-    updates: mpsc::Receiver<Result<SelectResponse>>,
+    updates: mpsc::Receiver<Result<ResultPage>>,
     task: JoinHandle<()>,
     /// The columns, until the first page takes them.
     columns: Vec<String>,
     progress: ScanProgress,
-    warnings: Vec<QueryWarning>,
+    warnings: Vec<Warning>,
     /// Covers the rows that the caller collects.
     pub kept: Reservation,
     pub pins: Pins,
@@ -335,9 +344,8 @@ impl RunningScan {
     ///
     /// # Errors
     /// The scan has failed.
-    pub async fn page(&mut self) -> Result<SelectResponse> {
-        let mut page =
-            SelectResponse { columns: std::mem::take(&mut self.columns), ..SelectResponse::default() };
+    pub async fn page(&mut self) -> Result<ResultPage> {
+        let mut page = ResultPage { columns: std::mem::take(&mut self.columns), ..ResultPage::default() };
         let (due, mut bytes) = (Instant::now() + PAGE_INTERVAL, 0);
         while !page.end
             && bytes < STEP_BYTES / 2
@@ -355,7 +363,7 @@ impl RunningScan {
             }
             (self.progress, self.warnings) = (update.progress.unwrap_or_default(), update.warnings);
         }
-        Ok(SelectResponse { progress: Some(self.progress), warnings: self.warnings.clone(), ..page })
+        Ok(ResultPage { progress: Some(self.progress), warnings: self.warnings.clone(), ..page })
     }
 }
 

@@ -1,18 +1,19 @@
 //! The tables and views of a scan.
 
+use super::page::ResultPage;
 use super::pins::Pins;
 use super::tables::PinnedRows;
 use crate::error::Result;
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use hstream_query::engine::FiniteQuery;
+use hstream_query::internal::Warning;
 use hstream_query::internal::{ViewFetch, ViewInput};
 use hstream_query::scan::ScanInput;
-use hstreamdb_proto::extension::{QueryWarning, SelectResponse};
 use std::collections::BTreeMap;
 
 /// The pages of a view read.
-pub type ViewPages = BoxStream<'static, Result<SelectResponse>>;
+pub type ViewPages = BoxStream<'static, Result<ResultPage>>;
 
 /// Begins a read that has at least this part of a view.
 type Fetch = Box<dyn FnOnce(ViewFetch) -> ViewPages + Send>;
@@ -32,7 +33,7 @@ pub enum ScanView {
 pub(super) struct ScanViews {
     unread: BTreeMap<usize, Fetch>,
     current: Option<(usize, ViewPages)>,
-    warnings: BTreeMap<usize, Vec<QueryWarning>>,
+    warnings: BTreeMap<usize, Vec<Warning>>,
 }
 
 impl ScanViews {
@@ -69,7 +70,7 @@ impl ScanViews {
         Ok(Some(ScanInput::of_view(source, page.rows, page.end)))
     }
 
-    pub(super) fn warnings(&self) -> impl Iterator<Item = QueryWarning> {
+    pub(super) fn warnings(&self) -> impl Iterator<Item = Warning> {
         self.warnings.values().flatten().cloned()
     }
 }

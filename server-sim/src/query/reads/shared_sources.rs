@@ -1,12 +1,11 @@
 //! Notices if a capture source commits while a `SELECT` reads its tables one after the other.
 
-use super::warnings::about_statement;
 use crate::query::definitions::definition::Definition;
 use crate::query::running::captured_tables::{CapturedTable, table_names};
 use crate::query::running::manager::Queries;
 use crate::store::ShardId;
+use hstream_query::internal::Warning;
 use hstream_records::commit_log::Commit;
-use hstreamdb_proto::extension::QueryWarning;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -40,7 +39,7 @@ impl Queries {
     }
 
     /// Returns a warning for each source that may have changed those tables since.
-    pub async fn changed_sources(&self, shared: &[SharedSource]) -> Vec<QueryWarning> {
+    pub async fn changed_sources(&self, shared: &[SharedSource]) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for SharedSource { log, tables, before } in shared {
             let after = self.newest_entry(*log, true).await;
@@ -53,7 +52,7 @@ impl Queries {
                      transaction; a view with the same SELECT has only whole transactions",
                     table_names(tables)
                 );
-                warnings.push(about_statement("snapshot", message));
+                warnings.push(Warning::new("snapshot", message));
             }
         }
         warnings

@@ -10,8 +10,8 @@ use crate::store::{Lsn, ShardId, background};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use hstream_query::Failure;
+use hstream_query::internal::Warning;
 use hstream_query::internal::{KeyedRow, Published, RowSnapshot, SnapshotPages, TableLink};
-use hstreamdb_proto::extension::QueryWarning;
 use hstreamdb_proto::internal::TableRowsRequest;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 const PAGE_BYTES: usize = 1 << 20;
 
 /// Rows that a scan reads itself, and the warnings about their table or view.
-pub type PinnedRows = (Arc<dyn RowSnapshot>, Vec<QueryWarning>);
+pub type PinnedRows = (Arc<dyn RowSnapshot>, Vec<Warning>);
 
 impl Queries {
     fn running_table(&self, table: &Definition) -> Option<TableLink> {

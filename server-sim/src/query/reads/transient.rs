@@ -8,7 +8,6 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, PUSH_QUERIES, Source, start_positions};
 use crate::query::definitions::followed::{logs, with_logs_of_tables};
 use crate::query::definitions::inputs::{Input, ViewCopy, context_sources, protected_names};
-use crate::query::definitions::report::notices;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
 use crate::store::ShardId;
@@ -101,8 +100,7 @@ impl Queries {
         let (queries, stats) = (self.clone(), opened.stats());
         Ok(Transient {
             warnings: Box::new(move || {
-                [about_transient(&stats), queries.table_warnings(&unstored, &notices(&stats.notices()))]
-                    .concat()
+                [about_transient(&stats), queries.table_warnings(&unstored, &stats.notices())].concat()
             }),
             streams: protected_names(&resolved.inputs).into_iter().map(str::to_owned).collect(),
             query: opened.with_expired(expired).until(Box::pin(deletion)),

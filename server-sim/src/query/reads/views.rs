@@ -4,12 +4,13 @@ use super::held_views::Tails;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
-use crate::query::definitions::report::{Dropped, GONE, TableNotice, dropped_rows, notices};
+use crate::query::definitions::report::{Dropped, GONE, dropped_rows};
 use crate::query::running::followed_tables::Awaited;
 use crate::query::running::manager::Queries;
 use crate::store::background;
 use crate::task::DesiredState;
 use hstream_query::engine::{Context, Query, RowSet};
+use hstream_query::internal::Notice;
 use hstream_query::internal::{Published, snapshot_limit};
 use hstream_query::{Failure, SnapshotRead};
 use hstreamdb_proto::api::TaskStatusPb;
@@ -38,7 +39,7 @@ pub struct ViewRows<R = Box<dyn RowSet>> {
     /// The reason why the query was aborted, or waits. Without a `state`, a table is full.
     pub trouble: Option<String>,
     /// The reasons why the tables behind these rows may be wrong.
-    pub notices: Vec<TableNotice>,
+    pub notices: Vec<Notice>,
 }
 
 impl ViewRows {
@@ -48,8 +49,9 @@ impl ViewRows {
             // These records have never reached an operator.
             self.dropped.retain(|reason, _| [GONE, "unreadable"].contains(&reason.as_str()));
             let current = failures.iter().cloned();
-            self.dropped
-                .extend(current.map(|(reason, rows, why)| (reason, Dropped { rows, last: None, why })));
+            self.dropped.extend(
+                current.map(|(reason, rows, why)| (reason, Dropped { rows, last: None, why: why.into() })),
+            );
         }
         self
     }
@@ -200,7 +202,7 @@ impl Queries {
             return Ok(None);
         }
         let rows = rows.map_err(|error| self.sql_error(&error))?;
-        Ok(Some(ViewRows { notices: notices(rows.notices()), ..self.running_rows(definition, rows) }))
+        Ok(Some(ViewRows { notices: rows.notices().to_vec(), ..self.running_rows(definition, rows) }))
     }
 
     /// Reads the published rows of a table, without its run. Returns `None` if no run is active.
@@ -229,7 +231,7 @@ impl Queries {
                 None => format!("{subject} was full, and has yet to apply the changes that waited"),
             }
         });
-        ViewRows { trouble, notices: notices(&published.notices), ..self.running_rows(table, rows) }
+        ViewRows { trouble, notices: published.notices.clone(), ..self.running_rows(table, rows) }
     }
 
     /// Returns `None` if a run changes the journal during the read.
@@ -267,7 +269,7 @@ impl Queries {
         };
         let is_intended = [TaskStatusPb::TaskPaused, TaskStatusPb::TaskTerminated].contains(&state);
         let trouble = self.report_of(&definition.id).trouble().filter(|_| !is_intended);
-        let notices = notices(rows.notices());
+        let notices = rows.notices().to_vec();
         Ok(Some(ViewRows {
             rows,
             dropped: dropped_rows(view.status()),

@@ -7,16 +7,15 @@ use crate::query::definitions::captured::MISFIT_REMEDY;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 pub(crate) use crate::query::definitions::report::BACKLOG;
-use crate::query::definitions::report::{self, GONE, Report, TableNotice};
-use crate::query::running::captured_tables::STOPPED_SOURCE;
+use crate::query::definitions::report::{self, GONE, Report};
 use crate::query::running::manager::Queries;
 use crate::stream::holds::RemovedUnread;
 use hstream_query::QueryStats;
 use hstream_query::engine::RowSet;
-use hstream_query::internal::{GONE_AT_START, quoted_name};
+use hstream_query::internal::Notice;
+use hstream_query::internal::quoted_name;
+use hstream_query::internal::{Effect, Warning};
 use hstreamdb_proto::api::TaskStatusPb;
-use hstreamdb_proto::change::TableState;
-use hstreamdb_proto::extension::QueryWarning;
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
@@ -24,57 +23,32 @@ const LAST_ROWS: &str = "To read the rows as they are, add WITH (STRICT = FALSE)
 const REBUILD: &str = "; CREATE OR REPLACE with the same SELECT rebuilds it from its tables";
 
 /// Builds the warning for the rows that `subject`, such as `view v`, has dropped for one reason.
-pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
+pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &str) -> Warning {
     if reason == GONE {
-        return QueryWarning {
-            reason: reason.to_owned(),
-            rows,
-            message: format!("{subject} lost {last_error} ({GONE})"),
-        };
+        return Warning { rows, ..Warning::new(reason, format!("{subject} lost {last_error} ({GONE})")) };
     }
     about_rows(&format!("{subject} dropped, or has NULL for,"), reason, rows, last_error)
 }
 
 /// Builds the warnings of a finite `SELECT`: its failed expressions, and those about the statement.
-pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = QueryWarning> {
+pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = Warning> {
     let failures = result.failures().into_iter();
     let failures = failures.map(|(reason, rows, why)| match rows {
-        0 => about_statement(reason, why),
-        _ => about_rows("an expression of this SELECT failed for", reason, rows, &why),
+        0 => Warning::new(reason, why),
+        _ => about_rows("an expression of this SELECT failed for", reason, rows, &why)
+            .with_effect(Effect::OwnFailure),
     });
-    failures.chain(result.warnings().into_iter().map(|one| about_statement(one.reason, one.message)))
-}
-
-/// Whether a warning says that a finite `SELECT` itself has failed for rows, or has skipped records.
-pub(crate) fn is_own_failure(warning: &QueryWarning) -> bool {
-    ["an expression of this SELECT failed", "this SELECT skipped", "this SELECT dropped"]
-        .iter()
-        .any(|start| warning.message.starts_with(start))
-}
-
-/// Whether a warning says that a view or a table may not have applied all earlier writes.
-pub(crate) fn is_stale_source(warning: &QueryWarning) -> bool {
-    ["paused", "terminated", "aborted", "stalled", "waiting", BACKLOG].contains(&warning.reason.as_str())
-        || warning.reason == STOPPED_SOURCE
-        || TableState::parse(&warning.reason).is_some()
-}
-
-/// Whether a warning says that a table, or a view over tables, lacks rows until it is repaired.
-///
-/// A view over a stream is exempt. The records that it has lost are not in the stream either, and nothing can end its warning.
-fn needs_repair(QueryWarning { reason, message, .. }: &QueryWarning) -> bool {
-    match reason.as_str() {
-        GONE => message.starts_with("table ") || message.ends_with(REBUILD),
-        "incomplete" => !message.contains(" reads view "),
-        _ => message.starts_with("table ") && message.contains(MISFIT_REMEDY),
-    }
+    failures.chain(result.warnings())
 }
 
 /// Fails if a finite read has missed records, or if one of its views or tables may lack rows.
 ///
-/// A strict read of a PostgreSQL session needs this, because drivers hide warnings. Those of other nodes have only a reason and a text.
-pub(crate) fn check_complete(warnings: &[QueryWarning]) -> Result<()> {
-    match warnings.iter().find(|warning| is_stale_source(warning) || needs_repair(warning)) {
+/// A strict read of a PostgreSQL session needs this, because drivers hide warnings.
+pub(crate) fn check_complete(warnings: &[Warning]) -> Result<()> {
+    match warnings
+        .iter()
+        .find(|warning| matches!(warning.effect(), Effect::Stale | Effect::Stopped | Effect::Incomplete))
+    {
         Some(warning) => {
             Err(ServerError::plain(Code::FailedPrecondition, format!("{}. {LAST_ROWS}", warning.message)))
         }
@@ -83,22 +57,16 @@ pub(crate) fn check_complete(warnings: &[QueryWarning]) -> Result<()> {
 }
 
 /// Like [`check_complete`] for `EMIT CHANGES`, which can wait for a source unless that is aborted or terminated.
-pub(crate) fn check_unbroken(warnings: &[QueryWarning]) -> Result<()> {
-    let has_ended =
-        |text: &str| ["is aborted", "is terminated", "has stopped"].iter().any(|end| text.starts_with(end));
-    for warning @ QueryWarning { reason, message, .. } in warnings {
-        let remedy = match reason.as_str() {
-            "aborted" | "terminated" => LAST_ROWS,
-            "waiting" if message.split_once(", which ").is_some_and(|(_, state)| has_ended(state)) => {
-                LAST_ROWS
-            }
-            GONE if message.ends_with(GONE_AT_START) => continue,
-            GONE | "lost" | "unreadable" if is_own_failure(warning) || message.starts_with("the query ") => {
+pub(crate) fn check_unbroken(warnings: &[Warning]) -> Result<()> {
+    for warning in warnings {
+        let remedy = match warning.effect() {
+            Effect::Stopped => LAST_ROWS,
+            Effect::Gap => {
                 "The result is incomplete: run the statement again, or add WITH (STRICT = FALSE) to skip such records"
             }
             _ => continue,
         };
-        return Err(ServerError::plain(Code::FailedPrecondition, format!("{message}. {remedy}")));
+        return Err(ServerError::plain(Code::FailedPrecondition, format!("{}. {remedy}", warning.message)));
     }
     Ok(())
 }
@@ -109,13 +77,17 @@ pub(super) fn uncleared_rows(
     reason: &str,
     rows: u64,
     last_error: &str,
-) -> Option<QueryWarning> {
+) -> Option<Warning> {
     let rows = match view.cleared_rows.get(reason) {
         Some(cleared) => rows.checked_sub(*cleared).filter(|rows| *rows > 0)?,
         None => rows,
     };
-    let mut warning = dropped_rows(&view.reader_id().to_string(), reason, rows, last_error);
+    let mut warning =
+        dropped_rows(&view.reader_id().to_string(), reason, rows, last_error).about(&view.result.name);
     if view.is_table {
+        if view.captured.is_some() || reason == GONE {
+            warning.set_effect(Effect::Incomplete);
+        }
         if view.captured.is_some() && reason != GONE {
             warning.message += &format!("; {MISFIT_REMEDY}");
         } else if view.captured.is_some() {
@@ -127,44 +99,43 @@ pub(super) fn uncleared_rows(
     Some(warning)
 }
 
-/// Builds a warning that is not about particular rows.
-pub(crate) fn about_statement(reason: &str, message: String) -> QueryWarning {
-    QueryWarning { reason: reason.to_owned(), rows: 0, message }
-}
-
 /// Builds the warnings of a push query.
-pub(crate) fn about_query(report: &Report) -> Vec<QueryWarning> {
-    let dropped =
-        report.dropped.iter().map(|(reason, lost)| dropped_rows("the query", reason, lost.rows, &lost.why));
-    dropped
-        .chain(report.warnings.iter().map(|one| about_statement(&one.reason, one.message.clone())))
-        .collect()
+pub(crate) fn about_query(report: &Report) -> Vec<Warning> {
+    let dropped = report.dropped.iter().map(|(reason, lost)| {
+        let is_gap = matches!(reason.as_str(), GONE | "lost" | "unreadable");
+        dropped_rows("the query", reason, lost.rows, &lost.why).with_effect(if is_gap {
+            Effect::Gap
+        } else {
+            Effect::OwnFailure
+        })
+    });
+    dropped.chain(report.warnings.iter().cloned()).collect()
 }
 
 /// Returns the current warnings of a running query.
-pub(crate) type LiveWarnings = Box<dyn Fn() -> Vec<QueryWarning> + Send + Sync>;
+pub(crate) type LiveWarnings = Box<dyn Fn() -> Vec<Warning> + Send + Sync>;
 
 /// Builds the warnings of a query that serves one request.
-pub(super) fn about_transient(stats: &QueryStats) -> Vec<QueryWarning> {
-    let (dropped, warnings) = (report::dropped_rows(&stats.now()), report::warnings(stats));
+pub(super) fn about_transient(stats: &QueryStats) -> Vec<Warning> {
+    let (dropped, warnings) = (report::dropped_rows(&stats.now()), stats.warnings());
     let mut report = Report { dropped, warnings, ..Report::default() };
     report.count_removed(RemovedUnread::default());
     about_query(&report)
 }
 
 /// Builds the warning for the records that a scan could not read. Their number is 0 if it is unknown.
-pub(crate) fn skipped_records(reason: &str, records: u64, last_error: &str) -> QueryWarning {
+pub(crate) fn skipped_records(reason: &str, records: u64, last_error: &str) -> Warning {
     if records > 0 {
         return about_rows("this SELECT skipped", reason, records, last_error);
     }
     let message = format!("this SELECT skipped records: {}", quoted(last_error));
-    QueryWarning { reason: reason.to_owned(), rows: 0, message }
+    Warning::new(reason, message)
 }
 
-fn about_rows(what: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
+fn about_rows(what: &str, reason: &str, rows: u64, last_error: &str) -> Warning {
     let noun = if rows == 1 { "row" } else { "rows" };
     let message = format!("{what} {rows} {noun} ({reason}); last error: {}", quoted(last_error));
-    QueryWarning { reason: reason.to_owned(), rows, message }
+    Warning { rows, ..Warning::new(reason, message) }
 }
 
 fn quoted(error: &str) -> String {
@@ -175,42 +146,42 @@ fn quoted(error: &str) -> String {
 }
 
 /// Builds the warnings about the state of a view and the rows that it has dropped.
-fn about_view<R>(view: &Definition, read: &ViewRows<R>, removed: RemovedUnread) -> Vec<QueryWarning> {
+fn about_view<R>(view: &Definition, read: &ViewRows<R>, removed: RemovedUnread) -> Vec<Warning> {
     let subject = view.reader_id().to_string();
     let stopped = read.state.map(|state| {
-        let reason = match state {
-            TaskStatusPb::TaskPaused => "paused",
-            TaskStatusPb::TaskTerminated => "terminated",
-            TaskStatusPb::TaskAborted => "aborted",
-            _ => "stalled",
+        let (reason, effect) = match state {
+            TaskStatusPb::TaskPaused => ("paused", Effect::Stale),
+            TaskStatusPb::TaskTerminated => ("terminated", Effect::Stopped),
+            TaskStatusPb::TaskAborted => ("aborted", Effect::Stopped),
+            _ => ("stalled", Effect::Stale),
         };
         let (cause, remedy) = view.cause_and_remedy(read.trouble.as_deref());
         let remedy = if reason == "stalled" { "it continues when the disk has space" } else { &remedy };
         let cause = cause.map(|cause| format!(" ({})", quoted(cause))).unwrap_or_default();
         let message = format!("{subject} is {reason}{cause}, so its rows may be out of date; {remedy}");
-        QueryWarning { reason: reason.to_owned(), rows: 0, message }
+        Warning::new(reason, message).with_effect(effect)
     });
     let mut report = Report { dropped: read.dropped.clone(), ..Report::default() };
     report.count_removed(removed);
     let dropped = report.dropped.iter().filter_map(|(reason, lost)| {
         let mut warning = uncleared_rows(view, reason, lost.rows, &lost.why)?;
+        // A view over a stream is exempt: the stream lacks these records too, and nothing can end its warning.
         if reason == GONE && view.inputs().iter().all(Input::is_of_tables) {
             warning.message.push_str(REBUILD);
+            warning.set_effect(Effect::Incomplete);
         }
         Some(warning)
     });
-    let full = || Some(about_statement(BACKLOG, read.trouble.clone()?));
-    stopped.or_else(full).into_iter().chain(dropped).collect()
+    let full = || Some(Warning::new(BACKLOG, read.trouble.clone()?).with_effect(Effect::Stale));
+    stopped.or_else(full).map(|warning| warning.about(&view.result.name)).into_iter().chain(dropped).collect()
 }
 
 impl Queries {
     /// Builds the warnings for a read of a view that this node serves.
-    pub(crate) fn view_warnings<R>(&self, view: &Definition, read: &ViewRows<R>) -> Vec<QueryWarning> {
+    pub(crate) fn view_warnings<R>(&self, view: &Definition, read: &ViewRows<R>) -> Vec<Warning> {
         let own = self.report_of(&view.id).warnings.into_iter();
-        let own =
-            own.map(|one| about_statement(&one.reason, format!("{}: {}", view.reader_id(), one.message)));
-        let copies =
-            self.context.about_copies(view).into_iter().map(|one| about_statement(&one.reason, one.message));
+        let own = own.map(|one| Warning::new(&one.reason, format!("{}: {}", view.reader_id(), one.message)));
+        let copies = self.context.about_copies(view);
         let removed = self.context.streams.known_removed_unread(&view.reader_id());
         about_view(view, read, removed)
             .into_iter()
@@ -221,13 +192,9 @@ impl Queries {
     }
 
     /// Builds the warnings about the tables that a query follows. The right to its rows includes the right to theirs.
-    pub(in crate::query) fn table_warnings(
-        &self,
-        query: &Definition,
-        notices: &[TableNotice],
-    ) -> Vec<QueryWarning> {
+    pub(in crate::query) fn table_warnings(&self, query: &Definition, notices: &[Notice]) -> Vec<Warning> {
         let stopped = self.stopped_tables(query).into_iter().chain(self.capture_warnings(query, notices));
-        let mut warnings = Vec::from_iter(stopped.map(|one| about_statement(&one.reason, one.message)));
+        let mut warnings = Vec::from_iter(stopped);
         for table in self.context.tables_of(query).into_values() {
             let (subject, report) = (table.reader_id().to_string(), self.report_of(&table.id));
             // Removed records have a warning of their own.
@@ -239,7 +206,7 @@ impl Queries {
                 report
                     .warnings
                     .iter()
-                    .map(|one| about_statement(&one.reason, format!("{subject}: {}", one.message))),
+                    .map(|one| Warning::new(&one.reason, format!("{subject}: {}", one.message))),
             );
         }
         warnings

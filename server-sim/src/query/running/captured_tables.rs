@@ -3,10 +3,10 @@
 use super::context::QueryContext;
 use super::manager::Queries;
 use crate::query::definitions::definition::Definition;
-use crate::query::definitions::report::{TableNotice, Warning};
 use crate::store::{ShardId, StoreError};
 use futures::future::BoxFuture;
 use hstream_query::internal::{Captured, Notice, SourceLookup};
+use hstream_query::internal::{Effect, Warning};
 use hstream_records::commit_log::{Commit, Link, last_commit};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// The reason of the warning that a source is paused or has failed.
-pub(in crate::query) const STOPPED_SOURCE: &str = "source";
+const STOPPED_SOURCE: &str = "source";
 /// The newest entry of a commit log is reused for this long, unless this node sees a later one.
 const ENTRY_LIFETIME: Duration = Duration::from_millis(250);
 /// Maximum wait for that entry. The tables report its states too, a moment later.
@@ -103,11 +103,7 @@ impl Queries {
     }
 
     /// Adds the states in the newest entries. A table that gets no records learns of its state after the other tables.
-    pub(in crate::query) async fn add_source_states(
-        &self,
-        query: &Definition,
-        notices: &mut Vec<TableNotice>,
-    ) {
+    pub(in crate::query) async fn add_source_states(&self, query: &Definition, notices: &mut Vec<Notice>) {
         let captured = self.context.captured_tables([query]);
         for (log, tables) in captured {
             let Some(entry) = self.newest_entry(log, tables.len() > 1).await else { continue };
@@ -115,26 +111,19 @@ impl Queries {
                 let Some(notice) = entry.table(link.stream_id).and_then(Notice::of_source) else { continue };
                 let table = if query.is_table { String::new() } else { table.result.name.clone() };
                 if !notices.iter().any(|known| known.table == table && known.reason == notice.reason) {
-                    notices.push(TableNotice { table, ..notice.into() });
+                    notices.push(Notice { table, ..notice });
                 }
             }
         }
     }
 
     /// Returns the warnings for the notices of a query, and one for each of its sources that has stopped.
-    pub(in crate::query) fn capture_warnings(
-        &self,
-        query: &Definition,
-        notices: &[TableNotice],
-    ) -> Vec<Warning> {
-        let wrong = notices.iter().map(|TableNotice { table, reason, clause }| {
-            let table = if table.is_empty() { &query.result.name } else { table };
-            Warning { reason: reason.clone(), message: format!("table {table} may be wrong: {clause}") }
-        });
+    pub(in crate::query) fn capture_warnings(&self, query: &Definition, notices: &[Notice]) -> Vec<Warning> {
+        let wrong = notices.iter().map(|notice| notice.to_warning(&query.result.name));
         let stopped = self
             .stopped_sources(query)
             .into_iter()
-            .map(|(_, message)| Warning { reason: STOPPED_SOURCE.to_owned(), message });
+            .map(|(_, message)| Warning::new(STOPPED_SOURCE, message).with_effect(Effect::Stale));
         wrong.chain(stopped).collect()
     }
 

@@ -7,9 +7,10 @@ use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::followed::{initial_source, uses};
 use crate::query::definitions::inputs::{Input, ViewCopy};
 use crate::query::definitions::remnant::remnant_name;
-use crate::query::definitions::report::{BACKLOG, Report, Warning};
+use crate::query::definitions::report::{BACKLOG, Report};
 use crate::store::{Lsn, ShardId};
 use hstream_query::internal::{AwaitedInput, Commit, FollowedTable, OpenSnapshot, quoted_name};
+use hstream_query::internal::{Effect, Warning};
 use hstreamdb_proto::api::TaskStatusPb;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -172,7 +173,11 @@ impl Queries {
             let message =
                 format!("{subject} waits for {}, which {}", table.reader_id(), self.stop_of(&table.id)?);
             let reason = if self.has_backlog(&table.id) { BACKLOG } else { "waiting" };
-            Some(Warning { reason: reason.to_owned(), message })
+            let is_paused =
+                self.report_of(&table.id).state(table.intent, table.terminated) == TaskStatusPb::TaskPaused;
+            let has_ended = reason != BACKLOG && !is_paused && self.stop_reason(&table).is_some();
+            let effect = if has_ended { Effect::Stopped } else { Effect::Stale };
+            Some(Warning::new(reason, message).about(&table.result.name).with_effect(effect))
         });
         waits.collect()
     }

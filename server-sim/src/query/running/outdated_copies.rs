@@ -3,7 +3,8 @@
 use super::context::QueryContext;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
-use crate::query::definitions::report::{GONE, Warning};
+use crate::query::definitions::report::GONE;
+use hstream_query::internal::{Effect, Warning};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A search for the outdated copies behind one query.
@@ -65,19 +66,20 @@ impl QueryContext {
             Vec::from_iter(names.iter().copied().chain([query.result.name.as_str()]).filter_map(|name| {
                 let why = self.catalog.read().view(name)?.captured.as_ref()?.obstacle.clone()?;
                 let message = format!("table {name} lacks the current columns of its source: {why}");
-                Some(Warning { reason: "differs from source".to_owned(), message })
+                Some(Warning::new("differs from source", message))
             }));
         let remnants = self.tables_of(query).into_values().filter(|table| table.is_remnant());
         let views = names.into_iter().filter_map(|name| self.catalog.read().view(name).cloned());
         let incomplete = views.chain(remnants).filter_map(|view| {
             let source = view.reader_id();
             let removed = self.streams.known_removed_unread(&source);
-            (removed.records > view.cleared_rows.get(GONE).copied().unwrap_or(0)).then(|| Warning {
-                reason: "incomplete".to_owned(),
-                message: format!(
+            (removed.records > view.cleared_rows.get(GONE).copied().unwrap_or(0)).then(|| {
+                let message = format!(
                     "{} reads {source}, which lost {removed} to retention or a trim",
                     query.reader_id()
-                ),
+                );
+                let effect = if view.is_table { Effect::Incomplete } else { Effect::Advice };
+                Warning::new("incomplete", message).about(&view.result.name).with_effect(effect)
             })
         });
         self.outdated_copies(query).into_iter().chain(incomplete).chain(hindered).collect()
@@ -135,8 +137,9 @@ impl QueryContext {
                 query.reader_id(),
                 Vec::from_iter(found.changed).join(" and "),
                 found.order.join(", then "),
-                self.lost_column_clause(query).or_else(|| self.misfit_clause(query)).unwrap_or_default(),
+                self.lost_column_clause(query).or_else(|| self.misfit_clause(query)).unwrap_or_default()
             ),
+            ..Warning::default()
         })
     }
 }

@@ -3,10 +3,10 @@
 use super::snapshot::Snapshot;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::query::ResultPage;
 use crate::query::{Pins, RunningScan};
 use crate::routing::remote_result::RemoteResult;
 use futures::future::BoxFuture;
-use hstreamdb_proto::extension::SelectResponse;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -35,7 +35,7 @@ impl Pages {
         node: &Access,
         check: impl Fn(&Access) -> Result<()> + Send + Sync + 'static,
         source: Source,
-    ) -> Result<(SelectResponse, Option<Pages>)> {
+    ) -> Result<(ResultPage, Option<Pages>)> {
         let pins = match &source {
             Source::Local(snapshot) => snapshot.pins(),
             Source::Remote(_) => Pins::default(),
@@ -58,7 +58,7 @@ impl Pages {
     ///
     /// # Errors
     /// A scan has failed, the caller has lost its right, or this node or the view's owner is no longer available.
-    pub(crate) async fn next(&mut self) -> Result<SelectResponse> {
+    pub(crate) async fn next(&mut self) -> Result<ResultPage> {
         let page = async {
             match &mut self.source {
                 Source::Local(snapshot) => snapshot.page(&self.node).await,

@@ -7,6 +7,7 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::Definition;
+use crate::query::ResultPage;
 use crate::routing::call::Call;
 use crate::routing::forwarding::{Destination, Role};
 use crate::routing::peer::Peer;
@@ -14,7 +15,7 @@ use crate::routing::remote_result::{EncodedRows, RemoteResult};
 use crate::routing::{paths, placement};
 use hstream_query::engine::{Context, Query};
 use hstreamdb_proto::api::ExecuteViewQueryWithNamespaceRequest;
-use hstreamdb_proto::extension::{SelectRequest, SelectResponse};
+use hstreamdb_proto::extension::SelectRequest;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -67,7 +68,7 @@ pub(crate) struct Selection {
 }
 
 /// The first page of a result, and the others if there are any.
-pub(crate) type Opened = (SelectResponse, Option<Pages>);
+pub(crate) type Opened = (ResultPage, Option<Pages>);
 
 impl Selection {
     /// Returns the name of the view, or `None` for a `SELECT` without `FROM`.
@@ -144,7 +145,7 @@ impl Selection {
             let EncodedRows { rows } = Call::default()
                 .forward(node, owner, paths::EXECUTE_VIEW_QUERY_WITH_NAMESPACE, request)
                 .await?;
-            return Ok((SelectResponse { rows, end: true, ..SelectResponse::default() }, None));
+            return Ok((ResultPage { rows, end: true, ..ResultPage::default() }, None));
         }
         let owner = Peer::find(node, owner, "serves the view").ok_or_else(|| {
             let text = format!("its node {owner} is down, and no other node has taken it over yet");

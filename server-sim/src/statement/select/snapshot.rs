@@ -4,12 +4,13 @@ use crate::error::{Code, Result, ServerError};
 use crate::limits::Charge;
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
+use crate::query::ResultPage;
 use crate::query::{Definition, PinnedRows, Pins, Tails, warnings};
 use bytes::Bytes;
 use hstream_query::Failure;
 use hstream_query::engine::{Context, Query, RowSet};
+use hstream_query::internal::Warning;
 use hstream_query::internal::advance_read;
-use hstreamdb_proto::extension::{QueryWarning, SelectResponse};
 use std::sync::LazyLock;
 use tokio::sync::Semaphore;
 
@@ -32,7 +33,7 @@ pub(super) struct Snapshot {
     /// Encoded ahead, so that the last page can be marked.
     next: Option<Vec<Bytes>>,
     columns: Vec<String>,
-    view_warnings: Vec<QueryWarning>,
+    view_warnings: Vec<Warning>,
     charges: Vec<Charge>,
 }
 
@@ -95,7 +96,7 @@ impl Snapshot {
         }
     }
 
-    fn new(rows: Box<dyn RowSet>, view_warnings: Vec<QueryWarning>, charge: Option<Charge>) -> Snapshot {
+    fn new(rows: Box<dyn RowSet>, view_warnings: Vec<Warning>, charge: Option<Charge>) -> Snapshot {
         let (columns, charges) = (rows.columns().to_vec(), Vec::from_iter(charge));
         Snapshot { rows: Some(rows), next: None, columns, view_warnings, charges }
     }
@@ -141,7 +142,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// The statement has failed.
-    pub(super) async fn page(&mut self, node: &Access) -> Result<SelectResponse> {
+    pub(super) async fn page(&mut self, node: &Access) -> Result<ResultPage> {
         let rows = match self.next.take() {
             Some(rows) => {
                 // Encoding a page does not yield by itself.
@@ -152,12 +153,12 @@ impl Snapshot {
         };
         let following = if rows.is_empty() { Vec::new() } else { self.take_rows(node).await? };
         let failed = self.rows.iter().flat_map(|rows| warnings::failed_expressions(&**rows));
-        Ok(SelectResponse {
+        Ok(ResultPage {
             warnings: self.view_warnings.iter().cloned().chain(failed).collect(),
             end: self.next.insert(following).is_empty(),
             rows,
             columns: std::mem::take(&mut self.columns),
-            ..SelectResponse::default()
+            ..ResultPage::default()
         })
     }
 }

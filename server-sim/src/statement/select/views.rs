@@ -13,7 +13,7 @@ use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::engine::{Command, Context, Statement};
 use hstream_query::internal::ViewFetch;
-use hstreamdb_proto::extension::QueryWarning;
+use hstream_query::internal::Warning;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -148,8 +148,7 @@ fn pages(open: impl Future<Output = Result<Opened>> + Send + 'static) -> ViewPag
 
 /// Adds a warning to the last of several views that are read one by one, unless their streams have got no record meanwhile.
 fn with_warning(pages: ViewPages, held: Option<HeldViews>) -> ViewPages {
-    let warning =
-        QueryWarning { reason: "snapshot".to_owned(), rows: 0, message: NO_COMMON_SNAPSHOT.to_owned() };
+    let warning = Warning::new("snapshot", NO_COMMON_SNAPSHOT.to_owned());
     let mut is_common = None;
     let pages = pages.map_ok(move |mut page| {
         if !*is_common.get_or_insert_with(|| held.as_ref().is_some_and(HeldViews::is_intact)) {

@@ -125,6 +125,8 @@ impl Run {
         let expected = ExpectedError {
             kind: vec!["outcome_unknown".into()],
             code: None,
+            sqlstate: None,
+            position: None,
             may_have_been_applied: Some(true),
             says: String::new(),
         };

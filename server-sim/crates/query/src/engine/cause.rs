@@ -1,10 +1,42 @@
-//! The causes for which a statement fails after it has been parsed and bound.
+//! The stages and causes for which a statement fails.
 
 use super::error::SqlError;
+use super::tagged_name::{state_of, tagged};
+use hstreamdb_proto::sql_error::Fault;
 
-/// The cause of a [`SqlError`]. It is stored as the error's class, and decides the code that a client gets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cause {
+macro_rules! causes {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// The [class](SqlError::class) of an error. It decides the code that a client gets.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Cause {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Cause {
+            /// Returns `None` for the class of another engine.
+            pub fn of(error: &SqlError) -> Option<Cause> {
+                match error.class {
+                    $(stringify!($name) => Some(Cause::$name),)*
+                    _ => None,
+                }
+            }
+
+            fn class(self) -> &'static str {
+                match self {
+                    $(Cause::$name => stringify!($name),)*
+                }
+            }
+        }
+    };
+}
+
+causes! {
+    /// The text is not a valid statement.
+    Parse,
+    /// A name or a type in the statement is wrong.
+    Bind,
+    /// The statement is valid only in a later dialect.
+    Dialect,
     /// The statement asks for something that cannot be run.
     Plan,
     /// An expression has no value, and there is no row to drop instead.
@@ -31,43 +63,16 @@ pub enum Cause {
 
 impl Cause {
     /// Creates an error without a position.
-    pub fn error(self, text: impl Into<String>) -> SqlError {
-        SqlError { class: self.class(), at: None, text: text.into() }
+    pub fn error(self, why: impl Into<Fault>) -> SqlError {
+        let why = why.into();
+        SqlError { class: tagged(self.class(), why.state), at: None, text: why.into() }
     }
+}
 
-    /// Returns `None` for an error of an earlier stage, or with the class of another engine.
-    pub fn of(error: &SqlError) -> Option<Cause> {
-        use Cause::{Evaluation, Internal, Limit, Memory, Plan, Release, State};
-        [
-            Plan,
-            Evaluation,
-            Memory,
-            Limit,
-            State,
-            Release,
-            Internal,
-            Cause::NoTable,
-            Cause::DuplicateKey,
-            Cause::NotNull,
-            Cause::Cardinality,
-        ]
-        .into_iter()
-        .find(|cause| cause.class() == error.class)
-    }
-
-    fn class(self) -> &'static str {
-        match self {
-            Cause::Plan => "Plan",
-            Cause::Evaluation => "Evaluation",
-            Cause::NoTable => "NoTable",
-            Cause::DuplicateKey => "DuplicateKey",
-            Cause::NotNull => "NotNull",
-            Cause::Cardinality => "Cardinality",
-            Cause::Memory => "Memory",
-            Cause::Limit => "Limit",
-            Cause::State => "State",
-            Cause::Release => "Release",
-            Cause::Internal => "Internal",
-        }
+impl SqlError {
+    /// Internal. Returns the message with its kind.
+    #[doc(hidden)]
+    pub fn fault(&self) -> Fault {
+        Fault::new(state_of(self.class), self.text.as_str())
     }
 }

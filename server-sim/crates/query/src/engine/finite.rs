@@ -4,7 +4,7 @@ use super::error::SqlError;
 use super::row_snapshot::ViewInput;
 use super::step::Rows;
 use super::table::ViewFetch;
-use super::watcher::Warning;
+use super::warning::Warning;
 use bytes::Bytes;
 
 /// A `SELECT` over the current contents of streams and views. The caller pushes records and takes rows.

@@ -28,6 +28,8 @@ mod step;
 pub(crate) mod table;
 pub(crate) mod table_operator;
 pub(crate) mod table_statement;
+pub(crate) mod tagged_name;
+pub(crate) mod warning;
 pub(crate) mod watcher;
 pub(crate) mod words;
 
@@ -45,6 +47,7 @@ use fallback::without_recursion;
 use feature::FeatureNames;
 use hstream_records::commit_log::TableSchema;
 use hstream_records::internal::Schema;
+use hstreamdb_proto::sql_error::Fault;
 use release::Release;
 use replacement::Replacement;
 use server_options::{RequestDefaults, ServerOptions};
@@ -288,7 +291,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// The reason why it does not.
     #[doc(hidden)]
-    fn check_record(&self, _schema: &Schema, _record: &bytes::Bytes) -> Result<(), String> {
+    fn check_record(&self, _schema: &Schema, _record: &bytes::Bytes) -> Result<(), Fault> {
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use super::step::{Rows, ShardProgress, Step};
 use super::table_operator::TableOperator;
 use super::watcher::{Holdup, Watcher};
 use bytes::Bytes;
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -165,7 +166,7 @@ pub trait Operator: Send {
     /// Internal. Returns the failures that affect the current rows of a view: each reason, its number of rows, and one message.
     /// Returns `None` if the operator does not track them.
     #[doc(hidden)]
-    fn current_failures(&self) -> Option<Vec<(String, u64, String)>> {
+    fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {
         None
     }
 

@@ -5,6 +5,7 @@ use super::error::SqlError;
 use super::oids;
 use crate::memory::{Holder, StateMemory, step_limit};
 use hstream_records::internal::Schema;
+use hstreamdb_proto::sql_error::Fault;
 use hstreamdb_proto::sql_value::declared::ColumnType;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use parking_lot::Mutex;
@@ -230,12 +231,14 @@ impl Session {
     ///
     /// # Errors
     /// The statement changes too much.
-    pub fn change(&self, name: &str, value: &str, is_local: bool) -> Result<(), String> {
+    pub fn change(&self, name: &str, value: &str, is_local: bool) -> Result<(), Fault> {
         let mut changes = self.changes.lock();
         changes.retain(|change| change.0 != name || change.2 != is_local);
         let bytes: usize = changes.iter().map(|(name, value, _)| name.len() + value.len()).sum();
         if bytes + name.len() + value.len() > MAX_CHANGED_BYTES {
-            return Err(format!("a statement can change at most {MAX_CHANGED_BYTES} bytes of settings"));
+            return Err(
+                format!("a statement can change at most {MAX_CHANGED_BYTES} bytes of settings").into()
+            );
         }
         changes.push((name.to_owned(), value.to_owned(), is_local));
         Ok(())

@@ -3,9 +3,10 @@
 use super::cause::Cause;
 use super::error::SqlError;
 use super::row_snapshot::RowSnapshot;
-use super::watcher::Warning;
+use super::warning::Warning;
 use crate::notice::Notice;
 use bytes::Bytes;
+use hstreamdb_proto::sql_error::Fault;
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -41,7 +42,7 @@ pub trait RowSet: Send + fmt::Debug {
 
     /// Internal. Returns the [current failures](super::Operator::current_failures) of the view at the time of the read.
     #[doc(hidden)]
-    fn view_failures(&self) -> Option<&[(String, u64, String)]> {
+    fn view_failures(&self) -> Option<&[(String, u64, Fault)]> {
         None
     }
 

@@ -4,7 +4,7 @@ use super::context::Context;
 use super::error::SqlError;
 use super::row_set::RowSet;
 use super::statement::Query;
-use super::watcher::Warning;
+use super::warning::Warning;
 use bytes::Bytes;
 use std::any::Any;
 use std::collections::BTreeMap;

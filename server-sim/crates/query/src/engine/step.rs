@@ -1,7 +1,9 @@
 //! The input and the outcome of one step of a query.
 
+use super::tagged_name::tagged;
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
+use hstreamdb_proto::sql_error::Fault;
 
 /// The progress of a query in one source shard, counting the rows of the next step as read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +63,12 @@ pub struct RowError {
 }
 
 impl RowError {
+    /// Internal. Creates an error that keeps the kind of its fault.
+    #[doc(hidden)]
+    pub fn of(reason: &'static str, place: Option<(ShardId, Lsn, u32)>, why: Fault) -> RowError {
+        RowError { reason: tagged(reason, why.state), place, why: why.into() }
+    }
+
     /// Returns the reason of its dead letter.
     pub(crate) fn describe(&self) -> String {
         format!("{}: {}", self.reason, self.why)

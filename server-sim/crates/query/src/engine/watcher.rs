@@ -1,15 +1,7 @@
 //! Observations that explain a surprising result: fields that no record has, and shards that delay the watermark.
 
 use super::step::Rows;
-
-/// A remark about a statement that is not caused by particular rows.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Warning {
-    /// A short, stable category, such as `missing field`.
-    pub reason: &'static str,
-    /// A sentence for the user.
-    pub message: String,
-}
+use super::warning::Warning;
 
 /// The records that a [`Watcher`] has seen. A warning claims no more than that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -44,6 +44,7 @@ pub struct Scan {
     needs_input: bool,
     /// The number of records that never reached the query, and the last message, by reason.
     skipped: BTreeMap<&'static str, (u64, String)>,
+    has_late_trim: bool,
 }
 
 impl fmt::Debug for Scan {
@@ -55,7 +56,7 @@ impl fmt::Debug for Scan {
 impl Scan {
     /// Starts a query. The first step takes no input.
     pub fn new(query: Box<dyn FiniteQuery>) -> Scan {
-        Scan { query: Some(query), needs_input: false, skipped: BTreeMap::new() }
+        Scan { query: Some(query), needs_input: false, skipped: BTreeMap::new(), has_late_trim: false }
     }
 
     /// Returns the query.
@@ -77,11 +78,18 @@ impl Scan {
         self.skipped.iter().map(|(reason, (records, why))| (*reason, *records, why.as_str()))
     }
 
+    /// Internal. Whether trimmed records follow some that were read. A store may notice an earlier expiry only when it is read.
+    #[doc(hidden)]
+    pub fn has_late_trim(&self) -> bool {
+        self.has_late_trim
+    }
+
     /// Pushes the input, and takes rows up to about `max_bytes`.
     ///
     /// # Errors
     /// [`Failure::Engine`]. The query is lost in that case.
     pub async fn step(&mut self, mut input: ScanInput, max_bytes: usize) -> Result<Vec<Bytes>, Failure> {
+        self.has_late_trim |= input.has_late_trim;
         for (reason, records, why) in input.skipped.drain(..) {
             let entry = self.skipped.entry(reason).or_default();
             *entry = (entry.0 + records, why);

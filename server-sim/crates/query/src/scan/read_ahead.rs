@@ -23,13 +23,13 @@ const INPUT_BYTES: usize = 1 << 20;
 const FIRST_INPUT_BYTES: usize = 16 * 1024;
 /// Maximum shards that are merged if the query does not need an order. Each buffers at least one batch.
 const MAX_MERGED_SHARDS: usize = 64;
-/// Ends the message for a gap that precedes all records of a scan. A store may notice an expiry only when it is read.
-pub const GONE_AT_START: &str = "were trimmed before the read began";
 
 /// The input of one step of a [`Scan`](super::Scan). The default is no input.
 #[derive(Debug, Default)]
 pub struct ScanInput {
     pub(super) batches: Vec<Batch>,
+    /// See [`Scan::has_late_trim`](super::Scan::has_late_trim).
+    pub(super) has_late_trim: bool,
     pub(super) watermark_ms: u64,
     /// The source that ends after these batches.
     pub(super) ended: Option<usize>,
@@ -293,11 +293,12 @@ impl Unpacker {
                 }
                 Merged::Gap(shard, gap) => {
                     let (reason, fate) = match gap.kind {
-                        GapKind::Trimmed if !self.has_read => ("gone", GONE_AT_START),
+                        GapKind::Trimmed if !self.has_read => ("gone", "were trimmed before the read began"),
                         GapKind::Trimmed => ("gone", "were trimmed before they were read"),
                         GapKind::DataLoss => ("lost", "are lost"),
                     };
                     let why = format!("the batches {} to {} of shard {shard} {fate}", gap.from, gap.to);
+                    input.has_late_trim |= self.has_read && gap.kind == GapKind::Trimmed;
                     input.skipped.push((reason, 0, why));
                 }
                 Merged::End { source } => input.ended = Some(source),

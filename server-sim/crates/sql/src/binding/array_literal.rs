@@ -3,16 +3,17 @@
 use super::session_literal::scalar_text;
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Value, quoted};
+use hstreamdb_proto::sql_error::Fault;
 
 /// Converts a literal to a JSON array of strings, or of documents. Returns `None` if it is malformed.
-pub(super) fn array_text(to: ColumnType, text: &str) -> Result<Option<String>, String> {
+pub(super) fn array_text(to: ColumnType, text: &str) -> Result<Option<String>, Fault> {
     let mut json = Ok(String::new());
     let is_complete = read(text, to, &mut json) == Some("");
     json.map(|json| is_complete.then_some(json))
 }
 
 /// The array so far, or the reason why an element is refused.
-type Output = Result<String, String>;
+type Output = Result<String, Fault>;
 
 /// Converts one value, and returns the text after it.
 fn read<'t>(text: &'t str, to: ColumnType, json: &mut Output) -> Option<&'t str> {

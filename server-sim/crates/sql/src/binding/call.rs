@@ -15,6 +15,7 @@ use crate::values::declared::Scalar;
 use crate::values::record::Column;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{
     self, DuplicateTreatment, Expr, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,
     NullTreatment, OrderByExpr, OrderBySort,
@@ -106,7 +107,7 @@ impl Binder<'_> {
         {
             return Err(self.error(
                 at,
-                &format!("{name} is not an aggregate, so it takes no DISTINCT, ORDER BY or FILTER"),
+                format!("{name} is not an aggregate, so it takes no DISTINCT, ORDER BY or FILTER"),
             ));
         }
         // Flink's earlier spelling of the window bounds.
@@ -186,7 +187,10 @@ impl Binder<'_> {
                 self.object(entries.into_iter())
             }
             Some(entries) if name == "MAKE_INTERVAL" => self.interval_of_parts(&entries),
-            _ => Err(self.error(self.at, &format!("{name} does not support * or named arguments"))),
+            _ => Err(self.error(
+                self.at,
+                SqlState::Unsupported.fault(format!("{name} does not support * or named arguments")),
+            )),
         }
     }
 
@@ -200,7 +204,7 @@ impl Binder<'_> {
                 _ => {
                     let message =
                         format!("MAKE_INTERVAL takes each of these once: {}", INTERVAL_PARTS.join(", "));
-                    return Err(self.error(self.at, &message));
+                    return Err(self.error(self.at, message));
                 }
             }
         }
@@ -229,15 +233,18 @@ impl Binder<'_> {
     ) -> Result<Bound, SqlError> {
         self.note_call(name);
         match functions::build(name, arguments.iter().map(|argument| argument.expression.clone()).collect()) {
-            Some(built) => self.checked(at, built.map_err(|why| self.error(at, &why))?, &arguments, 0),
+            Some(built) => self.checked(at, built.map_err(|why| self.error(at, why))?, &arguments, 0),
             None if SET_RETURNING.contains(&name) => {
                 let advice = "only UNNEST(array) can, in FROM or as a whole select item";
-                Err(self.error(at, &format!("{name} cannot return several rows here: {advice}")))
+                Err(self.error(at, format!("{name} cannot return several rows here: {advice}")))
             }
             None => {
                 let near = nearest(name, functions::names().chain(aggregates::names()));
                 let advice = if near.is_empty() { "; SHOW FUNCTIONS lists them" } else { &near };
-                Err(self.error(at, &format!("there is no function {name}{advice}")))
+                Err(self.error(
+                    at,
+                    SqlState::UndefinedFunction.fault(format!("there is no function {name}{advice}")),
+                ))
             }
         }
     }
@@ -272,7 +279,7 @@ impl Binder<'_> {
     ) -> Result<Bound, SqlError> {
         let at = self.at;
         if let Some(reason) = self.no_aggregates {
-            return Err(self.error(at, reason));
+            return Err(self.error(at, SqlState::GroupingError.fault(reason)));
         }
         if modifiers.is_distinct && name != "COUNT" {
             self.needs_standard_syntax(at, &format!("{name}(DISTINCT …)"))?;
@@ -295,7 +302,7 @@ impl Binder<'_> {
         let arguments = vec![(value.expression, value.types)];
         let call =
             aggregates::Call { name: "LAST".to_owned(), arguments, declared, ..aggregates::Call::default() };
-        let bound = aggregates::bind(call).map_err(|why| self.error(at, &why))?;
+        let bound = aggregates::bind(call).map_err(|why| self.error(at, why))?;
         self.add_aggregate(at, self.source.compact(at..self.source.after_parentheses(at)), bound)
     }
 
@@ -315,7 +322,7 @@ impl Binder<'_> {
         };
         let index = self.aggregates.iter().position(is_same).unwrap_or(self.aggregates.len());
         if index == MAX_AGGREGATES {
-            return Err(self.error(at, &format!("a query has at most {MAX_AGGREGATES} aggregates")));
+            return Err(self.error(at, format!("a query has at most {MAX_AGGREGATES} aggregates")));
         } else if index == self.aggregates.len() {
             self.aggregates.push(Aggregate { function: bound, inputs, text, identity });
         }
@@ -347,9 +354,10 @@ impl Binder<'_> {
             },
             (None, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]) if counts_rows => every_row(),
             (None, _) => {
-                return Err(
-                    self.error(self.at, &format!("{name} does not support * or named arguments here"))
-                );
+                return Err(self.error(
+                    self.at,
+                    SqlState::Unsupported.fault(format!("{name} does not support * or named arguments here")),
+                ));
             }
         };
         let mut arguments = match &arguments[..] {

@@ -33,6 +33,6 @@ impl Binder<'_> {
                 return Ok(columns);
             }
         };
-        Err(self.error(at, &problem))
+        Err(self.error(at, problem))
     }
 }

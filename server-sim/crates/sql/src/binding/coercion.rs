@@ -10,6 +10,7 @@ use crate::expressions::{Expression, Operation};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 /// Gives a number literal its type: INTEGER or BIGINT by its size, and DECIMAL if it has a point.
 pub(super) fn typed(bound: Bound) -> Bound {
@@ -78,7 +79,7 @@ pub(super) fn common_types(types: impl Iterator<Item = Types>) -> Types {
 }
 
 /// Reads a string literal as JSON or as an array. Returns `None` for other types.
-pub(super) fn structured(to: ColumnType, text: &str) -> Option<Result<Value<'static>, String>> {
+pub(super) fn structured(to: ColumnType, text: &str) -> Option<Result<Value<'static>, Fault>> {
     let literal = Value::text(text);
     match to {
         ColumnType { levels: 1.., .. } => Some(to_array(&literal).map(Value::into_owned)),
@@ -90,7 +91,7 @@ pub(super) fn structured(to: ColumnType, text: &str) -> Option<Result<Value<'sta
 }
 
 /// Reads a string literal as a value of a type.
-pub(super) fn read_literal(to: ColumnType, text: &str) -> Result<Value<'static>, String> {
+pub(super) fn read_literal(to: ColumnType, text: &str) -> Result<Value<'static>, Fault> {
     let literal = Value::text(text.to_owned());
     match (to.levels, to.scalar.kind()) {
         (0, kind @ (Type::Date | Type::Time | Type::Timestamp | Type::Interval)) => kind.read(text),
@@ -112,7 +113,7 @@ impl Binder<'_> {
         };
         let unlimited = column.unlimited();
         let value = read_literal(unlimited, &self.literal_text(at, column, text)?)
-            .map_err(|why| self.bind_error(at, &why))?;
+            .map_err(|why| self.bind_error(at, why))?;
         Ok(match (value, unlimited.scalar) {
             (value @ Value::Integer(_), Scalar::BigInt) => typed(Bound::constant(value)),
             (value @ Value::Text(_), Scalar::Char(_)) => Bound::constant(value).with_type(Scalar::Text),
@@ -148,9 +149,12 @@ impl Binder<'_> {
                 Some(types) => types,
                 None if to.only().is_none() || next.only().is_none() => Types::ANY,
                 None => {
-                    let message =
-                        format!("{} and {} have no common type: cast one of them", to.names(), next.names());
-                    return Err(self.bind_error(at, &message));
+                    let message = SqlState::DatatypeMismatch.fault(format!(
+                        "{} and {} have no common type: cast one of them",
+                        to.names(),
+                        next.names()
+                    ));
+                    return Err(self.bind_error(at, message));
                 }
             };
         }

@@ -9,6 +9,7 @@ use crate::values::record::Records;
 use bytes::Bytes;
 use hstream_query::engine::{Rows, SqlError};
 use hstream_query::internal::{ColumnChange, ColumnEdit, Schema, SchemaColumn, SchemaKind};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::ops::Range;
 
 const NO_KEY: &str = "a stream has no primary key: use CREATE TABLE, which keeps the newest row of each key";
@@ -23,7 +24,7 @@ impl Binder<'_> {
             if kind == SchemaKind::Stream {
                 self.check_stream_column(definition)?;
             }
-            schema.add(self.schema_column(definition)?).map_err(|why| self.error(definition.at, &why))?;
+            schema.add(self.schema_column(definition)?).map_err(|why| self.error(definition.at, why))?;
         }
         for name in &list.primary_key {
             if kind == SchemaKind::Stream {
@@ -32,7 +33,7 @@ impl Binder<'_> {
             let index = self.target_column("the table", &schema, name)?;
             let column = &mut schema.columns[index];
             if schema.primary_key.contains(&column.name) {
-                return Err(self.error(name.at, &format!("the primary key has column {} twice", column.name)));
+                return Err(self.error(name.at, format!("the primary key has column {} twice", column.name)));
             }
             column.not_null = true;
             schema.primary_key.push(column.name.clone());
@@ -63,7 +64,10 @@ impl Binder<'_> {
     ) -> Result<usize, SqlError> {
         schema.position(&name.name, name.is_quoted).ok_or_else(|| {
             let near = nearest(&name.name, schema.columns.iter().map(|column| column.name.as_str()));
-            self.bind_error(name.at, &format!("{target} has no column {}{near}", name.name))
+            self.bind_error(
+                name.at,
+                SqlState::UndefinedColumn.fault(format!("{target} has no column {}{near}", name.name)),
+            )
         })
     }
 
@@ -91,7 +95,7 @@ impl Binder<'_> {
 
     pub(super) fn canonical_type(&self, tokens: &Range<usize>) -> Result<String, SqlError> {
         let parsed = ColumnType::parse(&self.source.compact(tokens.clone()));
-        parsed.map(|data_type| data_type.to_string()).map_err(|why| self.error(tokens.start, &why))
+        parsed.map(|data_type| data_type.to_string()).map_err(|why| self.error(tokens.start, why))
     }
 }
 
@@ -99,7 +103,7 @@ impl Binder<'_> {
 ///
 /// # Errors
 /// The reason why it does not fit.
-pub(crate) fn check_record(schema: &Schema, record: &Bytes) -> Result<(), String> {
+pub(crate) fn check_record(schema: &Schema, record: &Bytes) -> Result<(), Fault> {
     let columns = schema.columns.iter().map(DeclaredColumn::try_from).collect::<Result<Vec<_>, _>>()?;
     let batch =
         [Rows { source: 0, shard: 0, lsn: 0, time_ms: 0, first: 0, records: std::slice::from_ref(record) }];

@@ -7,6 +7,7 @@ use crate::logical::upkeep::ViewPlan;
 use crate::values::record::Column;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Feature;
+use hstreamdb_proto::sql_error::SqlState;
 
 /// A table that joins nothing.
 pub(super) fn table(alias: &str, rows: Rows, columns: Vec<String>) -> Table {
@@ -59,6 +60,6 @@ impl Binder<'_> {
             return Ok(());
         }
         let reason = "is not supported in a query that an earlier release has stored: run CREATE OR REPLACE";
-        Err(self.error(at, &format!("{} {reason}", feature.0)))
+        Err(self.error(at, SqlState::Unsupported.fault(format!("{} {reason}", feature.0))))
     }
 }

@@ -15,6 +15,7 @@ use crate::values::record::WHOLE_ROW;
 use crate::values::{Type, Types};
 use hstream_query::engine::{Command, Context, Query, Source, SqlError, Statement};
 use hstream_query::internal::{Attachment, Description, ResultColumn, SessionUse, ViewQueries};
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -57,7 +58,8 @@ pub(crate) fn describe(text: &str, context: &Context, views: &ViewQueries) -> Re
         }
         super::catalog::check_use(found.session_use, &command)?;
         if let Some(index) = found.parameters.iter().position(|one| one.uses == 0 && one.pg_type.is_none()) {
-            let text = format!("the statement does not use ${}, so its type is unknown", index + 1);
+            let text = SqlState::IndeterminateDatatype
+                .fault(format!("the statement does not use ${}, so its type is unknown", index + 1));
             return Err(super::scope::unbound(text));
         }
         let (columns, read) = match command {

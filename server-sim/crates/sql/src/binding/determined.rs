@@ -12,6 +12,7 @@ use crate::values::record::Column;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature;
+use hstreamdb_proto::sql_error::Fault;
 
 /// Adds the aggregate `FIRST` or `LAST` for a value, and returns its index.
 pub(super) fn represent(
@@ -19,7 +20,7 @@ pub(super) fn represent(
     name: &str,
     value: &Expression,
     columns: &[Column],
-) -> Result<usize, String> {
+) -> Result<usize, Fault> {
     let arguments = vec![(value.clone(), Types::ANY)];
     let (function, inputs, _) = aggregates::bind(aggregates::Call {
         name: name.to_owned(),
@@ -67,7 +68,7 @@ impl Binder<'_> {
             _ => return Ok(()),
         };
         let index =
-            represent(grouping, name, expression, &self.columns).map_err(|why| self.error(at, &why))?;
+            represent(grouping, name, expression, &self.columns).map_err(|why| self.error(at, why))?;
         *expression =
             Expression::Call { operation: Operation::Aggregate(index), arguments: Vec::new(), depth: 1 };
         Ok(())

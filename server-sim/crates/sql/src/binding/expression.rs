@@ -13,6 +13,7 @@ use crate::syntax::{NEGATIVE_INDEX, SUBQUERIES, ast::Located, position, postgres
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use sqlparser::ast::{
     AccessExpr, BinaryOperator, CaseWhen, CastKind, CeilFloorKind, DataType, DateTimeField, Expr, InTarget,
@@ -102,9 +103,12 @@ impl Binder<'_> {
         let expression = expression.at(self.now.unwrap_or_else(chrono::Utc::now));
         // The value of a subquery is a column of a join.
         if !expression.columns().is_empty() {
-            return Err(self.error(value.tokens.start, "a subquery is not supported here: give a constant"));
+            return Err(self.error(
+                value.tokens.start,
+                SqlState::Unsupported.fault("a subquery is not supported here: give a constant"),
+            ));
         }
-        let result = expression.evaluate(&[]).map_err(|why| self.error(value.tokens.start, &why))?;
+        let result = expression.evaluate(&[]).map_err(|why| self.error(value.tokens.start, why))?;
         self.count_computed(value.tokens.start, &result).map(|()| (result.into_owned(), types.declared()))
     }
 
@@ -182,7 +186,7 @@ impl Binder<'_> {
     }
 
     fn unsupported(&self, message: &str) -> Outcome {
-        Err(self.error(self.at, message))
+        Err(self.error(self.at, SqlState::Unsupported.fault(message)))
     }
 
     fn node(&mut self, expr: &Expr) -> Outcome {
@@ -499,7 +503,10 @@ impl Binder<'_> {
             && let Expr::Value(index) = right
             && matches!(&index.value, sqlparser::ast::Value::Number(digits, _) if digits.starts_with('-'))
         {
-            return Err(self.error(position(index.span).unwrap_or(self.at), NEGATIVE_INDEX));
+            return Err(self.error(
+                position(index.span).unwrap_or(self.at),
+                SqlState::Unsupported.fault(NEGATIVE_INDEX),
+            ));
         }
         let is_path = self.rules.json_paths && is_json_path(right);
         let operation = match operator {
@@ -598,7 +605,10 @@ impl Binder<'_> {
     ) -> Result<(), SqlError> {
         match !self.rules.checks_types || types.iter().any(|kind| bound.types.may_be(*kind)) {
             true => Ok(()),
-            false => Err(self.bind_error(at, &format!("this expression is never {what}"))),
+            false => Err(self.bind_error(
+                at,
+                SqlState::DatatypeMismatch.fault(format!("this expression is never {what}")),
+            )),
         }
     }
 }

@@ -10,6 +10,7 @@ pub(super) use crate::syntax::subquery::conjuncts;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature;
+use hstreamdb_proto::sql_error::SqlState;
 
 fn qualifiers_of(table: &ast::Table) -> impl Iterator<Item = &String> {
     let name = if let ast::Rows::Named(name) = &table.rows { Some(name) } else { None };
@@ -133,9 +134,10 @@ impl Binder<'_> {
         let name = qualifiers_of(table).next().map_or("subquery", String::as_str);
         let has_name = |known: &Visible| known.qualifiers.first().is_some_and(|known| known == name);
         if qualifiers_of(table).next().is_some() && self.scope.tables.iter().any(has_name) {
-            return Err(
-                self.bind_error(table.at, &format!("FROM names {name} twice: give one of them an alias"))
-            );
+            return Err(self.bind_error(
+                table.at,
+                SqlState::DuplicateAlias.fault(format!("FROM names {name} twice: give one of them an alias")),
+            ));
         }
         let mut qualifiers: Vec<String> = qualifiers_of(table).take(1).cloned().collect();
         // The name of an undeclared stream with an alias still qualifies its columns, unless another table has that name.
@@ -190,7 +192,7 @@ impl Binder<'_> {
             let message = format!(
                 "the columns of {name} have no positions: declare them, or rename them in a subquery"
             );
-            return Err(self.bind_error(written.at, &message));
+            return Err(self.bind_error(written.at, message));
         };
         let names = self.renamed(written.at, columns, &written.columns)?;
         self.scope.tables[table].known.iter_mut().zip(names).for_each(|(column, name)| column.name = name);

@@ -12,6 +12,7 @@ use crate::logical::select::{GroupKey, Grouping, Item, WINDOW};
 use crate::syntax::ast::Located;
 use crate::values::record::Column;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{self, Expr};
 use std::ops::Range;
 
@@ -71,7 +72,7 @@ impl Binder<'_> {
         if let Some(extra) = keys.get(MAX_GROUP_BY_VALUES) {
             return Err(self.error(
                 extra.tokens.start,
-                &format!("a query groups by at most {MAX_GROUP_BY_VALUES} values"),
+                format!("a query groups by at most {MAX_GROUP_BY_VALUES} values"),
             ));
         }
         let mut by = Vec::new();
@@ -84,7 +85,7 @@ impl Binder<'_> {
             } else if let Some(number) = ordinal(&key.expr).filter(|_| self.rules.groups_by_select_list) {
                 let item = self.item_at(at, "GROUP BY", number, items)?;
                 if item.expression().is_some_and(|item| has_aggregate(item) || has_call(item)) {
-                    return Err(self.error(at, &format!("GROUP BY {number} refers to an aggregate")));
+                    return Err(self.error(at, format!("GROUP BY {number} refers to an aggregate")));
                 }
                 by.extend(self.key_of_item(item));
             } else if keys.len() == 1 && self.means_all(key, items) {
@@ -106,9 +107,13 @@ impl Binder<'_> {
         number: usize,
         items: &'i [Selected],
     ) -> Result<&'i Selected, SqlError> {
-        let message =
-            || format!("{clause} takes a position from 1 to {}, the number of selected columns", items.len());
-        number.checked_sub(1).and_then(|index| items.get(index)).ok_or_else(|| self.error(at, &message()))
+        let message = || {
+            SqlState::InvalidColumnReference.fault(format!(
+                "{clause} takes a position from 1 to {}, the number of selected columns",
+                items.len()
+            ))
+        };
+        number.checked_sub(1).and_then(|index| items.get(index)).ok_or_else(|| self.error(at, message()))
     }
 
     /// `GROUP BY ALL` names a column, unless the select list has other columns outside of aggregates.
@@ -133,7 +138,7 @@ impl Binder<'_> {
         let keys: Vec<_> = items.iter().filter_map(|item| self.key_of_item(item)).filter(varies).collect();
         match keys.len() {
             ..=MAX_GROUP_BY_VALUES => Ok(keys),
-            _ => Err(self.error(at, &format!("a query groups by at most {MAX_GROUP_BY_VALUES} values"))),
+            _ => Err(self.error(at, format!("a query groups by at most {MAX_GROUP_BY_VALUES} values"))),
         }
     }
 
@@ -210,13 +215,12 @@ impl Binder<'_> {
             };
             let message = match WINDOW.contains(&name) {
                 _ if self.scope.scalars.values().any(is_of) => {
-                    "without GROUP BY, a subquery cannot be used beside aggregates: move the aggregates into a subquery too"
-                        .to_owned()
+                    "without GROUP BY, a subquery cannot be used beside aggregates: move the aggregates into a subquery too".into()
                 }
-                true => format!("{name} needs a window such as TUMBLE, or must appear in GROUP BY"),
-                false => format!("{name} must appear in GROUP BY or in an aggregate such as MAX({name})"),
+                true => SqlState::GroupingError.fault(format!("{name} needs a window such as TUMBLE, or must appear in GROUP BY")),
+                false => SqlState::GroupingError.fault(format!("{name} must appear in GROUP BY or in an aggregate such as MAX({name})")),
             };
-            self.error(at, &message)
+            self.error(at, message)
         })
     }
 

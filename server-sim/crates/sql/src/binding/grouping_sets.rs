@@ -59,7 +59,7 @@ impl Binder<'_> {
         let written =
             plain_arguments(function).filter(|all| is_plain && (1..=MAX_ARGUMENTS).contains(&all.len()));
         let message = || format!("GROUPING takes 1 to {MAX_ARGUMENTS} values of GROUP BY");
-        let arguments = self.bind_all(written.ok_or_else(|| self.error(at, &message()))?)?;
+        let arguments = self.bind_all(written.ok_or_else(|| self.error(at, message()))?)?;
         let arguments = arguments.into_iter().map(|argument| argument.expression).collect();
         let expression =
             Expression::call(Operation::Function(&GROUPING), arguments).ok_or_else(|| self.too_deep(at))?;

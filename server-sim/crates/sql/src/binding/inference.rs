@@ -12,17 +12,14 @@ use crate::values::declared::{ColumnType, Scalar};
 use crate::values::interval::Unit;
 use crate::values::{Type, Types, Value};
 use chrono::{DateTime, NaiveDate, NaiveTime};
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use std::sync::MutexGuard;
 
 /// Its argument is the index of the parameter.
-static PLACEHOLDER: Function =
-    Function::new(
-        "PARAMETER",
-        &[Types::ANY],
-        Types::ANY,
-        |_| Err("a parameter is not supported here".into()),
-    );
+static PLACEHOLDER: Function = Function::new("PARAMETER", &[Types::ANY], Types::ANY, |_| {
+    Err(SqlState::Unsupported.fault("a parameter is not supported here"))
+});
 
 /// The findings about one parameter.
 #[derive(Debug, Clone, Copy, Default)]

@@ -10,6 +10,7 @@ use crate::values::declared::DeclaredColumn;
 use crate::values::{Value, record};
 use hstream_query::engine::{Command, Output, SqlError, Statement};
 use hstream_query::internal::Schema;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::Expr;
 
 /// The value of `@key` if a row has one, and the value of each declared column.
@@ -51,19 +52,22 @@ impl Binder<'_> {
                 Some(None) => key = Some(record::key_of(&self.stored(value)?)),
                 Some(Some(name)) => {
                     if given[self.target_column(target, schema, name)?].replace(value).is_some() {
-                        return Err(self.bind_error(name.at, &format!("column {} is given twice", name.name)));
+                        return Err(self.bind_error(
+                            name.at,
+                            SqlState::DuplicateColumn.fault(format!("column {} is given twice", name.name)),
+                        ));
                     }
                 }
             }
         }
         let fields = schema.columns.iter().zip(given).map(|(column, value)| {
-            let column = DeclaredColumn::try_from(column).map_err(|why| self.bind_error(at, &why))?;
+            let column = DeclaredColumn::try_from(column).map_err(|why| self.bind_error(at, why))?;
             let value = match value.filter(|value| !is_default(&value.expr)) {
                 Some(value) if self.rules.session => assign(&column, self.constant_for(value, &column)?)
                     .and_then(|cast| column.fit(cast))
-                    .map_err(|why| self.bind_error(value.tokens.start, &why))?,
+                    .map_err(|why| self.bind_error(value.tokens.start, why))?,
                 Some(value) => self.assigned(value, &column)?,
-                None => column.fit(Value::Null).map_err(|why| self.bind_error(at, &why))?,
+                None => column.fit(Value::Null).map_err(|why| self.bind_error(at, why))?,
             };
             Ok((column.name, value))
         });
@@ -83,11 +87,11 @@ impl Binder<'_> {
             let output = self.whole_record(at, values)?;
             return check_record(schema, &output.record)
                 .map(|()| output)
-                .map_err(|why| self.bind_error(at, &why));
+                .map_err(|why| self.bind_error(at, why));
         }
         let (key, fields) = self.declared_row(at, stream, schema, columns, values)?;
         record::of_fields(&key.unwrap_or_default(), &fields)
-            .map_err(|error| self.error(at, &error.to_string()))
+            .map_err(|error| self.error(at, error.to_string()))
     }
 
     /// A value of `INSERT`. A time without a zone is stored as a producer stores it.
@@ -114,7 +118,7 @@ impl Binder<'_> {
         match evaluated {
             Value::Bytes(bytes) => Ok(record::raw(&bytes)),
             Value::Json(json) if json.starts_with('{') => {
-                record::of_object(&json).map_err(|error| self.error(at, &error.to_string()))
+                record::of_object(&json).map_err(|error| self.error(at, error.to_string()))
             }
             _ => Err(self.error(
                 at,
@@ -140,11 +144,11 @@ impl Binder<'_> {
                 None => key = record::key_of(&value),
             }
         }
-        record::of_fields(&key, &fields).map_err(|error| self.error(at, &error.to_string()))
+        record::of_fields(&key, &fields).map_err(|error| self.error(at, error.to_string()))
     }
 
     fn miscounted(&self, at: usize, columns: usize, values: &[Located]) -> SqlError {
-        self.error(at, &format!("there are {columns} columns and {} values", values.len()))
+        self.error(at, format!("there are {columns} columns and {} values", values.len()))
     }
 }
 

@@ -7,6 +7,7 @@ use crate::values::Type;
 use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::{Schema, SchemaKind};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 impl Binder<'_> {
     /// Matches the results of the query that was just bound to the columns of `target`, as a reader will match the fields.
@@ -20,11 +21,11 @@ impl Binder<'_> {
         let mut results: Vec<_> = names.into_iter().map(typed).collect();
         let change_column = query.change_column.clone().filter(|name| schema.position(name, false).is_some());
         results.extend(change_column.map(|name| (None, name)));
-        check(target, schema, &results).map_err(|why| self.bind_error(at, &why))
+        check(target, schema, &results).map_err(|why| self.bind_error(at, why))
     }
 }
 
-fn check(name: &str, target: &Schema, results: &[(Option<ColumnType>, String)]) -> Result<(), String> {
+fn check(name: &str, target: &Schema, results: &[(Option<ColumnType>, String)]) -> Result<(), Fault> {
     let columns = target.columns.iter().map(DeclaredColumn::try_from).collect::<Result<Vec<_>, _>>()?;
     let is_table = target.kind == SchemaKind::Table;
     for (data_type, result) in results {
@@ -34,17 +35,17 @@ fn check(name: &str, target: &Schema, results: &[(Option<ColumnType>, String)]) 
                 continue;
             }
             let near = nearest(result, columns.iter().map(|column| column.name.as_str()));
-            return Err(format!(
+            return Err(SqlState::UndefinedColumn.fault(format!(
                 "{name} has no column {result}: results are matched by name, which AS sets{near}"
-            ));
+            )));
         };
         if let (Some(from), Some(to)) = (*data_type, column.data_type)
             && !may_fit(from, to)
         {
-            return Err(format!(
+            return Err(SqlState::OutOfRange.fault(format!(
                 "column {} of {name}: a value of type {from} does not fit {to}; use CAST",
                 column.name
-            ));
+            )));
         }
     }
     // The other columns of a table may have a default.
@@ -55,7 +56,8 @@ fn check(name: &str, target: &Schema, results: &[(Option<ColumnType>, String)]) 
         |column: &&DeclaredColumn| results.iter().all(|(_, result)| !column.accepts_name(result.as_bytes()));
     match columns.iter().filter(is_required).find(is_missing) {
         Some(column) => {
-            Err(format!("column {} of {name} is NOT NULL, but the SELECT has no such column", column.name))
+            Err(format!("column {} of {name} is NOT NULL, but the SELECT has no such column", column.name)
+                .into())
         }
         None => Ok(()),
     }

@@ -12,6 +12,7 @@ use crate::syntax::Source;
 use crate::syntax::ast::{self, Located};
 use crate::values::record::Column;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{AccessExpr, Expr, Ident};
 use std::collections::{HashMap, HashSet};
 
@@ -198,11 +199,13 @@ impl Binder<'_> {
         let clash = items.iter().find_map(|earlier| match (&earlier.item, &selected.item) {
             (earlier, item) if !has_same_target(earlier, item) || earlier == item => None,
             (Item::Field(..), _) if self.is_postgres => None,
-            (Item::Field(name, _), _) => Some(format!("two columns are called {name}: rename one with AS")),
-            _ => Some("a query can set @key only once".to_owned()),
+            (Item::Field(name, _), _) => Some(
+                SqlState::DuplicateColumn.fault(format!("two columns are called {name}: rename one with AS")),
+            ),
+            _ => Some("a query can set @key only once".into()),
         });
         match clash {
-            Some(message) => return Err(self.error(selected.tokens.start, &message)),
+            Some(message) => return Err(self.error(selected.tokens.start, message)),
             None => items.push(selected),
         }
         Ok(())

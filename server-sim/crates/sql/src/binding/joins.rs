@@ -56,7 +56,7 @@ impl Binder<'_> {
                 "NATURAL JOIN needs the columns of {}: declare them, or write USING (…)",
                 open.table.alias
             );
-            return Err(self.bind_error(at, &message));
+            return Err(self.bind_error(at, message));
         }
         let mut common: Vec<String> = Vec::new();
         for column in tables[..tables.len() - 1].iter().flat_map(|table| &table.known) {
@@ -108,7 +108,7 @@ impl Binder<'_> {
                 if left == right && !self.is_fully_declared() =>
             {
                 let name = self.columns[*left].name();
-                Err(self.bind_error(at, &format!("ON compares {name} with itself: name both tables")))
+                Err(self.bind_error(at, format!("ON compares {name} with itself: name both tables")))
             }
             _ => Ok(()),
         }

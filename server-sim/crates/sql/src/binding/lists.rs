@@ -66,7 +66,7 @@ impl Binder<'_> {
         for other in others {
             let other = match other {
                 Expr::Tuple(other) if other.len() == row.len() => self.operands(other)?,
-                _ => return Err(self.error(self.at, &format!("expected a row of {} values", row.len()))),
+                _ => return Err(self.error(self.at, format!("expected a row of {} values", row.len()))),
             };
             results.push(self.compare_rows(&row, comparison, &other)?);
         }

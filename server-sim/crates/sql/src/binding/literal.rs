@@ -18,6 +18,7 @@ use crate::values::number::finite;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType, Expr, TypedString};
 
 /// The type names of every dialect.
@@ -68,15 +69,18 @@ impl Binder<'_> {
             ast::Value::SingleQuotedString(text) => Value::text(text.clone()),
             ast::Value::Placeholder(name) => return self.parameter(self.at, name),
             ast::Value::Number(digits, _) => {
-                let number =
-                    self.number(digits).ok_or_else(|| self.error(self.at, "this number is too large"))?;
+                let number = self.number(digits).ok_or_else(|| {
+                    self.error(self.at, SqlState::OutOfRange.fault("this number is too large"))
+                })?;
                 self.note_number(digits, &number);
                 number
             }
             ast::Value::HexStringLiteral(_) if self.rules.session => {
-                return Err(
-                    self.error(self.at, "bit strings are not supported: for bytes, write '\\x1F'::bytea")
-                );
+                return Err(self.error(
+                    self.at,
+                    SqlState::Unsupported
+                        .fault("bit strings are not supported: for bytes, write '\\x1F'::bytea"),
+                ));
             }
             ast::Value::HexStringLiteral(digits) => {
                 let bytes = from_hex(digits);
@@ -115,7 +119,7 @@ impl Binder<'_> {
         if self.follows_postgres() {
             return self.declared_cast(at, Bound::text(text), self.column_type(&literal.data_type)?);
         }
-        let value = target.cast(&Value::text(text.as_str())).map_err(|why| self.error(at, &why))?;
+        let value = target.cast(&Value::text(text.as_str())).map_err(|why| self.error(at, why))?;
         // An old node must be able to parse the same text.
         if !self.rules.standard_syntax && !is_released_time(target.to, text) {
             return Err(self.error(at, "found this form of a time"));
@@ -129,7 +133,7 @@ impl Binder<'_> {
             return Err(self.error(self.at, "an interval takes no precision here: remove it"));
         }
         if self.rules.session && interval.leading_precision.is_some_and(|digits| digits < 6) {
-            return Err(self.error(self.at, precision::UNSUPPORTED));
+            return Err(self.error(self.at, SqlState::Unsupported.fault(precision::UNSUPPORTED)));
         }
         let count = self.bind(&interval.value)?;
         let at = match &*interval.value {
@@ -162,7 +166,7 @@ impl Binder<'_> {
             return Ok(cast);
         };
         if !matches!(cast.types.only(), Some(Type::Time | Type::Timestamp)) {
-            return Err(self.error(self.at, precision::UNSUPPORTED));
+            return Err(self.error(self.at, SqlState::Unsupported.fault(precision::UNSUPPORTED)));
         }
         self.refuse_in_definition(self.at, "the precision of a time", "use DATE_TRUNC")?;
         let (types, arguments) = (cast.types, vec![cast, Bound::constant(Value::Integer(digits.into()))]);
@@ -226,7 +230,12 @@ impl Binder<'_> {
                 ArrayElemTypeDef::AngleBracket(element) | ArrayElemTypeDef::Qualified(element, None) => {
                     element
                 }
-                _ => return Err(self.error(self.at, "array types with a size are not supported")),
+                _ => {
+                    return Err(self.error(
+                        self.at,
+                        SqlState::Unsupported.fault("array types with a size are not supported"),
+                    ));
+                }
             };
             levels += 1;
         }
@@ -246,7 +255,8 @@ impl Binder<'_> {
             let standard = STANDARD_TYPES.iter().flat_map(|(_, names)| names.iter().copied());
             let near = nearest(&name, TYPES.iter().map(|(name, _)| *name).chain(standard));
             let name: String = name.chars().take(40).collect();
-            return Err(self.error(self.at, &format!("there is no type {name}{near}")));
+            return Err(self
+                .error(self.at, SqlState::UndefinedObject.fault(format!("there is no type {name}{near}"))));
         };
         self.needs_standard_syntax(self.at, &format!("the type {text}"))?;
         let modifier = match (to, &numbers[..]) {
@@ -261,7 +271,7 @@ impl Binder<'_> {
     }
 
     fn decimal(&self, precision: u32, scale: u32) -> Result<Modifier, SqlError> {
-        Ok(match Scalar::decimal(precision, scale).map_err(|why| self.error(self.at, &why))? {
+        Ok(match Scalar::decimal(precision, scale).map_err(|why| self.error(self.at, why))? {
             Scalar::Decimal { precision, scale } => Modifier::Decimal { precision, scale },
             _ => Modifier::None,
         })
@@ -269,7 +279,7 @@ impl Binder<'_> {
 
     /// Resolves a type with the meaning that it has in a declaration.
     fn column_type(&self, data_type: &DataType) -> Result<ColumnType, SqlError> {
-        ColumnType::parse(&data_type.to_string()).map_err(|why| self.error(self.at, &why))
+        ColumnType::parse(&data_type.to_string()).map_err(|why| self.error(self.at, why))
     }
 }
 

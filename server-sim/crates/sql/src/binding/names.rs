@@ -11,6 +11,7 @@ use crate::syntax::suggest::nearest;
 use crate::values::record::Column;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{AccessExpr, Expr, Ident};
 use std::collections::HashMap;
 
@@ -79,7 +80,10 @@ impl Binder<'_> {
             }
         }
         match self.scope.lacks_from && self.scope.preferred.is_none() {
-            true => Err(self.error(at, "a column needs a FROM clause; put strings in single quotes")),
+            true => Err(self.error(
+                at,
+                SqlState::UndefinedColumn.fault("a column needs a FROM clause; put strings in single quotes"),
+            )),
             false => self.unqualified(at, name, column),
         }
     }
@@ -160,10 +164,10 @@ impl Binder<'_> {
     pub(super) fn column_named(&self, name: &Ident) -> Result<Column, SqlError> {
         let at = self.position_of(name);
         if let Some(reason) = self.no_columns {
-            return Err(self.error(at, reason));
+            return Err(self.error(at, SqlState::UndefinedColumn.fault(reason)));
         }
         if name.value.is_empty() || name.value.chars().count() > MAX_NAME_CHARS {
-            return Err(self.error(at, &format!("a name must have 1 to {MAX_NAME_CHARS} characters")));
+            return Err(self.error(at, format!("a name must have 1 to {MAX_NAME_CHARS} characters")));
         }
         if name.quote_style.is_some() || !name.value.starts_with('@') {
             return Ok(Column::Field(name.value.clone()));
@@ -173,7 +177,10 @@ impl Binder<'_> {
             Some(column) => Ok(column.clone()),
             None => {
                 let near = nearest(&name.value, known.iter().map(Column::name));
-                Err(self.error(at, &format!("there is no column {}{near}", name.value)))
+                Err(self.error(
+                    at,
+                    SqlState::UndefinedColumn.fault(format!("there is no column {}{near}", name.value)),
+                ))
             }
         }
     }
@@ -231,16 +238,15 @@ impl Binder<'_> {
         let lateral = format!("a subquery in FROM can read {name} only after LATERAL");
         let message = match scopes().rev().find_map(|scope| scope.hidden_names.get(name)) {
             Some(alias) if is_preceding => {
-                Some(format!("{lateral}; write {alias} for the table of this subquery"))
+                Some(format!("{lateral}; write {alias} for the table of this subquery").into())
             }
-            Some(alias) => Some(format!("{name} is called {alias} here, so write {alias} before the dot")),
+            Some(alias) => Some(SqlState::UndefinedTable.fault(format!("{name} is called {alias} here, so write {alias} before the dot"))),
             None if self.outer_qualifiers.iter().any(|outer| outer == name) => Some(format!(
-                "this subquery cannot read {name} of the outer query: give it an alias, and name its columns"
-            )),
-            None => (is_preceding && self.is_postgres).then_some(lateral),
+                "this subquery cannot read {name} of the outer query: give it an alias, and name its columns").into()),
+            None => (is_preceding && self.is_postgres).then(|| lateral.into()),
         };
         if let Some(message) = message {
-            return Err(self.bind_error(at, &message));
+            return Err(self.bind_error(at, message));
         } else if is_column && can_be_column {
             return Ok(false);
         }
@@ -259,6 +265,7 @@ impl Binder<'_> {
             _ => nearest(name, known.iter().map(String::as_str)),
         };
         let what = if self.is_postgres { "table" } else { "stream" };
-        Err(self.bind_error(at, &format!("FROM names no {what} {name}{advice}")))
+        Err(self
+            .bind_error(at, SqlState::UndefinedTable.fault(format!("FROM names no {what} {name}{advice}"))))
     }
 }

@@ -9,6 +9,7 @@ use crate::expressions::{Arithmetic, Expression, Operation, Width};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 
 type Outcome = Result<Bound, SqlError>;
 
@@ -134,7 +135,8 @@ impl Binder<'_> {
                 let [left, right] = types.map(Types::names);
                 return Err(self.bind_error(
                     at,
-                    &format!("{} cannot be applied to {left} and {right}", operator.symbol()),
+                    SqlState::UndefinedFunction
+                        .fault(format!("{} cannot be applied to {left} and {right}", operator.symbol())),
                 ));
             }
             _ => (operation, None),

@@ -13,6 +13,7 @@ use hstream_query::internal::CatalogCommand;
 use hstreamdb_proto::annotations::MAX_WINDOW_SECS;
 use hstreamdb_proto::management::AlterStreamRequest;
 use hstreamdb_proto::parse::size;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::Expr;
 use std::time::Duration;
 
@@ -74,10 +75,10 @@ impl Binder<'_> {
                 let message = format!(
                     "{name} is not an option of a query: give it to a CREATE STREAM without AS, or to ALTER STREAM"
                 );
-                return Err(self.error(setting.at, &message));
+                return Err(self.error(setting.at, message));
             }
             if let Some(option) = SERVER_OPTIONS.iter().find(|option| option.name == name) {
-                return Err(self.error(setting.at, &option.misplaced()));
+                return Err(self.error(setting.at, option.misplaced()));
             }
             if name == "CHANGE_KEY" && self.rules.standard_syntax {
                 self.bind_change_key(setting)?;
@@ -89,7 +90,7 @@ impl Binder<'_> {
                     nearest(&name, known.iter().copied().chain(SERVER_OPTIONS.map(|option| option.name))),
                 );
                 return Err(
-                    self.error(setting.at, &format!("there is no option {name}: expected {expected}{near}"))
+                    self.error(setting.at, format!("there is no option {name}: expected {expected}{near}"))
                 );
             }
             match name.as_str() {
@@ -102,10 +103,8 @@ impl Binder<'_> {
                             other => {
                                 let near = nearest(other, ["EARLIEST", "LATEST"]);
                                 let found = self.source.shown(at);
-                                return Err(self.error(
-                                    at,
-                                    &format!("found {found}, expected EARLIEST or LATEST{near}"),
-                                ));
+                                return Err(self
+                                    .error(at, format!("found {found}, expected EARLIEST or LATEST{near}")));
                             }
                         }
                 }
@@ -148,13 +147,21 @@ impl Binder<'_> {
             let is_unlimited = matches!(&setting.value.expr, Expr::Identifier(word) if word.value.eq_ignore_ascii_case("UNLIMITED"));
             match setting.name.to_ascii_uppercase().as_str() {
                 "DURATION" if duration_secs.is_some() => {
-                    return Err(self.error(setting.at, "DURATION is given twice"));
+                    return Err(
+                        self.error(setting.at, SqlState::DuplicateColumn.fault("DURATION is given twice"))
+                    );
                 }
                 "RETENTION_BYTES" if retention_bytes.is_some() => {
-                    return Err(self.error(setting.at, "RETENTION_BYTES is given twice"));
+                    return Err(self.error(
+                        setting.at,
+                        SqlState::DuplicateColumn.fault("RETENTION_BYTES is given twice"),
+                    ));
                 }
                 "IDEMPOTENCY_WINDOW" if idempotency_window_secs.is_some() => {
-                    return Err(self.error(setting.at, "IDEMPOTENCY_WINDOW is given twice"));
+                    return Err(self.error(
+                        setting.at,
+                        SqlState::DuplicateColumn.fault("IDEMPOTENCY_WINDOW is given twice"),
+                    ));
                 }
                 "IDEMPOTENCY_WINDOW" => idempotency_window_secs = Some(self.idempotency_window(setting)?),
                 "DURATION" if is_unlimited => duration_secs = Some(0),
@@ -177,7 +184,7 @@ impl Binder<'_> {
                     let text = format!(
                         "{other} cannot be changed: expected DURATION, RETENTION_BYTES or IDEMPOTENCY_WINDOW"
                     );
-                    return Err(self.error(setting.at, &text));
+                    return Err(self.error(setting.at, text));
                 }
             }
         }
@@ -219,7 +226,7 @@ impl Binder<'_> {
             Expr::Identifier(word) if self.rules.standard_syntax => Ok(word.value.clone()),
             _ => match self.evaluated(&setting.value) {
                 Ok(Value::Text(text)) if self.rules.standard_syntax => Ok(text.into_owned()),
-                _ => Err(self.error(at, &format!("found {}, expected {what}", self.source.shown(at)))),
+                _ => Err(self.error(at, format!("found {}, expected {what}", self.source.shown(at)))),
             },
         }
     }
@@ -227,11 +234,11 @@ impl Binder<'_> {
     fn count(&mut self, name: &str, setting: &Setting) -> Result<u32, SqlError> {
         let at = setting.value.tokens.start;
         let Value::Integer(number) = self.evaluated(&setting.value)? else {
-            return Err(self.error(at, &format!("{name} must be a whole number")));
+            return Err(self.error(at, format!("{name} must be a whole number")));
         };
         let problem = if number < 1 { "must be 1 or more" } else { "is too large" };
         let number = u32::try_from(number).ok().filter(|number| *number > 0);
-        number.ok_or_else(|| self.error(at, &format!("{name} {problem}")))
+        number.ok_or_else(|| self.error(at, format!("{name} {problem}")))
     }
 
     /// Refuses the values that a request to create a stream cannot hold. Stored queries may have larger ones.
@@ -250,7 +257,7 @@ impl Binder<'_> {
             if value.is_some_and(|value| i32::try_from(value).is_err())
                 && let Some(setting) = settings.iter().rfind(|one| one.name.eq_ignore_ascii_case(name))
             {
-                return Err(self.error(setting.value.tokens.start, &format!("{name} {problem}")));
+                return Err(self.error(setting.value.tokens.start, format!("{name} {problem}")));
             }
         }
         Ok(())
@@ -280,7 +287,7 @@ impl Binder<'_> {
             }
             _ => {}
         }
-        let misplaced = |why: &str| Err(self.error(setting.at, &format!("{name} {why}")));
+        let misplaced = |why: &str| Err(self.error(setting.at, format!("{name} {why}")));
         let Some(grouping) = query.grouping.as_deref_mut() else {
             return misplaced("needs a query with GROUP BY");
         };
@@ -315,10 +322,10 @@ impl Binder<'_> {
         let interval = self.duration(at, expr)?;
         if interval.months != 0 {
             return Err(
-                self.error(at, &format!("{name} cannot use months or years, whose length varies: give days"))
+                self.error(at, format!("{name} cannot use months or years, whose length varies: give days"))
             );
         }
         let length = i64::try_from(interval.length_micros() / 1000).ok().filter(|length| *length >= minimum);
-        length.ok_or_else(|| self.error(at, &format!("{name} needs a positive duration")))
+        length.ok_or_else(|| self.error(at, format!("{name} needs a positive duration")))
     }
 }

@@ -9,6 +9,7 @@ use crate::logical::select::{GroupKey, Item, SortKey};
 use crate::syntax::ast;
 use crate::values::Value;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{Expr, OrderByExpr};
 
 /// Sort keys and their positions.
@@ -27,7 +28,10 @@ impl Binder<'_> {
         let leading = order.iter().take_while(|(_, key)| has(&distinct, key)).count();
         distinct.retain(|(_, key)| !has(&order[..leading], key));
         if let (Some((at, _)), false) = (order.get(leading), distinct.is_empty()) {
-            return Err(self.error(*at, "ORDER BY must begin with the values of DISTINCT ON"));
+            return Err(self.error(
+                *at,
+                SqlState::InvalidColumnReference.fault("ORDER BY must begin with the values of DISTINCT ON"),
+            ));
         }
         let count = leading + distinct.len();
         order.extend(distinct);
@@ -83,9 +87,11 @@ impl Binder<'_> {
                     ));
                 }
                 _ if select.distinct.is_some() && !is_selected => {
-                    return Err(
-                        self.error(*at, "with DISTINCT, each ORDER BY value must be in the select list")
-                    );
+                    return Err(self.error(
+                        *at,
+                        SqlState::InvalidColumnReference
+                            .fault("with DISTINCT, each ORDER BY value must be in the select list"),
+                    ));
                 }
                 expression => keys.push((*at, sort_key(key, self.as_key(Bound { expression, types })))),
             }

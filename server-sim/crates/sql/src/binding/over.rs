@@ -14,6 +14,7 @@ use crate::values::declared::Scalar;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature;
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::Base;
 use sqlparser::ast::{self, Expr, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType};
 
@@ -35,11 +36,16 @@ impl Binder<'_> {
         if UNSUPPORTED_WINDOW_FUNCTIONS.contains(&name) {
             return Err(self.error(
                 at,
-                &format!("{name} is not supported: use ROW_NUMBER, RANK and COUNT(*) with OVER"),
+                SqlState::Unsupported
+                    .fault(format!("{name} is not supported: use ROW_NUMBER, RANK and COUNT(*) with OVER")),
             ));
         }
         if self.no_aggregates.is_some() {
-            return Err(self.error(at, "OVER is allowed only in the select list, QUALIFY and ORDER BY"));
+            return Err(self.error(
+                at,
+                SqlState::WindowingError
+                    .fault("OVER is allowed only in the select list, QUALIFY and ORDER BY"),
+            ));
         }
         let spec = self.window_spec(at, name, function.over.as_ref())?;
         let partition: Vec<_> =
@@ -67,10 +73,10 @@ impl Binder<'_> {
             ("NTILE", Some([buckets])) => return self.ntile(at, buckets, partition, order),
             ("NTILE", _) => return Err(self.error(at, "NTILE takes the number of buckets")),
             ("LAG" | "LEAD", _) => {
-                return Err(self.error(at, &format!("{name} takes (value [, rows [, default]])")));
+                return Err(self.error(at, format!("{name} takes (value [, rows [, default]])")));
             }
             _ if WINDOW_FUNCTIONS.contains(&name) => {
-                return Err(self.error(at, &format!("{name} takes no arguments")));
+                return Err(self.error(at, format!("{name} takes no arguments")));
             }
             _ if aggregates::names().any(|known| known == name) => {
                 let call = self.aggregate_call(name.to_owned(), function)?;
@@ -81,7 +87,7 @@ impl Binder<'_> {
             _ => {
                 return Err(self.error(
                     at,
-                    &format!("{name} is not an aggregate or a window function, so it takes no OVER"),
+                    format!("{name} is not an aggregate or a window function, so it takes no OVER"),
                 ));
             }
         };
@@ -105,7 +111,7 @@ impl Binder<'_> {
         };
         let arguments = vec![(Expression::Constant(Value::Boolean(true)), Types::ANY)];
         let count = aggregates::Call { name: "COUNT".to_owned(), arguments, ..aggregates::Call::default() };
-        let (function, inputs, _) = aggregates::bind(count).map_err(|why| self.error(at, &why))?;
+        let (function, inputs, _) = aggregates::bind(count).map_err(|why| self.error(at, why))?;
         let count = OverFunction::Aggregate { function, inputs, frame: Frame::Rows(None, None) };
         let number = self.add_call(at, OverFunction::RowNumber, partition.clone(), order.clone())?;
         let arguments = vec![number, self.add_call(at, count, partition, order)?, buckets];
@@ -125,10 +131,13 @@ impl Binder<'_> {
         let text = self.source.compact(at..self.source.after_parentheses(at));
         let mut call = WindowCall { function, partition, order, text };
         if call.expressions().any(|expression| has_call(expression)) {
-            return Err(self.error(at, "calls with OVER cannot be nested: use a subquery"));
+            return Err(self.error(
+                at,
+                SqlState::WindowingError.fault("calls with OVER cannot be nested: use a subquery"),
+            ));
         }
         if self.scope.calls.len() == MAX_CALLS {
-            return Err(self.error(at, &format!("a SELECT has at most {MAX_CALLS} calls with OVER")));
+            return Err(self.error(at, format!("a SELECT has at most {MAX_CALLS} calls with OVER")));
         }
         self.scope.calls.push(call);
         Ok(Expression::Column(FIRST_CALL + self.scope.calls.len() - 1))
@@ -142,7 +151,7 @@ impl Binder<'_> {
         over: Option<&WindowType>,
     ) -> Result<WindowSpec, SqlError> {
         let (name, own) = match over {
-            None => return Err(self.error(at, &format!("{function} needs OVER (PARTITION BY … ORDER BY …)"))),
+            None => return Err(self.error(at, format!("{function} needs OVER (PARTITION BY … ORDER BY …)"))),
             Some(WindowType::NamedWindow(name)) => (name, None),
             Some(WindowType::WindowSpec(spec @ WindowSpec { window_name: Some(name), .. })) => {
                 (name, Some(spec))
@@ -157,7 +166,10 @@ impl Binder<'_> {
         let Some((_, named)) = named else {
             return Err(self.bind_error(
                 at,
-                &format!("there is no window {0}: define it with WINDOW {0} AS (PARTITION BY …)", name.value),
+                SqlState::UndefinedObject.fault(format!(
+                    "there is no window {0}: define it with WINDOW {0} AS (PARTITION BY …)",
+                    name.value
+                )),
             ));
         };
         let Some(own) = own else { return Ok(named.clone()) };
@@ -176,7 +188,7 @@ impl Binder<'_> {
             Expression::Constant(Value::Integer(rows @ 0..=MAX_OFFSET_ROWS)) => Ok(rows),
             _ => {
                 Err(self
-                    .error(at, &format!("the number of rows must be a constant from 0 to {MAX_OFFSET_ROWS}")))
+                    .error(at, format!("the number of rows must be a constant from 0 to {MAX_OFFSET_ROWS}")))
             }
         }
     }
@@ -206,7 +218,9 @@ impl Binder<'_> {
             }
             _ => Err(self.error(
                 at,
-                "this frame is not supported: use ROWS, or RANGE INTERVAL … PRECEDING over one time",
+                SqlState::Unsupported.fault(
+                    "this frame is not supported: use ROWS, or RANGE INTERVAL … PRECEDING over one time",
+                ),
             )),
         }
     }

@@ -7,6 +7,7 @@ use crate::values::{Type, Value, json};
 use hstream_query::engine::{Context, SqlError};
 use hstream_query::internal::session;
 use hstreamdb_proto::label::{self, Label};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +63,7 @@ impl ParameterValues {
         Ok(ParameterValues { findings: context.attachment.get().or(decoded.findings), ..decoded })
     }
 
-    fn of_session(text: &str) -> Result<ParameterValues, String> {
+    fn of_session(text: &str) -> Result<ParameterValues, Fault> {
         let invalid = |error| format!("the parameters of the session are invalid: {error}");
         let entries: BTreeMap<&str, &RawValue> = serde_json::from_str(text).map_err(invalid)?;
         let entry = |name| entries.get(name).map(|json| json.get());
@@ -81,7 +82,7 @@ impl ParameterValues {
     }
 
     /// Replaces the values of a session's parameters.
-    pub(super) fn set_values(&mut self, values: Vec<&RawValue>) -> Result<(), String> {
+    pub(super) fn set_values(&mut self, values: Vec<&RawValue>) -> Result<(), Fault> {
         self.values = decoded((1_usize..).map(|number| number.to_string()).zip(values).collect(), true)?;
         (self.findings, self.used_bytes) = (None, 0);
         // JSON has no whole floats.
@@ -96,7 +97,7 @@ impl ParameterValues {
         Ok(())
     }
 
-    fn decode(text: &str) -> Result<ParameterValues, String> {
+    fn decode(text: &str) -> Result<ParameterValues, Fault> {
         let invalid = |error| format!("the parameters must be a JSON array or object: {error}");
         let mut given: BTreeMap<String, &RawValue> = match text.trim_start().chars().next() {
             None => return Ok(ParameterValues::default()),
@@ -121,7 +122,7 @@ impl ParameterValues {
         Ok(ParameterValues { wall_clock, positional, ..ParameterValues::of(given)? })
     }
 
-    fn of(given: BTreeMap<String, &RawValue>) -> Result<ParameterValues, String> {
+    fn of(given: BTreeMap<String, &RawValue>) -> Result<ParameterValues, Fault> {
         let floats =
             given.iter().filter(|(_, json)| is_float(json.get())).map(|(name, _)| name.clone()).collect();
         Ok(ParameterValues { values: decoded(given, false)?, floats, ..ParameterValues::default() })
@@ -144,10 +145,11 @@ impl ParameterValues {
     }
 
     /// Returns the value for one use of a placeholder.
-    pub(super) fn take(&mut self, placeholder: &str) -> Result<Value<'static>, String> {
+    pub(super) fn take(&mut self, placeholder: &str) -> Result<Value<'static>, Fault> {
         let Some(value) = self.get(placeholder).cloned() else {
             let near = nearest(name(placeholder), self.values.keys().map(String::as_str));
-            return Err(format!("no value was given for the parameter {placeholder}{near}"));
+            return Err(SqlState::UndefinedParameter
+                .fault(format!("no value was given for the parameter {placeholder}{near}")));
         };
         let value = match self.wall_clock(placeholder) {
             Some(Value::Text(time)) if self.gives_wall_clock => Type::Timestamp.read(time)?,
@@ -160,11 +162,11 @@ impl ParameterValues {
     }
 
     /// Fails if there are more positional values than the statement uses.
-    pub(super) fn check_used(&self) -> Result<(), String> {
+    pub(super) fn check_used(&self) -> Result<(), Fault> {
         match (self.positional, self.highest_used) {
             (given, used) if given > used => Err(format!(
                 "{given} parameter values were given, but the statement uses {used}: write $1 or ?, without quotes"
-            )),
+            ).into()),
             _ => Ok(()),
         }
     }
@@ -182,18 +184,18 @@ fn is_float(json: &str) -> bool {
     }
 }
 
-fn too_large() -> String {
-    format!("the parameters have more than {MAX_BYTES} bytes")
+fn too_large() -> Fault {
+    format!("the parameters have more than {MAX_BYTES} bytes").into()
 }
 
 /// The client of a session writes no labels, so an object that resembles one is a document.
-fn decoded(given: BTreeMap<String, &RawValue>, is_session: bool) -> Result<ByName, String> {
+fn decoded(given: BTreeMap<String, &RawValue>, is_session: bool) -> Result<ByName, Fault> {
     let values = given.into_iter().map(|(name, text)| match Value::of_any_json(text.get()) {
         Some(Value::Json(object)) if !is_session && is_invalid_label(&object) => {
-            Err(format!("the value of the parameter {name} is not valid for its type label"))
+            Err(format!("the value of the parameter {name} is not valid for its type label").into())
         }
         Some(value) => Ok((name, value)),
-        None => Err(format!("the value of the parameter {name} is nested too deeply or out of range")),
+        None => Err(format!("the value of the parameter {name} is nested too deeply or out of range").into()),
     });
     values.collect()
 }

@@ -48,7 +48,7 @@ impl Binder<'_> {
         if let Some(unbound) = index.and_then(|index| self.unbound_parameter(index)) {
             return Ok(unbound);
         }
-        let value = self.parameters.take(placeholder).map_err(|why| self.bind_error(at, &why))?;
+        let value = self.parameters.take(placeholder).map_err(|why| self.bind_error(at, why))?;
         if let Some(pg_type) = index.and_then(|index| *self.parameters.types.get(index)?) {
             return Ok(Bound::constant(value).with_type(pg_type.static_type()));
         }
@@ -88,7 +88,7 @@ impl Binder<'_> {
         column: &DeclaredColumn,
     ) -> Result<Value<'static>, SqlError> {
         let read = self.constant_for(value, column)?;
-        column.fit(read).map_err(|why| self.bind_error(value.tokens.start, &why))
+        column.fit(read).map_err(|why| self.bind_error(value.tokens.start, why))
     }
 
     /// Like [`Binder::assigned`], before the conversion to the column's type.
@@ -128,8 +128,8 @@ impl Binder<'_> {
             _ => None,
         };
         let read = read.unwrap_or(Ok(evaluated)).and_then(|read| self.narrowed_value(column, read));
-        let read = read.map_err(|why| format!("column {}: {why}", column.name));
-        read.map_err(|why| self.bind_error(value.tokens.start, &why))
+        let read = read.map_err(|why| why.about(format_args!("column {}", column.name)));
+        read.map_err(|why| self.bind_error(value.tokens.start, why))
     }
 
     pub(super) fn operand<'e>(&mut self, expr: &'e Expr) -> Result<Operand<'e>, SqlError> {

@@ -8,6 +8,7 @@ use crate::logical::query::Blocks;
 use crate::logical::select::{Item, Select};
 use crate::logical::upkeep::ViewPlan;
 use hstream_query::engine::{Context, Query, SqlError};
+use hstreamdb_proto::sql_error::Fault;
 
 /// The [attachment](Context::attachment) of a `SELECT` that a view can answer by itself.
 #[derive(Debug)]
@@ -73,7 +74,7 @@ fn expressions(Select { items, filter, order, .. }: &mut Select) -> impl Iterato
     items.iter_mut().filter_map(Item::expression).chain(condition).chain(keys.map(|key| &mut key.expression))
 }
 
-fn fill(expression: &mut Expression, values: &mut ParameterValues) -> Result<(), String> {
+fn fill(expression: &mut Expression, values: &mut ParameterValues) -> Result<(), Fault> {
     if let Some(index) = placeholder_index(expression) {
         *expression = Expression::Constant(values.take(&format!("${}", index + 1))?);
     } else if let Expression::Call { arguments, .. } = expression {

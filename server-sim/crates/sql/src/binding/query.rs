@@ -13,6 +13,7 @@ use crate::syntax::ast::{self, Emit, Located};
 use crate::values::declared::ColumnType;
 use crate::values::{Value, record};
 use hstream_query::engine::{Options, SqlError};
+use hstreamdb_proto::sql_error::SqlState;
 use std::collections::HashSet;
 
 /// Maximum number of streams and views that a continuous query names. It is part of the stored format.
@@ -64,7 +65,10 @@ impl Binder<'_> {
         for table in &select.with {
             let name = table.alias.clone().unwrap_or_default();
             if self.named[outer..].iter().any(|known| known.name == name) {
-                return Err(self.bind_error(table.at, &format!("WITH defines {name} twice")));
+                return Err(self.bind_error(
+                    table.at,
+                    SqlState::DuplicateAlias.fault(format!("WITH defines {name} twice")),
+                ));
             }
             let resolved = self.resolve(table, purpose)?;
             self.count_uses(&resolved.0, -1);
@@ -125,7 +129,7 @@ impl Binder<'_> {
         let index = self.sources.iter().position(|known| known == name).unwrap_or(self.sources.len());
         let max = limit_for(purpose, MAX_SOURCES);
         if index == max {
-            return Err(self.error(at, &format!("a query reads at most {max} streams and views")));
+            return Err(self.error(at, format!("a query reads at most {max} streams and views")));
         } else if index == self.sources.len() {
             self.sources.push(name.to_owned());
         }
@@ -172,7 +176,7 @@ impl Binder<'_> {
                 first.len(),
                 other.len()
             );
-            return Err(self.bind_error(select.tokens.start, &message));
+            return Err(self.bind_error(select.tokens.start, message));
         }
         let columns = self.renamed(at, first, names)?;
         for block in &blocks {
@@ -232,7 +236,7 @@ impl Binder<'_> {
         }
         let max = limit_for(purpose, MAX_SUBQUERIES);
         if self.subqueries.len() >= max {
-            return Err(self.error(select.tokens.start, &format!("a statement has at most {max} subqueries")));
+            return Err(self.error(select.tokens.start, format!("a statement has at most {max} subqueries")));
         }
         // A windowed query may have added the bounds of its windows.
         let added = names(&block.select.items).into_iter().skip(self.result.len());
@@ -252,11 +256,12 @@ impl Binder<'_> {
     ) -> Result<Vec<String>, SqlError> {
         let Some(rest) = columns.get(names.len()..) else {
             let message = format!("there are {} column names for {} columns", names.len(), columns.len());
-            return Err(self.bind_error(at, &message));
+            return Err(self.bind_error(at, message));
         };
         let columns = [names, rest].concat();
         match names.iter().find(|name| columns.iter().filter(|other| other == name).count() > 1) {
-            Some(name) => Err(self.bind_error(at, &format!("two columns are called {name}"))),
+            Some(name) => Err(self
+                .bind_error(at, SqlState::DuplicateColumn.fault(format!("two columns are called {name}")))),
             None => Ok(columns),
         }
     }
@@ -269,7 +274,7 @@ impl Binder<'_> {
         for (at, values) in rows {
             if values.len() != count {
                 let message = format!("this row has {} values, and the first has {count}", values.len());
-                return Err(self.error(*at, &message));
+                return Err(self.error(*at, message));
             }
             for (column, value) in cells.iter_mut().zip(values) {
                 column.push(self.evaluated_with_type(value)?);
@@ -288,7 +293,7 @@ impl Binder<'_> {
             }
             types.push(common);
             for ((cell, _), Bound { expression, .. }) in column.iter_mut().zip(unified) {
-                *cell = expression.evaluate(&[]).map_err(|why| self.bind_error(table.at, &why))?.into_owned();
+                *cell = expression.evaluate(&[]).map_err(|why| self.bind_error(table.at, why))?.into_owned();
             }
         }
         let records = rows.iter().enumerate().map(|(row, (at, _))| {
@@ -299,7 +304,7 @@ impl Binder<'_> {
                 .collect();
             record::of_fields("", &fields)
                 .map(|row| row.record)
-                .map_err(|error| self.error(*at, &error.to_string()))
+                .map_err(|error| self.error(*at, error.to_string()))
         });
         Ok((Rows::Values(records.collect::<Result<_, _>>()?, types), Some(columns)))
     }

@@ -16,6 +16,7 @@ use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature::CORRECTIONS;
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_input;
 use sqlparser::ast::{AccessExpr, Expr, Subscript};
 
@@ -117,9 +118,11 @@ impl Binder<'_> {
                 }
             }
             ("JSON_OBJECT", [names, values]) if is_array(names) && is_array(values) && self.corrects() => {
-                return Err(
-                    self.error(at, "JSON_OBJECT of two arrays is not supported: use JSON_BUILD_OBJECT")
-                );
+                return Err(self.error(
+                    at,
+                    SqlState::Unsupported
+                        .fault("JSON_OBJECT of two arrays is not supported: use JSON_BUILD_OBJECT"),
+                ));
             }
             _ => {}
         }
@@ -172,7 +175,10 @@ impl Binder<'_> {
             && self.corrects()
         {
             let advice = "use DECODE(STRING_AGG(ENCODE(x, 'hex'), ''), 'hex')";
-            return Err(self.error(at, &format!("STRING_AGG of BYTEA is not supported: {advice}")));
+            return Err(self.error(
+                at,
+                SqlState::Unsupported.fault(format!("STRING_AGG of BYTEA is not supported: {advice}")),
+            ));
         }
         if self.rules.strict
             && let ("COUNT", false, [(expression, types)]) =
@@ -185,7 +191,7 @@ impl Binder<'_> {
             let name = self.plain_call(at, Operation::Function(&jsonb::TYPE_NAME), vec![part])?;
             (*expression, *types) = (name.expression, name.types);
         }
-        let (function, inputs, types) = aggregates::bind(call).map_err(|why| self.error(at, &why))?;
+        let (function, inputs, types) = aggregates::bind(call).map_err(|why| self.error(at, why))?;
         let array = declared
             .filter(|value| {
                 array_of(types).is_none()
@@ -211,7 +217,7 @@ impl Binder<'_> {
         {
             return Err(self.error(
                 at,
-                "DISTINCT ON is not supported beside a function that returns rows: put it into a subquery",
+                SqlState::Unsupported.fault("DISTINCT ON is not supported beside a function that returns rows: put it into a subquery"),
             ));
         }
         Ok(())
@@ -233,7 +239,9 @@ impl Binder<'_> {
         if self.rules.strict && is_nested && self.corrects() {
             return Err(self.error(
                 self.at,
-                "a slice of several dimensions is not supported: write (a[i])[j:k] for a part of one row",
+                SqlState::Unsupported.fault(
+                    "a slice of several dimensions is not supported: write (a[i])[j:k] for a part of one row",
+                ),
             ));
         }
         Ok(())

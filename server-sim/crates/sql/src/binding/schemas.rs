@@ -155,7 +155,7 @@ impl Binder<'_> {
                 };
                 for (known, column) in columns.iter_mut().zip(&schema.columns) {
                     let declared =
-                        DeclaredColumn::try_from(column).map_err(|why| self.bind_error(at, &why))?;
+                        DeclaredColumn::try_from(column).map_err(|why| self.bind_error(at, why))?;
                     (known.types, known.is_declared) = (declared.types(), true);
                     if schema.kind == SchemaKind::Stream {
                         known.column = Column::Declared(Arc::new(declared));

@@ -16,7 +16,8 @@ use crate::values::record::Column;
 use crate::values::{Type, Value};
 use chrono::{DateTime, Utc};
 use hstream_query::engine::{Context, SqlError};
-use hstream_query::internal::{Release, Rules, Schema};
+use hstream_query::internal::{Cause, Release, Rules, Schema};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use sqlparser::ast::Ident;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -166,19 +167,19 @@ impl<'a> Binder<'a> {
 
     /// Fails without [`Rules::standard_syntax`].
     pub(super) fn needs_standard_syntax(&self, at: usize, what: &str) -> Result<(), SqlError> {
-        if self.rules.standard_syntax { Ok(()) } else { Err(self.error(at, &format!("found {what}"))) }
+        if self.rules.standard_syntax { Ok(()) } else { Err(self.error(at, format!("found {what}"))) }
     }
 
-    pub(super) fn error(&self, at: usize, message: &str) -> SqlError {
+    pub(super) fn error(&self, at: usize, message: impl Into<Fault>) -> SqlError {
         self.source.error(at, message)
     }
 
-    pub(super) fn bind_error(&self, at: usize, message: &str) -> SqlError {
-        SqlError { class: "Bind", ..self.error(at, message) }
+    pub(super) fn bind_error(&self, at: usize, message: impl Into<Fault>) -> SqlError {
+        SqlError { at: self.error(at, "").at, ..Cause::Bind.error(message) }
     }
 
     pub(super) fn too_deep(&self, at: usize) -> SqlError {
-        self.error(at, &format!("this expression has more than {MAX_LEVELS} levels"))
+        self.error(at, format!("this expression has more than {MAX_LEVELS} levels"))
     }
 
     pub(super) fn position_of(&self, name: &Ident) -> usize {
@@ -202,7 +203,7 @@ impl<'a> Binder<'a> {
             arguments.into_iter().map(|one| (one.expression, one.types)).unzip();
         self.count_patterns(at, usize::from(has_pattern(&operation, &arguments)))?;
         let types = match self.rules.checks_types {
-            true => typing::check(&operation, &arguments, &types).map_err(|why| self.bind_error(at, &why))?,
+            true => typing::check(&operation, &arguments, &types).map_err(|why| self.bind_error(at, why))?,
             false => Types::ANY,
         };
         let is_constant =
@@ -214,7 +215,7 @@ impl<'a> Binder<'a> {
         match expression.evaluate(&[]) {
             Ok(value) => self.count_computed(at, &value)?,
             Err(why) if self.rules.checks_types && !self.is_conditional => {
-                return Err(self.bind_error(at, &why));
+                return Err(self.bind_error(at, why));
             }
             Err(_) => {}
         }
@@ -230,7 +231,7 @@ impl<'a> Binder<'a> {
             ..=MAX_COMPUTED_BYTES => Ok(()),
             _ => Err(self.error(
                 at,
-                &format!("the constants of this statement have more than {MAX_COMPUTED_BYTES} bytes"),
+                format!("the constants of this statement have more than {MAX_COMPUTED_BYTES} bytes"),
             )),
         }
     }
@@ -241,7 +242,7 @@ impl<'a> Binder<'a> {
             ..=MAX_PATTERNS => Ok(()),
             _ => Err(self.error(
                 at,
-                &format!("a statement has at most {MAX_PATTERNS} regular expressions: combine them with |"),
+                format!("a statement has at most {MAX_PATTERNS} regular expressions: combine them with |"),
             )),
         }
     }
@@ -252,7 +253,10 @@ impl<'a> Binder<'a> {
         self.operations.set(self.operations.get() + size(&bound.expression));
         match self.operations.get() {
             ..=MAX_OPERATIONS => Ok(bound.clone()),
-            _ => Err(self.error(at, "the statement is too large once its aliases are replaced")),
+            _ => Err(self.error(
+                at,
+                SqlState::OutOfRange.fault("the statement is too large once its aliases are replaced"),
+            )),
         }
     }
 
@@ -321,6 +325,6 @@ fn size(expression: &Expression) -> usize {
     }
 }
 
-pub(super) fn unbound(text: String) -> SqlError {
-    SqlError { class: "Bind", at: None, text }
+pub(super) fn unbound(why: Fault) -> SqlError {
+    Cause::Bind.error(why)
 }

@@ -19,6 +19,7 @@ use crate::syntax::ast::{self, Emit, Located};
 use crate::values::Value;
 use hstream_query::engine::{Options, Query, SqlError};
 use hstream_query::internal::{Feature, feature};
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::Base;
 use std::collections::HashMap;
 
@@ -53,7 +54,10 @@ impl Binder<'_> {
         if let Some((at, _)) =
             select.having.as_ref().filter(|_| having.iter().any(|(test, _)| has_call(test)))
         {
-            return Err(self.error(*at, "HAVING runs before calls with OVER: use QUALIFY"));
+            return Err(self.error(
+                *at,
+                SqlState::WindowingError.fault("HAVING runs before calls with OVER: use QUALIFY"),
+            ));
         }
         let mut qualify = self.qualify(select.qualify.as_ref(), &selected)?;
         let order = self.sort_keys(&select.order_by, select, &selected, &by)?;
@@ -84,7 +88,7 @@ impl Binder<'_> {
             }
             (Some(at), ..) => by = self.keys_of_items(at, &selected)?,
             (None, _, Some(window)) if !is_grouped && select.distinct.is_none() => {
-                return Err(self.error(window.at, &format!("{} needs a GROUP BY", window.name)));
+                return Err(self.error(window.at, format!("{} needs a GROUP BY", window.name)));
             }
             _ => {}
         }
@@ -154,8 +158,8 @@ impl Binder<'_> {
             is_distinct: select.distinct.is_some() && !is_distinct,
             order: order.into_iter().map(|(_, key)| key).collect(),
             distinct_keys,
-            offset: self.row_count("OFFSET", select.offset.as_ref())?.unwrap_or(0),
-            limit: self.row_count("LIMIT", select.limit.as_ref())?,
+            offset: self.row_count(("OFFSET", SqlState::InvalidOffset), select.offset.as_ref())?.unwrap_or(0),
+            limit: self.row_count(("LIMIT", SqlState::InvalidLimit), select.limit.as_ref())?,
             columns: Vec::new(),
             view: ViewPlan::default(),
         };
@@ -189,7 +193,7 @@ impl Binder<'_> {
             self.change_column.as_ref().filter(|name| names(&block.select.items).contains(name))
         {
             let message = format!("CHANGE_COLUMN adds the column {name}, which the select list has already");
-            return Err(self.error(written.tokens.start, &message));
+            return Err(self.error(written.tokens.start, message));
         }
         let mut scope = std::mem::take(&mut self.scope);
         block.select.columns = self.take_columns();
@@ -267,7 +271,7 @@ impl Binder<'_> {
             ),
             _ => return Ok(()),
         };
-        Err(self.error(at, message))
+        Err(self.error(at, SqlState::Unsupported.fault(message)))
     }
 
     /// The result columns that a clause can refer to by name.
@@ -328,7 +332,11 @@ impl Binder<'_> {
         };
         (self.aliases, self.no_aggregates) = (Aliases::Hidden, None);
         if has_call(&condition) {
-            return Err(self.bind_error(at, "WHERE runs before calls with OVER: use QUALIFY, or a subquery"));
+            return Err(self.bind_error(
+                at,
+                SqlState::WindowingError
+                    .fault("WHERE runs before calls with OVER: use QUALIFY, or a subquery"),
+            ));
         }
 
         let is_bound = |part: &Expression| self.field_name(part).is_some_and(|name| WINDOW.contains(&name));
@@ -385,7 +393,7 @@ impl Binder<'_> {
         selected: Vec<Selected>,
     ) -> Result<Vec<Item>, SqlError> {
         if let Some(Windowed { at, spec, time, .. }) = window {
-            grouping.window = Some(Window::new(spec, self.rules).map_err(|why| self.error(at, &why))?);
+            grouping.window = Some(Window::new(spec, self.rules).map_err(|why| self.error(at, why))?);
             grouping.time = time;
             // Windowed groups always have these columns.
             grouping.by.retain(|key| !WINDOW.contains(&self.plain_name(key)));
@@ -393,8 +401,11 @@ impl Binder<'_> {
         self.resolve_aliases(grouping, &selected);
         grouping.aggregates = std::mem::take(&mut self.aggregates);
         let items = selected.into_iter().map(|Selected { item, tokens, .. }| match item {
-            Item::All if grouping.is_distinct => Err(self
-                .error(tokens.start, "DISTINCT * is not supported in a continuous query: list the columns")),
+            Item::All if grouping.is_distinct => Err(self.error(
+                tokens.start,
+                SqlState::Unsupported
+                    .fault("DISTINCT * is not supported in a continuous query: list the columns"),
+            )),
             Item::All => {
                 Err(self.error(tokens.start, "* is not allowed in a grouped query: list the columns"))
             }
@@ -410,19 +421,23 @@ impl Binder<'_> {
         Ok(items)
     }
 
-    fn row_count(&mut self, clause: &str, count: Option<&Located>) -> Result<Option<u64>, SqlError> {
+    fn row_count(
+        &mut self,
+        (clause, state): (&str, SqlState),
+        count: Option<&Located>,
+    ) -> Result<Option<u64>, SqlError> {
         let Some(count) = count else { return Ok(None) };
         self.expect(&count.expr, || Some(Base::Int8.into()));
         match self.evaluated(count)? {
             Value::Null => Ok(None),
             Value::Text(text) if self.rules.session && text.parse::<u64>().is_ok() => Ok(text.parse().ok()),
-            value => {
-                match value.as_integer().and_then(|count| u64::try_from(count).ok()) {
-                    None => Err(self
-                        .error(count.tokens.start, &format!("{clause} must be a whole number of 0 or more"))),
-                    count => Ok(count),
-                }
-            }
+            value => match value.as_integer().and_then(|count| u64::try_from(count).ok()) {
+                None => Err(self.error(
+                    count.tokens.start,
+                    state.fault(format!("{clause} must be a whole number of 0 or more")),
+                )),
+                count => Ok(count),
+            },
         }
     }
 }

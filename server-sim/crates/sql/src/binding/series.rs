@@ -84,7 +84,7 @@ impl Binder<'_> {
         let expression =
             Expression::call(Operation::Function(&BOUNDS), arguments).ok_or_else(|| self.too_deep(at))?;
         if is_constant {
-            expression.evaluate(&[]).map_err(|why| self.bind_error(at, &why))?;
+            expression.evaluate(&[]).map_err(|why| self.bind_error(at, why))?;
         }
         Ok(Bound { expression, types })
     }

@@ -11,6 +11,7 @@ use crate::expressions::functions::POSTGRES_TEXT;
 use crate::values::Value;
 use crate::values::declared::{ColumnType, Scalar};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_input;
 use std::borrow::Cow;
 
@@ -29,7 +30,7 @@ impl Binder<'_> {
             0 => scalar_text(to.scalar, text),
             _ => Ok(array_text(to, text)?.map_or(text.into(), Cow::Owned)),
         });
-        let plain = plain.map_err(|why| self.bind_error(at, &why))?;
+        let plain = plain.map_err(|why| self.bind_error(at, why))?;
         let read = |text| read_literal(to.unlimited(), text).ok();
         if self.is_definition && read(&plain).is_some_and(|value| Some(value) != read(text)) {
             let advice = match to.scalar {
@@ -46,14 +47,15 @@ impl Binder<'_> {
         if !(self.rules.session && self.is_definition) {
             return Ok(());
         }
-        let message =
-            format!("{what} is not supported in a definition, where it has another meaning: {advice}");
-        Err(self.bind_error(at, &message))
+        let message = SqlState::Unsupported.fault(format!(
+            "{what} is not supported in a definition, where it has another meaning: {advice}"
+        ));
+        Err(self.bind_error(at, message))
     }
 }
 
 /// Converts a literal other than an array, or an element of one.
-pub(super) fn scalar_text(to: Scalar, text: &str) -> Result<Cow<'_, str>, String> {
+pub(super) fn scalar_text(to: Scalar, text: &str) -> Result<Cow<'_, str>, Fault> {
     let owned = |value: Value<'_>| Cow::Owned(value.to_text().into_owned());
     match to {
         Scalar::Date | Scalar::Time | Scalar::Timestamp | Scalar::TimestampTz => {

@@ -8,6 +8,7 @@ use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
 use crate::values::{Types, Value};
 use chrono::{Datelike as _, SubsecRound as _, TimeDelta};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_input::{narrowed, widened};
 
 static AS_REAL: Function = Function::new("AS REAL", &[Types::ANY], Types::ANY, |of| real(&of[0]));
@@ -26,11 +27,13 @@ pub(super) static ROUNDED_TIME: Function = Function::new("PRECISION", &[Types::A
             .map(|later| Value::Time(later.trunc_subsecs(digits))),
         _ => None,
     };
-    rounded.ok_or_else(|| format!("{} is out of range once it is rounded", of[0].shown()))
+    rounded.ok_or_else(|| {
+        SqlState::OutOfRange.fault(format!("{} is out of range once it is rounded", of[0].shown()))
+    })
 });
 
 /// Rounds a number, or those of an array, to the digits that a session shows. Other values stay as they are.
-pub(super) fn real<'a>(value: &Value<'a>) -> Result<Value<'a>, String> {
+pub(super) fn real<'a>(value: &Value<'a>) -> Result<Value<'a>, Fault> {
     if matches!(value, Value::Json(text) if text.starts_with('[')) {
         let elements = value.elements()?.into_iter().filter_map(Value::of_json);
         let rounded = elements.map(|element| real(&element).map(|element| element.to_json()));
@@ -41,7 +44,7 @@ pub(super) fn real<'a>(value: &Value<'a>) -> Result<Value<'a>, String> {
     };
     narrowed(wide)
         .map(|narrow| Value::Float(widened(narrow)))
-        .ok_or_else(|| format!("{wide:e} is out of range for REAL"))
+        .ok_or_else(|| SqlState::OutOfRange.fault(format!("{wide:e} is out of range for REAL")))
 }
 
 impl Binder<'_> {
@@ -54,7 +57,7 @@ impl Binder<'_> {
         &self,
         column: &DeclaredColumn,
         value: Value<'static>,
-    ) -> Result<Value<'static>, String> {
+    ) -> Result<Value<'static>, Fault> {
         if self.rounds_to_real(column.data_type) { real(&value) } else { Ok(value) }
     }
 

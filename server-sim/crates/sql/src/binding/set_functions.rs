@@ -16,6 +16,7 @@ use crate::syntax::set_functions::{SET_ROW, SetFunction};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use sqlparser::ast::{self, AccessExpr, Expr, Ident};
 
@@ -63,9 +64,11 @@ impl Binder<'_> {
         let at = calls.tokens.start;
         match (&calls.expr, SetFunction::named(self.source.token(at))) {
             (Expr::Tuple(calls), _) => self.zipped_rows(at, calls),
-            (_, Some(SetFunction::ExpandArray)) => {
-                Err(self.error(at, "_PG_EXPANDARRAY is not supported in FROM: use UNNEST(…) WITH ORDINALITY"))
-            }
+            (_, Some(SetFunction::ExpandArray)) => Err(self.error(
+                at,
+                SqlState::Unsupported
+                    .fault("_PG_EXPANDARRAY is not supported in FROM: use UNNEST(…) WITH ORDINALITY"),
+            )),
             (Expr::Function(call), Some(_)) => self.elements(at, call),
             _ => {
                 let value = self.located(calls)?;
@@ -126,7 +129,11 @@ impl Binder<'_> {
             (Some(SetFunction::PartitionAncestors), [_]) => {
                 Ok(Bound::constant(Value::Null).with_type(PgType::of(Base::RegClass).static_type()))
             }
-            _ => Err(self.error(at, &format!("there is no function {name} with these arguments"))),
+            _ => Err(self.error(
+                at,
+                SqlState::UndefinedFunction
+                    .fault(format!("there is no function {name} with these arguments")),
+            )),
         }
     }
 
@@ -151,7 +158,7 @@ impl Binder<'_> {
         let found = found.or_else(|| calls.iter().position(|(call, _)| text(*call) == text(at)));
         let is_allowed = self.no_aggregates.is_none() || self.scope.group_by.is_some_and(|start| at >= start);
         let Some(index) = found.filter(|_| is_allowed && !self.is_conditional) else {
-            return Err(self.error(at, MISPLACED));
+            return Err(self.error(at, SqlState::Unsupported.fault(MISPLACED)));
         };
         let (types, is_alone) = (calls[index].1, calls.len() == 1);
         let row = self.qualified(SET_ROW, &Ident::with_quote('"', SET_ROW))?;
@@ -168,7 +175,7 @@ impl Binder<'_> {
             && !block.calls.is_empty()
             && block.tables.iter().any(|table| table.alias == SET_ROW)
         {
-            true => Err(self.error(at, MISPLACED)),
+            true => Err(self.error(at, SqlState::Unsupported.fault(MISPLACED))),
             false => Ok(()),
         }
     }

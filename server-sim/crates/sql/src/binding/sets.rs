@@ -17,6 +17,7 @@ use crate::values::record::Column;
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::{Feature, feature};
+use hstreamdb_proto::sql_error::Fault;
 
 /// Maximum number of tables in one `FROM` of a continuous query.
 const MAX_CONTINUOUS_TABLES: usize = 16;
@@ -87,7 +88,7 @@ impl Binder<'_> {
         let tables = select.from.as_ref().map_or(&[][..], |from| &from.tables);
         if let Some(extra) = tables.get(MAX_CONTINUOUS_TABLES).filter(|_| purpose != Purpose::Read) {
             let message = format!("in a continuous query, FROM has at most {MAX_CONTINUOUS_TABLES} tables");
-            return Err(self.error(extra.at, &message));
+            return Err(self.error(extra.at, message));
         }
         if let Some(table) = tables.iter().find(|table| table.begins_nesting) {
             self.require(table.at, feature::NESTED_JOIN)?;
@@ -107,7 +108,7 @@ impl Binder<'_> {
         let (&[inner], Some(mut names)) = (members(outer), outer.columns()) else {
             let message =
                 format!("{name} compares columns by position, and a stream has none: list them instead of *");
-            return Err(self.bind_error(at, &message));
+            return Err(self.bind_error(at, message));
         };
         let mut marker = "member".to_owned();
         while names.contains(&marker) {
@@ -145,18 +146,18 @@ impl Binder<'_> {
             let identity = identity::of_aggregate(&function, &inputs, columns);
             Ok(Aggregate { function, inputs, text: format!("the count in the {member} member"), identity })
         };
-        let counts: Result<Vec<_>, String> = [(0, "first"), (1, "second")].into_iter().map(count).collect();
+        let counts: Result<Vec<_>, Fault> = [(0, "first"), (1, "second")].into_iter().map(count).collect();
         let copies = copies(operator, [width, width + 1].map(Expression::Column));
         let mut grouping = Grouping {
             by: (0..width).map(key).collect(),
-            aggregates: counts.map_err(|why| self.error(at, &why))?,
+            aggregates: counts.map_err(|why| self.error(at, why))?,
             having: Some((compare(Comparison::Greater, &copies, &integer(0)), name.to_owned())),
             ..Grouping::default()
         };
         for (key, value) in items.iter_mut().filter_map(Item::expression).enumerate() {
             if grouping.by[key].interval().is_some() {
                 let index =
-                    represent(&mut grouping, "FIRST", value, columns).map_err(|why| self.error(at, &why))?;
+                    represent(&mut grouping, "FIRST", value, columns).map_err(|why| self.error(at, why))?;
                 *value = Expression::Column(width + index);
             }
         }

@@ -9,6 +9,7 @@ use crate::syntax::statement_ast::{self as ast, Create};
 use crate::values::Value;
 use hstream_query::engine::{Command, Kind, Options, SqlError, Statement};
 use hstream_query::internal::{CatalogCommand, SchemaKind};
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::Expr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,7 +110,10 @@ impl Binder<'_> {
             other => return Ok(Command::Statement(other)),
         };
         if unlimited_time.is_some() && options.duration.replace(Duration::ZERO).is_some() {
-            return Err(self.error(limits.first().map_or(0, |limit| limit.at), "DURATION is given twice"));
+            return Err(self.error(
+                limits.first().map_or(0, |limit| limit.at),
+                SqlState::DuplicateColumn.fault("DURATION is given twice"),
+            ));
         }
         Ok(match retention_bytes {
             _ if schema.is_some() || idempotency_window_secs.is_some() => {
@@ -142,7 +146,7 @@ impl Binder<'_> {
         };
         if let Some(setting) = settings.iter().find(is_for_query).filter(|_| select.is_some()) {
             return Err(
-                self.error(setting.at, &format!("{} belongs in a WITH (…) after the SELECT", setting.name))
+                self.error(setting.at, format!("{} belongs in a WITH (…) after the SELECT", setting.name))
             );
         }
         let before = self.options(&settings, Configurable::default())?;
@@ -158,7 +162,7 @@ impl Binder<'_> {
             return match misplaced.iter().find(|(_, is_set)| *is_set) {
                 None => Ok(Statement::CreateStream { name, options: before }),
                 Some((option, _)) => {
-                    Err(self.error(at, &format!("{option} is for streams that a query fills")))
+                    Err(self.error(at, format!("{option} is for streams that a query fills")))
                 }
             };
         };
@@ -181,7 +185,7 @@ impl Binder<'_> {
     /// Binds a query that runs until it is terminated.
     fn stored_query(&mut self, select: Select, purpose: Purpose) -> Result<(Blocks, Options), SqlError> {
         if let (Some(limit), Purpose::Stream) = (&select.limit, purpose) {
-            let message = "LIMIT is not supported in a query that writes to a stream: use it in a push query or a view read";
+            let message = SqlState::Unsupported.fault("LIMIT is not supported in a query that writes to a stream: use it in a push query or a view read");
             return Err(self.error(limit.tokens.start, message));
         }
         self.query(&select, purpose)

@@ -9,6 +9,7 @@ use crate::syntax::suggest::nearest;
 use crate::values::record::Column;
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::Ident;
 
 /// An error lists at most this many columns.
@@ -73,8 +74,11 @@ impl Binder<'_> {
             ([first, second, ..], _) => {
                 let (name, first, second) =
                     (&name.value, &tables[*first].table.alias, &tables[*second].table.alias);
-                Err(self
-                    .bind_error(at, &format!("{name} is ambiguous: write {first}.{name} or {second}.{name}")))
+                Err(self.bind_error(
+                    at,
+                    SqlState::AmbiguousColumn
+                        .fault(format!("{name} is ambiguous: write {first}.{name} or {second}.{name}")),
+                ))
             }
             ([], []) => self.unknown(at, column),
             ([], _) => Ok(self.numbered(column)),
@@ -154,6 +158,9 @@ impl Binder<'_> {
             ..=MAX_LISTED_COLUMNS => format!(": it has {}", known.join(", ")),
             _ => String::new(),
         };
-        self.bind_error(at, &format!("{owner} has no column {name}{listed}{near}"))
+        self.bind_error(
+            at,
+            SqlState::UndefinedColumn.fault(format!("{owner} has no column {name}{listed}{near}")),
+        )
     }
 }

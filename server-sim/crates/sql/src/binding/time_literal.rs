@@ -3,9 +3,10 @@
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Value};
 use chrono::TimeDelta;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 /// Refuses a date such as `01-02-03`, whose order depends on PostgreSQL's `DateStyle`.
-pub(super) fn check_year(to: ColumnType, text: &str) -> Result<(), String> {
+pub(super) fn check_year(to: ColumnType, text: &str) -> Result<(), Fault> {
     if !matches!(to.scalar.kind(), Type::Date | Type::Time | Type::Timestamp) {
         return Ok(());
     }
@@ -13,7 +14,8 @@ pub(super) fn check_year(to: ColumnType, text: &str) -> Result<(), String> {
         text.bytes().take_while(u8::is_ascii_digit).count() < 4 && Type::Timestamp.read(text).is_ok()
     };
     match text.split(|c| to.levels > 0 && "{},\"".contains(c)).map(str::trim).find(lacks_year) {
-        Some(date) => Err(Value::text(date).type_error("a DATE that begins with a four-digit year")),
+        Some(date) => Err(Value::text(date)
+            .input_error(SqlState::InvalidDatetime, "a DATE that begins with a four-digit year")),
         None => Ok(()),
     }
 }

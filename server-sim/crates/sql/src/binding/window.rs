@@ -11,6 +11,7 @@ use crate::syntax::ast::{self, Located};
 use crate::values::interval::Interval;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::Base;
 use sqlparser::ast::{DataType, Expr};
 use std::ops::Range;
@@ -58,7 +59,8 @@ impl Binder<'_> {
         if values.iter().all(|value| keys.contains(value)) && keys.iter().all(|key| values.contains(key)) {
             return Ok(());
         }
-        let message = "PARTITION BY of a session is supported only with the same values as GROUP BY";
+        let message = SqlState::Unsupported
+            .fault("PARTITION BY of a session is supported only with the same values as GROUP BY");
         Err(self.error(partition.tokens.start, message))
     }
 
@@ -99,7 +101,7 @@ impl Binder<'_> {
                 };
                 return Err(self.error(
                     at,
-                    &format!("{name} takes a stream, an optional time column, and {lengths} as INTERVAL"),
+                    format!("{name} takes a stream, an optional time column, and {lengths} as INTERVAL"),
                 ));
             }
         };
@@ -146,7 +148,7 @@ impl Binder<'_> {
             self.bind(expr).map(|length| self.expecting_constant(length, Base::Interval))?;
         let value = match expression {
             Expression::Constant(Value::Text(text)) => {
-                Type::Interval.read(&text).map_err(|why| self.error(at, &why))?
+                Type::Interval.read(&text).map_err(|why| self.error(at, why))?
             }
             Expression::Constant(value) => value,
             _ => Value::Null,

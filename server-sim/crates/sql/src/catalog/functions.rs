@@ -8,6 +8,7 @@ use crate::expressions::Operation;
 use crate::expressions::function_entry::{Compiled, Function, Kernel, MAX_BYTES, Outcome, TOO_LONG};
 use crate::values::{Types, Value, quoted};
 use hstream_query::internal::{Relation, Session, SessionUse};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::Base::{
     self, Bool, Int4, Int8, Name, NodeTree, Oid, RegClass, RegNamespace, RegProc, RegRole, RegType, Text,
     Unknown, Void,
@@ -29,7 +30,9 @@ pub(crate) struct CatalogFunction {
 }
 
 const fn pure(name: &'static str, parameters: &'static [Base], returns: Base, run: Run) -> CatalogFunction {
-    let mut function = Function::new(name, &[Types::ANY], Types::ANY, |_| Err(format!("it {ONLY_IN_READS}")));
+    let mut function = Function::new(name, &[Types::ANY], Types::ANY, |_| {
+        Err(SqlState::Unsupported.fault(format!("it {ONLY_IN_READS}")))
+    });
     function.arguments = (parameters.len(), parameters.len());
     CatalogFunction { function, parameters, returns: PgType::of(returns), needs: SessionUse::None, run }
 }
@@ -101,7 +104,9 @@ static FUNCTIONS: &[CatalogFunction] = &[
     ]),
     of_facts("pg_backend_pid", &[], Int4, |session, _| Ok(number(session.facts.process_id))),
     of_facts("current_setting", &[Text, Bool], Text, |session, of| match session.setting(&of[0].to_text()) {
-        None if of.get(1) != Some(&TRUE) => Err(of[0].type_error("the name of a setting")),
+        None if of.get(1) != Some(&TRUE) => {
+            Err(of[0].input_error(SqlState::UndefinedObject, "the name of a setting"))
+        }
         value => text(value),
     })
     .optional(1)
@@ -110,7 +115,7 @@ static FUNCTIONS: &[CatalogFunction] = &[
         [Value::Text(name), Value::Text(value), is_local] => {
             session.change(name, value, *is_local == TRUE).and_then(|()| text(value.to_string()))
         }
-        _ => Err("the name and the value cannot be NULL: use RESET for the default".to_owned()),
+        _ => Err("the name and the value cannot be NULL: use RESET for the default".into()),
     })
     .accepting_null()
     .volatile(),
@@ -125,7 +130,7 @@ static FUNCTIONS: &[CatalogFunction] = &[
     pure("pg_client_encoding", &[], Name, |_, _| Ok(Value::text("UTF8"))).alias(&["getdatabaseencoding"]),
     pure("pg_encoding_to_char", &[Int4], Name, |_, of| match oid(&of[0])? {
         UTF8 => Ok(Value::text("UTF8")),
-        _ => Err(format!("the only encoding is UTF8, with the number {UTF8}")),
+        _ => Err(format!("the only encoding is UTF8, with the number {UTF8}").into()),
     }),
     pure("quote_ident", &[Text], Text, |_, of| text(names::identifier(&of[0].to_text()))),
     pure("quote_literal", &[Text], Text, |_, of| {
@@ -225,7 +230,7 @@ fn text(text: impl Into<Option<String>>) -> Outcome<'static> {
     Ok(text.into().map_or(Value::Null, Value::text))
 }
 
-pub(crate) fn oid(value: &Value<'_>) -> Result<u32, String> {
+pub(crate) fn oid(value: &Value<'_>) -> Result<u32, Fault> {
     let oid = match value {
         Value::Text(digits) => digits.trim().parse().ok(),
         other => other.as_integer().and_then(|number| number.try_into().ok()),
@@ -233,7 +238,7 @@ pub(crate) fn oid(value: &Value<'_>) -> Result<u32, String> {
     oid.ok_or_else(|| value.type_error("an OID"))
 }
 
-fn kind(value: &Value<'_>) -> Result<Base, String> {
+fn kind(value: &Value<'_>) -> Result<Base, Fault> {
     Ok(PgType::of_oid(oid(value)?).map_or(Oid, |pg_type| pg_type.base))
 }
 
@@ -248,14 +253,14 @@ fn each_element(value: &Value<'_>, convert: &dyn Fn(&Value<'_>) -> Outcome<'stat
         // A name can be thousands of times longer than its OID.
         bytes += element.len();
         if bytes > MAX_BYTES {
-            return Err(TOO_LONG.to_owned());
+            return Err(TOO_LONG.into());
         }
         elements.push(element);
     }
     Ok(Value::array(elements))
 }
 
-fn reference(session: &Session, kind: Base, value: &Value<'_>) -> Result<u32, String> {
+fn reference(session: &Session, kind: Base, value: &Value<'_>) -> Result<u32, Fault> {
     match (oid(value), value) {
         (Err(_), Value::Text(name)) if kind.is_reference() => {
             names::oid_of(session, kind, name).ok_or_else(|| names::missing(kind, name))
@@ -269,7 +274,7 @@ fn find(session: &Session, kind: Base, of: &[Value<'_>]) -> Outcome<'static> {
 }
 
 /// The length of an array in a dimension, unless it is empty or lacks that dimension.
-fn dimension(of: &[Value<'_>]) -> Result<Option<usize>, String> {
+fn dimension(of: &[Value<'_>]) -> Result<Option<usize>, Fault> {
     let (mut elements, level) = (of[0].elements()?, of[1].as_integer().unwrap_or(0));
     for _ in 1..level {
         let Some(inner) = elements.first().copied().filter(|first| first.starts_with('[')) else {
@@ -317,8 +322,8 @@ fn index_definition(session: &Session, of: &[Value<'_>]) -> Outcome<'static> {
 }
 
 /// Checks the optional role of a question about privileges. Returns the object, and the privileges in upper case.
-fn after_role<'a>(session: &Session, of: &'a [Value<'a>]) -> Result<(&'a Value<'a>, String), String> {
-    let [role @ .., object, privileges] = of else { return Err("wrong number of arguments".to_owned()) };
+fn after_role<'a>(session: &Session, of: &'a [Value<'a>]) -> Result<(&'a Value<'a>, String), Fault> {
+    let [role @ .., object, privileges] = of else { return Err("wrong number of arguments".into()) };
     match role.iter().find(|role| role.to_text() != session.facts.user && oid(role) != Ok(ROLE)) {
         Some(other) => Err(names::missing(RegRole, &other.to_text())),
         None => Ok((object, privileges.to_text().to_ascii_uppercase())),
@@ -329,9 +334,9 @@ fn after_role<'a>(session: &Session, of: &'a [Value<'a>]) -> Result<(&'a Value<'
 fn common_privilege(asked: &str, common: &str) -> Outcome<'static> {
     match asked.split(',').any(|privilege| privilege.trim() == common) {
         true => Ok(TRUE),
-        false => Err(format!(
+        false => Err(SqlState::Unsupported.fault(format!(
             "it is supported only for {common}: a token's other rights depend on the relation's name"
-        )),
+        ))),
     }
 }
 
@@ -352,7 +357,10 @@ fn has_privilege(session: &Session, of: &[Value<'_>]) -> Outcome<'static> {
             other if matches!(other, "REFERENCES" | "TRIGGER") || other.ends_with(" WITH GRANT OPTION") => {
                 false
             }
-            other => return Err(Value::text(other).type_error("the name of a privilege")),
+            other => {
+                return Err(Value::text(other)
+                    .input_error(SqlState::InvalidParameterValue, "the name of a privilege"));
+            }
         };
     }
     Ok(Value::Boolean(has_any))

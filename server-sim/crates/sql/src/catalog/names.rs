@@ -4,6 +4,7 @@ use super::objects::{self, NAMESPACES, PG_CATALOG, PUBLIC, ROLE};
 use super::pg_types::FUNCTIONS;
 use crate::values::Value;
 use hstream_query::internal::{Relation, Session};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -76,16 +77,16 @@ pub(super) fn oid_of(session: &Session, kind: Base, text: &str) -> Option<u32> {
     }
 }
 
-/// The message for a name that [`oid_of`] does not find.
-pub(super) fn missing(kind: Base, name: &str) -> String {
-    let noun = match kind {
-        Base::RegClass => "relation",
-        Base::RegType => "type",
-        Base::RegNamespace => "schema",
-        Base::RegRole => "role",
-        _ => "function",
+/// The error for a name that [`oid_of`] does not find.
+pub(super) fn missing(kind: Base, name: &str) -> Fault {
+    let (state, noun) = match kind {
+        Base::RegClass => (SqlState::UndefinedTable, "relation"),
+        Base::RegType => (SqlState::UndefinedObject, "type"),
+        Base::RegNamespace => (SqlState::UndefinedSchema, "schema"),
+        Base::RegRole => (SqlState::UndefinedObject, "role"),
+        _ => (SqlState::UndefinedFunction, "function"),
     };
-    Value::text(name).type_error(&format!("the name of a {noun}"))
+    Value::text(name).input_error(state, &format!("the name of a {noun}"))
 }
 
 /// Returns the text of a type such as `regclass`.

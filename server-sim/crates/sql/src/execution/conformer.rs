@@ -23,7 +23,7 @@ pub(crate) fn conformer(schema: &Schema) -> Result<Conformer, SqlError> {
         match refusal {
             Some(why) => Err(format!("the record is not a JSON object: {why}")),
             None => record::write(out, "", |out| {
-                conform(&columns, &records.exact_fields(0, columns.iter(), &[]), out)
+                conform(&columns, &records.exact_fields(0, columns.iter(), &[]), out).map_err(String::from)
             }),
         }
     }))

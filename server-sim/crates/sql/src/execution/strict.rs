@@ -3,6 +3,8 @@
 use crate::operators::failures::Failures;
 use hstream_query::engine::{Context, RowError, Rows, SqlError};
 use hstream_query::internal::Cause;
+use hstream_query::internal::state_of;
+use hstreamdb_proto::sql_error::Fault;
 use std::collections::HashMap;
 
 /// A late row is dropped because of `GRACE`, so it is no error.
@@ -14,7 +16,8 @@ const MAX_MESSAGE_CHARS: usize = 300;
 pub(crate) fn error_for(row: &RowError) -> Option<SqlError> {
     let why: String = row.why.chars().take(MAX_MESSAGE_CHARS).collect();
     let record = row.place.map(|(shard, batch, index)| format!(" (record {shard}-{batch}-{index})"));
-    (row.reason != LATE).then(|| Cause::Evaluation.error(why + &record.unwrap_or_default()))
+    (row.reason != LATE)
+        .then(|| Cause::Evaluation.error(Fault::new(state_of(row.reason), why + &record.unwrap_or_default())))
 }
 
 /// Fails if a row of a view read has failed. An entry without rows is only a warning.

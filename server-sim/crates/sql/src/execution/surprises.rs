@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use hstream_query::engine::{RowSet, SqlError};
 use hstream_query::internal::{RowSnapshot, Warning};
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
 /// Combines [`Blocks::surprises`](crate::logical::query::Blocks::surprises), because clients show each reason once.
 pub(crate) fn warning(surprises: &[String]) -> Option<Warning> {
     let message = || surprises.join(". Also, ");
-    (!surprises.is_empty()).then(|| Warning { reason: "differs from PostgreSQL", message: message() })
+    (!surprises.is_empty()).then(|| Warning::new("differs from PostgreSQL", message()))
 }
 
 /// Adds the warning to a result.
@@ -47,7 +48,7 @@ impl RowSet for WarnedRows {
         self.rows.failures()
     }
 
-    fn view_failures(&self) -> Option<&[(String, u64, String)]> {
+    fn view_failures(&self) -> Option<&[(String, u64, Fault)]> {
         self.rows.view_failures()
     }
 

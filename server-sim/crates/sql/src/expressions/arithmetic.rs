@@ -7,9 +7,11 @@ use crate::values::number::finite;
 use crate::values::time::{self, OUT_OF_RANGE, to_plausible_timestamp};
 use crate::values::{Type, Value, json, quoted};
 use chrono::TimeDelta;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 
-pub(crate) const DECIMAL_OVERFLOW: &str =
-    "the result has more than the 38 digits of a DECIMAL before the point";
+pub(crate) fn decimal_overflow() -> Fault {
+    SqlState::OutOfRange.fault("the result has more than the 38 digits of a DECIMAL before the point")
+}
 const INTERVAL_TOO_LONG: &str = "the interval is too long";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -81,7 +83,9 @@ impl Arithmetic {
         let integer = |value: &Value<'_>| value.as_integer().ok_or_else(|| value.type_error("a BIGINT"));
         let (left, right) = (integer(left)?, integer(right)?);
         let result = match self {
-            Arithmetic::Divide | Arithmetic::Remainder if right == 0 => return Err("division by zero".into()),
+            Arithmetic::Divide | Arithmetic::Remainder if right == 0 => {
+                return Err(SqlState::DivisionByZero.fault("division by zero"));
+            }
             Arithmetic::Divide => left.checked_div(right),
             Arithmetic::Remainder => Some(left.wrapping_rem(right)),
             _ => self.of_integers(left, right),
@@ -94,10 +98,10 @@ impl Arithmetic {
             (_, Width::Integer) => ("INTEGER", "BIGINT"),
             (_, Width::BigInt | Width::Undeclared) => ("BIGINT", "DECIMAL"),
         };
-        Err(format!(
+        Err(SqlState::OutOfRange.fault(format!(
             "{left} {} {right} is out of range for {name}: cast an operand to {wider}",
             self.symbol()
-        ))
+        )))
     }
 
     /// Applies the operator to declared decimals. As in PostgreSQL, the scale of an operand also counts if it is zero.
@@ -127,8 +131,14 @@ impl Arithmetic {
             Arithmetic::Divide => Decimal::checked_div,
             Arithmetic::Remainder => Decimal::checked_rem,
         };
-        let why = if right.is_zero() { "division by zero" } else { DECIMAL_OVERFLOW };
-        Some(operation(left, right).map(Value::Decimal).ok_or_else(|| why.into()))
+        let why = || {
+            if right.is_zero() {
+                SqlState::DivisionByZero.fault("division by zero")
+            } else {
+                decimal_overflow()
+            }
+        };
+        Some(operation(left, right).map(Value::Decimal).ok_or_else(why))
     }
 
     /// Returns `None` if the result is not an INTEGER.
@@ -142,16 +152,18 @@ impl Arithmetic {
         }
     }
 
-    fn of_floats(self, left: f64, right: f64) -> Result<f64, &'static str> {
+    fn of_floats(self, left: f64, right: f64) -> Result<f64, Fault> {
         let result = match self {
             Arithmetic::Add => left + right,
             Arithmetic::Subtract => left - right,
             Arithmetic::Multiply => left * right,
-            Arithmetic::Divide | Arithmetic::Remainder if right == 0.0 => return Err("division by zero"),
+            Arithmetic::Divide | Arithmetic::Remainder if right == 0.0 => {
+                return Err(SqlState::DivisionByZero.fault("division by zero"));
+            }
             Arithmetic::Divide => left / right,
             Arithmetic::Remainder => left % right,
         };
-        finite(result).ok_or("the result is too large")
+        finite(result).ok_or_else(|| SqlState::OutOfRange.fault("the result is too large"))
     }
 
     fn of_times<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
@@ -199,7 +211,9 @@ impl Arithmetic {
                 interval(Interval::of_difference(time::micros_between(start, end)))
             }
             (Multiply, Value::Interval(left), _, Some(factor)) => interval(left.times(factor)),
-            (Divide, Value::Interval(_), _, Some(0.0)) => Err("division by zero".into()),
+            (Divide, Value::Interval(_), _, Some(0.0)) => {
+                Err(SqlState::DivisionByZero.fault("division by zero"))
+            }
             (Divide, Value::Interval(left), _, Some(divisor)) => interval(left.scaled(|part| part / divisor)),
             (Divide, Value::Interval(left), Value::Interval(right), _) => {
                 Ok(Value::Float(self.of_floats(left.length_micros() as f64, right.length_micros() as f64)?))
@@ -246,6 +260,6 @@ fn without<'a>(json: &str, key: &str) -> Value<'a> {
     Value::object(fields.iter().map(|(name, value)| (name.as_ref(), (*value).to_owned())))
 }
 
-fn not_a_number(left: &Value<'_>, right: &Value<'_>) -> String {
+fn not_a_number(left: &Value<'_>, right: &Value<'_>) -> Fault {
     if left.is_number() { right.type_error("a number") } else { left.type_error("a number") }
 }

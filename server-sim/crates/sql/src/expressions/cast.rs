@@ -7,6 +7,7 @@ use crate::values::interval::{Interval, SECOND};
 use crate::values::number::integer;
 use crate::values::time::to_timestamp;
 use crate::values::{Type, Value, quoted};
+use hstreamdb_proto::sql_error::SqlState;
 use std::borrow::Cow;
 
 /// The target type of a cast: `to`, possibly nested in arrays.
@@ -71,7 +72,9 @@ impl Target {
             (Type::Integer, Value::Decimal(number)) => {
                 let rounding = if rounds { Rounding::HalfAway } else { Rounding::Floor };
                 let whole = Value::Decimal(number.round(0, rounding)).as_integer();
-                Value::Integer(whole.ok_or_else(|| format!("{number} is too large for an INTEGER"))?)
+                Value::Integer(whole.ok_or_else(|| {
+                    SqlState::OutOfRange.fault(format!("{number} is too large for an INTEGER"))
+                })?)
             }
             (Type::Integer, Value::Boolean(value)) => Value::Integer((*value).into()),
             (Type::Integer, Value::Date(_) | Value::Timestamp(_)) => {
@@ -145,7 +148,7 @@ impl Target {
         };
         Some(number.map(Value::Decimal).ok_or_else(|| {
             let digits = name.map(|(precision, scale)| format!("({precision}, {scale})")).unwrap_or_default();
-            value.type_error(&format!("small enough for a DECIMAL{digits}"))
+            SqlState::OutOfRange.fault(&*value.type_error(&format!("small enough for a DECIMAL{digits}")))
         }))
     }
 }

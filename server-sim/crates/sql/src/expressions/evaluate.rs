@@ -1,9 +1,10 @@
 //! Evaluates an expression for one row, and folds its constant parts.
 
-use super::function_entry::{MAX_BYTES, Outcome, SUBQUERY_VALUE, TOO_LONG};
+use super::function_entry::{MAX_BYTES, Outcome, TOO_LONG};
 use super::tree::{Expression, Operation};
 use crate::values::Value;
 use chrono::{DateTime, SubsecRound as _, Utc};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use smallvec::SmallVec;
 
 /// A larger constant is not folded, so that a short statement cannot hold much memory.
@@ -49,7 +50,7 @@ impl Expression {
                 let mut outcomes = others.iter().map(|argument| argument.evaluate(row));
                 let first = outcomes.find(|outcome| match outcome {
                     Ok(value) => !value.is_null(),
-                    Err(why) => !catches || why.starts_with(SUBQUERY_VALUE),
+                    Err(why) => !catches || why.state == Some(SqlState::CardinalityViolation),
                 });
                 first.unwrap_or_else(|| last.evaluate(row))
             }
@@ -59,7 +60,7 @@ impl Expression {
 
     /// Evaluates a condition. `None` stands for NULL.
     #[inline]
-    fn truth(&self, row: &[Value<'_>]) -> Result<Option<bool>, String> {
+    fn truth(&self, row: &[Value<'_>]) -> Result<Option<bool>, Fault> {
         if let Some(truth) = self.compare_stored(row) {
             return truth;
         }
@@ -74,7 +75,7 @@ impl Expression {
     fn case<'a>(
         branches: &'a [Expression],
         row: &'a [Value<'_>],
-        matches: impl Fn(&Expression) -> Result<bool, String>,
+        matches: impl Fn(&Expression) -> Result<bool, Fault>,
     ) -> Outcome<'a> {
         let (pairs, otherwise) = branches.as_chunks();
         for [when, then] in pairs {
@@ -95,7 +96,7 @@ impl Expression {
 
     /// Whether the expression is TRUE for a row.
     #[inline]
-    pub(crate) fn holds(&self, row: &[Value<'_>]) -> Result<bool, String> {
+    pub(crate) fn holds(&self, row: &[Value<'_>]) -> Result<bool, Fault> {
         // One false operand decides an `AND`, even if another one fails.
         if let Expression::Call { operation: Operation::And, arguments, .. } = self
             && arguments.iter().map_while(|argument| argument.compare_integers(row)).any(|holds| !holds)
@@ -123,7 +124,7 @@ impl Expression {
 
     /// Evaluates the commonest condition, a comparison of columns and constants, without building a value.
     #[inline(always)]
-    fn compare_stored(&self, row: &[Value<'_>]) -> Option<Result<Option<bool>, String>> {
+    fn compare_stored(&self, row: &[Value<'_>]) -> Option<Result<Option<bool>, Fault>> {
         let Expression::Call { operation: Operation::Compare(comparison), arguments, .. } = self else {
             return None;
         };
@@ -223,7 +224,7 @@ impl Expression {
 #[inline]
 pub(crate) fn decide<'a>(
     decisive: bool,
-    conditions: impl IntoIterator<Item = Result<Option<bool>, String>>,
+    conditions: impl IntoIterator<Item = Result<Option<bool>, Fault>>,
 ) -> Outcome<'a> {
     let (mut has_null, mut failure) = (false, None);
     for condition in conditions {
@@ -251,10 +252,10 @@ impl Operation {
             (Operation::Not, [other]) => Err(other.type_error("a BOOLEAN")),
             (Operation::Cast(target), [value]) => target.cast(value),
             (Operation::Function(function), arguments) => {
-                function.run(arguments).map_err(|error| format!("{}: {error}", function.name))
+                function.run(arguments).map_err(|error| error.about(function.name))
             }
             (Operation::Compiled(compiled), arguments) => {
-                (compiled.kernel)(arguments).map_err(|error| format!("{}: {error}", compiled.function.name))
+                (compiled.kernel)(arguments).map_err(|error| error.about(compiled.function.name))
             }
             (Operation::Now, _) => Ok(Value::Timestamp(Utc::now().trunc_subsecs(6))),
             (Operation::Aggregate(_), _) => Err("an aggregate needs a group".into()),

@@ -4,6 +4,7 @@ use crate::expressions::Expression;
 use crate::values::Value;
 use chrono::{SubsecRound as _, Utc};
 use hstream_query::internal::step_limit;
+use hstreamdb_proto::sql_error::Fault;
 use std::ops::Range;
 use std::sync::LazyLock;
 
@@ -16,7 +17,7 @@ pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
 static MAX_RESULT_BYTES: LazyLock<usize> = LazyLock::new(|| step_limit(256 << 20));
 
 /// The message for `what`, which exceed the [`step_limit`] of `max_bytes`.
-pub(crate) fn step_too_large(what: &str, max_bytes: usize) -> String {
+pub(crate) fn step_too_large(what: &str, max_bytes: usize) -> Fault {
     let is_lowered = max_bytes == step_limit(usize::MAX);
     let (cause, advice) = if is_lowered {
         (", an eighth of the node's memory limit", ", or raise the memory limit")
@@ -26,7 +27,7 @@ pub(crate) fn step_too_large(what: &str, max_bytes: usize) -> String {
     format!(
         "{what} take too much memory: one step may use {} MiB{cause}. Select fewer columns or shorter values{advice}",
         max_bytes >> 20
-    )
+    ).into()
 }
 
 /// Rows with one value for each column of a query.
@@ -140,7 +141,7 @@ pub(crate) struct Failure {
     pub(crate) row: usize,
     /// Whether the expression is the condition.
     pub(crate) is_filter: bool,
-    pub(crate) why: String,
+    pub(crate) why: Fault,
 }
 
 impl Evaluator {
@@ -176,7 +177,7 @@ impl Evaluator {
         &'a self,
         chunk: &'a Chunk<'_>,
         mut failed: impl FnMut(Failure),
-    ) -> Result<Evaluated<'a>, String> {
+    ) -> Result<Evaluated<'a>, Fault> {
         let mut holds = |row: &usize| match self.filter.as_ref().map(|filter| filter.holds(chunk.row(*row))) {
             None => true,
             Some(Ok(holds)) => holds,

@@ -2,24 +2,22 @@
 
 use crate::values::{Types, Value};
 use hstream_query::internal::Release;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::fmt;
 use std::sync::Arc;
 
 /// A value, or an error message.
-pub(crate) type Outcome<'a> = Result<Value<'a>, String>;
+pub(crate) type Outcome<'a> = Result<Value<'a>, Fault>;
 
 /// Maximum size of a string or JSON result.
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 pub(crate) const TOO_LONG: &str = "the result is too long";
 
-/// The name of the function that takes the value of a subquery. `COALESCE` never catches its failure.
-pub(crate) const SUBQUERY_VALUE: &str = "(SELECT …)";
-
 /// An implementation whose pattern, format, unit or zone is already compiled.
 pub(crate) type Kernel = Arc<dyn for<'a> Fn(&[Value<'a>]) -> Outcome<'a> + Send + Sync>;
 
 type Run = for<'a> fn(&[Value<'a>]) -> Outcome<'a>;
-type Compile = fn(&[Value<'_>]) -> Result<Kernel, String>;
+type Compile = fn(&[Value<'_>]) -> Result<Kernel, Fault>;
 
 /// A scalar SQL function.
 pub(crate) struct Function {
@@ -163,7 +161,7 @@ impl Function {
     }
 
     /// Checks the number of arguments of a call that was written with `name`.
-    pub(crate) fn check_count(&self, name: &str, found: usize) -> Result<(), String> {
+    pub(crate) fn check_count(&self, name: &str, found: usize) -> Result<(), Fault> {
         let (min, max) = self.arguments;
         let (takes, last) = match max {
             _ if (min..=max).contains(&found) => return Ok(()),
@@ -172,7 +170,7 @@ impl Function {
             _ => (format!("{min} to {max}"), max),
         };
         let plural = if last == 1 { "" } else { "s" };
-        Err(format!("{name} takes {takes} argument{plural}, not {found}"))
+        Err(SqlState::UndefinedFunction.fault(format!("{name} takes {takes} argument{plural}, not {found}")))
     }
 
     /// Calls the function with a valid number of arguments.

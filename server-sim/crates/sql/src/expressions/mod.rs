@@ -13,6 +13,6 @@ mod tree;
 pub(crate) mod typing;
 pub(crate) mod window;
 
-pub(crate) use arithmetic::{Arithmetic, DECIMAL_OVERFLOW, Width};
+pub(crate) use arithmetic::{Arithmetic, Width, decimal_overflow};
 pub(crate) use evaluate::decide;
 pub(crate) use tree::{Comparison, Expression, MAX_LEVELS, Operation};

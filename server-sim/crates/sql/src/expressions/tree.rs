@@ -4,6 +4,7 @@ use super::arithmetic::{Arithmetic, Width};
 use super::cast::Target;
 use super::function_entry::{Body, Compiled, Function};
 use crate::values::Value;
+use hstreamdb_proto::sql_error::Fault;
 use std::cmp::Ordering;
 
 /// Maximum height of an expression. It bounds the stack that evaluation needs.
@@ -151,7 +152,7 @@ impl Operation {
     }
 
     /// Compiles the pattern, format, unit or zone of a call. Returns `None` unless they are constants other than NULL.
-    pub(crate) fn compile(&self, arguments: &[Expression]) -> Option<Result<Operation, String>> {
+    pub(crate) fn compile(&self, arguments: &[Expression]) -> Option<Result<Operation, Fault>> {
         let Operation::Function(function) = self else { return None };
         let Body::Compiled(indexes, compile) = function.body else { return None };
         let values = arguments.iter().enumerate().map(|(index, argument)| match argument {
@@ -179,14 +180,14 @@ impl Comparison {
     }
 
     #[inline]
-    pub(crate) fn holds(self, left: &Value<'_>, right: &Value<'_>) -> Result<bool, String> {
+    pub(crate) fn holds(self, left: &Value<'_>, right: &Value<'_>) -> Result<bool, Fault> {
         match (left, right) {
             (Value::Integer(left), Value::Integer(right)) => Ok(self.accepts(left.cmp(right))),
             _ => self.holds_for_any_types(left, right),
         }
     }
 
-    fn holds_for_any_types(self, left: &Value<'_>, right: &Value<'_>) -> Result<bool, String> {
+    fn holds_for_any_types(self, left: &Value<'_>, right: &Value<'_>) -> Result<bool, Fault> {
         Ok(match self {
             Comparison::Equal => left.is(right)?,
             Comparison::NotEqual => !left.is(right)?,

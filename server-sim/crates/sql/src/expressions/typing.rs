@@ -7,6 +7,7 @@ use crate::expressions::{Arithmetic, Comparison, Expression, Operation};
 use crate::values::interval::Unit;
 use crate::values::{Type, Value};
 use chrono::{DateTime, NaiveDate, NaiveTime};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::sync::LazyLock;
 
 pub(crate) use crate::values::Types;
@@ -74,7 +75,7 @@ pub(crate) fn check(
     operation: &Operation,
     arguments: &[Expression],
     types: &[Types],
-) -> Result<Types, String> {
+) -> Result<Types, Fault> {
     let operand = |index: usize| (arguments.get(index), types.get(index).copied().unwrap_or(Types::ANY));
     match (operation, types) {
         (Operation::And, _) => any(types.iter().map(|types| condition("AND", *types))),
@@ -87,7 +88,12 @@ pub(crate) fn check(
         (Operation::Compare(_), _) => comparison(&ORDER, operand(0), operand(1)),
         (Operation::Arithmetic(operator) | Operation::DecimalArithmetic(operator), [left, right]) => {
             ARITHMETIC[*operator as usize].result(*left, *right).ok_or_else(|| {
-                format!("{} cannot be applied to {} and {}", operator.symbol(), left.names(), right.names())
+                SqlState::UndefinedFunction.fault(format!(
+                    "{} cannot be applied to {} and {}",
+                    operator.symbol(),
+                    left.names(),
+                    right.names()
+                ))
             })
         }
         (Operation::Cast(target), [only]) => cast(*target, *only),
@@ -114,7 +120,7 @@ pub(crate) fn check(
             }
             parameters(function, types)?;
             match operation.compile(arguments) {
-                Some(Err(error)) => Err(format!("{}: {error}", function.name)),
+                Some(Err(error)) => Err(error.about(function.name)),
                 _ => Ok(function.returns),
             }
         }
@@ -126,7 +132,7 @@ fn union(types: impl Iterator<Item = Types>) -> Types {
 }
 
 /// Checks conditions of which any one can decide the result.
-fn any(checks: impl Iterator<Item = Result<Types, String>>) -> Result<Types, String> {
+fn any(checks: impl Iterator<Item = Result<Types, Fault>>) -> Result<Types, Fault> {
     checks.reduce(|first, next| first.or_else(|error| next.map_err(|_| error))).unwrap_or(Ok(BOOLEAN))
 }
 
@@ -139,19 +145,23 @@ fn accepts(expected: Types, found: Types) -> bool {
     found == Types::NULL || found.iter().any(|kind| expected.may_be(kind))
 }
 
-fn condition(keyword: &str, types: Types) -> Result<Types, String> {
+fn condition(keyword: &str, types: Types) -> Result<Types, Fault> {
     if accepts(BOOLEAN, types) {
         Ok(BOOLEAN)
     } else {
-        Err(format!("{keyword} takes a BOOLEAN, not {}", types.names()))
+        Err(SqlState::DatatypeMismatch.fault(format!("{keyword} takes a BOOLEAN, not {}", types.names())))
     }
 }
 
 type Operand<'a> = (Option<&'a Expression>, Types);
 
-fn comparison(table: &Table, left: Operand<'_>, right: Operand<'_>) -> Result<Types, String> {
+fn comparison(table: &Table, left: Operand<'_>, right: Operand<'_>) -> Result<Types, Fault> {
     if table.result(left.1, right.1).is_none() {
-        return Err(format!("{} cannot be compared with {}", left.1.names(), right.1.names()));
+        return Err(SqlState::UndefinedFunction.fault(format!(
+            "{} cannot be compared with {}",
+            left.1.names(),
+            right.1.names()
+        )));
     }
     // A constant that is compared with a time must be convertible to one.
     for ((constant, _), (_, other)) in [(left, right), (right, left)] {
@@ -173,7 +183,7 @@ fn comparison(table: &Table, left: Operand<'_>, right: Operand<'_>) -> Result<Ty
     Ok(BOOLEAN)
 }
 
-fn cast(target: Target, from: Types) -> Result<Types, String> {
+fn cast(target: Target, from: Types) -> Result<Types, Fault> {
     let (is_possible, result) = match target.to {
         _ if target.levels > 0 => {
             (accepts(Types::of(Type::Json).or(Types::of(Type::Text)), from), Types::of(Type::Json))
@@ -189,18 +199,27 @@ fn cast(target: Target, from: Types) -> Result<Types, String> {
     if is_possible {
         Ok(result)
     } else {
-        Err(format!("{} cannot be cast to {}{brackets}", from.names(), target.to.name()))
+        Err(SqlState::CannotCoerce.fault(format!(
+            "{} cannot be cast to {}{brackets}",
+            from.names(),
+            target.to.name()
+        )))
     }
 }
 
-fn parameters(function: &Function, types: &[Types]) -> Result<(), String> {
+fn parameters(function: &Function, types: &[Types]) -> Result<(), Fault> {
     let expected = function.parameters.iter().chain(function.parameters.last().into_iter().cycle());
     match expected.zip(types).enumerate().find(|(_, (expected, found))| !accepts(**expected, **found)) {
         None => Ok(()),
         Some((index, (expected, found))) => {
             let argument =
                 if types.len() > 1 { format!(" as argument {}", index + 1) } else { String::new() };
-            Err(format!("{} takes {}{argument}, not {}", function.name, expected.names(), found.names()))
+            Err(SqlState::UndefinedFunction.fault(format!(
+                "{} takes {}{argument}, not {}",
+                function.name,
+                expected.names(),
+                found.names()
+            )))
         }
     }
 }

@@ -5,6 +5,7 @@
 use crate::expressions::cast::{Modifier, Target};
 use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
 use crate::values::{Type, Types, Value};
+use hstreamdb_proto::sql_error::Fault;
 
 /// Whether a value needs a cast before it is converted to a column's type.
 fn needs_cast(from: Type, to: ColumnType) -> bool {
@@ -48,7 +49,7 @@ pub(crate) fn may_cast_document(types: Types, column: &DeclaredColumn) -> bool {
 ///
 /// # Errors
 /// The value does not fit.
-pub(crate) fn assign<'a>(column: &DeclaredColumn, value: Value<'a>) -> Result<Value<'a>, String> {
+pub(crate) fn assign<'a>(column: &DeclaredColumn, value: Value<'a>) -> Result<Value<'a>, Fault> {
     match column.data_type {
         _ if value.is_null() => Ok(value),
         Some(to) if needs_cast(value.kind(), to) => {

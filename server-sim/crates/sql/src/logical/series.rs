@@ -5,6 +5,7 @@ use crate::expressions::{Arithmetic, Expression};
 use crate::values::interval::Interval;
 use crate::values::{Type, Types, Value, json, midnight};
 use chrono::DateTime;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::cmp::Ordering;
 
 /// Maximum number of values in one series.
@@ -34,7 +35,7 @@ pub(crate) struct Series {
 }
 
 impl Series {
-    fn new(first: &Value<'_>, last: &Value<'_>, step: Option<&Value<'_>>) -> Result<Series, String> {
+    fn new(first: &Value<'_>, last: &Value<'_>, step: Option<&Value<'_>>) -> Result<Series, Fault> {
         let (first, last, step) = match (first, last, step.unwrap_or(&Value::Integer(1))) {
             (_, _, Value::Text(text)) => return Series::new(first, last, Some(&Type::Interval.read(text)?)),
             (_, _, step @ Value::Interval(_)) => (instant(first)?, instant(last)?, step.clone().into_owned()),
@@ -60,7 +61,7 @@ impl Series {
         if beyond.is_eq() {
             Err("the step is 0".into())
         } else if !series.has_months() && series.nth(MAX_VALUES).is_some_and(|value| series.covers(&value)) {
-            Err(format!("a series has at most {MAX_VALUES} values: use a larger step"))
+            Err(format!("a series has at most {MAX_VALUES} values: use a larger step").into())
         } else {
             Ok(series)
         }
@@ -109,15 +110,15 @@ impl Series {
     }
 }
 
-fn decimal(value: &Value<'_>) -> Result<Value<'static>, String> {
+fn decimal(value: &Value<'_>) -> Result<Value<'static>, Fault> {
     value.to_decimal().map(Value::Decimal).ok_or_else(|| value.type_error("a number"))
 }
 
-fn instant(value: &Value<'_>) -> Result<Value<'static>, String> {
+fn instant(value: &Value<'_>) -> Result<Value<'static>, Fault> {
     match value {
         Value::Timestamp(time) => Ok(Value::Timestamp(*time)),
         Value::Date(date) => Ok(Value::Timestamp(midnight(*date))),
         Value::Text(text) => Type::Timestamp.read(text),
-        other => Err(other.type_error("a DATE or a TIMESTAMP")),
+        other => Err(other.input_error(SqlState::InvalidDatetime, "a DATE or a TIMESTAMP")),
     }
 }

@@ -6,6 +6,7 @@ use crate::values::declared::{DeclaredColumn, Scalar};
 use crate::values::{Types, Value, change, record};
 use chrono::{DateTime, Utc};
 use hstream_query::internal::{Lineage, Schema};
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
 pub(crate) use crate::values::change::field;
@@ -50,7 +51,7 @@ impl TableColumn {
     ///
     /// # Errors
     /// The column needs a value.
-    pub(crate) fn default_at(&self, now: DateTime<Utc>) -> Result<Value<'static>, String> {
+    pub(crate) fn default_at(&self, now: DateTime<Utc>) -> Result<Value<'static>, Fault> {
         let value = match &self.default {
             Some(default) => default.clone().at(now).evaluate(&[])?.into_owned(),
             None => Value::Null,

@@ -5,12 +5,13 @@ use crate::values::Value;
 use crate::values::decimal::Rounding;
 use crate::values::{checked_millis, time};
 use hstreamdb_proto::parse::time::check;
+use hstreamdb_proto::sql_error::Fault;
 
 /// Converts a value to milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// The value is not a valid time, or is a number that is evidently not in milliseconds.
-pub(crate) fn time_of(value: &Value<'_>) -> Result<i64, String> {
+pub(crate) fn time_of(value: &Value<'_>) -> Result<i64, Fault> {
     read(value, checked_millis)
 }
 
@@ -18,11 +19,11 @@ pub(crate) fn time_of(value: &Value<'_>) -> Result<i64, String> {
 ///
 /// # Errors
 /// The value is not a valid time, or is a number in another unit.
-pub(crate) fn time_of_any_number(value: &Value<'_>) -> Result<i64, String> {
-    read(value, |number| check(number).map(|()| number))
+pub(crate) fn time_of_any_number(value: &Value<'_>) -> Result<i64, Fault> {
+    read(value, |number| Ok(check(number).map(|()| number)?))
 }
 
-fn read(value: &Value<'_>, milliseconds: impl Fn(i64) -> Result<i64, String>) -> Result<i64, String> {
+fn read(value: &Value<'_>, milliseconds: impl Fn(i64) -> Result<i64, Fault>) -> Result<i64, Fault> {
     let time = match value {
         Value::Null => return Err("it is NULL".into()),
         Value::Timestamp(time) => time.timestamp_millis(),
@@ -36,7 +37,7 @@ fn read(value: &Value<'_>, milliseconds: impl Fn(i64) -> Result<i64, String>) ->
     if (-MAX_TIME_MS..=MAX_TIME_MS).contains(&time) {
         Ok(time)
     } else {
-        Err(format!("there is no time {time}"))
+        Err(format!("there is no time {time}").into())
     }
 }
 

@@ -4,7 +4,9 @@
 //!
 //! | key | state |
 //! | --- | --- |
-//! | stage (2 bytes), [`Subject`], id | for each reason: the reason, the number of rows and the last message |
+//! | stage (2 bytes), [`Subject`], id | for each reason: the reason, the number of rows and the last message; then one text with their SQLSTATEs |
+//!
+//! Release 0.8 neither writes nor reads the SQLSTATEs.
 
 use crate::operators::flow::Input;
 use crate::operators::materialize::RowTable;
@@ -13,6 +15,7 @@ use crate::state::state_codec::{text, write_sized};
 use crate::values::record::RecordPosition;
 use crate::values::struct_codec::{varint, write_varint};
 use hashbrown::HashMap;
+use hstreamdb_proto::sql_error::{Fault, SqlState, released};
 use std::collections::BTreeMap;
 
 /// A message can quote a value of any size.
@@ -53,7 +56,7 @@ pub(crate) struct FailedRows {
     /// The index of the input that the operator is reading.
     pub(crate) input: usize,
     /// The input, the row, the reason and the message of each failure in the current stage.
-    reported: Vec<(usize, RowReference, &'static str, String)>,
+    reported: Vec<(usize, RowReference, &'static str, Fault)>,
     changes: Changes,
     key: Vec<u8>,
 }
@@ -62,10 +65,32 @@ fn failures(mut state: &[u8]) -> impl Iterator<Item = (&str, u64, &str)> {
     std::iter::from_fn(move || Some((text(&mut state)?, varint(&mut state)?, text(&mut state)?)))
 }
 
-fn write_failure(out: &mut Vec<u8>, (reason, rows, why): (&str, u64, &str)) {
-    write_sized(out, reason.as_bytes());
-    write_varint(out, rows);
-    write_sized(out, why.as_bytes());
+/// Like [`failures`], with the kind of each.
+fn faults(mut state: &[u8]) -> Vec<(&str, u64, Fault)> {
+    let (all, mut codes) = (failures(state), None);
+    while let Some(first) = text(&mut state) {
+        if varint(&mut state).and_then(|_| text(&mut state)).is_none() {
+            codes = Some(first.split(','));
+            break;
+        }
+    }
+    let faults = all.map(|(reason, rows, why)| {
+        let code = codes.as_mut().and_then(Iterator::next);
+        (reason, rows, Fault::new(code.map_or_else(|| released::row_failure(why), SqlState::of_code), why))
+    });
+    faults.collect()
+}
+
+fn encoded(faults: &[(&str, u64, Fault)]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (reason, rows, why) in faults {
+        write_sized(&mut out, reason.as_bytes());
+        write_varint(&mut out, *rows);
+        write_sized(&mut out, why.as_bytes());
+    }
+    let codes = Vec::from_iter(faults.iter().map(|(_, _, why)| why.state.map_or("", SqlState::code)));
+    write_sized(&mut out, codes.join(",").as_bytes());
+    out
 }
 
 impl FailedRows {
@@ -80,8 +105,8 @@ impl FailedRows {
         }
     }
 
-    pub(crate) fn report(&mut self, row: RowReference, reason: &'static str, why: &str) {
-        self.reported.push((self.input, row, reason, why.to_owned()));
+    pub(crate) fn report(&mut self, row: RowReference, reason: &'static str, why: &Fault) {
+        self.reported.push((self.input, row, reason, why.clone()));
     }
 
     /// Stores the reported failures under the ids of their rows.
@@ -113,7 +138,7 @@ impl FailedRows {
         self.clear(Subject::Result, id);
     }
 
-    pub(crate) fn fail_result(&mut self, id: &[u8], reason: &str, why: &str) {
+    pub(crate) fn fail_result(&mut self, id: &[u8], reason: &str, why: &Fault) {
         self.add(Subject::Result, id, reason, why);
     }
 
@@ -138,20 +163,14 @@ impl FailedRows {
         }
     }
 
-    fn add(&mut self, subject: Subject, id: &[u8], reason: &str, why: &str) {
-        let (mut state, mut rows) = (Vec::new(), 1);
-        if let Some(entry) = self.seek(subject, id) {
-            for earlier in failures(self.entries.entry(entry).1) {
-                match subject {
-                    _ if earlier.0 != reason => write_failure(&mut state, earlier),
-                    Subject::None => rows += earlier.1,
-                    Subject::Result | Subject::Input(_) => {}
-                }
-            }
-            self.remove(entry);
-        }
-        let why = why.char_indices().nth(MAX_MESSAGE_CHARS).map_or(why, |(end, _)| &why[..end]);
-        write_failure(&mut state, (reason, rows, why));
+    fn add(&mut self, subject: Subject, id: &[u8], reason: &str, why: &Fault) {
+        let entry = self.seek(subject, id);
+        let mut all = entry.map(|entry| faults(self.entries.entry(entry).1)).unwrap_or_default();
+        let earlier: u64 = all.extract_if(.., |one| one.0 == reason).map(|one| one.1).sum();
+        let rows = if matches!(subject, Subject::None) { earlier + 1 } else { 1 };
+        all.push((reason, rows, why.reworded(format!("{why:.MAX_MESSAGE_CHARS$}"))));
+        let state = encoded(&all);
+        entry.into_iter().for_each(|entry| self.remove(entry));
         let key = std::mem::take(&mut self.key);
         self.insert(&key, &state);
         self.changes.set(|out| out.extend_from_slice(&key), |out| out.extend_from_slice(&state));
@@ -189,11 +208,12 @@ impl FailedRows {
     }
 
     /// Each reason, its number of rows, and the message for one of them.
-    pub(crate) fn current(&self) -> Vec<(String, u64, String)> {
+    pub(crate) fn current(&self) -> Vec<(String, u64, Fault)> {
         let tallies = self.tallies.iter().map(|(reason, tally)| {
             let state = tally.example.map(|entry| self.entries.entry(entry).1).unwrap_or_default();
-            let why = failures(state).find(|one| one.0 == reason).unwrap_or_default().2;
-            (reason.clone(), tally.rows, why.to_owned())
+            let why =
+                faults(state).into_iter().find(|one| one.0 == reason).map_or_else(|| "".into(), |one| one.2);
+            (reason.clone(), tally.rows, why)
         });
         tallies.collect()
     }

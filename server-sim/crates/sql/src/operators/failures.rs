@@ -3,6 +3,8 @@
 use crate::expressions::Expression;
 use crate::operators::results::NO_VALUE;
 use crate::values::Value;
+use hstream_query::internal::{state_of, tagged};
+use hstreamdb_proto::sql_error::Fault;
 
 /// The reason, number and last message of each kind of failure.
 #[derive(Debug, Default)]
@@ -18,20 +20,21 @@ impl Failures {
         self.counted.clear();
     }
 
-    pub(crate) fn add(&mut self, reason: &'static str, why: String) {
+    pub(crate) fn add(&mut self, reason: &'static str, why: Fault) {
         if self.counted.contains(&reason) {
             return;
         }
         self.counted.push(reason);
+        let (reason, why) = (tagged(reason, why.state), why.into());
         match self.counts.iter_mut().find(|(known, ..)| *known == reason) {
-            Some((_, count, last)) => (*count, *last) = (*count + 1, why),
+            Some(last) => *last = (reason, last.1 + 1, why),
             None => self.counts.push((reason, 1, why)),
         }
     }
 
     /// The message of the kind of failure that occurred first.
-    pub(crate) fn first(&self) -> Option<&str> {
-        self.counts.first().map(|(_, _, why)| why.as_str())
+    pub(crate) fn first(&self) -> Option<Fault> {
+        self.counts.first().map(|(reason, _, why)| Fault::new(state_of(reason), why.as_str()))
     }
 
     /// Starts the next row, and tests an optional condition. A condition that fails does not hold.

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use hstream_query::engine::{Output, RowError, SqlError, Step};
 use hstream_query::internal::Cause;
 use hstream_query::internal::step_limit;
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::LazyLock;
 
 /// Maximum size of a result: the server's default record limit, minus room for the batch overhead.
@@ -54,7 +55,7 @@ impl Results {
         let start = self.out.len();
         let written = record::write(&mut self.out, &key, write).and_then(|()| match self.out.len() - start {
             ..=MAX_RESULT_BYTES => Ok(()),
-            bytes => Err((NO_RECORD, format!("it would have {bytes} bytes"))),
+            bytes => Err((NO_RECORD, format!("it would have {bytes} bytes").into())),
         });
         match written {
             Ok(()) => self.ends.push((key, self.out.len())),
@@ -64,8 +65,8 @@ impl Results {
     }
 
     /// Records an error for a row.
-    pub(crate) fn leave_out(&mut self, reason: &'static str, row: RecordPosition, why: String) {
-        self.report(RowReference::Position(row), RowError { reason, place: Some(row), why });
+    pub(crate) fn leave_out(&mut self, reason: &'static str, row: RecordPosition, why: Fault) {
+        self.report(RowReference::Position(row), reason, Some(row), why);
     }
 
     /// Records an error for the row with this index in the records of a whole input.
@@ -73,20 +74,20 @@ impl Results {
         &mut self,
         reason: &'static str,
         (records, row): (&Records<'_>, usize),
-        why: String,
+        why: Fault,
     ) {
-        self.report(RowReference::Index(row), RowError { reason, place: Some(records.place(row)), why });
+        self.report(RowReference::Index(row), reason, Some(records.place(row)), why);
     }
 
     /// Records an error for the result with this id in an updating flow.
-    pub(crate) fn leave_out_result(&mut self, reason: &'static str, id: &[u8], why: String) {
+    pub(crate) fn leave_out_result(&mut self, reason: &'static str, id: &[u8], why: Fault) {
         self.failed.iter_mut().for_each(|failed| failed.fail_result(id, reason, &why));
-        self.dropped.push(RowError { reason, place: None, why });
+        self.dropped.push(RowError::of(reason, None, why));
     }
 
-    fn report(&mut self, row: RowReference, error: RowError) {
-        self.failed.iter_mut().for_each(|failed| failed.report(row, error.reason, &error.why));
-        self.dropped.push(error);
+    fn report(&mut self, row: RowReference, reason: &'static str, place: Option<RecordPosition>, why: Fault) {
+        self.failed.iter_mut().for_each(|failed| failed.report(row, reason, &why));
+        self.dropped.push(RowError::of(reason, place, why));
     }
 
     /// Takes over the row errors of `other`.
@@ -95,8 +96,8 @@ impl Results {
     }
 
     /// Records an error for a group.
-    pub(crate) fn leave_out_group(&mut self, reason: &'static str, why: String) {
-        self.report(RowReference::Unknown, RowError { reason, place: None, why });
+    pub(crate) fn leave_out_group(&mut self, reason: &'static str, why: Fault) {
+        self.report(RowReference::Unknown, reason, None, why);
     }
 
     /// # Errors
@@ -135,11 +136,12 @@ pub(crate) fn check_step_bytes(bytes: usize) -> Result<(), SqlError> {
 /// # Errors
 /// The value is nested too deep.
 pub(crate) fn write_field(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<(), Refusal> {
-    struct_codec::write_field(out, name, value).map_err(|error| (NO_RECORD, format!("{name}: {error}")))
+    struct_codec::write_field(out, name, value)
+        .map_err(|error| (NO_RECORD, format!("{name}: {error}").into()))
 }
 
 /// Creates the error for a statement that cannot be planned.
-pub(crate) fn refused(text: &str) -> SqlError {
+pub(crate) fn refused(text: impl Into<Fault>) -> SqlError {
     Cause::Plan.error(text)
 }
 

@@ -71,7 +71,7 @@ impl Builder<'_> {
         scan: SourceScan,
     ) -> Result<Edge, SqlError> {
         if self.following.is_none() {
-            return Err(refused(&format!("this query cannot follow the table {}", scan.name)));
+            return Err(refused(format!("this query cannot follow the table {}", scan.name)));
         }
         let read = self.read_columns.get(source).and_then(Option::as_ref);
         let table = binding::table::plan(&table.text)?;

@@ -160,7 +160,7 @@ fn check_reach(block: &Block, expression: &Expression, tables: &[Range<usize>]) 
     let is_outside = |table: &usize| !tables.iter().any(|tables| tables.contains(table));
     match tables_of(expression, &block.owners).into_iter().find(is_outside) {
         None => Ok(()),
-        Some(table) => Err(refused(&format!(
+        Some(table) => Err(refused(format!(
             "a join in parentheses, or a right or full join after a comma, cannot refer to {}, which is outside it: \
              move the condition to the outer join or to WHERE",
             block.tables[table].alias
@@ -200,7 +200,7 @@ impl Builder<'_> {
         let has_table = edges.iter().any(|edge| edge.is_updating || edge.is_view);
         let interval = match within_ms {
             Some(_) if has_table => {
-                return Err(refused(&format!(
+                return Err(refused(format!(
                     "the join of {} with {} needs no WITHIN, because it reads the current rows of a view or a grouped subquery",
                     names[0], names[1]
                 )));
@@ -210,7 +210,7 @@ impl Builder<'_> {
             None => sides.interval(conditions),
         };
         if interval.is_none() && is_continuous && !has_table {
-            return Err(refused(&format!(
+            return Err(refused(format!(
                 "the join of {} with {} would keep every record: add WITHIN (INTERVAL …) after its condition, limit \
                  the difference of two times with BETWEEN, or join a view",
                 names[0], names[1]
@@ -341,7 +341,7 @@ fn check_condition(block: &Block, conditions: &[Expression], lacks_keys: bool) -
     let mut columns = conditions.iter().flat_map(Expression::columns);
     if let Some(column) = columns.find(|column| block.owners[*column].is_none()) {
         let name = block.select.columns[column].name();
-        return Err(refused(&format!(
+        return Err(refused(format!(
             "a join condition must name the table of {name}, as in {}.{name}",
             block.tables[0].alias
         )));

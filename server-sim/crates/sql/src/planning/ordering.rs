@@ -21,7 +21,7 @@ pub(super) fn take_sort(select: &mut Select) -> Result<Option<SortPlan>, SqlErro
     let (mut order, mut columns) = (std::mem::take(&mut select.order), Vec::new());
     for (index, key) in order.iter_mut().enumerate() {
         if let Expression::Constant(Value::Integer(position)) = key.expression {
-            return Err(refused(&format!(
+            return Err(refused(format!(
                 "ORDER BY {position} needs a select list without *: name the column"
             )));
         }

@@ -311,7 +311,7 @@ impl Builder<'_> {
                     plan(builder.graph, blocks, context, Role::ViewCopy, prefix)
                 })?
             }
-            _ => return Err(refused(&format!("this kind of query cannot read {}", self.names[index]))),
+            _ => return Err(refused(format!("this kind of query cannot read {}", self.names[index]))),
         };
         self.sources.insert(index, edge.clone());
         Ok(edge)

@@ -6,6 +6,7 @@ use super::keywords::{is_any_word, is_word};
 use super::statement_ast::{ColumnAction, Statement};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::{ColumnChange, ColumnEdit};
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -27,7 +28,7 @@ impl Cursor<'_> {
             return Ok(Statement::AlterStream(name, self.settings()?));
         }
         if is_word(self.peek(0), "RENAME") {
-            return Err(self.refused("RENAME is not supported, because stored records do not change: use CREATE STREAM … AS SELECT"));
+            return Err(self.refused(SqlState::Unsupported.fault("RENAME is not supported, because stored records do not change: use CREATE STREAM … AS SELECT")));
         }
         // `ADD a INT, b INT` adds both columns. This is the `IF NOT EXISTS` of the preceding `ADD`.
         let mut adding = None;
@@ -84,9 +85,9 @@ impl Cursor<'_> {
         self.expect("TYPE")?;
         let data_type = self.column_type()?;
         if is_word(self.peek(0), "USING") {
-            return Err(self.refused(
+            return Err(self.refused(SqlState::Unsupported.fault(
                 "USING is not supported: stored records do not change, and are converted when they are read",
-            ));
+            )));
         }
         Ok(ColumnAction::Type(column, data_type))
     }

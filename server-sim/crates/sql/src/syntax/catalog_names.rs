@@ -4,6 +4,7 @@ use super::cursor::Cursor;
 use crate::catalog::objects::{INFORMATION_SCHEMA, PG_CATALOG, declared};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Relation;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
 
 /// PostgreSQL has it both as a view and as a function. Its declaration begins with the function's columns.
@@ -22,7 +23,11 @@ impl Cursor<'_> {
         let found = match self.folded_word(2) {
             _ if !has_schema => declared(PG_CATALOG, &first),
             Some(name) if first == PG_CATALOG || first == INFORMATION_SCHEMA => {
-                let missing = || self.refused(&format!("there is no relation {first}.{name:.100}"));
+                let missing = || {
+                    self.refused(
+                        SqlState::UndefinedTable.fault(format!("there is no relation {first}.{name:.100}")),
+                    )
+                };
                 Some(declared(&first, &name).ok_or_else(missing)?)
             }
             _ => None,

@@ -6,6 +6,7 @@ use super::hooks::Hooks;
 use super::keywords::{is_any_word, is_word};
 use super::precision::{self, reduced_precision};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::dialect::{Dialect as _, Precedence};
 use sqlparser::tokenizer::Token;
 use std::ops::Range;
@@ -15,14 +16,10 @@ const CHECKS: &str =
     "CHECK, UNIQUE and foreign keys are not enforced, so they are not accepted: remove the constraint";
 
 /// A word after the type of a column, and the reason for refusing it.
-const PROPERTIES: [(&str, &str); 9] = [
+const PROPERTIES: [(&str, &str); 5] = [
     ("GENERATED", GENERATED),
     ("AUTO_INCREMENT", GENERATED),
     ("AS", GENERATED),
-    ("CHECK", CHECKS),
-    ("UNIQUE", CHECKS),
-    ("REFERENCES", CHECKS),
-    ("FOREIGN", CHECKS),
     ("COLLATE", "COLLATE is not supported: text is ordered by its bytes"),
     ("KEY", "KEY is not supported: the key of a record is the column @key, which needs no declaration"),
 ];
@@ -99,9 +96,10 @@ impl Cursor<'_> {
             return Err(self.refused(CHECKS));
         }
         if is_word(first, "WATERMARK") && is_word(second, "FOR") {
-            return Err(
-                self.refused("WATERMARK is not supported: each query sets its own with WITH (GRACE = …)")
-            );
+            return Err(self.refused(
+                SqlState::Unsupported
+                    .fault("WATERMARK is not supported: each query sets its own with WITH (GRACE = …)"),
+            ));
         }
         if !self.take_words(&["PRIMARY", "KEY"]) {
             return Ok(None);
@@ -131,6 +129,9 @@ impl Cursor<'_> {
                 default = Some(self.default_value()?);
             } else {
                 self.refuse(&PROPERTIES)?;
+                if is_any_word(self.peek(0), &["CHECK", "UNIQUE", "REFERENCES", "FOREIGN"]) {
+                    return Err(self.refused(CHECKS));
+                }
                 self.expecting("NOT NULL");
                 let not_null = not_null == Some(true);
                 return Ok(ColumnDefinition {
@@ -178,7 +179,7 @@ impl Cursor<'_> {
             return Err(self.unexpected());
         }
         if self.rules.session && reduced_precision(&self.source.compact(start..self.at())).is_some() {
-            return Err(self.refused_at(start, precision::UNSUPPORTED));
+            return Err(self.refused_at(start, SqlState::Unsupported.fault(precision::UNSUPPORTED)));
         }
         Ok(start..self.at())
     }

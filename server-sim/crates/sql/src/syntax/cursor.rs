@@ -10,6 +10,7 @@ use crate::expressions::MAX_LEVELS;
 use crate::syntax::suggest::{listed, nearest};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Rules;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use sqlparser::ast::{Expr, ObjectName};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -178,7 +179,7 @@ impl<'a> Cursor<'a> {
             return Err(self.unexpected());
         };
         if word.value.is_empty() || word.value.chars().count() > MAX_NAME_CHARS {
-            return Err(self.refused(&format!("a name must have 1 to {MAX_NAME_CHARS} characters")));
+            return Err(self.refused(format!("a name must have 1 to {MAX_NAME_CHARS} characters")));
         }
         let name = word.value.clone();
         self.skip(1);
@@ -285,11 +286,11 @@ impl<'a> Cursor<'a> {
     }
 
     /// An error at the next token.
-    pub(super) fn refused(&self, message: &str) -> SqlError {
+    pub(super) fn refused(&self, message: impl Into<Fault>) -> SqlError {
         self.refused_at(self.at(), message)
     }
 
-    pub(super) fn refused_at(&self, token: usize, message: &str) -> SqlError {
+    pub(super) fn refused_at(&self, token: usize, message: impl Into<Fault>) -> SqlError {
         self.source.error(token, message)
     }
 
@@ -297,20 +298,20 @@ impl<'a> Cursor<'a> {
     pub(super) fn refuse(&self, table: &[(&str, &'static str)]) -> Result<(), SqlError> {
         bare(self.peek(0))
             .and_then(|word| reason(word, table))
-            .map_or(Ok(()), |reason| Err(self.refused(reason)))
+            .map_or(Ok(()), |reason| Err(self.refused(SqlState::Unsupported.fault(reason))))
     }
 
     /// The error for an unexpected token.
     pub(super) fn unexpected(&self) -> SqlError {
         let near = bare(self.peek(0)).map(|word| nearest(word, self.expected.iter().copied()));
         let (found, expected) = (self.source.shown(self.at()), listed(&self.expected));
-        self.refused(&format!("found {found}, expected {expected}{}", near.unwrap_or_default()))
+        self.refused(format!("found {found}, expected {expected}{}", near.unwrap_or_default()))
     }
 
     /// Rewrites an error of `sqlparser`, such as `Expected: END, found: x at Line: 1, Column: 9`, in our form.
     fn translated(&self, error: ParserError, start: usize) -> SqlError {
         let (ParserError::ParserError(text) | ParserError::TokenizerError(text)) = error else {
-            return self.refused_at(start, &format!("this expression has more than {MAX_LEVELS} levels"));
+            return self.refused_at(start, format!("this expression has more than {MAX_LEVELS} levels"));
         };
         let located = text.rsplit_once(" at Line: 1, Column: ");
         let located =
@@ -319,7 +320,8 @@ impl<'a> Cursor<'a> {
         let Some((expected, _)) =
             text.strip_prefix("Expected: ").and_then(|text| text.split_once(", found: "))
         else {
-            return self.refused_at(at, text);
+            let state = (self.hooks.unsupported_at.get() == Some(at)).then_some(SqlState::Unsupported);
+            return self.refused_at(at, Fault::new(state, text));
         };
         let expected = if expected.starts_with("[NOT] NULL") {
             "NULL, TRUE, FALSE, UNKNOWN or DISTINCT FROM".to_owned()
@@ -333,6 +335,6 @@ impl<'a> Cursor<'a> {
             .filter(|word| !word.is_empty() && word.chars().all(|c| c.is_ascii_uppercase()));
         let near =
             bare(&self.parser.token_at(at).token).map(|word| nearest(word, keywords)).unwrap_or_default();
-        self.refused_at(at, &format!("found {}, expected {expected}{near}", self.source.shown(at)))
+        self.refused_at(at, format!("found {}, expected {expected}{near}", self.source.shown(at)))
     }
 }

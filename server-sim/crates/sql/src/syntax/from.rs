@@ -8,6 +8,7 @@ use super::sets::all_from;
 use super::unsupported::CLAUSES;
 use crate::syntax::suggest::nearest;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
 
 /// SLIDE is the upstream manual's name for SESSION.
@@ -106,7 +107,7 @@ impl Cursor<'_> {
     fn operand(&mut self, from: &mut From) -> Result<(), SqlError> {
         if self.is_parenthesised_join() {
             if self.depth == MAX_DEPTH {
-                return Err(self.refused(&format!("joins can be nested at most {MAX_DEPTH} levels deep")));
+                return Err(self.refused(format!("joins can be nested at most {MAX_DEPTH} levels deep")));
             }
             self.depth += 1;
             self.skip(1);
@@ -122,7 +123,7 @@ impl Cursor<'_> {
             };
         }
         if from.tables.len() == MAX_TABLES {
-            return Err(self.refused(&format!("FROM has at most {MAX_TABLES} tables")));
+            return Err(self.refused(format!("FROM has at most {MAX_TABLES} tables")));
         }
         let (table, window) = self.table()?;
         if window.is_some() && !from.tables.is_empty() {
@@ -291,11 +292,11 @@ impl Cursor<'_> {
         let Some(name) = WINDOWS.into_iter().find(|name| name.eq_ignore_ascii_case(word)) else {
             self.refuse(&CLAUSES)?;
             let near = nearest(word, WINDOWS);
-            return Err(self.refused(&match near.is_empty() {
+            return Err(self.refused(match near.is_empty() {
                 true => {
-                    format!("{word}(…) is not supported: FROM takes a stream, a view, a subquery, UNNEST, GENERATE_SERIES or a window")
+                    SqlState::Unsupported.fault(format!("{word}(…) is not supported: FROM takes a stream, a view, a subquery, UNNEST, GENERATE_SERIES or a window"))
                 }
-                false => format!("there is no window {word}{near}"),
+                false => SqlState::UndefinedObject.fault(format!("there is no window {word}{near}")),
             }));
         };
         self.skip(1);

@@ -68,7 +68,7 @@ impl Cursor<'_> {
     fn check_sets(&self, count: usize) -> Result<(), SqlError> {
         match count {
             ..=MAX_SETS => Ok(()),
-            _ => Err(self.refused(&format!("GROUP BY has at most {MAX_SETS} grouping sets"))),
+            _ => Err(self.refused(format!("GROUP BY has at most {MAX_SETS} grouping sets"))),
         }
     }
 
@@ -90,7 +90,7 @@ impl Cursor<'_> {
         } else if self.take_words(&["GROUPING", "SETS"]) {
             if self.depth == MAX_DEPTH {
                 let message = format!("GROUPING SETS can be nested at most {MAX_DEPTH} levels deep");
-                return Err(self.refused(&message));
+                return Err(self.refused(message));
             }
             self.depth += 1;
             sets.clear();

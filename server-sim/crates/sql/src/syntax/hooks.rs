@@ -56,6 +56,8 @@ pub(super) struct Hooks {
     attempts_left: Cell<usize>,
     /// The positions of the subqueries that expressions have skipped. The statement layer parses them.
     pub(super) subqueries: RefCell<BTreeSet<usize>>,
+    /// The token of the last construct that was refused. An error of `sqlparser` has only a text.
+    pub(super) unsupported_at: Cell<Option<usize>>,
 }
 
 impl Dialect for Hooks {
@@ -167,6 +169,7 @@ impl Hooks {
             has_case,
             has_placing,
             attempts_left,
+            unsupported_at: Cell::new(None),
             subqueries: RefCell::default(),
         }
     }
@@ -215,7 +218,7 @@ impl Hooks {
                     Expr::BinaryOp { left: root, op, right: Box::new(negative_number(parser)) }
                 }
                 (Some(_), _) if *peek(parser, 0) == Token::Minus => {
-                    return refuse(parser, NEGATIVE_INDEX);
+                    return self.refuse(parser, NEGATIVE_INDEX);
                 }
                 (Some(op), _) => Expr::BinaryOp { left: root, op, right: Box::new(self.key(parser)?) },
                 (None, Token::DoubleColon) => cast(root, parser.parse_data_type()?),
@@ -277,7 +280,7 @@ impl Hooks {
                 let span = parser.next_token().span;
                 Ok(Expr::Value(Value::Placeholder(format!(":{}", name(parser)?.value)).with_span(span)))
             }
-            token if is_word(token, "SELECT") => refuse(parser, super::unsupported::SUBQUERIES),
+            token if is_word(token, "SELECT") => self.refuse(parser, super::unsupported::SUBQUERIES),
             token @ Token::Word(_) if !is_reserved(token) => self.word(parser),
             _ => parser.expected_ref("an expression", parser.peek_token_ref()),
         }
@@ -339,7 +342,7 @@ impl Hooks {
             "LAMBDA"
                 if bare(next).is_some_and(|_| !is_reserved(next)) && *peek(parser, 2) == Token::Colon =>
             {
-                refuse(parser, "lambda functions are not supported")
+                self.refuse(parser, "lambda functions are not supported")
             }
             "ARRAY" if self.standard_syntax && *next == Token::LBracket => {
                 parser.advance_token();
@@ -401,7 +404,7 @@ impl Hooks {
             false => None,
         };
         if is_word(peek(parser, 0), "TO") {
-            return refuse(
+            return self.refuse(
                 parser,
                 "intervals with a range of units are not supported: write INTERVAL '1 day 02:30:00'",
             );
@@ -425,8 +428,13 @@ fn peek<'p>(parser: &'p Parser<'_>, ahead: usize) -> &'p Token {
     &parser.peek_nth_token_ref(ahead).token
 }
 
-fn refuse<T>(parser: &Parser<'_>, message: &str) -> Parsed<T> {
-    Err(ParserError::ParserError(format!("{message}{}", parser.peek_token_ref().span.start)))
+impl Hooks {
+    /// Refuses a construct that begins at the next token.
+    fn refuse<T>(&self, parser: &Parser<'_>, message: &str) -> Parsed<T> {
+        let span = parser.peek_token_ref().span;
+        self.unsupported_at.set(super::source::position(span));
+        Err(ParserError::ParserError(format!("{message}{}", span.start)))
+    }
 }
 
 fn name(parser: &mut Parser<'_>) -> Parsed<Ident> {

@@ -5,6 +5,7 @@ use super::cursor::Cursor;
 use super::keywords::is_word;
 use super::statement_ast::{Insert, Statement};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
 
 pub(crate) const NEEDS_TABLE: &str =
@@ -30,9 +31,10 @@ impl Cursor<'_> {
                 _ => cursor.column_name().map(Some),
             })?;
             if is_word(self.peek(0), "SELECT") {
-                return Err(
-                    self.refused("a column list before SELECT is not supported: name the columns with AS")
-                );
+                return Err(self.refused(
+                    SqlState::Unsupported
+                        .fault("a column list before SELECT is not supported: name the columns with AS"),
+                ));
             }
             self.expect("VALUES")?;
             Some(columns)
@@ -40,7 +42,7 @@ impl Cursor<'_> {
         let row = |cursor: &mut Self| cursor.inserted_row(columns.is_some());
         let rows = if self.has_standard_syntax() { self.list(row)? } else { vec![row(self)?] };
         if is_word(self.peek(0), "ON") || is_word(self.peek(0), "RETURNING") {
-            return Err(self.refused(NEEDS_TABLE));
+            return Err(self.refused(SqlState::Unsupported.fault(NEEDS_TABLE)));
         }
         Ok(Statement::Insert(Insert { stream, columns, rows }))
     }

@@ -5,6 +5,7 @@
 use super::long_insert::Portion;
 use super::source::{Source, error_at, span};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Maximum size of a statement.
@@ -99,7 +100,7 @@ pub(super) fn portion_tokens<'t>(
         } else {
             let standard = standard_syntax.then(|| standard_token(rest, first)).flatten();
             let found = standard.unwrap_or_else(|| token(rest, first));
-            let (mut token, length) = found.map_err(|message| error_at(text, start, &message))?;
+            let (mut token, length) = found.map_err(|message| error_at(text, start, message))?;
             // No string can follow a placeholder, so `a ? 'b'` is an operator.
             if token == Token::Question && !rest[length..].trim_start().starts_with('\'') {
                 question_marks += 1;
@@ -116,7 +117,7 @@ pub(super) fn portion_tokens<'t>(
 }
 
 /// A token and its length, or an error message.
-type Found = Result<(Token, usize), String>;
+type Found = Result<(Token, usize), Fault>;
 
 fn token(rest: &str, first: char) -> Found {
     match first {
@@ -128,9 +129,9 @@ fn token(rest: &str, first: char) -> Found {
             Ok((Token::make_word(&rest[..length], None), length))
         }
         '‘' | '’' | '“' | '”' => {
-            Err(format!("unexpected character {first}: write ' for a string and \" for a name"))
+            Err(format!("unexpected character {first}: write ' for a string and \" for a name").into())
         }
-        _ => symbol(rest, SYMBOLS).ok_or_else(|| format!("unexpected character {}", described(first))),
+        _ => symbol(rest, SYMBOLS).ok_or_else(|| format!("unexpected character {}", described(first)).into()),
     }
 }
 
@@ -151,7 +152,7 @@ fn standard_token(rest: &str, first: char) -> Option<Found> {
         ('0'..='9', _) | ('.', Some('0'..='9')) => Ok(number(rest, true)),
         ('$', Some('$')) => match rest[2..].split_once("$$") {
             Some((text, _)) => Ok((Token::SingleQuotedString(text.to_owned()), text.len() + 4)),
-            None => Err("this $$ is not closed".to_owned()),
+            None => Err("this $$ is not closed".into()),
         },
         ('$', Some(second)) if is_of_word(second) => {
             let length = word_length(rest, first);
@@ -186,7 +187,7 @@ fn word_length(rest: &str, first: char) -> usize {
 }
 
 /// Returns the unquoted content and the length including quotes. A doubled quote is an escaped quote.
-fn quoted(text: &str, quote: char) -> Result<(String, usize), String> {
+fn quoted(text: &str, quote: char) -> Result<(String, usize), Fault> {
     let mut content = String::new();
     let mut chars = text.char_indices().skip(1).peekable();
     while let Some((offset, c)) = chars.next() {
@@ -195,7 +196,7 @@ fn quoted(text: &str, quote: char) -> Result<(String, usize), String> {
         }
         content.push(c);
     }
-    Err(format!("this {quote} is not closed"))
+    Err(format!("this {quote} is not closed").into())
 }
 
 /// Reads `E'…'`, a string with backslash escapes.
@@ -214,7 +215,8 @@ fn escaped(text: &str) -> Found {
                 Some('b') => '\u{8}',
                 Some('f') => '\u{c}',
                 Some(c @ ('0'..='7' | 'x' | 'u' | 'U')) => {
-                    return Err(format!("the escape \\{c} is not supported: use CHR(code)"));
+                    return Err(SqlState::Unsupported
+                        .fault(format!("the escape \\{c} is not supported: use CHR(code)")));
                 }
                 Some(other) => other,
                 None => break,
@@ -222,7 +224,7 @@ fn escaped(text: &str) -> Found {
             other => other,
         });
     }
-    Err("this ' is not closed".to_owned())
+    Err("this ' is not closed".into())
 }
 
 /// Reads a number such as `7`, `7.5` or `1e-9`. The standard dialect also has `.5`, `7.` and `1_000`.

@@ -6,6 +6,7 @@ use super::keywords::is_word;
 use super::sets::all_from;
 use super::unsupported::AFTER_WITH;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
 
 /// Maximum nesting of queries.
@@ -31,7 +32,7 @@ impl Cursor<'_> {
     /// Parses `[WITH …] SELECT … [UNION …] [ORDER BY …] [EMIT …] [WITH (…)]`.
     pub(crate) fn select(&mut self) -> Result<Box<Select>, SqlError> {
         if self.depth == MAX_DEPTH {
-            return Err(self.refused(&format!("queries can be nested at most {MAX_DEPTH} levels deep")));
+            return Err(self.refused(format!("queries can be nested at most {MAX_DEPTH} levels deep")));
         }
         self.depth += 1;
         let start = self.at();
@@ -50,7 +51,7 @@ impl Cursor<'_> {
     /// `name [(columns)] AS (query)`
     fn named_query(&mut self) -> Result<Table, SqlError> {
         if is_word(self.peek(0), "RECURSIVE") && !is_word(self.peek(1), "AS") {
-            return Err(self.refused("WITH RECURSIVE is not supported"));
+            return Err(self.refused(SqlState::Unsupported.fault("WITH RECURSIVE is not supported")));
         }
         let (at, alias) = (self.at(), Some(self.name("a name")?));
         let columns = self.column_names()?;
@@ -82,7 +83,7 @@ impl Cursor<'_> {
         if let Some(at) = skipped.iter().nth(MAX_SUBQUERIES) {
             return Err(self.refused_at(
                 *at,
-                &format!("the expressions of a SELECT have at most {MAX_SUBQUERIES} subqueries"),
+                format!("the expressions of a SELECT have at most {MAX_SUBQUERIES} subqueries"),
             ));
         }
         for at in skipped {

@@ -5,6 +5,7 @@ use super::cursor::Cursor;
 use super::keywords::{begins_operand, is_any_word, is_prefix, is_sign, is_word};
 use super::unsupported::{CLAUSES, STATEMENTS};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, OrderByExpr, WindowSpec};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
@@ -45,7 +46,7 @@ impl Cursor<'_> {
             false => self.list(Self::item)?,
         };
         if select.items.len() > MAX_ITEMS {
-            return Err(self.refused_at(start, &format!("a query has at most {MAX_ITEMS} columns")));
+            return Err(self.refused_at(start, format!("a query has at most {MAX_ITEMS} columns")));
         }
         if self.take("FROM") {
             select.from = Some(self.from(&mut select.options)?);
@@ -165,7 +166,8 @@ impl Cursor<'_> {
         let is_star =
             *self.peek(1) == Token::Mul && (*self.peek(2) == Token::Comma || is_word(self.peek(2), "FROM"));
         if is_word(self.peek(0), "TOP") && matches!(self.peek(1), Token::Number(..)) {
-            return Err(self.refused("TOP is not supported: end the statement with LIMIT"));
+            return Err(self
+                .refused(SqlState::Unsupported.fault("TOP is not supported: end the statement with LIMIT")));
         }
         let has_prefix = (is_word(self.peek(0), "DISTINCT") && is_prefix(self.peek(1)))
             || (self.rules.signed_quantifiers && is_sign(self.peek(1)));
@@ -183,7 +185,9 @@ impl Cursor<'_> {
         if *self.peek(0) == Token::Mul {
             self.skip(1);
             if is_any_word(self.peek(0), &["EXCEPT", "REPLACE"]) {
-                return Err(self.refused("* EXCEPT and * REPLACE are not supported: list the columns"));
+                return Err(self.refused(
+                    SqlState::Unsupported.fault("* EXCEPT and * REPLACE are not supported: list the columns"),
+                ));
             }
             return Ok(Item::All { at, qualifier: None });
         }
@@ -201,7 +205,9 @@ impl Cursor<'_> {
             && self.source.token(self.at() - 1).eq_ignore_ascii_case("INTERVAL")
             && is_any_word(self.peek(0), &["YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND"])
         {
-            return Err(self.refused("a unit after the type INTERVAL is not supported: remove it"));
+            return Err(self.refused(
+                SqlState::Unsupported.fault("a unit after the type INTERVAL is not supported: remove it"),
+            ));
         }
         Ok(match self.alias()?.inspect(|_| self.note_alias()) {
             Some(_) if is_key => Item::Key(value),

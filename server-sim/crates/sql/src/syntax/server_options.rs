@@ -4,10 +4,11 @@
 
 use super::lexer;
 use super::long_insert::last_portion;
-use super::source::{Source, error_at};
+use super::source::Source;
 use hstream_query::engine::{Dialect, SqlError};
 use hstream_query::internal::{RequestDefaults, ServerOptions, StatePolicy};
 use hstreamdb_proto::parse::sql::with_option;
+use hstreamdb_proto::sql_error::SqlState;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -70,7 +71,7 @@ impl ServerOption {
             return Ok(None);
         };
         if let Some(at) = occurrences(&source, self.name).first().filter(|_| !(self.accepts)(&source)) {
-            return Err(source.error(*at, &self.misplaced()));
+            return Err(source.error(*at, self.misplaced()));
         }
         let Some((value, rest)) = take_from(&source, self.name, values)? else { return Ok(None) };
         *text = rest.into();
@@ -172,18 +173,20 @@ fn take_from<T: Copy, const N: usize>(
     option: &str,
     values: [(&str, T); N],
 ) -> Result<Option<(T, String)>, SqlError> {
-    let refused = |token: usize, message: &str| error_at(source.text, source.range(token).start, message);
     let at = match occurrences(source, option)[..] {
         [] => return Ok(None),
         [at] => at,
-        [_, second, ..] => return Err(refused(second, &format!("{option} is given twice"))),
+        [_, second, ..] => {
+            return Err(
+                source.error(second, SqlState::DuplicateColumn.fault(format!("{option} is given twice")))
+            );
+        }
     };
     let value = values.into_iter().find(|(word, _)| source.token(at + 2).eq_ignore_ascii_case(word));
     let (Some((_, value)), "," | ")") = (value, source.token(at + 3)) else {
-        return Err(refused(
-            at + 2,
-            &format!("{option} must be {}", values.map(|(word, _)| word).join(" or ")),
-        ));
+        return Err(
+            source.error(at + 2, format!("{option} must be {}", values.map(|(word, _)| word).join(" or ")))
+        );
     };
     let removed = match (source.token(at - 1), source.token(at + 3)) {
         ("(", ")") => at - 2..at + 4,

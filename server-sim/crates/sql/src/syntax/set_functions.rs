@@ -6,6 +6,7 @@ use super::keywords::is_word;
 use super::select::MAX_ITEMS;
 use super::source::span;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName};
 
 /// The name of the table for the calls in a select list, and of its column.
@@ -68,14 +69,15 @@ impl Cursor<'_> {
         if arrays.len() == 1 {
             return Ok(None);
         } else if arrays.len() > MAX_ITEMS {
-            return Err(self.refused(&format!("UNNEST takes at most {MAX_ITEMS} arrays")));
+            return Err(self.refused(format!("UNNEST takes at most {MAX_ITEMS} arrays")));
         }
         let Expr::Function(mut call) = self.call()?.expr else { return Err(self.refused("expected arrays")) };
         self.seek(end);
         if self.take_words(&["WITH", "ORDINALITY"]) {
             return Err(self.refused_at(
                 end,
-                "WITH ORDINALITY is not supported for several arrays: add an array of positions",
+                SqlState::Unsupported
+                    .fault("WITH ORDINALITY is not supported for several arrays: add an array of positions"),
             ));
         }
         let calls = Vec::from_iter(arrays.into_iter().map(|Located { expr, tokens }| {

@@ -78,7 +78,7 @@ impl Cursor<'_> {
         chain.members += 1;
         match chain.members {
             ..=MAX_MEMBERS => self.member(),
-            _ => Err(self.refused(&format!("a UNION has at most {MAX_MEMBERS} members"))),
+            _ => Err(self.refused(format!("a UNION has at most {MAX_MEMBERS} members"))),
         }
     }
 
@@ -86,7 +86,7 @@ impl Cursor<'_> {
         chain.levels += 1;
         match chain.levels {
             ..=MAX_LEVELS => Ok(()),
-            _ => Err(self.refused(&format!(
+            _ => Err(self.refused(format!(
                 "a query has at most {MAX_LEVELS} INTERSECT, EXCEPT and changes from UNION to UNION ALL"
             ))),
         }

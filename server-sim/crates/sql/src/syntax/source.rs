@@ -1,6 +1,8 @@
 //! The text of a statement, addressed by token index.
 
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
+use hstreamdb_proto::sql_error::Fault;
 use sqlparser::tokenizer::{Location, Span};
 use std::ops::Range;
 
@@ -101,15 +103,15 @@ impl<'a> Source<'a> {
     }
 
     /// An error at a token.
-    pub(crate) fn error(&self, token: usize, message: &str) -> SqlError {
+    pub(crate) fn error(&self, token: usize, message: impl Into<Fault>) -> SqlError {
         error_at(self.text, self.range(token).start, message)
     }
 }
 
 /// An error at a byte offset.
-pub(super) fn error_at(text: &str, offset: usize, message: &str) -> SqlError {
+pub(super) fn error_at(text: &str, offset: usize, message: impl Into<Fault>) -> SqlError {
     let before = &text[..offset];
     let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
     let at = Some((before.matches('\n').count() + 1, before[line_start..].chars().count() + 1));
-    SqlError { class: "Parse", at, text: message.to_owned() }
+    SqlError { at, ..Cause::Parse.error(message) }
 }

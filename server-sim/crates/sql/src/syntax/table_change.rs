@@ -5,6 +5,7 @@ use super::columns::ColumnName;
 use super::cursor::Cursor;
 use super::keywords::{is_any_word, is_word};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
 
 /// The name of a table, and its position.
@@ -164,9 +165,10 @@ impl Cursor<'_> {
                 .then(|| self.parenthesised(Self::column_name))
                 .transpose()?;
             if self.take_words(&["ON", "CONSTRAINT"]) {
-                return Err(
-                    self.refused("ON CONSTRAINT is not supported: list the columns of the primary key")
-                );
+                return Err(self.refused(
+                    SqlState::Unsupported
+                        .fault("ON CONSTRAINT is not supported: list the columns of the primary key"),
+                ));
             }
             self.expect("DO")?;
             let action = match self.one_of(&[("NOTHING", false), ("UPDATE", true)])? {
@@ -208,7 +210,7 @@ impl Cursor<'_> {
         let (at, values) = (self.at(), self.parenthesised(|cursor| cursor.row_text(names, has_excluded))?);
         if values.len() != columns.len() {
             let message = format!("there are {} columns and {} values", columns.len(), values.len());
-            return Err(self.refused_at(at, &message));
+            return Err(self.refused_at(at, message));
         }
         Ok(columns.into_iter().zip(values).collect())
     }

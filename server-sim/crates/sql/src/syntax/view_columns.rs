@@ -47,7 +47,7 @@ impl Cursor<'_> {
             {
                 return Err(self.refused_at(
                     *at,
-                    &format!("the SELECT also uses the name {used}: name the columns with AS instead"),
+                    format!("the SELECT also uses the name {used}: name the columns with AS instead"),
                 ));
             }
             let alias_tokens =

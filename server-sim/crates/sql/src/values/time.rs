@@ -4,12 +4,13 @@ use crate::values::interval::Interval;
 use crate::values::{Type, Value, from_millis, midnight, plausible_millis};
 use chrono::{DateTime, FixedOffset, Months, NaiveDateTime, Offset as _, TimeDelta, TimeZone as _, Utc};
 use chrono_tz::{TZ_VARIANTS, Tz};
+use hstreamdb_proto::sql_error::Fault;
 use std::fmt;
 
 pub(crate) const OUT_OF_RANGE: &str = "there is no such time";
 
 /// Converts a TIMESTAMP, a DATE, a string, or milliseconds since the Unix epoch.
-pub(crate) fn to_timestamp(value: &Value<'_>) -> Result<DateTime<Utc>, String> {
+pub(crate) fn to_timestamp(value: &Value<'_>) -> Result<DateTime<Utc>, Fault> {
     match value {
         Value::Timestamp(time) => Ok(*time),
         Value::Date(date) => Ok(midnight(*date)),
@@ -22,7 +23,7 @@ pub(crate) fn to_timestamp(value: &Value<'_>) -> Result<DateTime<Utc>, String> {
 }
 
 /// Like [`to_timestamp`], but refuses a number that is probably not in milliseconds.
-pub(crate) fn to_plausible_timestamp(value: &Value<'_>) -> Result<DateTime<Utc>, String> {
+pub(crate) fn to_plausible_timestamp(value: &Value<'_>) -> Result<DateTime<Utc>, Fault> {
     value.to_float().map_or_else(|| to_timestamp(value), plausible_millis)
 }
 
@@ -48,7 +49,7 @@ pub(crate) enum Zone {
 }
 
 /// Looks up an IANA name in any case, or parses an offset east of UTC such as `+02:00` or `UTC+2`.
-pub(crate) fn zone(name: &str) -> Result<Zone, String> {
+pub(crate) fn zone(name: &str) -> Result<Zone, Fault> {
     let any_case = || TZ_VARIANTS.iter().copied().find(|zone| zone.name().eq_ignore_ascii_case(name));
     let named =
         name.parse().ok().or_else(any_case).or_else(|| name.eq_ignore_ascii_case("Z").then_some(Tz::UTC));

@@ -62,7 +62,7 @@ impl From<Problem> for AppendFailure {
 
 impl IntoResponse for AppendFailure {
     fn into_response(self) -> Response {
-        let AppendFailure { problem: Problem { status, code, message }, stored, line } = self;
+        let AppendFailure { problem: Problem { status, code, message, .. }, stored, line } = self;
         (status, Json(AppendProblem { code, message, stored, line })).into_response()
     }
 }

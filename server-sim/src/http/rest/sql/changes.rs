@@ -4,7 +4,7 @@ use super::rows::{plain, unwritable, warning_json};
 use crate::error::ServerError;
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
-use crate::http::rest::grpc_status::error_to_problem;
+use crate::http::rest::grpc_status::sql_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use crate::query::warnings::LiveWarnings;
@@ -94,7 +94,7 @@ async fn write(
         let results = loop {
             tokio::select! {
                 biased;
-                error = &mut ended => return Err(error_to_problem(error).into()),
+                error = &mut ended => return Err(sql_problem(error).into()),
                 () = sleep_until(warnings_due), if warnings.is_some() => warnings_due = Instant::now() + WARNING_INTERVAL,
                 results = &mut next => break results.map_err(|failure| problem(&failure))?,
             }
@@ -143,6 +143,6 @@ fn line(json: &str) -> Text {
 fn problem(failure: &Failure) -> Problem {
     match failure {
         Failure::NoSource(_) => Problem::not_found(&failure.to_string()),
-        _ => error_to_problem(failure_to_error(failure)),
+        _ => sql_problem(failure_to_error(failure)),
     }
 }

@@ -4,7 +4,7 @@ mod changes;
 mod rows;
 
 use super::calls::Calls;
-use super::grpc_status::{error_to_problem, status_to_problem};
+use super::grpc_status::{sql_problem, status_to_problem};
 use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
 use crate::api::response;
@@ -96,8 +96,8 @@ async fn run(
 ) -> Result<Response, Problem> {
     let node = calls.access()?;
     let parameters = parameters(params.as_deref())?;
-    let sql = queries(&node).map_err(error_to_problem)?.with_defaults(&sql, RequestDefaults { strict, wait });
-    let statement = Prepared::with_defaults(&node, &sql, parameters).await.map_err(error_to_problem)?;
+    let sql = queries(&node).map_err(sql_problem)?.with_defaults(&sql, RequestDefaults { strict, wait });
+    let statement = Prepared::with_defaults(&node, &sql, parameters).await.map_err(sql_problem)?;
     if !parameters.is_empty() && !statement.takes_parameters() {
         return Err(bad_request(
             "params: only SELECT, INSERT … VALUES, UPDATE, DELETE, DESCRIBE SELECT and EXPLAIN take parameters",
@@ -117,7 +117,7 @@ async fn run(
         .await;
     }
     let respond = async move {
-        match statement.run(&Call::default(), Options::default()).await.map_err(error_to_problem)? {
+        match statement.run(&Call::default(), Options::default()).await.map_err(sql_problem)? {
             Outcome::Changes(changes) => {
                 Ok(([(CONTENT_TYPE, NDJSON)], changes::follow(*changes, warnings, memory)).into_response())
             }

@@ -2,15 +2,16 @@
 
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
-use crate::http::rest::grpc_status::error_to_problem;
+use crate::http::rest::grpc_status::sql_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
+use crate::query::ResultPage;
 use crate::statement::{Opened, Pages, Reply};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use hstreamdb_proto::extension::{QueryWarning, SelectResponse};
+use hstream_query::internal::Warning;
 use hstreamdb_proto::label::PlainRow;
 use serde_json::{Value, json};
 
@@ -29,13 +30,13 @@ const MAX_BUFFERED_BYTES: usize = 128 * 1024;
 /// The statement's error.
 pub(super) async fn respond((mut first, mut rest): Opened, with_warnings: bool) -> Result<Response, Problem> {
     // A small result gets its status and its warnings right, however long its scan takes.
-    let size = |page: &SelectResponse| page.rows.iter().map(|row| row.len() + 2).sum::<usize>();
+    let size = |page: &ResultPage| page.rows.iter().map(|row| row.len() + 2).sum::<usize>();
     let mut bytes = size(&first);
     while let Some(pages) = rest.as_mut().filter(|_| !first.end && bytes < MAX_BUFFERED_BYTES) {
-        let page = pages.next().await.map_err(error_to_problem)?;
+        let page = pages.next().await.map_err(sql_problem)?;
         bytes += size(&page);
         first.rows.extend(page.rows);
-        first = SelectResponse { rows: first.rows, ..page };
+        first = ResultPage { rows: first.rows, ..page };
     }
     let mut array = Array { is_empty: true, with_warnings };
     let text = array.elements(&first, "[")?;
@@ -61,8 +62,8 @@ pub(super) async fn reply(
     with_warnings: bool,
     memory: &ResponseMemory,
 ) -> Result<Response, Problem> {
-    let mut page = SelectResponse { end: true, ..SelectResponse::default() };
-    let warning = |message| QueryWarning { reason: "statement".to_owned(), rows: 0, message };
+    let mut page = ResultPage { end: true, ..ResultPage::default() };
+    let warning = |message| Warning::new("statement", message);
     let Some(returned) = reply.returned.take() else {
         // Only the header has this warning, because programs count the rows.
         if reply.column == "record_id" {
@@ -87,7 +88,7 @@ async fn write(
     writer.write(first).await?;
     loop {
         writer.flush().await?;
-        let page = pages.next().await.map_err(error_to_problem);
+        let page = pages.next().await.map_err(sql_problem);
         let (text, is_last) =
             page.and_then(|page| Ok((array.elements(&page, "")?, page.end))).map_err(|problem| {
                 tracing::warn!(
@@ -111,7 +112,7 @@ struct Array {
 
 impl Array {
     /// Writes a page as its part of the array, after `prefix`.
-    fn elements(&mut self, page: &SelectResponse, prefix: &str) -> Result<Text, Problem> {
+    fn elements(&mut self, page: &ResultPage, prefix: &str) -> Result<Text, Problem> {
         let mut text = Text::default();
         text.push(prefix);
         for row in &page.rows {
@@ -144,13 +145,13 @@ pub(super) fn unwritable(error: &dyn std::fmt::Display) -> Problem {
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &format!("a result cannot be written as JSON: {error}"))
 }
 
-pub(super) fn warning_json(warning: &QueryWarning) -> Value {
+pub(super) fn warning_json(warning: &Warning) -> Value {
     json!({"reason": warning.reason, "rows": warning.rows, "message": warning.message})
 }
 
 /// Writes warnings as a JSON array in ASCII. Those beyond the size limit have their reason as their message.
-fn header(warnings: &[QueryWarning]) -> Option<HeaderValue> {
-    let ascii = |warning: &QueryWarning| {
+fn header(warnings: &[Warning]) -> Option<HeaderValue> {
+    let ascii = |warning: &Warning| {
         let escape = |unit: u16| match u8::try_from(unit) {
             Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
             _ => format!("\\u{unit:04x}"),
@@ -163,7 +164,7 @@ fn header(warnings: &[QueryWarning]) -> Option<HeaderValue> {
         bytes += whole.len();
         match bytes <= MAX_WARNINGS_BYTES {
             true => whole,
-            false => ascii(&QueryWarning { message: warning.reason.clone(), ..warning.clone() }),
+            false => ascii(&Warning { message: warning.reason.clone(), ..warning.clone() }),
         }
     });
     let elements: Vec<String> = elements.collect();
@@ -176,8 +177,7 @@ mod tests {
 
     #[test]
     fn the_header_is_ascii_json_of_bounded_size() {
-        let warning =
-            |message: &str| QueryWarning { reason: "late".into(), rows: 2, message: message.into() };
+        let warning = |message: &str| Warning { reason: "late".into(), rows: 2, message: message.into() };
         let written = header(&[warning("ü\n\u{7f}🙂"), warning(&"ü".repeat(1000))]).unwrap();
         let expected = [warning("ü\n\u{7f}🙂"), warning("late")].each_ref().map(warning_json);
         assert_eq!(serde_json::from_str::<Value>(written.to_str().unwrap()).unwrap(), json!(expected));

@@ -71,6 +71,8 @@ fn failure(error: &Error) -> Value {
     json!({
         "kind": error.kind().name(),
         "code": error.code(),
+        "sqlstate": error.sqlstate(),
+        "position": error.position(),
         "may_have_been_applied": error.may_have_been_applied(),
         "message": error.to_string(),
     })

@@ -10,6 +10,7 @@ use crate::values::Value;
 use crate::values::declared::{ColumnType, Scalar};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::SessionUse;
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use sqlparser::ast::Ident;
 use std::sync::Arc;
@@ -84,7 +85,7 @@ impl Binder<'_> {
         needs: SessionUse,
     ) -> Outcome {
         let name = function.function.name;
-        function.function.check_count(name, of.len()).map_err(|why| self.error(at, &why))?;
+        function.function.check_count(name, of.len()).map_err(|why| self.error(at, why))?;
         let arguments = of
             .into_iter()
             .zip(function.parameters)
@@ -118,7 +119,10 @@ impl Binder<'_> {
         }
         Err(self.bind_error(
             at,
-            &format!("{function} takes {pg_type}, but its argument has the type {}", value.types.names()),
+            SqlState::UndefinedFunction.fault(format!(
+                "{function} takes {pg_type}, but its argument has the type {}",
+                value.types.names()
+            )),
         ))
     }
 

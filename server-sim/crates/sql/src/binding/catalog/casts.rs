@@ -13,6 +13,7 @@ use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::SessionUse;
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use sqlparser::ast::DataType;
 
@@ -54,9 +55,11 @@ impl Binder<'_> {
         } else if to.base == Base::Char {
             if matches!(&value.expression, Expression::Constant(Value::Text(text)) if text.len() == 4 && text.starts_with('\\'))
             {
-                return Err(
-                    self.error(at, "an octal escape in a \"char\" is not supported: write the character")
-                );
+                return Err(self.error(
+                    at,
+                    SqlState::Unsupported
+                        .fault("an octal escape in a \"char\" is not supported: write the character"),
+                ));
             }
             self.declared_cast(at, value, as_type(Scalar::VarChar(1)))?
         } else if is_text && to.static_type().is_vector() {

@@ -9,6 +9,7 @@ use crate::logical::query::Rows;
 use crate::syntax::ast;
 use hstream_query::engine::{Context, Query, SqlError};
 use hstream_query::internal::{Relation, RelationKind};
+use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 
 impl Binder<'_> {
@@ -22,7 +23,8 @@ impl Binder<'_> {
         if !table.has_schema && self.named.iter().any(|known| known.name == relation.name) {
             return Ok(None);
         } else if purpose != Purpose::Read {
-            return Err(self.error(table.at, &format!("{} {ONLY_IN_READS}", relation.name)));
+            return Err(self
+                .error(table.at, SqlState::Unsupported.fault(format!("{} {ONLY_IN_READS}", relation.name))));
         }
         let names = Vec::from_iter(relation.columns.iter().map(|column| column.name.clone()));
         let is_renamed = !table.columns.is_empty();

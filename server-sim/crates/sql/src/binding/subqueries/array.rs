@@ -45,7 +45,7 @@ impl Binder<'_> {
             declared: element.is_declared.then_some(element.types),
             ..aggregates::Call::default()
         };
-        let (function, inputs, types) = aggregates::bind(call).map_err(|why| self.error(at, &why))?;
+        let (function, inputs, types) = aggregates::bind(call).map_err(|why| self.error(at, why))?;
         let identity = identity::of_aggregate(&function, &inputs, &block.select.columns);
         let aggregates = vec![Aggregate { function, inputs, text: "ARRAY(…)".to_owned(), identity }];
         (block.select.grouping, block.select.query.is_grouped) =

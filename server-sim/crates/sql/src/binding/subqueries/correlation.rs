@@ -113,7 +113,7 @@ impl Rewriter<'_> {
             );
         }
         if block.select.is_distinct && block.select.grouping.is_none() && block.calls.is_empty() {
-            group_distinct(block, self.features).map_err(|why| self.error(site, &why))?;
+            group_distinct(block, self.features).map_err(|why| self.error(site, why))?;
         }
         Ok(())
     }

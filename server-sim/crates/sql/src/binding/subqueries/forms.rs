@@ -20,6 +20,7 @@ use crate::values::record::Column;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{BinaryOperator, Expr};
 use std::collections::HashMap;
 use std::ops::Range;
@@ -283,7 +284,7 @@ impl Binder<'_> {
         plain.map_or(Ok(()), |name| {
             let message =
                 format!("streams have no schema, so this subquery must name the table of {}", name.value);
-            Err(self.bind_error(self.position_of(name), &message))
+            Err(self.bind_error(self.position_of(name), message))
         })
     }
 
@@ -341,8 +342,9 @@ impl Binder<'_> {
 
     fn deferred_subquery(&self, at: usize) -> Result<Resolved, SqlError> {
         match (self.scope.deferred.get(&at), self.no_columns) {
-            (None, _) => Err(self.error(at, SUBQUERIES)),
-            (Some(_), Some(_)) => Err(self.error(at, "a subquery is not supported here: give a constant")),
+            (None, _) => Err(self.error(at, SqlState::Unsupported.fault(SUBQUERIES))),
+            (Some(_), Some(_)) => Err(self
+                .error(at, SqlState::Unsupported.fault("a subquery is not supported here: give a constant"))),
             (Some(resolved), None) => Ok(resolved.clone()),
         }
     }
@@ -373,7 +375,7 @@ impl Binder<'_> {
     fn needs_columns(&self, at: usize, count: usize) -> SqlError {
         match count {
             1 => self.bind_error(at, "this subquery must select exactly one column"),
-            _ => self.bind_error(at, &format!("this subquery must select exactly {count} columns")),
+            _ => self.bind_error(at, format!("this subquery must select exactly {count} columns")),
         }
     }
 
@@ -391,7 +393,9 @@ impl Binder<'_> {
             if has_call(&operand.expression) {
                 return Err(self.error(
                     at,
-                    "a call with OVER cannot be compared with a subquery: move it to a subquery in FROM",
+                    SqlState::UndefinedFunction.fault(
+                        "a call with OVER cannot be compared with a subquery: move it to a subquery in FROM",
+                    ),
                 ));
             }
             self.note_key(column.types);
@@ -429,9 +433,7 @@ impl Binder<'_> {
     ) -> Result<Expression, SqlError> {
         let outer_columns = self.outer_columns_of(rows);
         if outer_columns.len() > MAX_OUTER_COLUMNS {
-            return Err(
-                self.error(at, &format!("a subquery reads at most {MAX_OUTER_COLUMNS} outer columns"))
-            );
+            return Err(self.error(at, format!("a subquery reads at most {MAX_OUTER_COLUMNS} outer columns")));
         }
         arguments.extend(outer_columns.iter().map(|number| {
             match &self.placeholders.outer_columns[*number] {
@@ -465,7 +467,7 @@ impl Binder<'_> {
                 "{} reads only outer columns: compute it in a subquery in the outer FROM",
                 aggregate.text
             );
-            Err(self.bind_error(at, &message))
+            Err(self.bind_error(at, message))
         })
     }
 
@@ -495,7 +497,8 @@ impl Binder<'_> {
             operations: 0,
         };
         let mut blocks = rewriter.run(index)?;
-        let root = blocks.pop().ok_or_else(|| self.error(self.at, SUBQUERIES))?;
+        let root =
+            blocks.pop().ok_or_else(|| self.error(self.at, SqlState::Unsupported.fault(SUBQUERIES)))?;
         Ok((blocks, root))
     }
 }

@@ -9,13 +9,14 @@ use crate::expressions::function_entry::{Function, Outcome};
 use crate::expressions::{Comparison, Expression, Operation};
 use crate::values::declared::ColumnType;
 use crate::values::{Types, Value};
+use hstreamdb_proto::sql_error::SqlState;
 
 static OUTER: Function = Function::new("OUTER", &[Types::ANY], Types::ANY, unresolved).volatile();
 static SUBQUERY: Function =
     Function::new("SUBQUERY", &[Types::ANY], Types::ANY, unresolved).variadic().accepting_null().volatile();
 
 fn unresolved<'a>(_: &[Value<'a>]) -> Outcome<'a> {
-    Err("a subquery is not supported here: give a constant".to_owned())
+    Err(SqlState::Unsupported.fault("a subquery is not supported here: give a constant"))
 }
 
 /// The subqueries and outer columns of a statement.

@@ -8,6 +8,7 @@ use crate::logical::feature_use::FeatureUse;
 use crate::logical::query::Block;
 use crate::syntax::Source;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::collections::HashMap;
 
 /// Maximum number of operations that replace placeholders. Copies multiply the size of a statement.
@@ -60,7 +61,7 @@ impl Rewriter<'_> {
         Some(Site { subquery, block, position, operands: operands.to_vec(), arguments })
     }
 
-    pub(super) fn error(&self, site: &Site, message: &str) -> SqlError {
+    pub(super) fn error(&self, site: &Site, message: impl Into<Fault>) -> SqlError {
         SqlError { class: "Bind", ..self.source.error(site.subquery.at, message) }
     }
 
@@ -95,8 +96,11 @@ impl Rewriter<'_> {
     ) -> Result<(), SqlError> {
         self.operations = self.operations.saturating_add(count(value, |_| true).saturating_mul(copies));
         match self.operations > MAX_OPERATIONS || value.depth() + depth > MAX_LEVELS {
-            true => Err(self
-                .error(site, "the expression around this subquery is too large: move parts of it to FROM")),
+            true => Err(self.error(
+                site,
+                SqlState::OutOfRange
+                    .fault("the expression around this subquery is too large: move parts of it to FROM"),
+            )),
             false => Ok(()),
         }
     }

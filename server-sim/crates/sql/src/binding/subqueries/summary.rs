@@ -12,6 +12,7 @@ use crate::logical::select::{Aggregate, Grouping, Item};
 use crate::values::Types;
 use crate::values::record::Column;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::Fault;
 
 /// A fact about the values that a subquery has for one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub(super) enum Fact {
 }
 
 /// Adds an aggregate to the grouping of a block, and returns its column.
-fn aggregate(block: &mut Block, name: &str, value: &Expression) -> Result<Expression, String> {
+fn aggregate(block: &mut Block, name: &str, value: &Expression) -> Result<Expression, Fault> {
     let arguments = vec![(value.clone(), Types::ANY)];
     let call = aggregates::Call { name: name.to_owned(), arguments, ..aggregates::Call::default() };
     let (function, inputs, _) = aggregates::bind(call)?;
@@ -43,7 +44,7 @@ fn aggregate(block: &mut Block, name: &str, value: &Expression) -> Result<Expres
 }
 
 /// Turns the `DISTINCT` of a block without a grouping into `GROUP BY`.
-pub(super) fn group_distinct(block: &mut Block, features: &FeatureUse) -> Result<(), String> {
+pub(super) fn group_distinct(block: &mut Block, features: &FeatureUse) -> Result<(), Fault> {
     let (mut items, mut order) =
         (std::mem::take(&mut block.select.items), std::mem::take(&mut block.select.order));
     (block.select.is_distinct, block.select.grouping) = (false, Some(Grouping::default()));
@@ -60,7 +61,7 @@ pub(super) fn group_distinct(block: &mut Block, features: &FeatureUse) -> Result
     Ok(())
 }
 
-fn fact(block: &mut Block, fact: Fact, value: &Expression) -> Result<(&'static str, Expression), String> {
+fn fact(block: &mut Block, fact: Fact, value: &Expression) -> Result<(&'static str, Expression), Fault> {
     Ok(match fact {
         Fact::HasRows => ("has rows", compare(aggregate(block, "COUNT", &TRUE)?, Comparison::Greater, ZERO)),
         Fact::HasNull => {
@@ -97,8 +98,7 @@ impl Rewriter<'_> {
         let key = self.features.key_of(value.clone());
         for wanted in facts {
             let value = if *wanted == Fact::EachValue { &key } else { value };
-            let (name, expression) =
-                fact(&mut block, *wanted, value).map_err(|why| self.error(site, &why))?;
+            let (name, expression) = fact(&mut block, *wanted, value).map_err(|why| self.error(site, why))?;
             blocks::add_item(&mut block, name, expression);
         }
         for (number, key) in (1..).zip(keys) {

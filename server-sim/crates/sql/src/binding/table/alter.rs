@@ -11,6 +11,7 @@ use crate::syntax::table_change::Target;
 use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
 use hstream_query::engine::{Command, SqlError};
 use hstream_query::internal::{Lineage, Schema, SchemaColumn};
+use hstreamdb_proto::sql_error::Fault;
 use std::collections::BTreeMap;
 
 impl Binder<'_> {
@@ -39,7 +40,7 @@ impl Binder<'_> {
                     if dropped.iter().any(|name| name.eq_ignore_ascii_case(&column.name)) {
                         return Err(self.error(column.at, "drop a column and add it again in two statements"));
                     }
-                    schema.add(self.added_column(column)?).map_err(|why| self.error(column.at, &why))?;
+                    schema.add(self.added_column(column)?).map_err(|why| self.error(column.at, why))?;
                     defaults.push(
                         column.default.as_ref().map(|value| self.source.text(&value.tokens).to_owned()),
                     );
@@ -61,7 +62,7 @@ impl Binder<'_> {
                         is_quoted: new.is_quoted,
                         ..schema.columns[index].clone()
                     };
-                    schema.add(column).map_err(|why| self.error(new.at, &why))?;
+                    schema.add(column).map_err(|why| self.error(new.at, why))?;
                     let old = schema.columns.swap_remove(index).name;
                     schema
                         .primary_key
@@ -76,7 +77,7 @@ impl Binder<'_> {
                         (self.target_column(&target.name, &schema, name)?, self.canonical_type(tokens)?);
                     let column = &mut schema.columns[index];
                     let effect = checked_widening(column, &new, schema.primary_key.contains(&column.name));
-                    let effect = effect.map_err(|why| self.bind_error(tokens.start, &why))?;
+                    let effect = effect.map_err(|why| self.bind_error(tokens.start, why))?;
                     if column.data_type != new {
                         widened.push((column.name.clone(), effect == Widening::ConvertsValues));
                     }
@@ -94,7 +95,7 @@ impl Binder<'_> {
             let tail = tail(table, source, matches!(alterations, [Alteration::FollowSource]), &lineage);
             Ok(format!("CREATE TABLE {name} ({columns}) {tail}").trim_end().to_owned())
         })?;
-        plan(&statement).map_err(|error| self.error(target.at, &error.text))?;
+        plan(&statement).map_err(|error| self.error(target.at, error.fault()))?;
         Ok(Command::AlterTable {
             name: target.name.clone(),
             statement,
@@ -107,7 +108,7 @@ impl Binder<'_> {
     /// Binds a new column, whose default is also the value in the existing rows.
     fn added_column(&mut self, written: &ColumnDefinition) -> Result<SchemaColumn, SqlError> {
         let column = self.schema_column(written)?;
-        let declared = DeclaredColumn::try_from(&column).map_err(|why| self.error(written.at, &why))?;
+        let declared = DeclaredColumn::try_from(&column).map_err(|why| self.error(written.at, why))?;
         let default =
             written.default.as_ref().map(|value| self.column_default(value, &declared)).transpose()?;
         let problem = match default {
@@ -137,17 +138,17 @@ fn obstacle(table: &TablePlan, alterations: &[Alteration]) -> Option<&'static st
     }
 }
 
-fn checked_widening(column: &SchemaColumn, new: &str, is_key: bool) -> Result<Widening, String> {
+fn checked_widening(column: &SchemaColumn, new: &str, is_key: bool) -> Result<Widening, Fault> {
     let (name, from, to) = (&column.name, ColumnType::parse(&column.data_type)?, ColumnType::parse(new)?);
     match widening(from, to) {
         // A date has another row id than its midnight.
         Some(Widening::ConvertsValues) if is_key && from.scalar == Scalar::Date => {
-            Err(format!("column {name} is part of the primary key, so it must stay a DATE"))
+            Err(format!("column {name} is part of the primary key, so it must stay a DATE").into())
         }
         Some(effect) => Ok(effect),
         None => Err(format!(
             "the type of column {name} can only be widened, and {to} does not include {from}: add a column, and fill it with UPDATE"
-        )),
+        ).into()),
     }
 }
 

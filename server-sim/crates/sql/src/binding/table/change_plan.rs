@@ -78,7 +78,7 @@ impl Binder<'_> {
         let mut parameters = Parameters::default();
         let text = self.spelled(scope, written, &mut parameters)?;
         let items = row_items(scope.table, &text, self.clause_context(scope, &parameters))
-            .map_err(|why| self.bind_error(written.at, &why))?;
+            .map_err(|why| self.bind_error(written.at, why))?;
         Ok(items.into_iter().map(|(name, value)| (name, value.at(scope.now))).collect())
     }
 
@@ -183,7 +183,7 @@ impl Binder<'_> {
                 {
                     let plain = self.literal_text(at, to, text)?;
                     let value = structured(to, &plain).unwrap_or_else(|| Ok(Value::text(plain.to_string())));
-                    Expression::Constant(value.map_err(|why| self.bind_error(at, &why))?)
+                    Expression::Constant(value.map_err(|why| self.bind_error(at, why))?)
                 }
                 _ => {
                     let result = Bound {
@@ -234,7 +234,7 @@ impl Binder<'_> {
         }
         let context = select_context(scope, &parameters);
         let (blocks, types) = over_table(table, &items.join(", "), &clauses, context.clone())
-            .map_err(|error| self.bind_error(at, &error.text))?;
+            .map_err(|error| self.bind_error(at, error.fault()))?;
         if blocks.root.select.grouping.is_some() || !blocks.root.calls.is_empty() {
             return Err(self.bind_error(at, "an aggregate or OVER in UPDATE must be in a subquery"));
         }
@@ -271,7 +271,7 @@ impl Binder<'_> {
         if let Some(column) = target.and_then(|_| read.find(is_metadata)) {
             let message =
                 format!("a statement that reads the table that it changes cannot use {}", column.name());
-            return Err(self.bind_error(at, &message));
+            return Err(self.bind_error(at, message));
         }
         for (index, name) in query.sources.iter().enumerate() {
             let columns = match context.schemas.get(name) {

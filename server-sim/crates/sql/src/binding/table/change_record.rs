@@ -6,6 +6,7 @@ use crate::values::struct_codec::{self, nested};
 use crate::values::{Value, record};
 use chrono::{DateTime, Utc};
 use hstream_query::engine::Output;
+use hstreamdb_proto::sql_error::Fault;
 
 /// The field number of an object in `google.protobuf.Value`.
 const STRUCT_VALUE: u8 = 5;
@@ -44,7 +45,7 @@ pub(super) fn change_record(
     table: &TablePlan,
     key: &[Value<'static>],
     change: Change<'_>,
-) -> Result<Output, String> {
+) -> Result<Output, Fault> {
     let mut id = Vec::new();
     write_id(&mut id, key);
     let (partition, mut out) = (partition_key(&id), Vec::new());
@@ -66,14 +67,14 @@ pub(super) fn change_record(
             }
         }
     });
-    written.map(|()| Output { key: partition, record: out.into() }).map_err(|error| error.to_string())
+    written.map(|()| Output { key: partition, record: out.into() }).map_err(|error| error.to_string().into())
 }
 
 /// Encodes the deletion of the row with these fields.
 ///
 /// # Errors
 /// They have no valid key.
-pub(crate) fn deletion_record(table: &TablePlan, row: &Fields<'_>) -> Result<Output, String> {
+pub(crate) fn deletion_record(table: &TablePlan, row: &Fields<'_>) -> Result<Output, Fault> {
     let key = table
         .key
         .iter()

@@ -13,6 +13,7 @@ use crate::syntax::ast;
 use crate::syntax::table_change::{Action, Body, Insert, Inserted};
 use crate::values::Value;
 use hstream_query::engine::{Command, Output, SqlError, Statement};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::collections::HashSet;
 
 /// Maximum size of the records of one statement. Each key repeats the assignments.
@@ -30,7 +31,7 @@ impl<'t> Changes<'t> {
         Changes { table, records: Vec::new(), bytes: 0 }
     }
 
-    fn push(&mut self, key: &[Value<'static>], change: Change<'_>) -> Result<(), String> {
+    fn push(&mut self, key: &[Value<'static>], change: Change<'_>) -> Result<(), Fault> {
         let output = change_record(self.table, key, change)?;
         self.bytes += output.record.len();
         self.records.push(output);
@@ -39,7 +40,8 @@ impl<'t> Changes<'t> {
             _ => Err(format!(
                 "the changes of this statement have more than {} MiB: change fewer rows at once",
                 MAX_STATEMENT_BYTES >> 20
-            )),
+            )
+            .into()),
         }
     }
 
@@ -84,7 +86,7 @@ impl Binder<'_> {
                     changes.push(&key, Change::Update(Some(&row), &deferred))
                 }
             };
-            pushed.map_err(|why| self.error(written.0, &why))?;
+            pushed.map_err(|why| self.error(written.0, why))?;
         }
         Ok(Some(changes.finish()))
     }
@@ -120,9 +122,9 @@ impl Binder<'_> {
             let mut id = Vec::new();
             write_id(&mut id, &key);
             table.key.iter().zip(&key).for_each(|(column, value)| row[*column] = value.clone());
-            let holds = !is_decided || fixed.holds(&row).map_err(|why| self.bind_error(at, &why))?;
+            let holds = !is_decided || fixed.holds(&row).map_err(|why| self.bind_error(at, why))?;
             if holds && seen.insert(id) {
-                changes.push(&key, change).map_err(|why| self.error(at, &why))?;
+                changes.push(&key, change).map_err(|why| self.error(at, why))?;
             }
         }
         Ok(Some(changes.finish()))
@@ -135,7 +137,7 @@ impl Binder<'_> {
             blocks.change_column.as_ref().filter(|name| table.schema.position(name, false).is_some())
         {
             let message = format!("{} has a column {name}: give CHANGE_COLUMN another name", table.name);
-            return Err(self.bind_error(at, &message));
+            return Err(self.bind_error(at, message));
         }
         let Some(names) = blocks.root.columns() else { return Ok(()) };
         let fills =
@@ -154,14 +156,15 @@ impl Binder<'_> {
         // Windowed groups always have their bounds.
         let mut chosen = names.iter().filter(|name| !WINDOW.contains(&name.as_str()));
         let problem = match (chosen.find(|name| !is_known(name)), missing) {
-            (Some(name), _) => format!("{} has no column {name}", table.name),
+            (Some(name), _) => {
+                SqlState::UndefinedColumn.fault(format!("{} has no column {name}", table.name))
+            }
             (None, Some((_, column))) => {
-                format!("the SELECT lacks the column {} of {}", column.declared.name, table.name)
+                format!("the SELECT lacks the column {} of {}", column.declared.name, table.name).into()
             }
             (None, None) => return Ok(()),
         };
-        Err(self
-            .bind_error(at, &format!("{problem}: results fill the columns by name, so name them with AS")))
+        Err(self.bind_error(at, format!("{problem}: results fill the columns by name, so name them with AS")))
     }
 
     /// Binds the clauses of a record. Returns `None` unless each copy of the table gets the same result.
@@ -194,7 +197,7 @@ impl Binder<'_> {
                 let value = constant
                     .evaluate(&[])
                     .and_then(|value| declared.fit(assign(declared, value.into_owned())?));
-                deferred.values.push((column, value.map_err(|why| self.bind_error(written.text.at, &why))?));
+                deferred.values.push((column, value.map_err(|why| self.bind_error(written.text.at, why))?));
             } else {
                 deferred.expressions.push((column, keep(stored)));
             }

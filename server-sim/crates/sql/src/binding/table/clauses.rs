@@ -16,6 +16,7 @@ use crate::values::{Types, Value};
 use chrono::{DateTime, Utc};
 use hstream_query::engine::{Context, SqlError};
 use hstream_query::internal::feature::CORRECTIONS;
+use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::Expr;
 use std::collections::BTreeMap;
 
@@ -83,9 +84,11 @@ impl Binder<'_> {
         if let Some(names @ [first, ..]) = insert.conflict.as_ref().map(|(names, _)| &names[..]) {
             let named = self.distinct_columns(table, names.iter())?;
             if named.len() != table.key.len() || !named.iter().all(|column| table.key.contains(column)) {
-                let message =
-                    format!("ON CONFLICT must name the primary key: {}", table.schema.primary_key.join(", "));
-                return Err(self.bind_error(first.at, &message));
+                let message = SqlState::InvalidColumnReference.fault(format!(
+                    "ON CONFLICT must name the primary key: {}",
+                    table.schema.primary_key.join(", ")
+                ));
+                return Err(self.bind_error(first.at, message));
             }
         }
         Ok(listed)
@@ -101,7 +104,7 @@ impl Binder<'_> {
     ) -> Result<Vec<Option<usize>>, SqlError> {
         let count = listed.map_or(table.columns.len(), <[_]>::len);
         if values > count || (values < count && listed.is_some()) {
-            return Err(self.error(at, &format!("there are {count} columns and {values} values")));
+            return Err(self.error(at, format!("there are {count} columns and {values} values")));
         }
         let mut given = vec![None; table.columns.len()];
         (0..values)
@@ -131,7 +134,10 @@ impl Binder<'_> {
         for name in names {
             let column = self.target_column(&table.name, &table.schema, name)?;
             if columns.contains(&column) {
-                return Err(self.bind_error(name.at, &format!("column {} is given twice", name.name)));
+                return Err(self.bind_error(
+                    name.at,
+                    SqlState::DuplicateColumn.fault(format!("column {} is given twice", name.name)),
+                ));
             }
             columns.push(column);
         }
@@ -153,7 +159,7 @@ impl Binder<'_> {
             "{} is part of the primary key, which cannot change: DELETE the row and INSERT another",
             name.name
         );
-        Err(self.bind_error(name.at, &message))
+        Err(self.bind_error(name.at, message))
     }
 
     /// Converts a constant to the type of its column. Without one, and for the word `DEFAULT`, the column has its default.
@@ -178,7 +184,7 @@ impl Binder<'_> {
             true => column.declared.fit(value),
             false => Ok(value),
         };
-        value.and_then(checked).map_err(|why| self.bind_error(at, &why))
+        value.and_then(checked).map_err(|why| self.bind_error(at, why))
     }
 
     fn is_default_word(&self, value: &Located) -> bool {
@@ -216,7 +222,7 @@ impl Binder<'_> {
             && let Some(literal) = malformed_literal(&stored.expression)
         {
             let why = Value::text(literal).type_error("JSON");
-            return Err(self.bind_error(text.at, &format!("column {}: {why}", declared.name)));
+            return Err(self.bind_error(text.at, why.about(format_args!("column {}", declared.name))));
         }
         match assignment_cast(stored.types, declared, self.rules.strict) {
             Some(to) => self.bound_text(
@@ -241,7 +247,7 @@ impl Binder<'_> {
             None => declared
                 .check_assignment(stored.types)
                 .map(|()| stored)
-                .map_err(|why| self.bind_error(text.at, &why)),
+                .map_err(|why| self.bind_error(text.at, why)),
         }
     }
 
@@ -256,7 +262,7 @@ impl Binder<'_> {
             Some(to) => self.declared_cast(at, result, to).map(|cast| cast.expression),
             None => column
                 .check_assignment(result.types)
-                .map_err(|why| self.bind_error(at, &why))
+                .map_err(|why| self.bind_error(at, why))
                 .and_then(|()| self.narrowed(at, column.data_type, result.expression)),
         }
     }
@@ -286,7 +292,7 @@ impl Binder<'_> {
             true => cached_row_expression(scope.table, clause, &text, self.rules.strict, context),
             false => typed_row_expression(scope.table, clause, &text, context()),
         };
-        let (expression, types, needs) = bound.map_err(|why| self.bind_error(at, &why))?;
+        let (expression, types, needs) = bound.map_err(|why| self.bind_error(at, why))?;
         Ok(Stored { expression, types, text, needs, parameters })
     }
 
@@ -327,7 +333,7 @@ impl Binder<'_> {
                     text.push(' ');
                     let name = placeholder.get(1..).unwrap_or_default().to_owned();
                     let time = self.parameters.wall_clock(placeholder).map(Value::to_json);
-                    let value = self.parameters.take(placeholder).map_err(|why| self.bind_error(at, &why))?;
+                    let value = self.parameters.take(placeholder).map_err(|why| self.bind_error(at, why))?;
                     parameters.wall_clock.extend(time.map(|time| (name.clone(), time)));
                     let is_float = self.parameters.whole_float(placeholder).is_some();
                     parameters.values.insert(name, value.to_json() + if is_float { ".0" } else { "" });

@@ -18,6 +18,7 @@ use crate::values::declared::DeclaredColumn;
 use chrono::Utc;
 use hstream_query::engine::{Context, Options, Query, SqlError};
 use hstream_query::internal::{Cause, Rules, Schema, SchemaKind, feature};
+use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -91,7 +92,7 @@ pub(super) fn bind(
             "a table needs a PRIMARY KEY; for rows without one, use CREATE STREAM {} (…) with the same columns",
             source.token(table.target.at)
         );
-        return Err(binder.error(table.target.at, &message));
+        return Err(binder.error(table.target.at, message));
     }
     if table.follows.as_ref() == Some(&name) {
         return Err(
@@ -101,13 +102,13 @@ pub(super) fn bind(
     let options = binder.table_options(table, &schema)?;
     let mut columns = Vec::new();
     for (column, written) in schema.columns.iter().zip(&table.columns.columns) {
-        let declared = DeclaredColumn::try_from(column).map_err(|why| binder.error(written.at, &why))?;
+        let declared = DeclaredColumn::try_from(column).map_err(|why| binder.error(written.at, why))?;
         let types = declared.types();
         if schema.primary_key.contains(&column.name)
             && (types.may_be(Type::Json) || types.may_be(Type::Interval))
         {
             let message = format!("a column of type {} cannot be part of a primary key", column.data_type);
-            return Err(binder.error(written.at, &message));
+            return Err(binder.error(written.at, message));
         }
         let default =
             written.default.as_ref().map(|value| binder.column_default(value, &declared)).transpose()?;
@@ -147,14 +148,16 @@ impl Binder<'_> {
                 }
                 _ => continue,
             };
-            return Err(self.error(*at, &message));
+            return Err(self.error(*at, message));
         }
         let (unlimited, others): (Vec<&Setting>, Vec<&Setting>) =
             settings().partition(|setting| is_unlimited_time(setting));
         let mut options = self.options(others, Configurable::default())?;
         for setting in unlimited {
             if options.duration.replace(Duration::ZERO).is_some() {
-                return Err(self.error(setting.at, "DURATION is given twice"));
+                return Err(
+                    self.error(setting.at, SqlState::DuplicateColumn.fault("DURATION is given twice"))
+                );
             }
         }
         self.check_stream_options(&table.options, &options)?;
@@ -162,7 +165,7 @@ impl Binder<'_> {
         {
             let message =
                 format!("CHANGE_COLUMN names the field {name} of the changes, which cannot also be a column");
-            return Err(self.error(table.tail.start, &message));
+            return Err(self.error(table.tail.start, message));
         }
         Ok(Options { from_earliest: true, ..options })
     }
@@ -198,6 +201,6 @@ impl Binder<'_> {
         }
         let checked =
             TableColumn { declared: column.clone(), default: Some(expression.clone()), is_kept: true };
-        checked.default_at(Utc::now()).map(|_| expression).map_err(|why| self.bind_error(at, &why))
+        checked.default_at(Utc::now()).map(|_| expression).map_err(|why| self.bind_error(at, why))
     }
 }

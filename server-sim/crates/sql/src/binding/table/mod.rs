@@ -105,7 +105,7 @@ impl Binder<'_> {
             let message = format!(
                 "table {name} follows the stream {stream}, so statements cannot change it: append the change to {stream}"
             );
-            return Err(self.error(target.at, &message));
+            return Err(self.error(target.at, message));
         }
         let waits = context.waits || context.is_strict;
         if let (

@@ -15,6 +15,7 @@ use crate::values::{Types, Value};
 use hstream_query::engine::{Context, SqlError};
 use hstream_query::internal::feature::CORRECTIONS;
 use hstream_query::internal::{Release, Schema};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::sync::Arc;
 
 /// The place of an expression in its statement.
@@ -47,7 +48,7 @@ pub(crate) fn row_expression(
     clause: Clause,
     text: &str,
     parameters: &str,
-) -> Result<Expression, String> {
+) -> Result<Expression, Fault> {
     let mut context = Context::latest().with_parameters(parameters);
     context.features.extend(text.starts_with(CORRECTED_MARK).then(|| CORRECTIONS.0.to_owned()));
     typed_row_expression(table, clause, text, context).map(|(expression, ..)| expression)
@@ -59,7 +60,7 @@ pub(super) fn typed_row_expression(
     clause: Clause,
     text: &str,
     context: Context,
-) -> Result<Typed, String> {
+) -> Result<Typed, Fault> {
     // The name of the result column cannot be that of a declared column.
     let (blocks, types) = match clause {
         Clause::Set => over_row(table, &format!("({text}\n) AS \"\t\""), "", context)?,
@@ -73,7 +74,7 @@ pub(super) fn typed_row_expression(
     let expression = match (clause, items.pop(), filter) {
         (Clause::Set, Some(Item::Field(_, value)), None) if items.is_empty() => value,
         (Clause::Where, _, Some((condition, _))) => condition,
-        _ => return Err(format!("{text} is not one expression")),
+        _ => return Err(format!("{text} is not one expression").into()),
     };
     Ok((renumbered(table, &columns, expression)?, types.first().copied().unwrap_or(Types::ANY), needs))
 }
@@ -85,9 +86,9 @@ pub(super) fn cached_row_expression(
     text: &str,
     is_strict: bool,
     context: impl FnOnce() -> Context,
-) -> Result<Typed, String> {
+) -> Result<Typed, Fault> {
     // An entry keeps its schema alive, so the address identifies the columns.
-    static BOUND: TextCache<(Result<Typed, String>, Arc<Schema>)> = TextCache::of_short_texts();
+    static BOUND: TextCache<(Result<Typed, Fault>, Arc<Schema>)> = TextCache::of_short_texts();
     let key = format!("{:p} {clause:?} {is_strict} {text}", table.schema);
     let bind = || (typed_row_expression(table, clause, text, context()), table.schema.clone());
     BOUND.get(&key, bind, |(bound, _)| bound.as_ref().is_ok_and(|bound| size(&bound.0) <= text.len())).0
@@ -108,11 +109,11 @@ pub(super) fn row_items(
     table: &TablePlan,
     text: &str,
     context: Context,
-) -> Result<Vec<(String, Expression)>, String> {
+) -> Result<Vec<(String, Expression)>, Fault> {
     let Select { columns, items, .. } = over_row(table, text, "", context)?.0.root.select;
     let items = items.into_iter().map(|item| match item {
         Item::Field(name, value) => Ok((name, renumbered(table, &columns, value)?)),
-        Item::All | Item::Key(_) => Err("RETURNING cannot set @key".to_owned()),
+        Item::All | Item::Key(_) => Err("RETURNING cannot set @key".into()),
     });
     items.collect()
 }
@@ -123,13 +124,11 @@ fn over_row(
     items: &str,
     clauses: &str,
     context: Context,
-) -> Result<(Blocks, Vec<Types>), String> {
-    let (blocks, types) = over_table(table, items, clauses, context).map_err(|error| error.text)?;
+) -> Result<(Blocks, Vec<Types>), Fault> {
+    let (blocks, types) = over_table(table, items, clauses, context).map_err(|error| error.fault())?;
     match blocks.is_simple() && blocks.root.select.grouping.is_none() {
         true => Ok((blocks, types)),
-        false => {
-            Err("this clause reads one row, so it cannot have subqueries, aggregates or OVER".to_owned())
-        }
+        false => Err("this clause reads one row, so it cannot have subqueries, aggregates or OVER".into()),
     }
 }
 
@@ -138,7 +137,7 @@ fn renumbered(
     table: &TablePlan,
     columns: &[Column],
     mut expression: Expression,
-) -> Result<Expression, String> {
+) -> Result<Expression, Fault> {
     let mut unknown = None;
     expression.substitute(&mut |column| {
         let field = columns.get(column).and_then(|column| column.field());
@@ -151,7 +150,7 @@ fn renumbered(
         }
     });
     match unknown {
-        Some(name) => Err(format!("{} has no column {name}", table.name)),
+        Some(name) => Err(SqlState::UndefinedColumn.fault(format!("{} has no column {name}", table.name))),
         None => Ok(expression),
     }
 }

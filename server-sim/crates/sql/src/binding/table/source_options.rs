@@ -49,7 +49,7 @@ impl Binder<'_> {
             options.is_written = true;
             match name.as_str() {
                 _ if table.follows.is_none() => {
-                    return Err(self.error(setting.at, &format!("{name} is for a table with FROM")));
+                    return Err(self.error(setting.at, format!("{name} is for a table with FROM")));
                 }
                 INPUT => {
                     let input = Input::parse(&self.word(setting, "'auto', 'rows' or 'changes'")?);

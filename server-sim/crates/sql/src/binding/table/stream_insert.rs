@@ -10,6 +10,7 @@ use crate::values::declared::DeclaredColumn;
 use chrono::Utc;
 use hstream_query::engine::{Command, Context, SqlError};
 use hstream_query::internal::{Schema, SchemaColumn, SchemaKind, TableStatement, Verb};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::sync::Arc;
 
 const KEY: &str = "@key";
@@ -25,9 +26,9 @@ impl Binder<'_> {
         if !matches!(&insert.rows, Inserted::Select(select, _) if select.emit.is_none()) {
             return Ok(None);
         } else if insert.conflict.is_some() || returning.is_some() {
-            return Err(self.error(target.at, NEEDS_TABLE));
+            return Err(self.error(target.at, SqlState::Unsupported.fault(NEEDS_TABLE)));
         }
-        let table = self.as_table(target, insert).map_err(|why| self.bind_error(target.at, &why))?;
+        let table = self.as_table(target, insert).map_err(|why| self.bind_error(target.at, why))?;
         let scope = RowScope {
             table: &table,
             context,
@@ -53,14 +54,14 @@ impl Binder<'_> {
     }
 
     /// The columns are the declared ones, or else the listed ones. `@key` counts as a column.
-    fn as_table(&self, Target { name, .. }: &Target, insert: &Insert) -> Result<TablePlan, String> {
+    fn as_table(&self, Target { name, .. }: &Target, insert: &Insert) -> Result<TablePlan, Fault> {
         let declared = self.schemas.get(name).filter(|schema| schema.is_declared());
         let mut columns = declared.map(|schema| schema.columns.clone()).unwrap_or_default();
         for listed in insert.columns.iter().flatten() {
             if !listed.is_quoted && listed.name.eq_ignore_ascii_case(KEY) {
                 columns.push(SchemaColumn { is_quoted: false, ..SchemaColumn::of_field(KEY, "") });
             } else if !listed.is_quoted && listed.name.starts_with('@') {
-                return Err("INSERT can set only @key and fields".to_owned());
+                return Err("INSERT can set only @key and fields".into());
             } else if declared.is_none() {
                 columns.push(SchemaColumn::of_field(&listed.name, ""));
             }
@@ -68,7 +69,7 @@ impl Binder<'_> {
         if columns.is_empty() {
             return Err(format!(
                 "{name} has no declared columns: list the fields after its name, or add EMIT CHANGES for a continuous query"
-            ));
+            ).into());
         }
         let column = |column: &SchemaColumn| {
             DeclaredColumn::try_from(column).map(|declared| TableColumn {

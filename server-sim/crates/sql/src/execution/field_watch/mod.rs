@@ -178,7 +178,7 @@ impl FieldWatch {
             let hint = hint.as_deref().filter(|hint| !need.is_declared || !hint.is_empty())?;
             let hint = if shows_hints { hint } else { "; check the spelling of this column" };
             let message = format!("{} had the field {}{hint}", subject(need, hint)?, need.field);
-            Some(Warning { reason: MISSING_FIELD, message })
+            Some(Warning::new(MISSING_FIELD, message))
         });
         let orders = self.orders.iter().filter_map(TimeTexts::warning);
         missing

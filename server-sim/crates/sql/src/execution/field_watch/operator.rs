@@ -6,6 +6,7 @@ use crate::execution::strict::StopAtFailure;
 use bytes::Bytes;
 use hstream_query::engine::{Context, Operator, Query, RowSet, Rows, ShardProgress, SqlError, Step};
 use hstream_query::internal::{Holdup, RowSnapshot, TableOperator, Watcher};
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,7 +95,7 @@ impl Operator for WatchedOperator {
         self.operator.observe_commit(is_open);
     }
 
-    fn current_failures(&self) -> Option<Vec<(String, u64, String)>> {
+    fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {
         self.operator.current_failures()
     }
 

@@ -76,6 +76,6 @@ impl SetTypes {
              DECIMAL)",
             self.operator
         );
-        Some(Warning { reason: "numbers and strings", message })
+        Some(Warning::new("numbers and strings", message))
     }
 }

@@ -57,7 +57,7 @@ impl TimeTexts {
             names.join(" and "),
             names.first()?,
         );
-        Some(Warning { reason: "times as text", message })
+        Some(Warning::new("times as text", message))
     }
 }
 

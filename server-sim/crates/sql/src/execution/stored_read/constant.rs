@@ -4,7 +4,9 @@ use super::queue::RowQueue;
 use crate::execution::view_read::memory_error;
 use bytes::Bytes;
 use hstream_query::engine::{FiniteQuery, RowSet, SqlError};
+use hstream_query::internal::state_of;
 use hstream_query::internal::{Cause, scaled};
+use hstreamdb_proto::sql_error::Fault;
 
 /// Bounds the work, which the caller cannot cancel. A join of a few short lists can have billions of rows.
 const MAX_STEPS: usize = 32;
@@ -32,8 +34,8 @@ pub(crate) fn evaluate(
     let mut result = ConstantRows { columns: Vec::new(), rows: RowQueue::default() };
     for _ in 0..max_steps() {
         result.rows.extend(query.next_page(usize::MAX)?.unwrap_or_default());
-        if let Some((_, _, why)) = query.failures().first() {
-            return Err(Cause::Evaluation.error(why));
+        if let Some((reason, _, why)) = query.failures().first() {
+            return Err(Cause::Evaluation.error(Fault::new(state_of(reason), why.as_str())));
         }
         if result.held_bytes() > max_bytes {
             return Err(memory_error(max_bytes, "add a WHERE condition or a LIMIT"));

@@ -130,7 +130,7 @@ impl StoredQuery {
         for error in pass.errors {
             if error.place.is_none_or(|place| counted.insert((place, error.reason))) {
                 self.failures.next_row();
-                self.failures.add(error.reason, error.why);
+                self.failures.add(error.reason, error.why.into());
             }
         }
         let mut rows = pass.rows.records;

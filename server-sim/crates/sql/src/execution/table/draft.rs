@@ -9,6 +9,7 @@ use crate::state::row_store::StoredRow;
 use crate::values::Value;
 use hstream_query::engine::{Output, SqlError};
 use hstream_query::internal::{Applied, Cause, Execution, RowChange};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -36,11 +37,13 @@ impl Limits<'_> {
     }
 
     /// The error for a failed expression. Its message may quote stored values.
-    pub(super) fn failure(self, why: String) -> SqlError {
+    pub(super) fn failure(self, why: Fault) -> SqlError {
         match self.execution.shows_values {
             true => Cause::Evaluation.error(why),
             false => Cause::Evaluation
-                .error("an expression fails or does not fit its column; the details need the right read"),
+                .error(SqlState::OutOfRange.fault(
+                    "an expression fails or does not fit its column; the details need the right read",
+                )),
         }
     }
 }
@@ -137,7 +140,7 @@ impl<'a> Draft<'a> {
             let written = item
                 .evaluate(values)
                 .and_then(|value| write_field(&mut row, name, &value).map_err(|(_, why)| why));
-            written.map_err(|why| self.limits.failure(format!("RETURNING {name}: {why}")))?;
+            written.map_err(|why| self.limits.failure(why.about(format_args!("RETURNING {name}"))))?;
             check(
                 "the rows of RETURNING",
                 self.returned_bytes + row.len(),

@@ -14,6 +14,7 @@ use crate::state::row_store::{RowStore, StoredRow};
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Cause;
+use hstreamdb_proto::sql_error::Fault;
 use smallvec::SmallVec;
 
 /// The number of rows between two readings of the clock.
@@ -101,7 +102,7 @@ impl<'a> Evaluation<'a> {
 
     fn holds(self, condition: Option<&Expression>, values: &[Value<'_>]) -> Result<bool, SqlError> {
         let holds = condition.map_or(Ok(true), |condition| condition.holds(values));
-        holds.map_err(|why| self.limits.failure(format!("WHERE: {why}")))
+        holds.map_err(|why| self.limits.failure(why.about("WHERE")))
     }
 
     /// `values` begins with those of the row.
@@ -122,7 +123,7 @@ impl<'a> Evaluation<'a> {
     fn insert<'v>(
         self,
         draft: &mut Draft<'_>,
-        values: impl Iterator<Item = Result<Value<'v>, String>>,
+        values: impl Iterator<Item = Result<Value<'v>, Fault>>,
         conflict: &Conflict,
     ) -> Result<(), SqlError> {
         let new = values.enumerate().map(|(column, value)| self.assigned(column, value));
@@ -159,13 +160,13 @@ impl<'a> Evaluation<'a> {
         self.table.key.iter().map(shown).collect::<Vec<_>>().join(", ")
     }
 
-    fn assigned<'v>(self, index: usize, value: Result<Value<'v>, String>) -> Result<Value<'v>, SqlError> {
+    fn assigned<'v>(self, index: usize, value: Result<Value<'v>, Fault>) -> Result<Value<'v>, SqlError> {
         let column = &self.table.columns[index].declared;
         let takes_non_finite = || {
             matches!(column.types().only(), Some(Type::Float | Type::Decimal))
                 && !self.table.key.contains(&index)
         };
-        match value.map_err(|why| self.limits.failure(format!("column {}: {why}", column.name)))? {
+        match value.map_err(|why| self.limits.failure(why.about(format_args!("column {}", column.name))))? {
             Value::Null => column.fit(Value::Null).map_err(|why| Cause::NotNull.error(why)),
             // A copy of rows keeps the NaN that a record has given to one of them.
             Value::Json(label) if is_non_finite(&label) && takes_non_finite() => Ok(Value::Json(label)),

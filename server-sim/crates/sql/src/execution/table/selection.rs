@@ -12,7 +12,9 @@ use crate::values::change::{fields_of, find};
 use crate::values::{Value, record};
 use bytes::Bytes;
 use hstream_query::engine::{Command, FiniteQuery, Rows, SqlError};
+use hstream_query::internal::state_of;
 use hstream_query::internal::{Cause, StatementRead, ViewFetch, ViewInput};
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
 /// The size of the rows that the query gets, or returns, at once.
@@ -102,7 +104,7 @@ fn advance(query: &mut dyn FiniteQuery, inputs: &mut [&[Bytes]]) -> Result<Vec<B
         }
     }
     match query.failures().into_iter().find(|(_, rows, _)| *rows > 0) {
-        Some((_, _, why)) => Err(Cause::Evaluation.error(why)),
+        Some((reason, _, why)) => Err(Cause::Evaluation.error(Fault::new(state_of(reason), why))),
         None => Ok(page.unwrap_or_default()),
     }
 }
@@ -120,7 +122,7 @@ fn take_records(rows: &mut &[Bytes]) -> Vec<Bytes> {
     lengths.into_iter().map(|length| buffer.split_to(length)).collect()
 }
 
-pub(super) fn decoded<'r>(columns: &[String], result: &'r [u8]) -> Result<Vec<Value<'r>>, String> {
+pub(super) fn decoded<'r>(columns: &[String], result: &'r [u8]) -> Result<Vec<Value<'r>>, Fault> {
     let fields = fields_of(result)?;
     columns
         .iter()

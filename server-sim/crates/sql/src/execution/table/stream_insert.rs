@@ -6,6 +6,7 @@ use crate::logical::table_change::StreamInsert;
 use crate::values::{Value, record, struct_codec};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::{Cause, TableStatement};
+use hstreamdb_proto::sql_error::Fault;
 
 /// Writes the fields of the record for one result, and returns its key.
 ///
@@ -20,7 +21,7 @@ pub(crate) fn write_selected(
         .bound
         .downcast_ref()
         .ok_or_else(|| Cause::Internal.error("the statement lacks its plan"))?;
-    let failure = |why: String| Cause::Evaluation.error(why);
+    let failure = |why: Fault| Cause::Evaluation.error(why);
     let (result, mut key) = (decoded(&plan.selection.columns, result).map_err(failure)?, String::new());
     for (index, (column, value)) in plan.columns.iter().enumerate() {
         let value = match value.evaluate(&result).and_then(|value| assign(column, value)).map_err(failure)? {
@@ -30,7 +31,8 @@ pub(crate) fn write_selected(
         if plan.key == Some(index) {
             key = record::key_of(&value);
         } else {
-            struct_codec::write_field(out, &column.name, &value).map_err(|why| failure(why.to_string()))?;
+            struct_codec::write_field(out, &column.name, &value)
+                .map_err(|why| failure(why.to_string().into()))?;
         }
     }
     Ok(key)

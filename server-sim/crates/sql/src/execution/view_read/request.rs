@@ -9,6 +9,8 @@ use crate::values::Value;
 use crate::values::record::Column;
 use chrono::{DateTime, Utc};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
+use hstreamdb_proto::sql_error::SqlState;
 use std::time::SystemTime;
 
 /// A `SELECT` whose expressions read the rows of the source. With a grouping, `items` and `order` read the groups.
@@ -151,10 +153,6 @@ pub(super) fn resolve_aliases(condition: &mut Expression, columns: &[Column], so
     }
 }
 
-fn bind_error(text: String) -> SqlError {
-    SqlError { class: "Bind", at: None, text }
-}
-
 fn index_of(column: &Column, source: &[&str], view: Option<&str>) -> Result<usize, SqlError> {
     let name = column.name();
     let index = source
@@ -162,11 +160,15 @@ fn index_of(column: &Column, source: &[&str], view: Option<&str>) -> Result<usiz
         .position(|known| *known == name)
         .filter(|_| matches!(column, Column::Field(_) | Column::Declared(_) | Column::Row));
     index.ok_or_else(|| {
-        bind_error(match view {
-            None => format!("there is no column {name}, because the SELECT has no FROM clause"),
+        Cause::Bind.error(match view {
+            None => SqlState::UndefinedColumn
+                .fault(format!("there is no column {name}, because the SELECT has no FROM clause")),
             Some(view) => {
                 let near = nearest(name, source.iter().copied());
-                format!("the view {view} has no column {name}: it has {}{near}", source.join(", "))
+                SqlState::UndefinedColumn.fault(format!(
+                    "the view {view} has no column {name}: it has {}{near}",
+                    source.join(", ")
+                ))
             }
         })
     })
@@ -176,7 +178,7 @@ fn index_of(column: &Column, source: &[&str], view: Option<&str>) -> Result<usiz
 fn item_at(position: i64, items: &[Expression]) -> Result<Expression, SqlError> {
     let item = usize::try_from(position).ok().and_then(|position| items.get(position.checked_sub(1)?));
     item.cloned().ok_or_else(|| {
-        bind_error(format!(
+        Cause::Bind.error(format!(
             "ORDER BY {position} is not a position in the select list: use 1 to {}",
             items.len()
         ))

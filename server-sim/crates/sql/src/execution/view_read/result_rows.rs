@@ -48,7 +48,7 @@ impl ResultRows {
         for name in columns {
             let start = out.len();
             if let Err(error) = write_field(out, name, &exact_codec::read(&mut row)?) {
-                failures.add(NO_VALUE, format!("{name}: {error}"));
+                failures.add(NO_VALUE, format!("{name}: {error}").into());
                 out.truncate(start);
                 write_field(out, name, &Value::Null).ok()?;
             }

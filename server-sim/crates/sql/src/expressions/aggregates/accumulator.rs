@@ -1,6 +1,7 @@
 //! The traits that aggregate functions implement.
 
 use crate::values::Value;
+use hstreamdb_proto::sql_error::Fault;
 use std::fmt::Debug;
 
 /// Maximum size of a single value in a group's state.
@@ -39,7 +40,7 @@ pub(super) trait Stored: Accumulator {
     fn subtract(&self, _state: &mut Self::State, _row: &[Value<'_>]) {}
 
     /// See [`Column::failure`](super::Column::failure).
-    fn failure(&self, _state: &Self::State) -> Option<String> {
+    fn failure(&self, _state: &Self::State) -> Option<Fault> {
         None
     }
 
@@ -60,21 +61,21 @@ pub(super) trait Stored: Accumulator {
 #[derive(Debug)]
 pub(super) enum LeftOut {
     /// The row is rejected, and the state is unchanged.
-    Row(String),
+    Row(Fault),
     /// The row is added. It displaces earlier values of another type.
-    Earlier(String),
+    Earlier(Fault),
     /// The state has outgrown a limit, so the group's result is NULL.
     All,
 }
 
-impl From<String> for LeftOut {
-    fn from(why: String) -> LeftOut {
+impl From<Fault> for LeftOut {
+    fn from(why: Fault) -> LeftOut {
         LeftOut::Row(why)
     }
 }
 
 impl LeftOut {
-    pub(super) fn message(self) -> String {
+    pub(super) fn message(self) -> Fault {
         match self {
             LeftOut::Row(why) | LeftOut::Earlier(why) => why,
             LeftOut::All => {
@@ -92,9 +93,9 @@ pub(super) fn argument<'r, 'v>(row: &'r [Value<'v>]) -> &'r Value<'v> {
 }
 
 /// Checks that a value is small enough to store.
-pub(super) fn check_size(value: &Value<'_>) -> Result<(), String> {
+pub(super) fn check_size(value: &Value<'_>) -> Result<(), Fault> {
     match value.text_bytes() {
         ..=MAX_VALUE_BYTES => Ok(()),
-        bytes => Err(format!("a value of {bytes} bytes is too long to be kept")),
+        bytes => Err(format!("a value of {bytes} bytes is too long to be kept").into()),
     }
 }

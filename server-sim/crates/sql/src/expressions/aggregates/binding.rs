@@ -13,6 +13,7 @@ use crate::expressions::sort_key::SortKey;
 use crate::expressions::typing::Types;
 use crate::expressions::{Expression, Operation};
 use crate::values::{Type, Value};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 /// Maximum `k` of `TOPK`.
 const MAX_TOP: usize = 1000;
@@ -48,7 +49,7 @@ pub(crate) struct Call {
 ///
 /// # Errors
 /// The call can never succeed.
-pub(crate) fn bind(mut call: Call) -> Result<(Function, Vec<Expression>, Types), String> {
+pub(crate) fn bind(mut call: Call) -> Result<(Function, Vec<Expression>, Types), Fault> {
     let name = canonical(&call.name).ok_or_else(|| format!("{} is not an aggregate", call.name))?;
     let kind = call.resolve(name)?;
     let types = call.check_types(&kind)?;
@@ -80,18 +81,18 @@ pub(crate) fn bind(mut call: Call) -> Result<(Function, Vec<Expression>, Types),
     ))
 }
 
-fn operation(operation: Operation, arguments: Vec<Expression>) -> Result<Expression, String> {
-    Expression::call(operation, arguments).ok_or_else(|| "the expression is nested too deep".to_owned())
+fn operation(operation: Operation, arguments: Vec<Expression>) -> Result<Expression, Fault> {
+    Expression::call(operation, arguments).ok_or_else(|| "the expression is nested too deep".into())
 }
 
 /// `CASE WHEN condition THEN value END`
-fn only_if(condition: Expression, value: Expression) -> Result<Expression, String> {
+fn only_if(condition: Expression, value: Expression) -> Result<Expression, Fault> {
     operation(Operation::Case, vec![condition, value, Expression::Constant(Value::Null)])
 }
 
 impl Call {
     /// Finds the kind of function, and leaves only the arguments that are evaluated for each row.
-    fn resolve(&mut self, name: &str) -> Result<Kind, String> {
+    fn resolve(&mut self, name: &str) -> Result<Kind, Fault> {
         let variance = |is_sample, is_root| Kind::Variance(Variance { is_sample, is_root });
         let median = Percentile { fractions: Fractions::One(0.5), is_continuous: true, is_descending: false };
         let (kind, arguments) = match name {
@@ -140,13 +141,14 @@ impl Call {
         Ok(kind)
     }
 
-    fn check_count(&self, min: usize, max: usize) -> Result<(), String> {
+    fn check_count(&self, min: usize, max: usize) -> Result<(), Fault> {
         let (name, found) = (&self.name, self.arguments.len());
         if (min..=max).contains(&found) {
             return Ok(());
         }
         let takes = if min == max { min.to_string() } else { format!("{min} to {max}") };
-        Err(format!("{name} takes {takes} argument{}, not {found}", if max == 1 { "" } else { "s" }))
+        Err(SqlState::UndefinedFunction
+            .fault(format!("{name} takes {takes} argument{}, not {found}", if max == 1 { "" } else { "s" })))
     }
 
     /// Removes the second argument. Returns its value if it is a constant.
@@ -162,17 +164,17 @@ impl Call {
         }
     }
 
-    fn top(&mut self) -> Result<Kind, String> {
+    fn top(&mut self) -> Result<Kind, Fault> {
         self.check_count(2, 2)?;
         let count = self.arguments.pop().and_then(|(count, _)| count.evaluate(&[]).ok()?.as_integer());
         let count =
             count.and_then(|count| usize::try_from(count).ok()).filter(|count| (1..=MAX_TOP).contains(count));
         let message = || format!("the second argument of {} must be a number from 1 to {MAX_TOP}", self.name);
-        count.map(Kind::Top).ok_or_else(message)
+        count.map(Kind::Top).ok_or_else(|| message().into())
     }
 
     /// As in ksqlDB, a second argument says whether NULLs are ignored.
-    fn by_offset(&mut self, kind: Kind) -> Result<Kind, String> {
+    fn by_offset(&mut self, kind: Kind) -> Result<Kind, Fault> {
         self.check_count(1, 2)?;
         match (self.arguments.len() == 2).then(|| self.take_constant()) {
             None => self.ignore_nulls = true,
@@ -181,26 +183,27 @@ impl Call {
                 return Err(format!(
                     "the second argument of {} must be TRUE to ignore NULLs, or FALSE",
                     self.name
-                ));
+                )
+                .into());
             }
         }
         Ok(kind)
     }
 
-    fn string_agg(&mut self) -> Result<Kind, String> {
+    fn string_agg(&mut self) -> Result<Kind, Fault> {
         self.check_count(1, 2)?;
         Ok(Kind::StringAgg(match (self.arguments.len() == 2).then(|| self.take_constant()) {
             None => ",".to_owned(),
             Some(Some(Value::Text(separator))) => separator.into_owned(),
             Some(Some(Value::Null)) => String::new(),
-            Some(_) => return Err(format!("the separator of {} must be a constant string", self.name)),
+            Some(_) => return Err(format!("the separator of {} must be a constant string", self.name).into()),
         }))
     }
 
     /// Turns the key of `WITHIN GROUP` into the first argument. Returns whether its order is descending.
-    fn take_within_group(&mut self, direct_arguments: usize) -> Result<bool, String> {
+    fn take_within_group(&mut self, direct_arguments: usize) -> Result<bool, Fault> {
         if self.within_group.len() > 1 {
-            return Err(format!("WITHIN GROUP of {} takes one sort key", self.name));
+            return Err(format!("WITHIN GROUP of {} takes one sort key", self.name).into());
         }
         let Some(key) = self.within_group.pop() else { return Ok(false) };
         self.check_count(direct_arguments, direct_arguments)?;
@@ -208,21 +211,20 @@ impl Call {
         Ok(key.is_descending)
     }
 
-    fn percentile(&mut self, name: &str) -> Result<Kind, String> {
+    fn percentile(&mut self, name: &str) -> Result<Kind, Fault> {
         let is_descending = self.take_within_group(1)?;
         let written = self.name.clone();
         if self.arguments.len() != 2 {
             return Err(format!(
                 "{written} needs a value and a fraction: write {written}(x, 0.5) or {written}(0.5) WITHIN GROUP (ORDER BY x)"
-            ));
+            ).into());
         }
         let fractions = self.take_constant().as_ref().and_then(fractions).ok_or_else(|| {
             format!("the fraction of {written} must be a constant from 0 to 1, or an array of up to {MAX_FRACTIONS} of them")
         })?;
         match name {
-            "APPROX_PERCENTILE" if is_descending => {
-                Err(format!("{written} does not support DESC: subtract the fraction from 1 instead"))
-            }
+            "APPROX_PERCENTILE" if is_descending => Err(SqlState::Unsupported
+                .fault(format!("{written} does not support DESC: subtract the fraction from 1 instead"))),
             "APPROX_PERCENTILE" => Ok(Kind::ApproximatePercentile(fractions)),
             _ => Ok(Kind::Percentile(Percentile {
                 fractions,
@@ -233,7 +235,7 @@ impl Call {
     }
 
     /// Refuses an argument that can only be NULL or have a type that is not `accepted`.
-    fn require(&self, index: usize, accepted: &[Type], expected: &str) -> Result<(), String> {
+    fn require(&self, index: usize, accepted: &[Type], expected: &str) -> Result<(), Fault> {
         let Some((argument, types)) = self.arguments.get(index) else { return Ok(()) };
         let mut possible =
             CONTINUOUS.iter().chain(DISCRETE).chain(&[Type::Json]).filter(|kind| types.may_be(**kind));
@@ -242,13 +244,17 @@ impl Call {
             return Ok(());
         }
         Err(match argument {
-            Expression::Constant(value) => format!("{}: {}", self.name, value.type_error(expected)),
-            _ => format!("{} needs {expected}, but its argument has the type {}", self.name, kind.name()),
+            Expression::Constant(value) => value.type_error(expected).about(&self.name),
+            _ => SqlState::UndefinedFunction.fault(format!(
+                "{} needs {expected}, but its argument has the type {}",
+                self.name,
+                kind.name()
+            )),
         })
     }
 
     /// Checks the types of the arguments, and returns those of the result.
-    fn check_types(&self, kind: &Kind) -> Result<Types, String> {
+    fn check_types(&self, kind: &Kind) -> Result<Types, Fault> {
         let ordered = |index| self.require(index, &[CONTINUOUS, DISCRETE].concat(), "a value with an order");
         let numbers = || (0..2).try_for_each(|index| self.require(index, NUMBERS, "a number"));
         let union = |all: &[Type]| all.iter().fold(Types::NULL, |types, kind| types.or(Types::of(*kind)));
@@ -287,12 +293,12 @@ impl Call {
     }
 
     /// Checks `DISTINCT`, `ORDER BY` and `WITHIN GROUP`, and removes those that cannot change the result.
-    fn resolve_modifiers(&mut self, kind: &Kind) -> Result<(), String> {
+    fn resolve_modifiers(&mut self, kind: &Kind) -> Result<(), Fault> {
         let name = &self.name;
         let is_collection = matches!(kind, Kind::ArrayAgg | Kind::StringAgg(_));
         if !self.within_group.is_empty() {
             if !is_collection || !self.order.is_empty() {
-                return Err(format!("{name} does not take WITHIN GROUP here"));
+                return Err(format!("{name} does not take WITHIN GROUP here").into());
             }
             self.order = std::mem::take(&mut self.within_group);
         }
@@ -300,15 +306,17 @@ impl Call {
             Kind::MinBy | Kind::MaxBy if !self.order.is_empty() => {
                 return Err(format!(
                     "{name} does not take ORDER BY: use FIRST(x ORDER BY a, b) for several keys"
-                ));
+                )
+                .into());
             }
             Kind::First | Kind::Last | Kind::MinBy | Kind::MaxBy | Kind::Bivariate(_) | Kind::Mode { .. }
                 if self.is_distinct =>
             {
-                return Err(format!("{name} does not support DISTINCT"));
+                return Err(SqlState::Unsupported.fault(format!("{name} does not support DISTINCT")));
             }
             Kind::ObjectAgg if self.is_distinct || self.ignore_nulls || !self.order.is_empty() => {
-                return Err(format!("{name} does not support DISTINCT, ORDER BY or IGNORE NULLS"));
+                return Err(SqlState::Unsupported
+                    .fault(format!("{name} does not support DISTINCT, ORDER BY or IGNORE NULLS")));
             }
             Kind::Min | Kind::Max | Kind::ApproximateCount => self.is_distinct = false,
             Kind::Bits(bits) if *bits != Bits::Xor => self.is_distinct = false,
@@ -322,7 +330,7 @@ impl Call {
             && let Some((argument, _)) = self.arguments.first()
         {
             if self.order.iter().any(|key| key.expression != *argument) {
-                return Err(format!("with DISTINCT, {name} can be ordered only by its argument"));
+                return Err(format!("with DISTINCT, {name} can be ordered only by its argument").into());
             }
             // As in PostgreSQL, distinct values are sorted.
             self.order.push(SortKey {

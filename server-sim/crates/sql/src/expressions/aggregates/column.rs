@@ -4,6 +4,7 @@ use super::accumulator::{LeftOut, Stored};
 use crate::expressions::evaluator::Evaluated;
 use crate::values::Value;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::Fault;
 use std::fmt::Debug;
 use std::ops::Range;
 
@@ -22,21 +23,21 @@ pub(crate) trait Column: Debug + Send {
         values: (&Evaluated<'_>, usize),
         rows: Range<usize>,
         groups: &[u32],
-        failed: &mut dyn FnMut(usize, String),
+        failed: &mut dyn FnMut(usize, Fault),
     );
 
     /// Adds the input values of one row to a group.
     ///
     /// # Errors
     /// A value is left out.
-    fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), String>;
+    fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), Fault>;
 
     /// Takes the input values of one row out of a group, if the column is for [`Retraction::Subtract`](super::Retraction) or is
     /// [reversible](super::Function::reversible_column).
     fn remove_row(&mut self, _group: usize, _inputs: &[Value<'_>]) {}
 
     /// For a reversible column: why the result of a group omits values that it has accepted.
-    fn failure(&self, _group: usize) -> Option<String> {
+    fn failure(&self, _group: usize) -> Option<Fault> {
         None
     }
 
@@ -110,7 +111,7 @@ impl Inputs {
         self,
         (evaluated, first): (&Evaluated<'_>, usize),
         (rows, groups): (Range<usize>, &[u32]),
-        failed: &mut dyn FnMut(usize, String),
+        failed: &mut dyn FnMut(usize, Fault),
         mut add: impl FnMut(usize, &[Value<'_>]) -> Result<(), LeftOut>,
     ) {
         // Rows without a group have an out-of-range group number.
@@ -191,12 +192,12 @@ impl<A: Stored> Column for States<A> {
         values: (&Evaluated<'_>, usize),
         rows: Range<usize>,
         groups: &[u32],
-        failed: &mut dyn FnMut(usize, String),
+        failed: &mut dyn FnMut(usize, Fault),
     ) {
         self.inputs.each(values, (rows, groups), failed, |group, values| self.add_values(group, values));
     }
 
-    fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), String> {
+    fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), Fault> {
         let Some(values) = self.inputs.accepted(inputs) else { return Ok(()) };
         self.add_values(group, values).map_err(LeftOut::message)
     }
@@ -207,7 +208,7 @@ impl<A: Stored> Column for States<A> {
         }
     }
 
-    fn failure(&self, group: usize) -> Option<String> {
+    fn failure(&self, group: usize) -> Option<Fault> {
         self.accumulator.failure(self.states.get(group)?)
     }
 

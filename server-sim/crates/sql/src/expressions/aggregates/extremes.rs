@@ -4,6 +4,7 @@ use super::accumulator::{Accumulator, LeftOut, Stored, argument};
 use super::exact_codec;
 use super::ranking::{compare, displaces, precedence, ranked};
 use crate::values::Value;
+use hstreamdb_proto::sql_error::Fault;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
@@ -20,7 +21,7 @@ pub(super) enum Extremes<const IS_MAX: bool> {
 }
 
 impl<const IS_MAX: bool> Extremes<IS_MAX> {
-    fn candidate(&self, row: &[Value<'_>]) -> Result<Candidate<IS_MAX>, String> {
+    fn candidate(&self, row: &[Value<'_>]) -> Result<Candidate<IS_MAX>, Fault> {
         let value = match self {
             Extremes::OfOrdered => ranked(argument(row))?,
             Extremes::OfAny => argument(row).borrowed(),
@@ -109,7 +110,7 @@ impl<const IS_MAX: bool> Stored for Extremes<IS_MAX> {
         }
     }
 
-    fn failure(&self, state: &Self::State) -> Option<String> {
+    fn failure(&self, state: &Self::State) -> Option<Fault> {
         let mut values = state.values();
         displaces(values.next()?, values.next_back()).err().map(LeftOut::message)
     }

@@ -9,6 +9,7 @@ use crate::expressions::functions::number;
 use crate::values::Value;
 use crate::values::number::finite;
 use crate::values::struct_codec::{varint, write_varint};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 /// The moments of one variable.
 #[derive(Debug, Clone, Copy, Default)]
@@ -20,7 +21,7 @@ pub(super) struct Moments {
 }
 
 impl Moments {
-    fn of(value: &Value<'_>) -> Result<Moments, String> {
+    fn of(value: &Value<'_>) -> Result<Moments, Fault> {
         Ok(Moments { count: 1, mean: number(value)?, squares: 0.0 })
     }
 
@@ -44,8 +45,11 @@ impl Moments {
     }
 
     fn check(self) -> Result<(), LeftOut> {
-        let too_large =
-            || LeftOut::Earlier("the variance is too large for a FLOAT, so the result is NULL".into());
+        let too_large = || {
+            LeftOut::Earlier(
+                SqlState::OutOfRange.fault("the variance is too large for a FLOAT, so the result is NULL"),
+            )
+        };
         finite(self.squares).map(drop).ok_or_else(too_large)
     }
 

@@ -8,6 +8,7 @@ use crate::state::state_codec::{signed, write_signed};
 use crate::values::Value;
 use crate::values::number::finite;
 use hstream_query::internal::StateFormat;
+use hstreamdb_proto::sql_error::SqlState;
 
 /// `COUNT`
 #[derive(Debug)]
@@ -115,14 +116,16 @@ impl Sum {
             (Total::Interval(sum), Value::Interval(term)) => {
                 **sum = sum.plus((*term).into());
                 return match sum.divided(1) {
-                    Value::Null => Err(LeftOut::Earlier("the sum is too large for an INTERVAL".to_owned())),
+                    Value::Null => Err(LeftOut::Earlier(
+                        SqlState::OutOfRange.fault("the sum is too large for an INTERVAL"),
+                    )),
                     _ => Ok(()),
                 };
             }
             (Total::Interval(_), Value::Integer(_) | Value::Float(_) | Value::Decimal(_)) => {
                 *total = Total::Empty;
                 self.add_any(total, value)?;
-                return Err(LeftOut::Earlier("earlier INTERVAL values are not numbers".to_owned()));
+                return Err(LeftOut::Earlier("earlier INTERVAL values are not numbers".into()));
             }
             _ => {}
         }
@@ -131,12 +134,13 @@ impl Sum {
             Value::Decimal(_) | Value::Integer(_) | Value::Float(_) => value.as_integer().map(ExactSum::from),
             other => return Err(other.type_error("a number").into()),
         };
-        let too_large = || format!("with {} the sum is too large", value.to_text());
+        let too_large =
+            || SqlState::OutOfRange.fault(format!("with {} the sum is too large", value.to_text()));
         total.add_number(exact, || number(value).unwrap_or_default()).ok_or_else(too_large)?;
         match total {
-            Total::Exact(sum) if sum.is_too_large() => {
-                Err(LeftOut::Earlier("the sum has too many digits for a DECIMAL, so it is NULL".to_owned()))
-            }
+            Total::Exact(sum) if sum.is_too_large() => Err(LeftOut::Earlier(
+                SqlState::OutOfRange.fault("the sum has too many digits for a DECIMAL, so it is NULL"),
+            )),
             _ => Ok(()),
         }
     }

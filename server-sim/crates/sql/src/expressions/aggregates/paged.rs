@@ -17,6 +17,7 @@ use crate::values::Value;
 use hashbrown::{DefaultHashBuilder, HashTable};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::check_restored_bytes;
+use hstreamdb_proto::sql_error::Fault;
 use std::hash::BuildHasher as _;
 use std::ops::Range;
 
@@ -339,12 +340,12 @@ impl<A: Accumulator> Column for Paged<A> {
         values: (&Evaluated<'_>, usize),
         rows: Range<usize>,
         groups: &[u32],
-        failed: &mut dyn FnMut(usize, String),
+        failed: &mut dyn FnMut(usize, Fault),
     ) {
         self.inputs.each(values, (rows, groups), failed, |group, values| self.add_values(group, values));
     }
 
-    fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), String> {
+    fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), Fault> {
         let Some(values) = self.inputs.accepted(inputs) else { return Ok(()) };
         self.add_values(group, values).map_err(LeftOut::message)
     }

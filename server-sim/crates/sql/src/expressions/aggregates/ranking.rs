@@ -5,10 +5,11 @@
 
 use super::accumulator::{LeftOut, check_size};
 use crate::values::Value;
+use hstreamdb_proto::sql_error::Fault;
 use std::cmp::Ordering;
 
 /// Checks that a value is ordered and small enough to store, and turns a whole FLOAT into an INTEGER.
-pub(super) fn ranked<'v>(value: &'v Value<'_>) -> Result<Value<'v>, String> {
+pub(super) fn ranked<'v>(value: &'v Value<'_>) -> Result<Value<'v>, Fault> {
     check_size(value)?;
     match value {
         Value::Json(_) => Err(value.type_error("a value with an order")),
@@ -43,14 +44,12 @@ pub(super) fn precedence(value: &Value<'_>) -> u8 {
 /// The type of the held values has precedence.
 pub(super) fn displaces(value: &Value<'_>, held: Option<&Value<'_>>) -> Result<Option<LeftOut>, LeftOut> {
     let Some(held) = held.filter(|held| !matches!(held, Value::Null)) else { return Ok(None) };
-    let mismatch = |loser: &Value<'_>, winner: &Value<'_>| {
-        format!("{}, and cannot be compared", loser.type_error(winner.kind().name()))
-    };
+    let mismatch = |loser: &Value<'_>, winner: &Value<'_>| loser.incomparable(winner.kind());
     match precedence(value).cmp(&precedence(held)) {
         Ordering::Equal => Ok(None),
         Ordering::Less => Err(LeftOut::Row(mismatch(value, held))),
         Ordering::Greater => {
-            Ok(Some(LeftOut::Earlier(format!("the earlier value {}", mismatch(held, value)))))
+            Ok(Some(LeftOut::Earlier(format!("the earlier value {}", mismatch(held, value)).into())))
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::values::Value;
 use crate::values::decimal::{Decimal, Unrounded};
 use ethnum::I256;
 use hstream_query::internal::StateFormat;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 #[derive(Debug)]
 pub(super) struct ReversibleSum {
@@ -72,7 +73,7 @@ impl OtherTerms {
 impl Terms {
     /// Adds a term if `sign` is 1, and takes it out if `sign` is -1.
     #[inline]
-    fn add(&mut self, term: &Value<'_>, sign: i64) -> Result<(), String> {
+    fn add(&mut self, term: &Value<'_>, sign: i64) -> Result<(), Fault> {
         match (term, term.as_integer()) {
             (Value::Integer(_) | Value::Float(_), Some(whole)) => {
                 self.whole = self.whole.wrapping_add(i128::from(whole) * i128::from(sign));
@@ -151,13 +152,15 @@ impl Stored for ReversibleSum {
         let _ = terms.add(argument(row), -1);
     }
 
-    fn failure(&self, terms: &Terms) -> Option<String> {
-        let why = match (terms.numbers, terms.others.as_ref()?.intervals.0) {
+    fn failure(&self, terms: &Terms) -> Option<Fault> {
+        Some(match (terms.numbers, terms.others.as_ref()?.intervals.0) {
             (0, 0) => return None,
-            (1.., 1..) => "INTERVAL values are not numbers",
-            _ => self.value(terms).is_null().then_some("the sum is too large, so it is NULL")?,
-        };
-        Some(why.to_owned())
+            (1.., 1..) => "INTERVAL values are not numbers".into(),
+            _ => self
+                .value(terms)
+                .is_null()
+                .then(|| SqlState::OutOfRange.fault("the sum is too large, so it is NULL"))?,
+        })
     }
 
     /// Only windows and partial aggregates are merged, and those use [`Sum`].

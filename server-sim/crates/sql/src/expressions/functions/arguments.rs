@@ -2,6 +2,7 @@
 
 use crate::expressions::function_entry::{Kernel, MAX_BYTES, Outcome, TOO_LONG};
 use crate::values::{Type, Types, Value};
+use hstreamdb_proto::sql_error::Fault;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -25,30 +26,30 @@ pub(super) const DOCUMENT: Types = JSON.or(TEXT);
 /// Bytes, or a string as UTF-8.
 pub(super) const BINARY: Types = BYTES.or(TEXT);
 
-pub(super) fn text<'v>(value: &'v Value<'_>) -> Result<&'v str, String> {
+pub(super) fn text<'v>(value: &'v Value<'_>) -> Result<&'v str, Fault> {
     match value {
         Value::Text(text) => Ok(text),
         other => Err(other.type_error("a STRING")),
     }
 }
 
-pub(super) fn bytes<'v>(value: &'v Value<'_>) -> Result<&'v [u8], String> {
+pub(super) fn bytes<'v>(value: &'v Value<'_>) -> Result<&'v [u8], Fault> {
     match value {
         Value::Bytes(bytes) => Ok(bytes),
         other => text(other).map(str::as_bytes),
     }
 }
 
-pub(crate) fn number(value: &Value<'_>) -> Result<f64, String> {
+pub(crate) fn number(value: &Value<'_>) -> Result<f64, Fault> {
     value.to_float().ok_or_else(|| value.type_error("a number"))
 }
 
-pub(super) fn whole_number(value: &Value<'_>) -> Result<i64, String> {
+pub(super) fn whole_number(value: &Value<'_>) -> Result<i64, Fault> {
     value.as_integer().ok_or_else(|| value.type_error("an INTEGER"))
 }
 
 /// A whole number, of which negative ones count as 0.
-pub(super) fn count(value: &Value<'_>) -> Result<usize, String> {
+pub(super) fn count(value: &Value<'_>) -> Result<usize, Fault> {
     Ok(usize::try_from(whole_number(value)?).unwrap_or(0))
 }
 
@@ -62,7 +63,7 @@ pub(super) fn substring<'a>(value: &Value<'a>, part: impl FnOnce(&str) -> Option
 }
 
 /// Fails if a result would have more bytes than the limit.
-pub(super) fn check_size(bytes: usize) -> Result<(), String> {
+pub(super) fn check_size(bytes: usize) -> Result<(), Fault> {
     if bytes > MAX_BYTES { Err(TOO_LONG.into()) } else { Ok(()) }
 }
 
@@ -70,7 +71,7 @@ pub(super) fn check_size(bytes: usize) -> Result<(), String> {
 pub(super) fn join<T: AsRef<str>>(
     parts: impl IntoIterator<Item = T>,
     separator: &str,
-) -> Result<String, String> {
+) -> Result<String, Fault> {
     let mut joined = String::new();
     for (index, part) in parts.into_iter().enumerate() {
         joined.extend([if index == 0 { "" } else { separator }, part.as_ref()]);
@@ -85,7 +86,7 @@ pub(crate) fn array<'a, T: AsRef<str>>(elements: impl IntoIterator<Item = T>) ->
 }
 
 /// The elements of an array.
-pub(super) fn values<'v>(array: &'v Value<'_>) -> Result<Vec<Value<'v>>, String> {
+pub(super) fn values<'v>(array: &'v Value<'_>) -> Result<Vec<Value<'v>>, Fault> {
     let elements = array.elements()?.into_iter();
     elements.map(|element| Value::of_json(element).ok_or_else(|| array.type_error("an array"))).collect()
 }
@@ -96,6 +97,6 @@ pub(super) fn integer<'a>(count: usize) -> Outcome<'a> {
 
 pub(super) fn kernel(
     run: impl for<'a> Fn(&[Value<'a>]) -> Outcome<'a> + Send + Sync + 'static,
-) -> Result<Kernel, String> {
+) -> Result<Kernel, Fault> {
     Ok(Arc::new(run))
 }

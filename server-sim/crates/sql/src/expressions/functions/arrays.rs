@@ -8,6 +8,7 @@ use super::navigation::step;
 use crate::expressions::Arithmetic;
 use crate::expressions::function_entry::{Function, Outcome};
 use crate::values::{Type, Value};
+use hstreamdb_proto::sql_error::Fault;
 use std::borrow::Cow;
 use std::collections::HashSet;
 
@@ -178,7 +179,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .example("GENERATE_SERIES(1, 5, 2)", "[1,3,5]"),
 ];
 
-fn or_empty<'v>(array: &'v Value<'_>) -> Result<Vec<&'v str>, String> {
+fn or_empty<'v>(array: &'v Value<'_>) -> Result<Vec<&'v str>, Fault> {
     if array.is_null() { Ok(Vec::new()) } else { array.elements() }
 }
 
@@ -195,14 +196,14 @@ fn identity(element: &str) -> Cow<'_, str> {
     }
 }
 
-pub(super) fn index_of(of: &[Value<'_>]) -> Result<Option<usize>, String> {
+pub(super) fn index_of(of: &[Value<'_>]) -> Result<Option<usize>, Fault> {
     let element = of[1].to_json();
     let element = identity(&element);
     Ok(of[0].elements()?.into_iter().position(|other| identity(other) == element))
 }
 
 /// The elements of the first array that are, or are not, in the second.
-fn by_membership<'v>(of: &'v [Value<'_>], is_in_second: bool) -> Result<Vec<&'v str>, String> {
+fn by_membership<'v>(of: &'v [Value<'_>], is_in_second: bool) -> Result<Vec<&'v str>, Fault> {
     let others: HashSet<_> = of[1].elements()?.into_iter().map(identity).collect();
     Ok(of[0]
         .elements()?
@@ -217,12 +218,12 @@ fn distinct<'v, 'a>(elements: impl IntoIterator<Item = &'v str>) -> Outcome<'a> 
 }
 
 /// Sorts the elements in ascending order, with NULLs last.
-fn sorted<'v>(array: &'v Value<'_>) -> Result<Vec<Value<'v>>, String> {
+fn sorted<'v>(array: &'v Value<'_>) -> Result<Vec<Value<'v>>, Fault> {
     let (mut values, nulls): (Vec<_>, Vec<_>) =
         values(array)?.into_iter().partition(|value| !value.is_null());
     let class = |value: &Value<'_>| if value.is_number() { Type::Integer } else { value.kind() };
     if let Some(other) = values.iter().find(|value| class(value) != class(&values[0])) {
-        return Err(format!("{}, and cannot be compared", other.type_error(values[0].kind().name())));
+        return Err(other.incomparable(values[0].kind()));
     }
     // Objects and arrays keep their order.
     if values.first().is_some_and(|first| first.kind() != Type::Json) {

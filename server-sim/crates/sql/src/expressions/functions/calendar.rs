@@ -5,16 +5,17 @@ use crate::values::interval::{DAY, Interval, SECOND, Unit};
 use crate::values::time::{self, OUT_OF_RANGE, Zone, to_plausible_timestamp};
 use crate::values::{Type, Value, midnight};
 use chrono::{DateTime, Datelike as _, Days, NaiveDate, NaiveTime, TimeDelta, Timelike as _, Utc};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 
-pub(super) fn unit(name: &Value<'_>) -> Result<Unit, String> {
+pub(super) fn unit(name: &Value<'_>) -> Result<Unit, Fault> {
     Unit::named(text(name)?).ok_or_else(|| name.type_error("a unit of time from MICROSECOND to DECADE"))
 }
 
-pub(super) fn interval(value: &Value<'_>) -> Result<Interval, String> {
+pub(super) fn interval(value: &Value<'_>) -> Result<Interval, Fault> {
     match value {
         Value::Interval(interval) => Ok(*interval),
         Value::Text(text) => interval(&Type::Interval.read(text)?),
-        other => Err(other.type_error("an INTERVAL")),
+        other => Err(other.input_error(SqlState::InvalidDatetime, "an INTERVAL")),
     }
 }
 
@@ -31,7 +32,7 @@ pub(super) enum Field {
 }
 
 impl Field {
-    pub(super) fn named(name: &Value<'_>) -> Result<Field, String> {
+    pub(super) fn named(name: &Value<'_>) -> Result<Field, Fault> {
         Ok(match text(name)?.to_ascii_lowercase().as_str() {
             "epoch" => Field::Epoch,
             "dow" | "dayofweek" | "weekday" => Field::DayOfWeek,
@@ -48,7 +49,7 @@ impl Field {
     }
 
     /// Extracts the field from a time, a time of day or an interval.
-    pub(super) fn of(self, value: &Value<'_>) -> Result<Value<'static>, String> {
+    pub(super) fn of(self, value: &Value<'_>) -> Result<Value<'static>, Fault> {
         let of_duration =
             |interval| self.of_interval(interval).ok_or_else(|| value.type_error("a value with this field"));
         match value {
@@ -132,7 +133,7 @@ fn months_since_year_zero(date: NaiveDate) -> i64 {
 }
 
 /// The start of the unit that contains the time. Weeks start on Monday.
-pub(super) fn truncate(time: DateTime<Utc>, unit: Unit, zone: Zone) -> Result<DateTime<Utc>, String> {
+pub(super) fn truncate(time: DateTime<Utc>, unit: Unit, zone: Zone) -> Result<DateTime<Utc>, Fault> {
     let (local, Interval { months, micros, .. }) = (zone.to_local(time), unit.interval());
     let date = match unit {
         Unit::Day => Some(local.date()),
@@ -155,7 +156,7 @@ pub(super) fn bin(
     stride: Interval,
     time: DateTime<Utc>,
     origin: Option<DateTime<Utc>>,
-) -> Result<DateTime<Utc>, String> {
+) -> Result<DateTime<Utc>, Fault> {
     if stride.length_micros() <= 0 || stride.months != 0 && (stride.days, stride.micros) != (0, 0) {
         return Err("the stride must be positive, and cannot mix months with other units".into());
     }
@@ -192,7 +193,7 @@ pub(super) fn age(end: DateTime<Utc>, start: DateTime<Utc>) -> Option<Interval> 
 }
 
 /// The number of complete units from `start` to `end`.
-pub(super) fn whole_units(unit: Unit, start: DateTime<Utc>, end: DateTime<Utc>) -> Result<i64, String> {
+pub(super) fn whole_units(unit: Unit, start: DateTime<Utc>, end: DateTime<Utc>) -> Result<i64, Fault> {
     let count = match unit.interval() {
         length @ Interval { months: 0, .. } => {
             (time::micros_between(start, end) / length.length_micros()).try_into().ok()

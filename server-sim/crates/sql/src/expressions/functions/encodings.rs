@@ -4,6 +4,7 @@ use super::arguments::{BINARY, BYTES, NUMBER, TEXT, bytes, text, whole_number};
 use crate::expressions::function_entry::{Function, Outcome};
 use crate::values::Value;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use hstreamdb_proto::sql_error::Fault;
 use sha2::{Digest, Sha256, Sha512};
 
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -69,7 +70,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .example("SUBSTRING(UUID(), 14, 2)", r#""-4""#),
 ];
 
-fn is_hex(encoding: &Value<'_>) -> Result<bool, String> {
+fn is_hex(encoding: &Value<'_>) -> Result<bool, Fault> {
     match text(encoding)?.to_ascii_lowercase().as_str() {
         "hex" => Ok(true),
         "base64" => Ok(false),

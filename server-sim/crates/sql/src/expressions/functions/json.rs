@@ -7,6 +7,7 @@ use super::navigation::{as_text, document, find, parse_path, step};
 use crate::expressions::cast::to_array;
 use crate::expressions::function_entry::{Function, Kernel, Outcome};
 use crate::values::{Type, Value, json, quoted};
+use hstreamdb_proto::sql_error::Fault;
 use std::collections::BTreeMap;
 
 /// `x -> '$.a.b'`
@@ -144,13 +145,13 @@ pub(super) fn at_keys<'a>(of: &[Value<'a>]) -> Outcome<'a> {
     }
 }
 
-fn at_path(of: &[Value<'_>], finish: for<'a> fn(Value<'a>) -> Outcome<'a>) -> Result<Kernel, String> {
+fn at_path(of: &[Value<'_>], finish: for<'a> fn(Value<'a>) -> Outcome<'a>) -> Result<Kernel, Fault> {
     let keys = parse_path(&of[1])?;
     kernel(move |of| finish(find(&of[0], &keys)?))
 }
 
 /// A field whose name is the whole path wins, as in the first dialect.
-fn field_or_path(of: &[Value<'_>], finish: for<'a> fn(Value<'a>) -> Outcome<'a>) -> Result<Kernel, String> {
+fn field_or_path(of: &[Value<'_>], finish: for<'a> fn(Value<'a>) -> Outcome<'a>) -> Result<Kernel, Fault> {
     let keys = parse_path(&of[1])?;
     kernel(move |of| match step(&of[0], &of[1]) {
         Ok(field) if !field.is_null() => finish(field),
@@ -212,7 +213,7 @@ fn build_object<'a>(of: &[Value<'a>]) -> Outcome<'a> {
 }
 
 /// Writes JSON in which decimals are numbers, and times and bytes are strings.
-pub(super) fn plain(value: &Value<'_>) -> Result<String, String> {
+pub(super) fn plain(value: &Value<'_>) -> Result<String, Fault> {
     let inner = |json: &str| {
         Value::of_json(json).map_or_else(|| Err(value.type_error("JSON")), |value| plain(&value))
     };
@@ -225,7 +226,7 @@ pub(super) fn plain(value: &Value<'_>) -> Result<String, String> {
         Value::Json(text) => {
             let fields =
                 json::fields(text).map(|(name, value)| Ok(format!("{}:{}", quoted(&name), inner(value)?)));
-            format!("{{{}}}", fields.collect::<Result<Vec<_>, String>>()?.join(","))
+            format!("{{{}}}", fields.collect::<Result<Vec<_>, Fault>>()?.join(","))
         }
         Value::Null | Value::Boolean(_) => value.to_json(),
         _ if value.is_number() => value.to_text().into_owned(),

@@ -9,6 +9,7 @@ use crate::expressions::evaluate::decide;
 use crate::expressions::function_entry::{Function, Outcome};
 use crate::values::{Type, Types, Value, json, quoted};
 use hstreamdb_proto::label::name::ALL as LABELS;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_input::{self, JSON_NULL, label_error};
 use std::borrow::Cow;
 
@@ -96,11 +97,11 @@ pub(crate) static SHRINKING: Function = Function::new("JSONB FIELDS", &[ANY], AN
     Ok(of[0].clone())
 });
 
-fn check_key(key: &str) -> Result<(), String> {
+fn check_key(key: &str) -> Result<(), Fault> {
     if LABELS.contains(&key) { Err(label_error(key)) } else { Ok(()) }
 }
 
-fn check_shrinking(json: &str) -> Result<(), String> {
+fn check_shrinking(json: &str) -> Result<(), Fault> {
     if !json.starts_with(['{', '[']) || !json.contains("\"$") {
         return Ok(());
     }
@@ -167,7 +168,7 @@ fn without_null(value: Value<'_>) -> Value<'_> {
 }
 
 fn not_null(value: Value<'_>) -> Outcome<'_> {
-    if value == NULL { Err(JSON_NULL.to_owned()) } else { Ok(value) }
+    if value == NULL { Err(SqlState::Unsupported.fault(JSON_NULL)) } else { Ok(value) }
 }
 
 fn unquoted(value: Value<'_>) -> Outcome<'_> {
@@ -178,7 +179,7 @@ fn unquoted(value: Value<'_>) -> Outcome<'_> {
     Ok(Value::text(json::unquoted(&json).map(Cow::into_owned).unwrap_or(json)))
 }
 
-fn text(value: &Value<'_>, shows_zone: bool) -> Result<String, String> {
+fn text(value: &Value<'_>, shows_zone: bool) -> Result<String, Fault> {
     let part = |json| text(&Value::of_json(json).unwrap_or(Value::Null), shows_zone);
     Ok(match value {
         Value::Float(number) => number.to_string(),
@@ -191,7 +192,7 @@ fn text(value: &Value<'_>, shows_zone: bool) -> Result<String, String> {
             fields.sort_by_key(|(name, _)| name.len());
             let fields =
                 fields.into_iter().map(|(name, value)| Ok(format!("{}: {}", quoted(&name), part(value)?)));
-            format!("{{{}}}", fields.collect::<Result<Vec<_>, String>>()?.join(", "))
+            format!("{{{}}}", fields.collect::<Result<Vec<_>, Fault>>()?.join(", "))
         }
         Value::Null | Value::Boolean(_) | Value::Text(_) | Value::Json(_) => value.to_json(),
         _ => {

@@ -4,6 +4,7 @@ use super::arguments::{BOOLEAN, TEXT, kernel, text};
 use super::regexps::{compile, matcher};
 use crate::expressions::function_entry::{Function, Kernel};
 use crate::values::Value;
+use hstreamdb_proto::sql_error::Fault;
 use memchr::memmem::Finder;
 
 pub(crate) static LIKE: Function =
@@ -33,7 +34,7 @@ pub(crate) static SIMILAR_TO: Function =
     .optional(1);
 
 /// The characters of the pattern, and whether each is escaped.
-fn characters(of: &[Value<'_>]) -> Result<Vec<(char, bool)>, String> {
+fn characters(of: &[Value<'_>]) -> Result<Vec<(char, bool)>, Fault> {
     let mut escapes = of.get(2).map_or(Ok("\\"), text)?.chars();
     let (escape, None) = (escapes.next(), escapes.next()) else {
         return Err("the escape must be one character".into());
@@ -55,7 +56,7 @@ fn push_literal(pattern: &mut String, character: char) {
     pattern.push_str(&regex::escape(character.encode_utf8(&mut [0; 4])));
 }
 
-fn like(of: &[Value<'_>], ignores_case: bool) -> Result<Kernel, String> {
+fn like(of: &[Value<'_>], ignores_case: bool) -> Result<Kernel, Fault> {
     let characters = characters(of)?;
     if ignores_case || characters.contains(&('_', false)) {
         let mut pattern = String::from("^");

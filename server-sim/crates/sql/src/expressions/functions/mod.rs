@@ -56,6 +56,7 @@ use crate::expressions::{Arithmetic, Expression, MAX_LEVELS, Operation};
 use crate::values::Type;
 use hstream_query::engine::FunctionInfo;
 use hstream_query::internal::Release;
+use hstreamdb_proto::sql_error::Fault;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -97,7 +98,7 @@ pub(crate) fn release_of(name: &str) -> Option<(&'static str, Release)> {
 }
 
 /// Builds the call of a function whose name is in upper case. Returns `None` if there is no such function.
-pub(crate) fn build(name: &str, mut arguments: Vec<Expression>) -> Option<Result<Expression, String>> {
+pub(crate) fn build(name: &str, mut arguments: Vec<Expression>) -> Option<Result<Expression, Fault>> {
     let function = *BY_NAME.get(name)?;
     let now = || Expression::call(Operation::Now, Vec::new());
     let part_of_now = |kind| Expression::call(Operation::Cast(cast::Target::to(kind)), vec![now()?]);
@@ -122,7 +123,7 @@ pub(crate) fn build(name: &str, mut arguments: Vec<Expression>) -> Option<Result
         Body::Expands(Expansion::CurrentTime) => part_of_now(Type::Time),
         Body::Plain(_) | Body::Compiled(..) => Expression::call(Operation::Function(function), arguments),
     };
-    Some(call.ok_or_else(|| format!("this expression is nested deeper than {MAX_LEVELS} levels")))
+    Some(call.ok_or_else(|| format!("this expression is nested deeper than {MAX_LEVELS} levels").into()))
 }
 
 /// Describes every scalar function and aggregate, in the order of their names.

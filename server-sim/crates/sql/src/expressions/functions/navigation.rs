@@ -4,6 +4,7 @@ use super::arguments::{text, values, whole_number};
 use crate::expressions::cast::to_array;
 use crate::expressions::function_entry::Outcome;
 use crate::values::{Type, Value, json};
+use hstreamdb_proto::sql_error::Fault;
 use std::borrow::Cow;
 
 /// Parses a string as JSON. Other values stay as they are.
@@ -29,7 +30,7 @@ pub(super) fn step<'a>(value: &Value<'a>, key: &Value<'_>) -> Outcome<'a> {
     Ok(found.unwrap_or(Value::Null))
 }
 
-fn child<'j>(json: &'j str, key: &Value<'_>) -> Result<Option<&'j str>, String> {
+fn child<'j>(json: &'j str, key: &Value<'_>) -> Result<Option<&'j str>, Fault> {
     if json.starts_with('{') {
         return Ok(json::field(json, text(key)?));
     }
@@ -67,7 +68,7 @@ pub(super) fn find<'a>(value: &Value<'a>, keys: &[Value<'_>]) -> Outcome<'a> {
 }
 
 /// Parses a path such as `$.a."b c"[0]`, a JSON pointer such as `/a/0`, or a single key or index.
-pub(super) fn parse_path(path: &Value<'_>) -> Result<Vec<Value<'static>>, String> {
+pub(super) fn parse_path(path: &Value<'_>) -> Result<Vec<Value<'static>>, Fault> {
     let Value::Text(text) = path else { return Ok(vec![Value::Integer(whole_number(path)?)]) };
     if let Some(pointer) = text.strip_prefix('/') {
         return Ok(pointer

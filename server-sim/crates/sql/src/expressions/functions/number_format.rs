@@ -2,6 +2,7 @@
 
 use crate::values::Value;
 use crate::values::decimal::{MAX_DIGITS, Rounding};
+use hstreamdb_proto::sql_error::Fault;
 
 /// A template such as `FM9,990.00`.
 #[derive(Debug)]
@@ -40,7 +41,7 @@ impl NumberFormat {
     }
 
     /// Like [`NumberFormat::write`]. Zero has a digit, and a template without places has no point.
-    pub(super) fn write_revised(&self, value: &Value<'_>) -> Result<String, String> {
+    pub(super) fn write_revised(&self, value: &Value<'_>) -> Result<String, Fault> {
         let mut text = self.write(value)?;
         if self.fraction.as_deref() == Some("") {
             text.pop();
@@ -50,7 +51,7 @@ impl NumberFormat {
         Ok(text)
     }
 
-    pub(super) fn write(&self, value: &Value<'_>) -> Result<String, String> {
+    pub(super) fn write(&self, value: &Value<'_>) -> Result<String, Fault> {
         let too_large = || value.type_error("a number that fits this format");
         let scale = self.fraction.as_ref().map_or(0, String::len);
         let number = value.to_decimal().ok_or_else(too_large)?.round(scale as u32, Rounding::HalfAway);

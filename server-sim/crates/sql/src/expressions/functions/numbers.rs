@@ -2,10 +2,11 @@
 
 use super::arguments::{FLOAT, INTEGER, NUMBER, number, whole_number};
 use crate::expressions::function_entry::{Expansion, Function, Outcome};
-use crate::expressions::{Arithmetic, DECIMAL_OVERFLOW};
+use crate::expressions::{Arithmetic, decimal_overflow};
 use crate::values::Value;
 use crate::values::decimal::{self, DecimalArithmetic as _, NARROW_DIGITS};
 use crate::values::number::{self, finite};
+use hstreamdb_proto::sql_error::SqlState;
 
 /// A way to round, for floats and for decimals.
 type Rounding = (fn(f64) -> f64, decimal::Rounding);
@@ -40,7 +41,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         let exact = of[0].to_exact_operand().zip(of[1].to_exact_operand()).filter(|_| y != 0.0);
         let quotient = match exact.map(|(x, y)| x.checked_div_whole(y)) {
             Some(Some(quotient)) if has_decimal || quotient.is_narrow() => Value::Decimal(quotient),
-            Some(None) if has_decimal => return Err(DECIMAL_OVERFLOW.into()),
+            Some(None) if has_decimal => return Err(decimal_overflow()),
             _ => Arithmetic::Divide.apply(&Value::Float(x), &Value::Float(y))?,
         };
         to_whole(&quotient, TRUNCATE)
@@ -123,7 +124,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     })
     .doc("x", "Returns -1, 0 or 1 for a negative, zero or positive number.")
     .example("SIGN(-0.5)", "-1"),
-    Function::new("SQRT", &[NUMBER], FLOAT, |of| float(of, f64::sqrt))
+    Function::new("SQRT", &[NUMBER], FLOAT, |of| float_or(SqlState::InvalidPowerArgument, of, f64::sqrt))
         .doc("x", "Square root of a non-negative number.")
         .example("SQRT(6.25)", "2.5"),
     Function::new("TRUNC", &[NUMBER, NUMBER], NUMBER, |of| match of {
@@ -155,8 +156,15 @@ pub(super) static FUNCTIONS: &[Function] = &[
 
 /// Applies a function to the first argument.
 pub(super) fn float<'a>(of: &[Value<'_>], function: impl Fn(f64) -> f64) -> Outcome<'a> {
+    float_or(SqlState::DataException, of, function)
+}
+
+/// Like [`float`], with the kind of error for an argument that has no result.
+fn float_or<'a>(state: SqlState, of: &[Value<'_>], function: impl Fn(f64) -> f64) -> Outcome<'a> {
     let argument = number(&of[0])?;
-    finite(function(argument)).map(Value::Float).ok_or_else(|| format!("there is no result for {argument}"))
+    finite(function(argument))
+        .map(Value::Float)
+        .ok_or_else(|| state.fault(format!("there is no result for {argument}")))
 }
 
 fn to_whole<'a>(value: &Value<'_>, (round, strategy): Rounding) -> Outcome<'a> {
@@ -178,7 +186,7 @@ fn to_digits<'a>(value: &Value<'_>, digits: &Value<'_>, (round, strategy): Round
         Err(_) => decimal.round_whole(digits.unsigned_abs(), strategy),
     });
     if matches!(value, Value::Decimal(_)) {
-        return Ok(Value::Decimal(exact.ok_or(DECIMAL_OVERFLOW)?));
+        return Ok(Value::Decimal(exact.ok_or_else(decimal_overflow)?));
     }
     let Some(exact) = exact.filter(|_| digits >= -NARROW_DIGITS.cast_signed()) else {
         let factor = 10_f64.powi(digits);

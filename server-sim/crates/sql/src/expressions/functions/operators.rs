@@ -7,6 +7,7 @@ use crate::expressions::cast::to_array;
 use crate::expressions::function_entry::{Function, Outcome};
 use crate::expressions::{Arithmetic, Comparison, decide};
 use crate::values::{Type, Types, Value, json};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::collections::{BTreeMap, HashSet};
 
 const KEY: Types = TEXT.or(NUMBER);
@@ -142,7 +143,7 @@ pub(crate) static SHIFT_RIGHT: Function =
 /// Bytes that one `@>` may compare. Arrays of objects take quadratic time.
 const MAX_CONTAINMENT_BYTES: usize = 64 << 20;
 
-fn compare(comparison: Comparison, left: &Value<'_>, right: &Value<'_>) -> Result<Option<bool>, String> {
+fn compare(comparison: Comparison, left: &Value<'_>, right: &Value<'_>) -> Result<Option<bool>, Fault> {
     if left.is_null() || right.is_null() { Ok(None) } else { comparison.holds(left, right).map(Some) }
 }
 
@@ -209,7 +210,7 @@ fn bits<'a>(of: &[Value<'_>], apply: fn(i64, i64) -> Option<i64>) -> Outcome<'a>
 }
 
 /// Whether `whole` has every field and element of `part`. Both are canonical JSON.
-fn contains(whole: &str, part: &str, budget: &mut usize) -> Result<bool, String> {
+fn contains(whole: &str, part: &str, budget: &mut usize) -> Result<bool, Fault> {
     *budget = budget.checked_sub(whole.len() + part.len()).ok_or("the values are too large to compare")?;
     match (whole.as_bytes().first(), part.as_bytes().first()) {
         (Some(b'{'), Some(b'{')) => {
@@ -243,10 +244,10 @@ pub(crate) static UNQUALIFIED: Function = Function::new("JOIN", &[ANY], ANY, |of
     let first = values.next().unwrap_or(&Value::Null);
     match values.all(|other| first.is(other) == Ok(true)) {
         true => Ok(first.clone()),
-        false => Err(format!(
+        false => Err(SqlState::AmbiguousColumn.fault(format!(
             "{0} is ambiguous, because several streams have it: write stream.{0}",
             of[0].to_text()
-        )),
+        ))),
     }
 })
 .variadic()

@@ -4,6 +4,7 @@ use super::arguments::{check_size, number, text, whole_number};
 use crate::expressions::function_entry::{Kernel, Outcome};
 use crate::values::Value;
 use crate::values::decimal::Rounding;
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
 /// A directive such as `%-8.2f`, and the text before it.
@@ -16,11 +17,11 @@ struct Directive {
     conversion: char,
 }
 
-pub(super) fn compile(of: &[Value<'_>]) -> Result<Kernel, String> {
+pub(super) fn compile(of: &[Value<'_>]) -> Result<Kernel, Fault> {
     let (directives, end) =
         parse(text(&of[0])?).ok_or_else(|| of[0].type_error("a template with only %s, %d, %f, %x and %%"))?;
     if directives.len() != of.len() - 1 {
-        return Err(format!("the template takes {} values, not {}", directives.len(), of.len() - 1));
+        return Err(format!("the template takes {} values, not {}", directives.len(), of.len() - 1).into());
     }
     Ok(Arc::new(move |of| write(&directives, &end, &of[1..])))
 }

@@ -5,6 +5,7 @@ use super::arguments::{
 };
 use crate::expressions::function_entry::{Function, Kernel};
 use crate::values::{Value, quoted};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use regex::{Regex, RegexBuilder};
 
 const MAX_PATTERN_BYTES: usize = 32 << 10;
@@ -105,9 +106,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
 ];
 
 /// Compiles a pattern with the flags of PostgreSQL, where `.` matches a line break by default.
-pub(super) fn compile(pattern: &str, flags: &str) -> Result<Regex, String> {
+pub(super) fn compile(pattern: &str, flags: &str) -> Result<Regex, Fault> {
     if pattern.len() > MAX_PATTERN_BYTES {
-        return Err(format!("the pattern is longer than {MAX_PATTERN_BYTES} bytes"));
+        return Err(format!("the pattern is longer than {MAX_PATTERN_BYTES} bytes").into());
     }
     let mut builder = RegexBuilder::new(pattern);
     builder.size_limit(MAX_PROGRAM_BYTES).dfa_size_limit(MAX_CACHE_BYTES).dot_matches_new_line(true);
@@ -117,34 +118,36 @@ pub(super) fn compile(pattern: &str, flags: &str) -> Result<Regex, String> {
             'm' | 'n' | 's' => builder.multi_line(flag != 's').dot_matches_new_line(flag == 's'),
             'x' => builder.ignore_whitespace(true),
             'g' => &mut builder,
-            _ => return Err(format!("there is no flag {flag}: use c, g, i, m, n, s or x")),
+            _ => return Err(format!("there is no flag {flag}: use c, g, i, m, n, s or x").into()),
         };
     }
     let regex = builder.build().map_err(|error| {
         let error = error.to_string();
         let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("{}: {reason}", Value::text(pattern).type_error("a regular expression"))
+        SqlState::InvalidRegularExpression
+            .fault(format!("{}: {reason}", Value::text(pattern).type_error("a regular expression")))
     })?;
     if regex.captures_len() > MAX_GROUPS + 1 {
         return Err(format!(
             "the pattern has more than {MAX_GROUPS} groups: write (?:…) for those that you do not extract"
-        ));
+        )
+        .into());
     }
     Ok(regex)
 }
 
 /// Compiles the second argument, with the optional flags at the given index.
-fn pattern(of: &[Value<'_>], flags: usize) -> Result<Regex, String> {
+fn pattern(of: &[Value<'_>], flags: usize) -> Result<Regex, Fault> {
     compile(text(&of[1])?, of.get(flags).map_or(Ok(""), text)?)
 }
 
-fn with_group(of: &[Value<'_>]) -> Result<(Regex, usize), String> {
+fn with_group(of: &[Value<'_>]) -> Result<(Regex, usize), Fault> {
     let (regex, group) = (compile(text(&of[1])?, "")?, of.get(2).map_or(Ok(0), whole_number)?);
     let index = usize::try_from(group).ok().filter(|index| *index < regex.captures_len());
     Ok((regex, index.ok_or_else(|| format!("the pattern has no group {group}"))?))
 }
 
-pub(super) fn matcher(regex: Regex) -> Result<Kernel, String> {
+pub(super) fn matcher(regex: Regex) -> Result<Kernel, Fault> {
     kernel(move |of| Ok(Value::Boolean(regex.is_match(text(&of[0])?))))
 }
 
@@ -152,7 +155,7 @@ fn json_of(group: Option<regex::Match<'_>>) -> String {
     group.map_or_else(|| "null".to_owned(), |group| quoted(group.as_str()))
 }
 
-fn replacer(of: &[Value<'_>]) -> Result<Kernel, String> {
+fn replacer(of: &[Value<'_>]) -> Result<Kernel, Fault> {
     let regex = pattern(of, 3)?;
     let limit = if of.get(3).map_or(Ok(""), text)?.contains('g') { usize::MAX } else { 1 };
     kernel(move |of| {

@@ -14,6 +14,7 @@ use crate::expressions::function_entry::{Body, Function, Kernel, Outcome};
 use crate::values::time::Zone;
 use crate::values::{Value, quoted};
 use chrono::NaiveDateTime;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 /// The length of a line of Base64 in PostgreSQL.
 const BASE64_LINE: usize = 76;
@@ -81,18 +82,18 @@ pub(crate) fn changes_format(format: &str, in_any_era: bool) -> bool {
     }
 }
 
-fn released(functions: &'static [Function], name: &str) -> Result<&'static Function, String> {
+fn released(functions: &'static [Function], name: &str) -> Result<&'static Function, Fault> {
     functions
         .iter()
         .find(|function| function.name == name)
-        .ok_or_else(|| format!("there is no function {name}"))
+        .ok_or_else(|| SqlState::UndefinedFunction.fault(format!("there is no function {name}")))
 }
 
 /// Compiles a format that is no PostgreSQL template.
-fn other_format(name: &str, of: &[Value<'_>]) -> Result<Kernel, String> {
+fn other_format(name: &str, of: &[Value<'_>]) -> Result<Kernel, Fault> {
     match released(time_conversions::FUNCTIONS, name)?.body {
         Body::Compiled(_, compile) => compile(of),
-        _ => Err(format!("{name} takes no format")),
+        _ => Err(format!("{name} takes no format").into()),
     }
 }
 
@@ -103,7 +104,7 @@ fn json_text(value: Value<'_>) -> Outcome<'_> {
     }
 }
 
-fn to_char(of: &[Value<'_>]) -> Result<Kernel, String> {
+fn to_char(of: &[Value<'_>]) -> Result<Kernel, Fault> {
     if let Some(format) = NumberFormat::new(text(&of[1])?).filter(|_| of.len() == 2) {
         return kernel(move |of| format.write_revised(&of[0]).map(Value::text));
     }
@@ -116,7 +117,7 @@ fn parser(
     name: &str,
     of: &[Value<'_>],
     finish: fn(NaiveDateTime, Zone) -> Value<'static>,
-) -> Result<Kernel, String> {
+) -> Result<Kernel, Fault> {
     let Some(template) = Template::new(text(&of[1])?) else { return other_format(name, of) };
     template.check_readable()?;
     let zone = zone(of, 2)?;

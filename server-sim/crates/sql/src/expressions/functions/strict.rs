@@ -5,6 +5,7 @@ use super::postgres_text::POSTGRES_TEXT;
 use crate::expressions::function_entry::{Function, Outcome};
 use crate::values::Value;
 use crate::values::declared::{ColumnType, Scalar};
+use hstreamdb_proto::sql_error::Fault;
 
 /// Reads a string literal as the type of an undeclared value. The arguments are that value and the literal.
 pub(crate) static LITERAL_FOR: Function = Function::new("LITERAL FOR", &[ANY; 2], ANY, |of| {
@@ -66,7 +67,7 @@ fn printed(value: &Value<'_>, shows_zone: &Value<'_>) -> Outcome<'static> {
     match value {
         Value::Boolean(truth) => Ok(Value::text(if *truth { "t" } else { "f" })),
         _ if is_array(value) => {
-            let elements = values(value)?.iter().map(element).collect::<Result<Vec<_>, String>>()?;
+            let elements = values(value)?.iter().map(element).collect::<Result<Vec<_>, Fault>>()?;
             Ok(Value::text(format!("{{{}}}", join(elements, ",")?)))
         }
         _ => POSTGRES_TEXT.run(&[value.borrowed(), shows_zone.borrowed()]).map(Value::into_owned),

@@ -111,7 +111,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("LEVENSHTEIN", &[TEXT; 2], INTEGER, |of| {
         let (from, to) = (text(&of[0])?, text(&of[1])?);
         if [from, to].iter().any(|text| text.chars().nth(MAX_EDITED_CHARS).is_some()) {
-            return Err(format!("a string has more than {MAX_EDITED_CHARS} characters"));
+            return Err(format!("a string has more than {MAX_EDITED_CHARS} characters").into());
         }
         integer(strsim::levenshtein(from, to))
     })

@@ -13,6 +13,7 @@ use crate::values::interval::{SECOND, Unit};
 use crate::values::number::whole;
 use crate::values::time::{self, OUT_OF_RANGE, Zone, to_plausible_timestamp as instant, to_timestamp};
 use chrono::{DateTime, NaiveDate, NaiveTime, Utc};
+use hstreamdb_proto::sql_error::Fault;
 
 pub(super) static FUNCTIONS: &[Function] = &[
     Function::compiling("CONVERT_TZ", &[INSTANT, TEXT, TEXT], TIMESTAMP, &[1, 2], |of| {
@@ -162,17 +163,17 @@ pub(crate) static AT_TIME_ZONE: Function =
     });
 
 /// The optional zone at an index.
-pub(super) fn zone(of: &[Value<'_>], index: usize) -> Result<Zone, String> {
+pub(super) fn zone(of: &[Value<'_>], index: usize) -> Result<Zone, Fault> {
     of.get(index).map_or(Ok(Zone::UTC), |name| time::zone(text(name)?))
 }
 
-fn formatter(of: &[Value<'_>], syntax: Syntax) -> Result<Kernel, String> {
+fn formatter(of: &[Value<'_>], syntax: Syntax) -> Result<Kernel, Fault> {
     let (format, zone) = (Format::new(&of[1], syntax)?, zone(of, 2)?);
     kernel(move |of| format.write(formatted_time(&of[0], zone)?, zone).map(Value::text))
 }
 
 /// The instant that a format shows for a value. A time of day belongs to 1 January 1970.
-pub(super) fn formatted_time(value: &Value<'_>, zone: Zone) -> Result<DateTime<Utc>, String> {
+pub(super) fn formatted_time(value: &Value<'_>, zone: Zone) -> Result<DateTime<Utc>, Fault> {
     match value {
         Value::Time(time) => Ok(zone.to_utc(NaiveDate::default().and_time(*time))),
         other => instant(other),
@@ -183,7 +184,7 @@ fn parser(
     of: &[Value<'_>],
     syntax: Syntax,
     finish: fn(DateTime<Utc>) -> Value<'static>,
-) -> Result<Kernel, String> {
+) -> Result<Kernel, Fault> {
     let (format, zone) = (Format::new(&of[1], syntax)?, zone(of, 2)?);
     kernel(move |of| Ok(finish(format.read(&of[0], zone)?)))
 }
@@ -193,12 +194,12 @@ fn to_seconds(time: DateTime<Utc>) -> Value<'static> {
 }
 
 /// Converts a time, of which a number counts seconds.
-fn from_seconds(value: &Value<'_>) -> Result<DateTime<Utc>, String> {
+fn from_seconds(value: &Value<'_>) -> Result<DateTime<Utc>, Fault> {
     if value.is_number() { from_units(value, SECOND) } else { to_timestamp(value) }
 }
 
 /// Converts a number of units since the Unix epoch. `unit` is in microseconds.
-fn from_units(value: &Value<'_>, unit: i64) -> Result<DateTime<Utc>, String> {
+fn from_units(value: &Value<'_>, unit: i64) -> Result<DateTime<Utc>, Fault> {
     let micros = match value.as_integer() {
         Some(count) => count.checked_mul(unit),
         None => whole((number(value)? * unit as f64).round()),
@@ -206,14 +207,14 @@ fn from_units(value: &Value<'_>, unit: i64) -> Result<DateTime<Utc>, String> {
     Ok(micros.and_then(DateTime::from_timestamp_micros).ok_or(OUT_OF_RANGE)?)
 }
 
-fn make_date(of: &[Value<'_>]) -> Result<NaiveDate, String> {
+fn make_date(of: &[Value<'_>]) -> Result<NaiveDate, Fault> {
     let (year, month, day) = (whole_number(&of[0])?, whole_number(&of[1])?, whole_number(&of[2])?);
     let date =
         || NaiveDate::from_ymd_opt(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?);
-    date().ok_or_else(|| format!("there is no date {year}-{month:02}-{day:02}"))
+    date().ok_or_else(|| format!("there is no date {year}-{month:02}-{day:02}").into())
 }
 
-fn make_time(of: &[Value<'_>]) -> Result<NaiveTime, String> {
+fn make_time(of: &[Value<'_>]) -> Result<NaiveTime, Fault> {
     let (hour, minute, second) = (whole_number(&of[0])?, whole_number(&of[1])?, number(&of[2])?);
     let time = || {
         let micros = u32::try_from(whole((second * 1e6).round())?).ok()?;
@@ -224,5 +225,5 @@ fn make_time(of: &[Value<'_>]) -> Result<NaiveTime, String> {
             micros % 1_000_000,
         )
     };
-    time().ok_or_else(|| format!("there is no time {hour:02}:{minute:02}:{second:02}"))
+    time().ok_or_else(|| format!("there is no time {hour:02}:{minute:02}:{second:02}").into())
 }

@@ -5,6 +5,7 @@ use crate::values::Value;
 use crate::values::time::Zone;
 use chrono::format::{Item, Numeric, Pad, Parsed, StrftimeItems};
 use chrono::{DateTime, Datelike as _, NaiveDateTime, SubsecRound as _, Timelike as _, Utc};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 
@@ -82,7 +83,7 @@ struct Style {
 pub(super) struct Format(Vec<(Item<'static>, Style)>);
 
 impl Format {
-    pub(super) fn new(format: &Value<'_>, default: Syntax) -> Result<Format, String> {
+    pub(super) fn new(format: &Value<'_>, default: Syntax) -> Result<Format, Fault> {
         let (pattern, mut compiled) = (text(format)?, Format(Vec::new()));
         let result = match default.of(pattern) {
             _ if pattern.len() > MAX_FORMAT_BYTES => None,
@@ -91,9 +92,9 @@ impl Format {
             Syntax::MySql => compiled.read_percents(pattern, MYSQL),
             Syntax::Postgres => match compiled.read_postgres(pattern) {
                 Err(Some(field)) => {
-                    return Err(format!(
+                    return Err(SqlState::Unsupported.fault(format!(
                         "the format has the field {field:.10}, which is not supported: use EXTRACT, or put text in double quotes"
-                    ));
+                    )));
                 }
                 read => read.ok(),
             },
@@ -177,7 +178,7 @@ impl Format {
         Some(())
     }
 
-    pub(super) fn write(&self, time: DateTime<Utc>, zone: Zone) -> Result<String, String> {
+    pub(super) fn write(&self, time: DateTime<Utc>, zone: Zone) -> Result<String, Fault> {
         if matches!(zone, Zone::UTC)
             && let Some(text) = self.write_digits(time.naive_utc())
         {
@@ -189,7 +190,7 @@ impl Format {
             Zone::Fixed(offset) => self.write_local(&time.with_timezone(&offset)),
         };
         // Some formats have no years above 9999.
-        written.map_err(|_| "there is no such date".to_owned())
+        written.map_err(|_| "there is no such date".into())
     }
 
     /// Fast path for formats such as `yyyy-MM-dd HH:mm:ss`. Returns `None` for other fields, and for a year above 9999.
@@ -242,7 +243,7 @@ impl Format {
     }
 
     /// Parses a time. Missing fields take their first value, and `zone` applies unless the text has an offset.
-    pub(super) fn read(&self, value: &Value<'_>, zone: Zone) -> Result<DateTime<Utc>, String> {
+    pub(super) fn read(&self, value: &Value<'_>, zone: Zone) -> Result<DateTime<Utc>, Fault> {
         self.parse(text(value)?, zone)
             .map(|time| time.trunc_subsecs(6))
             .ok_or_else(|| value.type_error("a time of this format"))

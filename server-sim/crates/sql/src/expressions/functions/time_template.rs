@@ -4,6 +4,7 @@ use super::time_format::{MAX_FORMAT_BYTES, Syntax, completed};
 use crate::values::time::Zone;
 use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{DateTime, Datelike as _, NaiveDateTime, Timelike as _, Utc};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::fmt::{self, Write as _};
 
 #[derive(Debug, Clone, Copy)]
@@ -195,7 +196,7 @@ impl Template {
         (!is_quoted).then_some(Template { parts, is_basic })
     }
 
-    pub(super) fn write(&self, time: DateTime<Utc>, zone: Zone) -> Result<String, String> {
+    pub(super) fn write(&self, time: DateTime<Utc>, zone: Zone) -> Result<String, Fault> {
         let (mut out, local) = (String::with_capacity(self.parts.len() + 16), zone.to_local(time));
         for part in &self.parts {
             match part {
@@ -210,10 +211,10 @@ impl Template {
 
     /// # Errors
     /// Names a field that can only be written.
-    pub(super) fn check_readable(&self) -> Result<(), String> {
+    pub(super) fn check_readable(&self) -> Result<(), Fault> {
         self.parts.iter().try_for_each(|part| match part {
             Part::Token(Token { name, field: Number(.., "") | Field::GroupedYear | Field::OffsetMinutes, .. }) => {
-                Err(format!("the format has the field {name}, which is not supported in parsing: put text in double quotes"))
+                Err(SqlState::Unsupported.fault(format!("the format has the field {name}, which is not supported in parsing: put text in double quotes")))
             }
             _ => Ok(()),
         })

@@ -11,6 +11,7 @@ use crate::values::time::{self, Zone};
 use calendar::Unit;
 use chrono::DateTime;
 use hstream_query::internal::Rules;
+use hstreamdb_proto::sql_error::Fault;
 
 /// Maximum number of windows per record: one day in steps of a minute. Each window has its own groups.
 const MAX_WINDOWS: i64 = 1440;
@@ -66,12 +67,12 @@ pub(crate) enum Shape {
 impl Window {
     /// # Errors
     /// The definition is invalid under these rules.
-    pub(crate) fn new(spec: Spec, rules: Rules) -> Result<Window, String> {
+    pub(crate) fn new(spec: Spec, rules: Rules) -> Result<Window, Fault> {
         let step = spec.step.filter(|_| spec.kind == Kind::Hop).unwrap_or(spec.size);
         if (!rules.month_windows || spec.kind == Kind::Session) && (spec.size.months != 0 || step.months != 0)
         {
             let what = if rules.month_windows { "the gap of a session" } else { "a window" };
-            return Err(format!("{what} cannot use months or years, whose length varies"));
+            return Err(format!("{what} cannot use months or years, whose length varies").into());
         }
         let ((unit, size), (step_unit, step)) = (length(spec.size)?, length(step)?);
         if spec.kind == Kind::Session {
@@ -93,13 +94,13 @@ impl Window {
         if step > size && !rules.hop_may_skip {
             return Err(format!(
                 "a step of {step_text} is longer than the window of {size_text} and would skip records: the order is HOP(stream, [time,] size, step)"
-            ));
+            ).into());
         }
         let per_row = (size - 1) / step + 1;
         if per_row > MAX_WINDOWS {
             return Err(format!(
                 "a record would belong to {per_row} windows, but the limit is {MAX_WINDOWS}: use a longer step"
-            ));
+            ).into());
         }
         let zone = spec.zone.as_deref().map(time::zone).transpose()?;
         let offset = spec.offset.unwrap_or_default();
@@ -134,7 +135,7 @@ fn shape(
     (unit, size, step): (Unit, i64, i64),
     (months, origin): (i64, i64),
     zone: Option<Zone>,
-) -> Result<Shape, String> {
+) -> Result<Shape, Fault> {
     let utc = time::zone("UTC")?;
     let zone = zone.unwrap_or(utc);
     if unit == Unit::Milliseconds {
@@ -150,7 +151,9 @@ fn shape(
     }
     let year = if unit == Unit::Months { 12 } else { 366 * DAY_MS };
     if size > MAX_CALENDAR_YEARS * year || origin.abs() > MAX_CALENDAR_YEARS * 366 * DAY_MS {
-        return Err(format!("a calendar window and its offset are limited to {MAX_CALENDAR_YEARS} years"));
+        return Err(
+            format!("a calendar window and its offset are limited to {MAX_CALENDAR_YEARS} years").into()
+        );
     }
     let (origin, shift) = if unit == Unit::Months { (months, origin) } else { (origin, 0) };
     Ok(Shape::Calendar(Calendar { unit, size, step, origin: origin.rem_euclid(step), shift, zone }))
@@ -204,7 +207,7 @@ impl Shape {
 }
 
 /// The size or the step of a window.
-fn length(interval: Interval) -> Result<(Unit, i64), String> {
+fn length(interval: Interval) -> Result<(Unit, i64), Fault> {
     match (interval.months, milliseconds(interval)) {
         (0, ms @ 1..) => Ok((Unit::Milliseconds, ms)),
         (months @ 1.., 0) => Ok((Unit::Months, months.into())),

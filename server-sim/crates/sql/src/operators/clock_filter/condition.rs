@@ -8,6 +8,7 @@ use crate::values::Value;
 use crate::values::interval::DAY;
 use crate::values::time::to_timestamp;
 use chrono::DateTime;
+use hstreamdb_proto::sql_error::Fault;
 use std::cmp::Ordering;
 
 /// A comparison that does not change for this long counts as final.
@@ -89,7 +90,7 @@ impl ClockCondition {
     ///
     /// # Errors
     /// The condition fails.
-    pub(super) fn holds(&self, row: &mut [Value<'_>], now: i64) -> Result<bool, String> {
+    pub(super) fn holds(&self, row: &mut [Value<'_>], now: i64) -> Result<bool, Fault> {
         set_time(row, now);
         self.condition.holds(row)
     }

@@ -99,7 +99,7 @@ impl ClockFilter {
         condition.mark(&mut needed);
         Ok(ClockFilter {
             condition: ClockCondition::new(&condition, columns.len())
-                .ok_or_else(|| refused(&format!("{text} cannot follow the clock")))?,
+                .ok_or_else(|| refused(format!("{text} cannot follow the clock")))?,
             columns: Columns::new(columns, &needed),
             text,
             has_updating_input,

@@ -9,6 +9,7 @@ use crate::operators::node::Outcome;
 use crate::operators::results::{Refusal, Results};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Cause;
+use hstreamdb_proto::sql_error::Fault;
 
 /// The kind of flow that a grouped operator emits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,13 +107,13 @@ impl Sink for FlowSink<'_> {
         }
     }
 
-    fn report(&mut self, reason: &'static str, why: String) {
+    fn report(&mut self, reason: &'static str, why: Fault) {
         if !matches!(self.kind, FlowKind::ViewRows | FlowKind::Unread) {
             self.errors.leave_out_group(reason, why);
         }
     }
 
-    fn report_group(&mut self, (table, group): (&Table, u32), reason: &'static str, why: &str) {
+    fn report_group(&mut self, (table, group): (&Table, u32), reason: &'static str, why: &Fault) {
         let why = named(table, group, why);
         self.id.clear();
         table.write_id(group, &mut self.id);

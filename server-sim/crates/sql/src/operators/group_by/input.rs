@@ -193,7 +193,7 @@ impl Reader {
             let Some((expression, text)) = &self.time else { return Ok(chunk.append_time(index)) };
             let value = chunk.evaluated.result(*expression, index);
             let time = if self.any_number_is_time { time_of_any_number(&value) } else { time_of(&value) };
-            let time = time.map_err(|why| ("no time", format!("{text}: {why}")))?;
+            let time = time.map_err(|why| ("no time", why.about(text)))?;
             if let Some(watermark) = &mut watermark {
                 watermark.note(chunk.position(index).0, chunk.append_time(index), time);
             }
@@ -219,13 +219,13 @@ impl Reader {
             windows.assign(table, rows, back, &mut groups, |index, late| {
                 // A row that is late for several windows counts once.
                 if !std::mem::replace(&mut is_reported[index], true) {
-                    results.leave_out("late", chunk.position(index), late_message(late).to_owned());
+                    results.leave_out("late", chunk.position(index), late_message(late).into());
                 }
             });
             table.add(chunk.evaluated, self.by, &groups, |index, aggregate, why| {
                 // Report the error once: the row's other windows reject the same value.
                 if let (0, Some(aggregate)) = (back, self.aggregates.get(aggregate)) {
-                    results.leave_out(LEFT_OUT, chunk.position(index), format!("{aggregate}: {why}"));
+                    results.leave_out(LEFT_OUT, chunk.position(index), why.about(aggregate));
                 }
             });
             check(table)?;

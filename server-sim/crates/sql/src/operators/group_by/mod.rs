@@ -291,7 +291,7 @@ impl GroupBy {
             if early > 0 {
                 let why =
                     format!("{early} groups expired by the wall clock before the query had read its backlog");
-                results.leave_out_group("expired at the memory limit", why);
+                results.leave_out_group("expired at the memory limit", why.into());
             }
         }
         expired

@@ -11,6 +11,7 @@ use crate::values::record;
 use chrono::DateTime;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Cause;
+use hstreamdb_proto::sql_error::Fault;
 
 /// The columns of a group: the `GROUP BY` values, the window bounds if any, and the aggregates.
 #[derive(Debug, Clone, Copy)]
@@ -64,10 +65,10 @@ pub(super) trait Sink {
     fn omit(&mut self, _table: &Table, _group: u32) {}
 
     /// Records an error for a group.
-    fn report(&mut self, reason: &'static str, why: String);
+    fn report(&mut self, reason: &'static str, why: Fault);
 
     /// Like [`Sink::report`], and names the group in the message.
-    fn report_group(&mut self, (table, group): (&Table, u32), reason: &'static str, why: &str) {
+    fn report_group(&mut self, (table, group): (&Table, u32), reason: &'static str, why: &Fault) {
         self.report(reason, named(table, group, why));
     }
 
@@ -93,7 +94,7 @@ impl Sink for Results {
         self.add(key, write)
     }
 
-    fn report(&mut self, reason: &'static str, why: String) {
+    fn report(&mut self, reason: &'static str, why: Fault) {
         self.leave_out_group(reason, why);
     }
 
@@ -216,7 +217,7 @@ fn key_of(table: &Table, group: u32) -> String {
 }
 
 /// Prefixes an error message with the group that it belongs to.
-pub(super) fn named(table: &Table, group: u32, why: &str) -> String {
+pub(super) fn named(table: &Table, group: u32, why: &Fault) -> Fault {
     let key: String = key_of(table, group).chars().take(40).collect();
-    if key.is_empty() { why.to_owned() } else { format!("group {key}: {why}") }
+    if key.is_empty() { why.clone() } else { why.about(format_args!("group {key}")) }
 }

@@ -76,7 +76,9 @@ impl Rows {
             let key = self.keys.get(start..).unwrap_or_default();
             let time = match key.len() {
                 ..=MAX_KEY_BYTES => time(index),
-                bytes => Err(("too long for a group", format!("the values of GROUP BY have {bytes} bytes"))),
+                bytes => {
+                    Err(("too long for a group", format!("the values of GROUP BY have {bytes} bytes").into()))
+                }
             };
             self.rows.push(match time {
                 Ok(time) => Some((self.keys.len(), 0, time)),

@@ -65,7 +65,7 @@ impl ValueGroups {
             values.clear();
             values.extend(aggregate.inputs.iter().map(|input| failures.evaluate(input, row)));
             if let Err(why) = column.add_row(group as usize, &values) {
-                failures.add(LEFT_OUT, format!("{}: {why}", aggregate.text));
+                failures.add(LEFT_OUT, why.about(&aggregate.text));
             }
         }
     }

@@ -16,6 +16,7 @@ use chrono::Utc;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Cause;
 use hstream_query::part_of;
+use hstreamdb_proto::sql_error::Fault;
 use std::ops::ControlFlow;
 
 /// Each lookup passes over the keys of all closed windows.
@@ -225,9 +226,9 @@ impl RowReader {
     }
 
     /// Returns the value of a failed expression in the default mode.
-    fn failed<T>(&self, why: String, default: T) -> Result<T, SqlError> {
+    fn failed<T>(&self, why: Fault, default: T) -> Result<T, SqlError> {
         match self.is_strict {
-            true => Err(Cause::Evaluation.error(format!("a group of this strict view fails: {why}"))),
+            true => Err(Cause::Evaluation.error(why.about("a group of this strict view fails"))),
             false => Ok(default),
         }
     }

@@ -8,6 +8,7 @@ use crate::logical::operator_plans::JoinPlan;
 use crate::values::Value;
 use crate::values::struct_codec;
 use chrono::{SubsecRound as _, Utc};
+use hstreamdb_proto::sql_error::Fault;
 use smallvec::{SmallVec, smallvec};
 
 /// The keys and the rest of the condition, without the interval.
@@ -41,14 +42,14 @@ impl Condition {
     /// # Errors
     /// The keys cannot be compared, or the expression fails.
     #[inline]
-    pub(super) fn holds(&self, (left, right): (&Row<'_>, &Row<'_>)) -> Result<bool, String> {
+    pub(super) fn holds(&self, (left, right): (&Row<'_>, &Row<'_>)) -> Result<bool, Fault> {
         match (keys::are_equal(left.key, right.key)?, &self.expression) {
             (true, Some(expression)) => self.evaluate(expression, [left.fields, right.fields]),
             (are_equal, _) => Ok(are_equal),
         }
     }
 
-    fn evaluate(&self, expression: &Expression, rows: [&[u8]; 2]) -> Result<bool, String> {
+    fn evaluate(&self, expression: &Expression, rows: [&[u8]; 2]) -> Result<bool, Fault> {
         let mut values: SmallVec<[Value<'_>; 8]> = smallvec![Value::Null; self.fields.len()];
         for row in rows {
             for entry in struct_codec::entries(row) {

@@ -72,7 +72,7 @@ impl IntervalJoin {
             }
             match hash.filter(|_| has_time) {
                 Some(_) if clock.is_late(side, row.time) => {
-                    errors.leave_out("late", row.origin.position, description::late(plan, side));
+                    errors.leave_out("late", row.origin.position, description::late(plan, side).into());
                 }
                 Some(hash) => log.push(hash, &row),
                 None if plan.kind.emits_alone(side, false) => {

@@ -6,6 +6,7 @@
 use crate::state::state_codec;
 use crate::values::{Type, Value, midnight};
 use hashbrown::DefaultHashBuilder;
+use hstreamdb_proto::sql_error::Fault;
 use std::hash::{BuildHasher as _, Hash as _, Hasher};
 
 /// The hash function of both sides of a join.
@@ -97,7 +98,7 @@ fn converted(text: &str) -> Option<Value<'static>> {
 /// # Errors
 /// Two values cannot be compared, and all others are equal.
 #[inline]
-pub(super) fn are_equal(mut left: &[u8], mut right: &[u8]) -> Result<bool, String> {
+pub(super) fn are_equal(mut left: &[u8], mut right: &[u8]) -> Result<bool, Fault> {
     let mut outcome = Ok(true);
     if left == right {
         return outcome;

@@ -69,7 +69,7 @@ fn node_with<T: SideTable>(
     awaits_commits: bool,
 ) -> Result<(Box<dyn Node>, bool), SqlError> {
     let [left, right] = &plan.sides;
-    let refuse = |why: &str| Err(refused(&format!("cannot join {} and {}: {why}", left.name, right.name)));
+    let refuse = |why: &str| Err(refused(format!("cannot join {} and {}: {why}", left.name, right.name)));
     match (left.is_updating, right.is_updating, plan.interval_ms) {
         _ if mode == Mode::Finite => Ok((Box::new(IntervalJoin::new(plan, mode)), false)),
         (false, false, Some(_)) => Ok((Box::new(IntervalJoin::new(plan, mode)), false)),

@@ -6,6 +6,7 @@ use super::row::{Row, ordered};
 use crate::operators::node::MAX_OUTPUT_BYTES;
 use crate::operators::results::Results;
 use crate::state::state_codec::{signed, write_signed};
+use hstreamdb_proto::sql_error::Fault;
 
 /// The reason under which failures of the condition are counted.
 pub(super) const ON_FAILED: &str = "ON failed";
@@ -66,7 +67,7 @@ impl Probe {
     #[inline]
     pub(super) fn count(
         &mut self,
-        outcome: Result<bool, String>,
+        outcome: Result<bool, Fault>,
         row: &Row<'_>,
         errors: &mut Results,
     ) -> bool {

@@ -11,6 +11,7 @@ use crate::operators::results::{NO_ROW, Results};
 use crate::operators::scan::Scan;
 use crate::values::record::Records;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::Fault;
 
 /// A row of the input.
 #[derive(Debug)]
@@ -76,11 +77,11 @@ impl Reader {
                     self.hasher.encode((0..self.keys).map(|key| evaluated.result(key, index)), &mut key);
                 let time = if self.has_event_time {
                     let value = Some(evaluated.result(self.keys, index)).filter(|value| !value.is_null());
-                    let report = |why| {
+                    let report = |why: Fault| {
                         errors.leave_out(
                             "no time",
                             origin.position,
-                            format!("the time of {}: {why}", self.name),
+                            why.about(format_args!("the time of {}", self.name)),
                         );
                     };
                     value.and_then(|value| time_of(&value).map_err(report).ok())

@@ -20,6 +20,7 @@ use crate::operators::node::{InterimRows, Node, Outcome};
 use crate::operators::results::Results;
 use crate::state::state_codec::{signed, write_signed};
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::Fault;
 
 /// A symmetric hash join with retractions.
 #[derive(Debug)]
@@ -186,7 +187,7 @@ struct Work<'a> {
 
 /// Sets or ends the failure of the condition for a pair.
 #[cold]
-fn note_failure(failed: &mut FailedRows, pair: Joined<'_>, why: Option<&String>) {
+fn note_failure(failed: &mut FailedRows, pair: Joined<'_>, why: Option<&Fault>) {
     let mut id = Vec::new();
     pair.write_id(&mut id);
     match why {

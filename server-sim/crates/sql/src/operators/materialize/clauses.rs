@@ -9,6 +9,7 @@ use crate::values::declared::DeclaredColumn;
 use crate::values::record::{self, WRONG_TYPE};
 use crate::values::{Value, struct_codec};
 use hstream_query::internal::{Schema, SchemaColumn};
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::sync::Arc;
 
 /// The reason for a change that the table cannot apply.
@@ -34,13 +35,13 @@ impl Clauses {
         Ok(())
     }
 
-    fn bind(table: &TablePlan, encoded: &[u8]) -> Result<Clauses, String> {
+    fn bind(table: &TablePlan, encoded: &[u8]) -> Result<Clauses, Fault> {
         let fields = fields_of(encoded)?;
         let names = [field::VALUES, field::SET, field::WHERE, field::PARAMETERS, field::NOW];
         if let Some((name, _)) =
             fields.iter().find(|(name, _)| !names.iter().any(|known| known.as_bytes() == *name))
         {
-            return Err(format!("a change has no field \"{}\"", String::from_utf8_lossy(name)));
+            return Err(format!("a change has no field \"{}\"", String::from_utf8_lossy(name)).into());
         }
         let parameters = find(&fields, field::PARAMETERS).map(text).transpose()?.unwrap_or_default();
         let now = find(&fields, field::NOW).map(read).transpose()?;
@@ -71,7 +72,7 @@ impl Clauses {
             }
         }
         if assignments.iter().any(|(column, _)| table.key.contains(column)) {
-            return Err("a change cannot set a column of the primary key".to_owned());
+            return Err("a change cannot set a column of the primary key".into());
         }
         let condition =
             find(&fields, field::WHERE).map(|value| expression(Clause::Where, value)).transpose()?;
@@ -103,7 +104,7 @@ impl Clauses {
         let declared = &table.columns[column].declared;
         let value = expression
             .evaluate(row)
-            .map_err(|why| (FAILED_CHANGE, format!("column {}: {why}", declared.name)))?;
+            .map_err(|why| (FAILED_CHANGE, why.about(format_args!("column {}", declared.name))))?;
         declared.fit(value).map_err(|why| (WRONG_TYPE, why))
     }
 }
@@ -112,7 +113,7 @@ impl Clauses {
 ///
 /// # Errors
 /// They read or compute another column.
-pub(crate) fn check_change(schema: &Schema, record: &[u8]) -> Result<(), String> {
+pub(crate) fn check_change(schema: &Schema, record: &[u8]) -> Result<(), Fault> {
     let column = |column: &SchemaColumn| {
         DeclaredColumn::try_from(column).map(|declared| TableColumn {
             declared,
@@ -139,21 +140,23 @@ pub(crate) fn check_change(schema: &Schema, record: &[u8]) -> Result<(), String>
     // If such an assignment failed, only the tables that have its column would drop the change.
     for (name, _) in members(&fields_of(clauses)?, field::SET)? {
         let name = String::from_utf8_lossy(name);
-        schema.position(&name, false).ok_or_else(|| format!("the table has no column {name}"))?;
+        schema
+            .position(&name, false)
+            .ok_or_else(|| SqlState::UndefinedColumn.fault(format!("the table has no column {name}")))?;
     }
     Clauses::bind(&table, clauses).map(drop)
 }
 
-fn members<'r>(fields: &Fields<'r>, name: &str) -> Result<Fields<'r>, String> {
+fn members<'r>(fields: &Fields<'r>, name: &str) -> Result<Fields<'r>, Fault> {
     let members = find(fields, name).map_or(Some(&[][..]), object);
     fields_of(members.ok_or_else(|| format!("\"{name}\" must be an object"))?)
 }
 
-fn read(value: &[u8]) -> Result<Value<'_>, String> {
-    struct_codec::read(value).ok_or_else(|| "the record is damaged".to_owned())
+fn read(value: &[u8]) -> Result<Value<'_>, Fault> {
+    struct_codec::read(value).ok_or_else(|| "the record is damaged".into())
 }
 
-fn text(value: &[u8]) -> Result<String, String> {
+fn text(value: &[u8]) -> Result<String, Fault> {
     match read(value)? {
         Value::Text(text) => Ok(text.into_owned()),
         other => Err(other.type_error("a string")),

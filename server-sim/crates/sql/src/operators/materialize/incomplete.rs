@@ -37,7 +37,7 @@ fn state(Origin { position: (shard, batch, index), time_ms }: Origin) -> Vec<u8>
 
 fn report(origin: Origin, outcome: &mut Outcome) {
     let why = "a column is unchanged, but the table has no row with this key";
-    outcome.errors.leave_out(FAILED_CHANGE, origin.position, why.to_owned());
+    outcome.errors.leave_out(FAILED_CHANGE, origin.position, why.into());
 }
 
 impl IncompleteChanges {

@@ -5,6 +5,7 @@ use crate::logical::table::{TablePlan, field};
 use crate::operators::results::unreadable_state;
 use crate::values::change::{Action, Change, fields_of, find, object};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Notice;
 use hstream_query::internal::{CapturedInput, Warning, quoted_name};
 use hstreamdb_proto::change::Position;
 use hstreamdb_proto::change::payload::FieldValue as _;
@@ -195,16 +196,16 @@ impl SourceCheck {
             }),
         ];
         let lacks_start = self.input.trimmed_shards.iter().any(|shard| !restarted_shards.contains(shard));
-        let incomplete = lacks_start.then(|| Warning {
-            reason: "incomplete",
-            message: format!(
-                "its stream had lost the start of the last snapshot, so rows are missing; {RESET}"
-            ),
+        let incomplete = lacks_start.then(|| {
+            Warning::new(
+                Notice::INCOMPLETE,
+                format!("its stream had lost the start of the last snapshot, so rows are missing; {RESET}"),
+            )
         });
         differences
             .into_iter()
             .flatten()
-            .map(|message| Warning { reason: DIFFERS, message })
+            .map(|message| Warning::new(DIFFERS, message))
             .chain(incomplete)
             .collect()
     }

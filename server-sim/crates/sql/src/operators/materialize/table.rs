@@ -22,6 +22,7 @@ use chrono::DateTime;
 use hstream_query::engine::{Rows, SqlError};
 use hstream_query::internal::{Cause, ChangeBuffer, Lineage, scaled, step_limit};
 use hstreamdb_proto::change::{Attributes, SnapshotMark};
+use hstreamdb_proto::sql_error::Fault;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
@@ -240,12 +241,12 @@ impl Table {
         let (misfit, time_ms) = (|why| (WRONG_TYPE, why), origin.time_ms);
         set_row_id(&mut self.id, &self.plan, change, time_ms).map_err(misfit)?;
         self.key.clear();
-        ordered_key::of_id(&mut self.key, &self.id).ok_or_else(|| misfit("the key is damaged".to_owned()))?;
+        ordered_key::of_id(&mut self.key, &self.id).ok_or_else(|| misfit("the key is damaged".into()))?;
         let fields = match self.effect(change, time_ms)? {
             Effect::Set if self.fields.len() > MAX_ROW_BYTES => {
                 return Err((
                     FAILED_CHANGE,
-                    format!("the row would have more than {} MiB", MAX_ROW_BYTES >> 20),
+                    format!("the row would have more than {} MiB", MAX_ROW_BYTES >> 20).into(),
                 ));
             }
             Effect::Set => {
@@ -321,7 +322,7 @@ pub(super) fn set_row_id(
     plan: &TablePlan,
     change: &Change<'_>,
     time_ms: u64,
-) -> Result<(), String> {
+) -> Result<(), Fault> {
     let key =
         plan.key.iter().map(|column| column_value(plan, *column, &change.fields, time_ms, &change.action));
     let key = key.collect::<Result<Values<'_>, _>>()?;
@@ -337,7 +338,7 @@ fn column_value<'r>(
     fields: &Fields<'r>,
     time_ms: u64,
     action: &Action<'_>,
-) -> Result<Value<'r>, String> {
+) -> Result<Value<'r>, Fault> {
     let (is_key, column) = (plan.key.contains(&column), &plan.columns[column]);
     let is_new_row = matches!(action, Action::Upsert { .. } | Action::Update { inserts: true, .. });
     if column.default.is_some()

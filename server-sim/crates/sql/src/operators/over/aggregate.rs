@@ -8,6 +8,7 @@ use crate::expressions::aggregates::{Column, Function};
 use crate::logical::operator_plans::Frame;
 use crate::values::Value;
 use hstream_query::internal::StateFormat;
+use hstreamdb_proto::sql_error::Fault;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -37,7 +38,7 @@ pub(super) struct Aggregate {
     /// The number of rows that were added, as a measure of work.
     pub(super) added_rows: usize,
     /// The last error that only the combination of several rows causes.
-    pub(super) failure: Option<String>,
+    pub(super) failure: Option<Fault>,
 }
 
 impl Aggregate {
@@ -59,7 +60,7 @@ impl Aggregate {
 
     /// # Errors
     /// The aggregate leaves these values out, whatever the other rows are.
-    pub(super) fn check(&mut self, values: &[Value<'_>]) -> Result<(), String> {
+    pub(super) fn check(&mut self, values: &[Value<'_>]) -> Result<(), Fault> {
         self.scratch.begin(CHECK);
         self.scratch.add_row(CHECK, values)
     }

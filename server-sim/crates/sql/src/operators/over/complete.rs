@@ -59,7 +59,7 @@ impl Table {
         let time = if self.mode == Mode::Finite { 0 } else { millis(row.origin()) };
         if time <= self.closed {
             let why = "the results of its window have been emitted".to_owned();
-            return errors.leave_out("late", row.origin().position, why);
+            return errors.leave_out("late", row.origin().position, why.into());
         }
         let store = &mut self.store;
         let partition =

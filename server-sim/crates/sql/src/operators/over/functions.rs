@@ -48,7 +48,7 @@ impl ValueFunction {
         if let Kind::Aggregate(aggregate, _) = &mut self.kind
             && let Err(why) = aggregate.check(values)
         {
-            errors.leave_out(LEFT_OUT, position, format!("{}: {why}", self.text));
+            errors.leave_out(LEFT_OUT, position, why.about(&self.text));
         }
     }
 }
@@ -172,7 +172,7 @@ impl Functions {
                     }
                     out.extend_from_slice(&last.field);
                     if let Some(why) = aggregate.failure.take() {
-                        errors.leave_out(LEFT_OUT, position(), format!("{text}: {why}"));
+                        errors.leave_out(LEFT_OUT, position(), why.about(text));
                     }
                 }
             }

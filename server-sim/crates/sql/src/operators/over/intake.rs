@@ -75,7 +75,7 @@ impl Intake {
             watermark.note(origin.position.0, millis(origin), time.div_euclid(1000));
             if time <= self.closed {
                 let why = "rows up to its time have been emitted; WITH (GRACE = INTERVAL …) waits for longer";
-                return errors.leave_out("late", origin.position, why.to_owned());
+                return errors.leave_out("late", origin.position, why.into());
             }
         }
         // This is the common case of a deduplication.

@@ -61,7 +61,7 @@ pub(crate) fn node(plan: OverPlan, mode: Mode) -> Result<(Box<dyn Node>, bool), 
     }
     if !plan.has_updating_input {
         if reach.has_all_following {
-            return Err(refused(&format!(
+            return Err(refused(format!(
                 "{text} needs all rows of its partition, and a stream does not end: use GROUP BY, or end the frame \
                  at the current row, as in OVER (… ORDER BY @time)"
             )));
@@ -72,14 +72,14 @@ pub(crate) fn node(plan: OverPlan, mode: Mode) -> Result<(Box<dyn Node>, bool), 
             return Ok((Box::new(Running::new(&plan, mode)), false));
         }
         if !is_top && !reach.is_local() {
-            return Err(refused(&format!(
+            return Err(refused(format!(
                 "in this order, each new record can change {text} for all earlier records: order by an ascending \
                  time, limit a rank as in QUALIFY ROW_NUMBER() OVER (…) <= 10, or use a frame such as ROWS 9 PRECEDING"
             )));
         }
     }
     if reach.preceding.saturating_add(reach.following) > MAX_UPDATED_FRAME_ROWS {
-        return Err(refused(&format!(
+        return Err(refused(format!(
             "the results of {text} can change, so its frames and offsets can span at most {MAX_UPDATED_FRAME_ROWS} \
              other rows: shorten them, or order the records of a stream by an ascending time"
         )));

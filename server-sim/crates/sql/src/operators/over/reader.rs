@@ -16,6 +16,7 @@ use crate::values::Value;
 use crate::values::record::Records;
 use crate::values::struct_codec;
 use hstream_query::engine::SqlError;
+use hstreamdb_proto::sql_error::Fault;
 use smallvec::SmallVec;
 
 /// Whether a sort key starts with a time instead of the first `ORDER BY` value.
@@ -147,7 +148,7 @@ impl Reader {
         evaluated: &Evaluated<'_>,
         index: usize,
         row: &mut Incoming<'_>,
-    ) -> Result<(), (&'static str, String)> {
+    ) -> Result<(), (&'static str, Fault)> {
         row.partition_key.clear();
         row.sort_key.clear();
         for key in 0..self.partition_keys {
@@ -174,14 +175,14 @@ impl Reader {
     }
 
     /// Converts a value to microseconds. They are negated for a descending order.
-    fn time(&self, value: &Value<'_>, direction: Direction) -> Result<i64, String> {
+    fn time(&self, value: &Value<'_>, direction: Direction) -> Result<i64, Fault> {
         let micros = match value {
             Value::Null if self.timing == Timing::Optional => {
                 return Ok(if direction.nulls_first { i64::MIN } else { i64::MAX });
             }
             Value::Timestamp(time) => time.timestamp_micros(),
             _ => time_of(value)
-                .map_err(|why| format!("the first sort key of {} must be a time: {why}", self.text))?
+                .map_err(|why| why.about(format_args!("the first sort key of {} must be a time", self.text)))?
                 .saturating_mul(1000),
         };
         Ok(if direction.is_descending { micros.saturating_neg() } else { micros })

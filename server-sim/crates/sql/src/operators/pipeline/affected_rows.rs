@@ -3,17 +3,18 @@
 use bytes::Bytes;
 use hstream_query::engine::{RowSet, SqlError};
 use hstream_query::internal::{RowSnapshot, Warning};
+use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
 #[derive(Debug)]
 pub(super) struct AffectedRows {
     pub(super) rows: Box<dyn RowSet>,
-    pub(super) view_failures: Vec<(String, u64, String)>,
+    pub(super) view_failures: Vec<(String, u64, Fault)>,
 }
 
 #[deny(clippy::missing_trait_methods)]
 impl RowSet for AffectedRows {
-    fn view_failures(&self) -> Option<&[(String, u64, String)]> {
+    fn view_failures(&self) -> Option<&[(String, u64, Fault)]> {
         Some(&self.view_failures)
     }
 

@@ -7,6 +7,7 @@ use crate::operators::view_rows::ReadView;
 use crate::values::record;
 use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, ShardProgress, SqlError, Step};
 use hstream_query::internal::{Cause, Holdup};
+use hstreamdb_proto::sql_error::Fault;
 use std::time::Duration;
 
 /// Memory limit for the state of all operators.
@@ -154,7 +155,7 @@ impl Operator for Continuous {
         self.pipeline.is_commit_open = is_open;
     }
 
-    fn current_failures(&self) -> Option<Vec<(String, u64, String)>> {
+    fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {
         self.pipeline.current_failures()
     }
 

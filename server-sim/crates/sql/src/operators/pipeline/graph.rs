@@ -10,6 +10,7 @@ use hashbrown::HashMap;
 use hstream_query::engine::{RowError, Rows, ShardProgress, SqlError};
 use hstream_query::internal::Holdup;
 use hstream_query::split_state_prefix;
+use hstreamdb_proto::sql_error::Fault;
 
 /// The outcome of running every stage once.
 #[derive(Debug, Default)]
@@ -80,7 +81,7 @@ impl Pipeline {
         }
     }
 
-    pub(super) fn current_failures(&self) -> Option<Vec<(String, u64, String)>> {
+    pub(super) fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {
         self.failed.as_ref().map(|failed| failed.current())
     }
 

@@ -214,7 +214,7 @@ fn copy_fields_except(out: &mut Vec<u8>, fields: &[u8], named: &FieldIndex) -> R
 }
 
 fn damaged() -> Refusal {
-    (NO_ROW, "the record is damaged".to_owned())
+    (NO_ROW, "the record is damaged".into())
 }
 
 #[inline(always)]

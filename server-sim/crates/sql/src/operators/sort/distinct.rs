@@ -4,6 +4,7 @@ use crate::state::key_set::KeySet;
 use crate::state::state_codec;
 use crate::values::record::{HIDDEN, read_field};
 use crate::values::struct_codec::{members, write_varint};
+use hstreamdb_proto::sql_error::Fault;
 
 /// The distinct rows so far. The order of fields does not matter, and a missing field equals NULL.
 #[derive(Debug, Default)]
@@ -20,7 +21,7 @@ impl Distinct {
     ///
     /// # Errors
     /// The row is corrupt.
-    pub(super) fn insert(&mut self, fields: &[u8]) -> Result<bool, String> {
+    pub(super) fn insert(&mut self, fields: &[u8]) -> Result<bool, Fault> {
         let visible = members(fields).flatten().filter(|(name, _)| !name.starts_with(HIDDEN));
         let mut numbered: smallvec::SmallVec<[_; 16]> =
             visible.map(|(name, value)| (self.names.insert(name.as_bytes()).0, name, value)).collect();

@@ -114,7 +114,7 @@ impl Unnest {
                     Value::Null => "[]",
                     other => {
                         let why = format!("UNNEST({}): {}", self.text, other.type_error("an array"));
-                        sink.errors.leave_out_row("no array", (&records, row), why);
+                        sink.errors.leave_out_row("no array", (&records, row), why.into());
                         "[]"
                     }
                 };

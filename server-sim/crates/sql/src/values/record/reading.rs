@@ -8,6 +8,7 @@ use crate::values::{Value, quoted};
 use chrono::DateTime;
 use hstream_query::engine::Rows;
 use hstreamdb_proto::api::RecordId;
+use hstreamdb_proto::sql_error::Fault;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,7 +24,7 @@ pub(crate) const NO_ROW: &str = "no JSON object";
 pub(crate) const WRONG_TYPE: &str = "wrong type";
 
 /// The reason and the detailed message for a dropped row.
-pub(crate) type Refusal = (&'static str, String);
+pub(crate) type Refusal = (&'static str, Fault);
 
 /// The records of a step that are JSON objects.
 #[derive(Debug)]
@@ -55,7 +56,7 @@ impl<'a> Records<'a> {
     pub(crate) fn read(
         batches: &'a [Rows<'a>],
         wanted: Option<&Columns>,
-        mut left_out: impl FnMut(RecordPosition, String),
+        mut left_out: impl FnMut(RecordPosition, Fault),
     ) -> Records<'a> {
         let rows = Vec::with_capacity(batches.iter().map(|batch| batch.records.len()).sum());
         let mut records = Records { rows, converted: Vec::new() };
@@ -234,7 +235,7 @@ impl<'a> Records<'a> {
         fields: &'v [u8],
         columns: &Columns,
         values: &mut [Value<'v>],
-    ) -> Result<(), String> {
+    ) -> Result<(), Fault> {
         for field in struct_codec::entries(fields) {
             let (name, value) = field.ok_or(DAMAGED)?;
             let name = Name::new(name);
@@ -335,13 +336,13 @@ fn whole_row(fields: &[u8]) -> Value<'_> {
 
 /// Decodes the value of a field.
 #[inline(always)]
-pub(crate) fn read_field<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, String> {
+pub(crate) fn read_field<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, Fault> {
     struct_codec::read(value).ok_or_else(|| damaged(name))
 }
 
 #[cold]
-fn damaged(field: &str) -> String {
-    format!("{field} is damaged")
+fn damaged(field: &str) -> Fault {
+    format!("{field} is damaged").into()
 }
 
 /// Returns a record's header, and its fields if it is an object. Converts the wanted fields of a JSON text payload.
@@ -350,7 +351,7 @@ fn header_and_fields<'a>(
     record: &'a [u8],
     converted: &mut Vec<u8>,
     is_wanted: &impl Fn(&[u8]) -> bool,
-) -> Result<(&'a [u8], Fields<'a>), String> {
+) -> Result<(&'a [u8], Fields<'a>), Fault> {
     let (header, payload) = take_apart(record).ok_or(DAMAGED)?;
     // A Struct begins with this byte. Some clients write text under the JSON flag.
     if is_json(header) && payload.first().is_none_or(|first| *first == 0x0a) {

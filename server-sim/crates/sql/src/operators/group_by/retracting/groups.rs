@@ -18,6 +18,7 @@ use crate::values::struct_codec::{self, varint, write_varint};
 use hashbrown::DefaultHashBuilder;
 use hstream_query::internal::StateFormat;
 use hstream_query::part_of;
+use hstreamdb_proto::sql_error::Fault;
 use std::ops::Range;
 
 const GROUP: u8 = 5;
@@ -117,7 +118,7 @@ impl Groups {
         aggregate: usize,
         inputs: &[Value<'_>],
         direction: Direction,
-    ) -> Result<(), String> {
+    ) -> Result<(), Fault> {
         let (function, column) =
             (&self.aggregates[aggregate].function, &mut self.table.columns_mut()[aggregate]);
         match (function.counts_values(), direction) {
@@ -138,7 +139,7 @@ impl Groups {
         aggregate: usize,
         inputs: &[Value<'_>],
         direction: Direction,
-    ) -> Result<(), String> {
+    ) -> Result<(), Fault> {
         let Groups { table, aggregates, values, changed_values, key, state, .. } = self;
         key.clear();
         key.push(VALUE);
@@ -173,10 +174,10 @@ impl Groups {
     }
 
     /// Explains why each aggregate of a group that has no complete result lacks one.
-    pub(super) fn failures(&self, group: u32) -> impl Iterator<Item = String> {
+    pub(super) fn failures(&self, group: u32) -> impl Iterator<Item = Fault> {
         let columns = self.table.columns().iter().zip(&self.aggregates);
         columns.filter_map(move |(column, aggregate)| {
-            column.failure(group as usize).map(|why| format!("{}: {why}", aggregate.text))
+            column.failure(group as usize).map(|why| why.about(&aggregate.text))
         })
     }
 

@@ -109,7 +109,7 @@ impl RetractingGroups {
                     let columns = groups.aggregates[aggregate].inputs.clone();
                     inputs.extend(columns.map(|input| evaluated.result(input, index)));
                     if let Err(why) = groups.apply(group, aggregate, &inputs, direction) {
-                        leave_out(index, (LEFT_OUT, format!("{}: {why}", groups.aggregates[aggregate].text)));
+                        leave_out(index, (LEFT_OUT, why.about(&groups.aggregates[aggregate].text)));
                     }
                 }
             }

@@ -15,6 +15,7 @@ use crate::values::declared::ColumnType;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use hstream_query::internal::StateFormat;
 use hstream_query::part_of;
+use hstreamdb_proto::sql_error::Fault;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::BuildHasher as _;
 
@@ -326,7 +327,7 @@ impl Table {
         evaluated: &Evaluated<'_>,
         first: usize,
         groups: &[u32],
-        mut failed: impl FnMut(usize, usize, String),
+        mut failed: impl FnMut(usize, usize, Fault),
     ) {
         for (aggregate, (column, (_, input))) in
             self.columns.iter_mut().zip(&self.layout.functions).enumerate()

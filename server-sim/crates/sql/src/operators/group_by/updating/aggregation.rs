@@ -11,6 +11,7 @@ use crate::values::Value;
 use crate::values::struct_codec::varint;
 use hashbrown::DefaultHashBuilder;
 use hstream_query::internal::StateFormat;
+use hstreamdb_proto::sql_error::Fault;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -119,7 +120,7 @@ impl Aggregation {
         &mut self,
         group: u32,
         (row, schema): (InputRow<'_>, &StateSchema),
-        mut failed: impl FnMut(usize, String),
+        mut failed: impl FnMut(usize, Fault),
     ) -> Option<()> {
         let columns = self.table.columns_mut();
         row.each(

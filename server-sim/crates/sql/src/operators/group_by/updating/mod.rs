@@ -178,7 +178,7 @@ impl UpdatingGroups {
                 windows.expect(Span::at(key.time));
                 writer.encode(key.key, evaluated, index);
                 writer.upsert(id, key, |aggregate, why| {
-                    let why = format!("{}: {why}", schema.aggregates[aggregate].text);
+                    let why = why.about(&schema.aggregates[aggregate].text);
                     errors.leave_out_row(input::LEFT_OUT, (&records, *row), why);
                 });
             }

@@ -9,6 +9,7 @@ use crate::operators::group_by::state_schema::{StateSchema, write_state};
 use crate::state::changes::Changes;
 use crate::state::state_codec::write_sized;
 use crate::values::struct_codec::write_varint;
+use hstreamdb_proto::sql_error::Fault;
 
 /// Applies the changes of input rows to the state.
 pub(super) struct Writer<'a> {
@@ -59,7 +60,7 @@ impl Writer<'_> {
     }
 
     /// Inserts or replaces a row with the encoded state.
-    pub(super) fn upsert(&mut self, id: &[u8], key: Row<'_>, failed: impl FnMut(usize, String)) {
+    pub(super) fn upsert(&mut self, id: &[u8], key: Row<'_>, failed: impl FnMut(usize, Fault)) {
         let known = self.seek(id);
         let new = InputRow::parse(&self.state).unwrap_or_default();
         let old = known.map(|(row, _)| InputRow::of(self.rows, row));

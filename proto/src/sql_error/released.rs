@@ -1,13 +1,12 @@
-//! Finds the SQLSTATE and the position in the text of an engine's error.
+//! Decodes the texts that releases up to 0.8 send or have stored without their cause.
 //!
-//! Only the text of an error passes between nodes and through the state of a view, and released programs rely on its form.
+//! This file is frozen: it describes those releases, so a new or reworded message never needs a change here.
 
-use hstreamdb_proto::parse::sql::{self, TokenKind};
+use super::diagnosis::{Diagnosis, Position};
+use super::state::SqlState;
 use std::cmp::Reverse;
 
 /// Each SQLSTATE, with the phrases that identify it. Of two phrases at one place, the earlier in this table decides.
-///
-/// `tests/postgresql/test_errors.py` reads this table, and requires a statement that causes each phrase.
 const CODES: &[(&str, &[&str])] = &[
     ("22012", &["division by zero"]),
     ("21000", &["rows instead of one"]),
@@ -100,56 +99,37 @@ const CODES: &[(&str, &[&str])] = &[
     ("0A000", &[" not supported", " does not support ", " supported only "]),
 ];
 
-/// The parts of `Bind exception at <line 1, column 8>: …`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Diagnosis<'a> {
-    pub code: &'static str,
-    pub message: &'a str,
-    /// The position in bytes from the start of the statement.
-    pub offset: Option<usize>,
+/// Decodes a detail such as `Bind exception at <line 1, column 8>: …`.
+pub fn diagnosis(detail: &str) -> Diagnosis {
+    let parts =
+        detail.split_once(": ").and_then(|(head, message)| Some((head.split_once(" exception")?.0, message)));
+    let (stage, message) = parts.unwrap_or(("", detail));
+    let found = match after_value(message) {
+        None if matches!(stage, "Parse" | "Bind" | "Plan" | "Dialect") => first_phrase(message),
+        _ => row_failure(message),
+    };
+    let state = found.unwrap_or(match stage {
+        "Parse" => SqlState::SyntaxError,
+        "Bind" if message.split(' ').nth(1) == Some("takes") => SqlState::UndefinedFunction,
+        "Evaluation" => SqlState::DataException,
+        "Plan" | "Dialect" => SqlState::Unsupported,
+        _ => SqlState::InvalidStatement,
+    });
+    Diagnosis { state, position: position(detail), message_start: detail.len() - message.len() }
 }
 
-impl<'a> Diagnosis<'a> {
-    /// Reads the detail of an error with the class `InvalidQuerySql`.
-    pub(crate) fn of(detail: &'a str, sql: &str) -> Diagnosis<'a> {
-        let parts = detail
-            .split_once(": ")
-            .and_then(|(head, message)| Some((head.split_once(" exception")?, message)));
-        let ((stage, place), message) = parts.unwrap_or((("", ""), detail));
-        let offset = offset(place, sql);
-        let quoted = quoted_at(offset.map_or("", |offset| &sql[offset..]));
-        let is_static = matches!(stage, "Parse" | "Bind" | "Plan" | "Dialect");
-        let is_only_quoted = quoted.iter().any(|(kind, text)| {
-            (stage == "Parse" || matches!(kind, TokenKind::Quoted(_))) && after_value(text).is_some()
-        });
-        let found = match after_value(message).filter(|_| !is_only_quoted) {
-            Some(complaint) => last_phrase(complaint),
-            None if is_static => first_phrase(message, &quoted),
-            None => last_phrase(message),
-        };
-        let code = found.unwrap_or(match stage {
-            "Parse" => "42601",
-            "Bind" if message.split(' ').nth(1) == Some("takes") => "42883",
-            "Evaluation" => "22000",
-            "Plan" | "Dialect" => "0A000",
-            _ => "42000",
-        });
-        Diagnosis { code, message, offset }
-    }
+/// Finds the position in such a detail. Upstream servers write it alike.
+pub fn position(detail: &str) -> Option<Position> {
+    let (head, _) = detail.split_once(": ")?;
+    let (line, column) = head.split_once("<line ")?.1.split_once('>')?.0.split_once(", column ")?;
+    line.parse().ok().zip(column.parse().ok())
 }
 
-fn offset(place: &str, sql: &str) -> Option<usize> {
-    let (line, column) = place.strip_prefix(" at <line ")?.strip_suffix('>')?.split_once(", column ")?;
-    let before = |number: &str| number.parse::<usize>().ok()?.checked_sub(1);
-    let start: usize = sql.split_inclusive('\n').take(before(line)?).map(str::len).sum();
-    Some(start + sql[start..].chars().take(before(column)?).map(char::len_utf8).sum::<usize>())
-}
-
-/// Returns the strings and quoted names of an expression such as `a.b` at the start of `text`, with spaces for their quotes.
-fn quoted_at(text: &str) -> Vec<(TokenKind, String)> {
-    let quoted =
-        sql::code(text).take(3).filter(|token| !matches!(token.kind, TokenKind::Word | TokenKind::Symbol));
-    quoted.map(|token| (token.kind, token.text.replace(['"', '`', '\''], " "))).collect()
+/// Decodes the message about a row. It has its keys, names and values first, and ends with the cause.
+pub fn row_failure(message: &str) -> Option<SqlState> {
+    let message = after_value(message).unwrap_or(message);
+    let found = phrases().filter_map(|(code, phrase)| Some((message.rfind(phrase)? + phrase.len(), code)));
+    SqlState::of_code(found.min_by_key(|(end, _)| Reverse(*end))?.1)
 }
 
 /// Cuts a message such as `abc (STRING) is not an INTEGER` after its value.
@@ -164,15 +144,8 @@ fn phrases() -> impl Iterator<Item = (&'static str, &'static str)> {
     CODES.iter().flat_map(|(code, phrases)| phrases.iter().map(move |phrase| (*code, *phrase)))
 }
 
-/// A message about a row has its keys, names and values first, and ends with the cause.
-fn last_phrase(message: &str) -> Option<&'static str> {
-    let found = phrases().filter_map(|(code, phrase)| Some((message.rfind(phrase)? + phrase.len(), code)));
-    found.min_by_key(|(end, _)| Reverse(*end)).map(|(_, code)| code)
-}
-
-/// A message about the statement can begin with the text at its position, and has all other names after the cause.
-fn first_phrase(message: &str, quoted: &[(TokenKind, String)]) -> Option<&'static str> {
-    let own = phrases().filter(|(_, phrase)| !quoted.iter().any(|(_, text)| text.contains(phrase)));
-    let found = own.filter_map(|(code, phrase)| Some((message.find(phrase)?, code)));
-    found.min_by_key(|(start, _)| *start).map(|(_, code)| code)
+/// A message about the statement has most names after the cause.
+fn first_phrase(message: &str) -> Option<SqlState> {
+    let found = phrases().filter_map(|(code, phrase)| Some((message.find(phrase)?, code)));
+    SqlState::of_code(found.min_by_key(|(start, _)| *start)?.1)
 }

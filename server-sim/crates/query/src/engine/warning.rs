@@ -1,0 +1,60 @@
+//! Warnings about a result or a query.
+
+use serde::{Deserialize, Serialize};
+
+/// The meaning of a warning for the rows that it accompanies. A guard tests this, and never the message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+pub enum Effect {
+    /// The rows are what the statement asks for.
+    Advice = 0,
+    /// A source may not have applied all earlier writes yet.
+    Stale = 1,
+    /// The same, and the source has ended.
+    Stopped = 2,
+    /// A table, or a view over tables, lacks rows until it is repaired.
+    Incomplete = 3,
+    /// The statement itself has failed for some rows, or they were removed before it began.
+    OwnFailure = 4,
+    /// The statement has missed records in the middle of its input.
+    Gap = 5,
+}
+
+/// A warning. On the wire it is a `QueryWarning` with further fields, and a status report stores it as JSON.
+#[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Warning {
+    /// A short, stable category, such as `missing field`.
+    #[prost(string, tag = "1")]
+    pub reason: String,
+    /// The number of affected rows, or 0 if the warning is not about rows.
+    #[prost(uint64, tag = "2")]
+    pub rows: u64,
+    /// A sentence for the user.
+    #[prost(string, tag = "3")]
+    pub message: String,
+    /// An [`Effect`].
+    #[prost(enumeration = "Effect", tag = "100")]
+    pub effect: i32,
+    /// The name of the affected table or view. It is empty if the warning is about the statement.
+    #[prost(string, tag = "101")]
+    pub subject: String,
+}
+
+impl Warning {
+    /// Creates a warning with [`Effect::Advice`].
+    pub fn new(reason: &str, message: String) -> Warning {
+        Warning { reason: reason.to_owned(), message, ..Warning::default() }
+    }
+
+    /// Sets the effect.
+    #[must_use]
+    pub fn with_effect(self, effect: Effect) -> Warning {
+        Warning { effect: effect.into(), ..self }
+    }
+
+    /// Sets the subject.
+    #[must_use]
+    pub fn about(self, subject: &str) -> Warning {
+        Warning { subject: subject.to_owned(), ..self }
+    }
+}

@@ -1,0 +1,106 @@
+//! Gives a server error its SQLSTATE and its position.
+//!
+//! The variants of [`ServerError`] are released, and cannot gain a field. So a diagnosis that does not follow from the class
+//! is kept in `extra`, and is taken out before the error is shown or sent.
+
+use crate::error::{Class, Code, ServerError};
+use hstreamdb_proto::sql_error::{Diagnosis, Position, SqlState};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::borrow::Cow;
+
+/// The only field of an `extra` that holds a [`Diagnosed`].
+const FIELD: &str = "@diagnosed";
+
+#[derive(Serialize, Deserialize)]
+struct Diagnosed<'a> {
+    status: i32,
+    detail: &'a str,
+    state: &'a str,
+    position: Option<Position>,
+    message_start: usize,
+}
+
+#[doc(hidden)]
+impl ServerError {
+    #[must_use]
+    pub fn with_diagnosis(self, diagnosis: Diagnosis) -> ServerError {
+        if self.known_diagnosis() == Some(diagnosis) {
+            return self;
+        }
+        let (Diagnosis { state, position, message_start }, detail) = (diagnosis, &self.detail());
+        let diagnosed =
+            Diagnosed { status: self.code().into(), detail, state: state.code(), position, message_start };
+        ServerError::new(self.class().unwrap_or(Class::Unclassified), json!({ FIELD: diagnosed }))
+    }
+
+    #[must_use]
+    pub fn with_state(self, state: SqlState) -> ServerError {
+        self.with_diagnosis(Diagnosis::of(state))
+    }
+
+    /// Returns the diagnosis that the error was given, or else that of its class and status.
+    pub fn diagnosis(&self) -> Diagnosis {
+        let given = self.diagnosed().and_then(|Diagnosed { state, position, message_start, .. }| {
+            Some(Diagnosis { state: SqlState::of_code(state)?, position, message_start })
+        });
+        given.unwrap_or_else(|| Diagnosis::of(state_of(self.class(), self.code())))
+    }
+
+    /// Like [`ServerError::diagnosis`], unless only the status is known. The outcome of a change can then be open.
+    pub fn known_diagnosis(&self) -> Option<Diagnosis> {
+        matches!(self, ServerError::Classified { .. }).then(|| self.diagnosis())
+    }
+
+    /// Returns the error as it was before [`ServerError::with_diagnosis`].
+    pub fn bare(&self) -> Cow<'_, ServerError> {
+        match (self.diagnosed(), self.class()) {
+            (None, _) => Cow::Borrowed(self),
+            (Some(inner), Some(class)) => Cow::Owned(ServerError::new(class, inner.detail)),
+            (Some(inner), None) => Cow::Owned(ServerError::plain(inner.status.into(), inner.detail)),
+        }
+    }
+
+    fn diagnosed(&self) -> Option<Diagnosed<'_>> {
+        let ServerError::Classified { extra, .. } = self else { return None };
+        Diagnosed::deserialize(extra.get(FIELD)?).ok()
+    }
+}
+
+fn state_of(class: Option<Class>, status: Code) -> SqlState {
+    use Class::*;
+    match (class, status) {
+        (Some(InvalidQuerySql), _) => SqlState::InvalidStatement,
+        (Some(StreamNotFound | ViewNotFound | TableNotFound | NonExistentStream | ShardNotFound), _) => {
+            SqlState::UndefinedTable
+        }
+        (Some(StreamExists | ViewExists), _) | (None, Code::AlreadyExists) => SqlState::DuplicateTable,
+        (Some(InvalidStreamName | InvalidQueryId | InvalidViewId | InvalidConnectorName), _) => {
+            SqlState::InvalidName
+        }
+        (Some(FoundSubscription | FoundAssociatedView), _) => SqlState::DependentObjects,
+        (Some(DuplicateKey), _) => SqlState::UniqueViolation,
+        (Some(NullViolation), _) => SqlState::NotNullViolation,
+        (Some(CardinalityViolation), _) => SqlState::CardinalityViolation,
+        (Some(QueryOutOfMemory), _) => SqlState::OutOfMemory,
+        (Some(QueryLimitExceeded | InvalidRecordSize), _) => SqlState::LimitExceeded,
+        (Some(QueryEngineFailed), _) => SqlState::InternalError,
+        (Some(QueryNeedsUpgrade | InvalidSqlStatement), _) | (_, Code::Unimplemented) => {
+            SqlState::Unsupported
+        }
+        (Some(QueryStateUnreadable | DecodeHStreamRecordErr), _) | (_, Code::DataLoss) => {
+            SqlState::DataCorrupted
+        }
+        (Some(WrongServer), _) | (_, Code::Unavailable) => SqlState::CannotConnectNow,
+        (_, Code::InvalidArgument | Code::OutOfRange) => SqlState::InvalidParameterValue,
+        (_, Code::NotFound) => SqlState::UndefinedObject,
+        (_, Code::AlreadyExists) => SqlState::DuplicateObject,
+        (_, Code::PermissionDenied) => SqlState::InsufficientPrivilege,
+        (_, Code::Unauthenticated) => SqlState::InvalidAuthorization,
+        (_, Code::ResourceExhausted) => SqlState::InsufficientResources,
+        // Not 40001, on which applications repeat the earlier statements of their transaction.
+        (_, Code::FailedPrecondition | Code::Aborted) => SqlState::WrongObjectState,
+        (_, Code::Cancelled | Code::DeadlineExceeded) => SqlState::QueryCanceled,
+        (_, Code::Ok | Code::Unknown | Code::Internal) => SqlState::InternalError,
+    }
+}
