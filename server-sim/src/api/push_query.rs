@@ -7,8 +7,11 @@ use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::detached::run_detached;
+use crate::operations::query::queries;
 use crate::query::{PushId, PushResults};
+use crate::query::{Settings, SqlText};
 use crate::reader::{self, ReadPlan, run};
+use crate::statement::Prepared;
 use crate::store::background;
 use futures::StreamExt as _;
 use hstream_query::internal::Warning;
@@ -37,7 +40,10 @@ pub(super) async fn push_query(
     if starts {
         let id = id.clone();
         let start = async move |node: Access| {
-            node.cluster()?.as_server().queries.start_push(node.caller(), &id, select, parameters).await
+            let queries = queries(&node)?;
+            let text = SqlText::new(&select, Settings { is_push: true, ..queries.settings() });
+            let statement = Prepared::new(&node, SqlText { parameters: &parameters, ..text }).await;
+            queries.start_push(node.caller(), &id, statement.and_then(Prepared::into_new_query)).await
         };
         run_detached(node, start).await?;
     }

@@ -1,6 +1,6 @@
 //! `Select`: sends a finite result page by page, as the client grants credit. `docs/reference/interfaces/protocol.md` describes the messages.
 
-use super::sql::{options, wrong_call};
+use super::sql::{options, settings, wrong_call};
 use super::subscription::first_of;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Charge, hand_over};
@@ -8,7 +8,6 @@ use crate::node_state::access::Access;
 use crate::query::ResultPage;
 use crate::query::SqlText;
 use crate::routing::call::Call;
-use crate::routing::forwarded_identity::default_dialect;
 use crate::routing::remote_result::HAS_EFFECTS;
 use crate::statement::{Options, Outcome, OutcomeKind, Pages, Prepared, Streams, follows_streams};
 use crate::store::background;
@@ -28,15 +27,15 @@ pub(super) async fn select(
     request: Request<Streaming<SelectRequest>>,
 ) -> Result<Response<Responses>, Status> {
     let (call, options) = (Call::of(&request), options(&request));
-    let default_dialect = default_dialect(node, request.metadata());
+    let settings = settings(node, &request);
     let mut requests = request.into_inner();
     let SelectRequest { sql, parameters, credit, detect_push_query, .. } =
         first_of(&mut requests).await.map_err(status)?;
-    let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, default_dialect) };
+    let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, settings) };
     if detect_push_query && follows_streams(node, text).await.map_err(status)? {
         return Ok(push_query_detected());
     }
-    let statement = Prepared::new(node, text).await.map_err(status)?;
+    let statement = Prepared::of_call(node, &call, text).await.map_err(status)?;
     match statement.kind() {
         OutcomeKind::Rows => {}
         OutcomeKind::Changes if detect_push_query => return Ok(push_query_detected()),

@@ -5,14 +5,13 @@ use super::whole_result::whole_result;
 use crate::error::{Class, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query;
-use crate::query::{NewQuery, SqlText};
+use crate::query::{NewQuery, Settings, SqlText};
 use crate::routing::call::Call;
 use crate::routing::forwarded_identity::default_dialect;
 use crate::routing::forwarding::charged;
 use crate::routing::remote_result::EncodedRows;
 use crate::statement::{Options, Outcome, OutcomeKind, Prepared, Reply, Streams};
 use bytes::Bytes;
-use hstream_query::internal::RequestDefaults;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::extension::{ExecuteRequest, ExecuteResponse, ExecuteWithParametersRequest};
@@ -33,6 +32,10 @@ pub(super) fn options<T>(request: &Request<T>) -> Options {
     }
 }
 
+pub(super) fn settings<T>(node: &Access, request: &Request<T>) -> Settings {
+    Settings::new(default_dialect(node, request.metadata()))
+}
+
 /// Refuses a statement whose outcome the call cannot carry.
 pub(super) fn wrong_call(advice: &str) -> Status {
     status(ServerError::new(Class::InvalidSqlStatement, advice))
@@ -50,7 +53,7 @@ pub(super) async fn execute_encoded(
     request: Request<wire::CommandQuery>,
 ) -> Result<Response<EncodedRows>, Status> {
     let (call, options) = (Call::of(&request), options(&request));
-    let text = SqlText::new(&request.get_ref().stmt_text, default_dialect(node, request.metadata()));
+    let text = SqlText::new(&request.get_ref().stmt_text, settings(node, &request));
     let statement = Prepared::new(node, text).await.map_err(status)?;
     if statement.kind() == OutcomeKind::Changes {
         return Err(wrong_call(
@@ -71,7 +74,7 @@ pub(super) async fn execute_with_parameters(
 ) -> Result<Response<wire::CommandQueryResponse>, Status> {
     let (call, options) = (Call::of(&request), options(&request));
     let ExecuteWithParametersRequest { sql, parameters } = request.get_ref();
-    let text = SqlText { parameters, ..SqlText::new(sql, default_dialect(node, request.metadata())) };
+    let text = SqlText { parameters, ..SqlText::new(sql, settings(node, &request)) };
     let statement = Prepared::new(node, text).await.map_err(status)?;
     if statement.kind() != OutcomeKind::Reply || !statement.takes_parameters() {
         return Err(wrong_call(
@@ -88,10 +91,9 @@ pub(super) async fn execute_with_defaults(
 ) -> Result<Response<ExecuteResponse>, Status> {
     let (call, options) = (Call::of(&request), options(&request));
     let ExecuteRequest { sql, parameters, wait, strict } = request.get_ref();
-    let defaults = RequestDefaults { strict: *strict, wait: *wait };
-    let sql = query::queries(node).map_err(status)?.with_defaults(sql, defaults);
-    let text = SqlText { parameters, ..SqlText::new(&sql, default_dialect(node, request.metadata())) };
-    let statement = Prepared::new(node, text).await.map_err(status)?;
+    let text =
+        SqlText { parameters, ..SqlText::new(sql, settings(node, &request).with_defaults(*strict, *wait)) };
+    let statement = Prepared::of_call(node, &call, text).await.map_err(status)?;
     if statement.kind() != OutcomeKind::Reply {
         return Err(wrong_call("this call runs no SELECT; use Select or PushQuery"));
     }
@@ -143,7 +145,7 @@ pub(super) async fn read_view_encoded(
 ) -> Result<Response<EncodedRows>, Status> {
     let (call, options) = (Call::of(&request), Options { streams: Streams::Ignore, ..options(&request) });
     let wire::ExecuteViewQueryWithNamespaceRequest { sql, namespace } = request.get_ref();
-    let text = SqlText { namespace, ..SqlText::new(sql, default_dialect(node, request.metadata())) };
+    let text = SqlText { namespace, ..SqlText::new(sql, settings(node, &request)) };
     let statement = Prepared::new(node, text).await.map_err(status)?;
     if statement.kind() != OutcomeKind::Rows {
         return Err(wrong_call("a view is read by SELECT … FROM view, without EMIT CHANGES"));
@@ -166,10 +168,11 @@ pub(super) async fn create_query_in_namespace(
     node: &Access,
     request: Request<wire::CreateQueryWithNamespaceRequest>,
 ) -> Result<Response<wire::Query>, Status> {
-    let (call, default_dialect) = (Call::of(&request), default_dialect(node, request.metadata()));
+    let (call, settings) = (Call::of(&request), settings(node, &request));
     let wire::CreateQueryWithNamespaceRequest { sql, query_name: id, namespace } = request.into_inner();
-    let new = NewQuery { id, sql, namespace, parameters: String::new(), default_dialect };
-    call.respond(query::create(node, &call, new).await)
+    let text = SqlText { namespace: &namespace, ..SqlText::new(&sql, settings) };
+    let statement = Prepared::new(node, text).await.and_then(Prepared::into_new_query);
+    call.respond(query::create(node, &call, NewQuery { id, statement }, text).await)
 }
 
 /// Converts a response to its generated message, for callers of the service trait.

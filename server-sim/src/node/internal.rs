@@ -1,7 +1,6 @@
 //! The gRPC server on the internal port, for other nodes.
 
 use super::listeners::ACCEPT_QUEUE_LEN;
-use super::startup_gate::MAX_REQUEST_BYTES;
 use crate::api::response::ResponseLayer;
 use crate::api::{Api, ForwardedCalls, RawService, SERVICES, route, with_encoded_body};
 use crate::cluster::gossip::InternalService;
@@ -13,6 +12,7 @@ use crate::node_state::context::NodeContext;
 use crate::postgres::cancel;
 use crate::routing::forwarded_identity::VerifyForwarded;
 use crate::store::background;
+use crate::store::memory::scaled;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::internal::statistics_server::StatisticsServer;
 use hstreamdb_proto::internal::table_rows_server::TableRowsServer;
@@ -27,6 +27,8 @@ use tower::util::MapResponse;
 
 /// Maximum connections: a few per node, plus foreign ones that are about to be rejected.
 const MAX_CONNECTIONS: u32 = 1024;
+/// A forwarded `COPY` can be ten times as large as its input.
+const MAX_REQUEST_BYTES: usize = 64 << 20;
 
 /// Time that calls from other nodes get to finish when the node stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,7 +49,7 @@ impl InternalServer {
         node: &Arc<NodeContext>,
     ) -> InternalServer {
         let limits = Limits { max_connections: MAX_CONNECTIONS, ..node.config.limits.clone() };
-        let clients = RawService::new(Api::new(node.clone()), MAX_REQUEST_BYTES);
+        let clients = RawService::new(Api::new(node.clone()), scaled(MAX_REQUEST_BYTES));
         let clients = InterceptedService::new(clients, VerifyForwarded(node.clone()));
         let (sender, opened) = mpsc::channel(ACCEPT_QUEUE_LEN);
         let listen_socket = ListenSocket { socket, key: None, tls: None };
@@ -61,8 +63,8 @@ impl InternalServer {
             route(route(routes, &[cancel::SERVICE], cancel::service(node.clone())), &SERVICES, clients)
                 .prepare();
         // Relayed consumers are charged like direct ones.
-        let limited =
-            CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(MapResponse::new(routes, with_encoded_body));
+        let limited = CallLimits::new(&limits, scaled(MAX_REQUEST_BYTES))
+            .layer(MapResponse::new(routes, with_encoded_body));
         let services = Services::new(ResponseLayer { shared_store: false }.layer(limited));
         // Keep-alive ends the consumers that a dead node relayed. Until then they hold their unacknowledged
         // records.

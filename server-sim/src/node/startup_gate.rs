@@ -38,7 +38,7 @@ use tonic::service::interceptor::InterceptedService;
 use tower::{Layer as _, Service};
 
 /// Maximum request size, unless the batch size limit needs more.
-pub(super) const MAX_REQUEST_BYTES: usize = 4 * 1024 * 1024;
+const MAX_REQUEST_BYTES: usize = 4 * 1024 * 1024;
 /// Allowance for the fields of a request other than its batch.
 const REQUEST_SLACK: usize = 64 * 1024;
 const KEEPALIVE: Keepalive =

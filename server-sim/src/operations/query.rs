@@ -5,6 +5,7 @@ use super::query_progress::live_query;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::query::SqlText;
 use crate::query::{Definition, NewQuery, Queries, QueryDetails};
 use crate::routing::call::Call;
 use crate::routing::{paths, placement};
@@ -32,18 +33,22 @@ async fn to_change(node: &Access, id: &str) -> Result<()> {
 }
 
 /// Creates a query on its owner. `CREATE OR REPLACE` applies to the query that writes the result, whatever name `new` has.
-pub(crate) async fn create(node: &Access, call: &Call, new: NewQuery) -> Result<wire::Query> {
+pub(crate) async fn create(
+    node: &Access,
+    call: &Call,
+    new: NewQuery,
+    text: SqlText<'_>,
+) -> Result<wire::Query> {
     let queries = queries(node)?;
     check_name(Class::InvalidQueryId, &new.id)?;
-    if new.sql.trim().is_empty() {
+    if text.text.trim().is_empty() {
         return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
     }
-    if queries.options_of(&new.sql).cascade == Some(true) {
+    if new.statement.as_ref().is_ok_and(|statement| statement.server_options.cascade == Some(true)) {
         let text = "this call creates one query, so it takes no CASCADE: run the text as a SQL statement";
         return Err(ServerError::new(Class::InvalidQuerySql, text));
     }
-    queries.refresh_names().await;
-    let id = queries.replaced_by(node.caller(), new.text()).unwrap_or_else(|| new.id.clone());
+    let id = id_of(queries, &new);
     let owner = match call.other_owner(node, Kind::Query, &id).await? {
         Some(owner) => owner,
         None => match create_or_replace(node, new.clone()).await {
@@ -54,7 +59,7 @@ pub(crate) async fn create(node: &Access, call: &Call, new: NewQuery) -> Result<
             created => return created.map(|shown| to_wire(&shown)),
         },
     };
-    let NewQuery { id: query_name, sql, namespace, .. } = new;
+    let (query_name, sql, namespace) = (new.id, text.text.to_owned(), text.namespace.to_owned());
     if namespace.is_empty() {
         return call
             .forward(node, owner, paths::CREATE_QUERY, wire::CreateQueryRequest { sql, query_name })
@@ -64,11 +69,16 @@ pub(crate) async fn create(node: &Access, call: &Call, new: NewQuery) -> Result<
     call.forward(node, owner, paths::CREATE_QUERY_WITH_NAMESPACE, request).await
 }
 
+/// Returns the name of the query that a statement replaces, or else that of the new one.
+fn id_of(queries: &Queries, new: &NewQuery) -> String {
+    let replaced = new.statement.as_ref().ok().and_then(|statement| queries.replaced(statement));
+    replaced.map_or_else(|| new.id.clone(), |query| query.id.clone())
+}
+
 async fn create_or_replace(node: &Access, new: NewQuery) -> Result<QueryDetails> {
     let created = run_detached(node, async move |node| {
         let queries = queries(&node)?;
-        let replaced = queries.replaced_by(node.caller(), new.text());
-        queries.create(node.caller(), NewQuery { id: replaced.unwrap_or(new.id), ..new }).await
+        queries.create(node.caller(), NewQuery { id: id_of(queries, &new), ..new }).await
     });
     created.await
 }
@@ -148,7 +158,8 @@ pub(crate) async fn delete(node: &Access, request: wire::DeleteQueryRequest) -> 
 
 /// Returns the view that a SELECT reads, so that clients can look up its node.
 pub(crate) async fn parse(node: &Access, request: wire::ParseSqlRequest) -> Result<wire::ParseSqlResponse> {
-    match queries(node)?.parse(node.caller(), &request.sql, "").await?.0 {
+    let queries = queries(node)?;
+    match queries.parse(node.caller(), SqlText::new(&request.sql, queries.settings())).await?.0 {
         Command::Statement(Statement::Select { query, emits: false, .. }) if !query.sources.is_empty() => {
             let view = query.sources.into_iter().next().unwrap_or_default();
             let sql = wire::parse_sql_response::Sql::EvqSql(wire::ExecuteViewQuerySql { view });

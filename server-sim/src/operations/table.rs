@@ -17,10 +17,9 @@ pub(crate) async fn clear_warnings(node: &Access, name: String) -> Result<()> {
     run_detached(node, async move |node| queries(&node)?.clear_warnings(node.caller(), &name).await).await
 }
 
-/// Drops a view or a table that this node serves. Only a `statement` that says `TABLE` drops a table.
-pub(crate) async fn drop_view(node: &Access, name: &str, statement: &str) -> Result<()> {
+/// Drops a view or a table that this node serves. Only `DROP TABLE` drops a table.
+pub(crate) async fn drop_view(node: &Access, name: &str, drops_tables: bool) -> Result<()> {
     let queries = queries(node)?;
-    let drops_tables = queries.context().engine()?.words(statement).has("TABLE");
     let id = match queries.view(name).await {
         Err(error) if drops_tables && error.class() == Some(Class::ViewNotFound) => {
             return if queries.drop_unfinished_table(node.caller(), name).await? {

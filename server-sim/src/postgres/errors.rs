@@ -7,11 +7,11 @@ use hstreamdb_proto::sql_error::SqlState;
 
 /// Converts the error of a statement that has changed nothing.
 pub(super) fn pg_error(error: &ServerError, sql: &str) -> Error {
-    let (diagnosis, detail) = (error.diagnosis(), error.detail());
+    let (diagnosis, detail) = (error.diagnosis(), error.sentence());
     let missing = || (diagnosis.state == SqlState::UndefinedTable).then(|| relation_offset(sql, &detail))?;
     let offset = diagnosis.offset_in(sql).or_else(missing);
-    let sentence = detail.get(diagnosis.message_start..).unwrap_or(&detail).to_owned();
-    Error { offset, ..Error::new(diagnosis.state.code(), message(error, sentence)) }
+    let (hint, has_written) = (error.hint().map(Box::from), error.has_written());
+    Error { offset, hint, has_written, ..Error::new(diagnosis.state.code(), message(error, detail)) }
 }
 
 /// Finds the name of a missing relation. The engine takes it for an undeclared stream, and so reports no position.

@@ -9,9 +9,7 @@
 //! | `statement` | describes a statement, and runs it |
 //! | `results` | the pages of `SELECT`, with and without `EMIT CHANGES` |
 //! | `reply` | the tags, columns and rows of other statements |
-//! | `definitions`, `stream_columns` | the defaults and checks of `CREATE`, `ALTER` and `DROP` |
-//! | `keyless_tables` | the streams that stand for tables without a primary key |
-//! | `skipped_index` | the `CREATE INDEX` that pandas sends for them |
+//! | `skipped_index` | the `CREATE INDEX` that pandas sends for a table without a key |
 //! | `writes` | `INSERT`, `UPDATE`, `DELETE` and `COPY … FROM` |
 //! | `failover` | repeats a change that found no owner |
 //! | `errors` | SQLSTATE and position |
@@ -19,10 +17,8 @@
 
 mod caller;
 pub(crate) mod cancel;
-mod definitions;
 mod errors;
 mod failover;
-mod keyless_tables;
 mod login;
 mod port;
 mod reply;
@@ -30,7 +26,6 @@ mod results;
 mod session;
 mod skipped_index;
 mod statement;
-mod stream_columns;
 mod writes;
 
 pub(crate) use login::PostgresContext;

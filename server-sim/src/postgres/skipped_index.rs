@@ -3,8 +3,8 @@
 //! pandas sends it between `CREATE TABLE` and the rows, so a refusal would leave a replaced table empty. Such an index changes no result.
 
 use super::caller::Caller;
-use super::keyless_tables;
 use crate::auth::Right;
+use crate::statement::is_keyless_table;
 use async_trait::async_trait;
 use hstream_pgwire::{
     Description, Error, Kind, Outcome, Page, Parameters, Result, Settings, Statement, code,
@@ -23,7 +23,7 @@ impl SkippedIndex {
         let Some((table, column)) = parse(text) else { return Ok(None) };
         let node = caller.access()?;
         let may_manage = node.caller().check(Right::Manage, &table).is_ok();
-        if !may_manage || !keyless_tables::exists(&node, &table) {
+        if !may_manage || !is_keyless_table(&node, &table) {
             return Ok(None);
         }
         let streams = &node.as_server().streams;

@@ -1,15 +1,13 @@
 //! A prepared statement of a session.
 
 use super::caller::Caller;
-use super::definitions::{self, Amendments};
 use super::errors::{pg_error, write_error};
 use super::failover::Failover;
 use super::reply::{self, Listing};
 use super::results::Read;
-use super::{keyless_tables, stream_columns, writes};
-use crate::error::{Code, ServerError};
+use super::writes;
 use crate::node_state::access::Access;
-use crate::query::SqlText;
+use crate::query;
 use crate::routing::call::Call;
 use crate::statement::{self, Described, Options, Prepared};
 use async_trait::async_trait;
@@ -17,15 +15,12 @@ use hstream_pgwire::{
     self as pgwire, Column, Description, Error, Kind, Outcome, Parameters, Result, Settings,
 };
 use hstream_query::engine::{Command, Statement};
-use hstream_query::internal::{ResultColumn, Session, SessionFacts, SessionUse};
+use hstream_query::internal::{
+    ParameterSet, ResultColumn, Session, SessionFacts, SessionUse, TypedParameters,
+};
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-use tokio::time::timeout;
-
-/// The change of a definition may have to wait for a connector program.
-const DEFINITION_TIMEOUT: Duration = Duration::from_secs(150);
 
 pub(super) struct SessionStatement {
     caller: Arc<Caller>,
@@ -43,8 +38,9 @@ impl SessionStatement {
         given: &[Option<PgType>],
     ) -> Result<SessionStatement> {
         let (node, sql) = (caller.access()?, Arc::<str>::from(statement::supported_form(sql)));
-        let described =
-            keyless_tables::describe(&node, &sql, given).await.map_err(|error| pg_error(&error, &sql))?;
+        let described = Described::new(&node, &sql, given, query::Settings::POSTGRESQL)
+            .await
+            .map_err(|error| pg_error(&error, &sql))?;
         let listing = Listing::of(&described.command);
         let (kind, tag) = match (&described.command, listing) {
             (_, Some(listing)) => (Kind::Read, listing.tag()),
@@ -62,7 +58,7 @@ impl SessionStatement {
         Ok(SessionStatement { caller, sql, described, description, listing })
     }
 
-    async fn bind(&self, node: &Access, parameters: &Parameters) -> Result<Prepared> {
+    async fn bind(&self, node: &Access, parameters: &TypedParameters) -> Result<Prepared> {
         let bound =
             self.described.bind(node, parameters).await.map_err(|error| pg_error(&error, &self.sql))?;
         bound.ok_or_else(Error::result_type_changed)
@@ -81,14 +77,14 @@ impl SessionStatement {
             .map_err(|error| pg_error(&error, &self.sql))
     }
 
-    async fn read(&self, parameters: &Parameters, settings: &Settings) -> Result<Outcome> {
+    async fn read(&self, parameters: &TypedParameters, settings: &Settings) -> Result<Outcome> {
         let (node, _permit) = self.caller.begin(Kind::Read)?;
         let (mut prepared, mut session) = (self.bind(&node, parameters).await?, None);
         if self.described.session_use != SessionUse::None {
             prepared =
                 prepared.with_session(session.insert(Box::pin(self.session(&node, settings)).await?).clone());
         }
-        let is_strict = prepared.parts().1.is_strict;
+        let is_strict = prepared.is_strict();
         let outcome = prepared.run(&Call::default(), Options::default()).await;
         let (budget, stalled) = (node.responses.clone(), self.caller.stalled.clone());
         let read = Read { sql: self.sql.clone(), session, is_strict, budget, stalled, _permit };
@@ -104,41 +100,13 @@ impl SessionStatement {
         }
     }
 
-    async fn check_definition(&self, node: &Access, parameters: &Parameters) -> Result<Amendments> {
-        let prepared = self.bind(node, parameters).await?;
-        let check = definitions::check(node, &prepared, &self.described.sql, self.description.tag);
-        let late = |_| {
-            let message =
-                format!("the statement was not applied, because its check took over {DEFINITION_TIMEOUT:?}");
-            Err(Error::new(pgwire::code::QUERY_CANCELED, message)
-                .with_hint("hstream sql checks only the newest records."))
-        };
-        timeout(DEFINITION_TIMEOUT, check)
-            .await
-            .unwrap_or_else(late)
-            .inspect_err(|_| prepared.audit_refusal())
-    }
-
-    async fn change_definition(&self, parameters: &Parameters) -> Result<Outcome> {
+    async fn change_definition(&self, parameters: &TypedParameters) -> Result<Outcome> {
         let (node, _permit) = self.caller.begin(Kind::Write)?;
-        let Amendments { sql, readers } = Box::pin(self.check_definition(&node, parameters)).await?;
-        let (text, failover) =
-            (SqlText::new(sql.as_ref().unwrap_or(&self.described.sql), None), Failover::begin());
-        let late = |_| {
-            Err(ServerError::plain(
-                Code::DeadlineExceeded,
-                format!("the statement did not end within {DEFINITION_TIMEOUT:?}"),
-            ))
-        };
+        let failover = Failover::begin();
         loop {
-            let prepared = Prepared::new(&node, text).await.map_err(|error| pg_error(&error, &self.sql))?;
-            let call = Call::default();
-            let outcome = timeout(DEFINITION_TIMEOUT, prepared.run(&call, Options::default())).await;
-            match outcome.unwrap_or_else(late).and_then(statement::Outcome::into_reply) {
-                Ok(mut reply) => {
-                    stream_columns::refresh(&node, &readers, &mut reply).await?;
-                    return Ok(Outcome { page: reply::page(reply), ..Outcome::default() });
-                }
+            let outcome = self.bind(&node, parameters).await?.run(&Call::default(), Options::default()).await;
+            match outcome.and_then(statement::Outcome::into_reply) {
+                Ok(reply) => return Ok(Outcome { page: reply::page(reply), ..Outcome::default() }),
                 Err(error) if failover.retries(&node, &error).await => {}
                 Err(error) => return Err(write_error(&error, &self.sql)),
             }
@@ -153,10 +121,12 @@ impl pgwire::Statement for SessionStatement {
     }
 
     async fn run(&self, parameters: Parameters, settings: &Settings) -> Result<Outcome> {
+        let typed =
+            |values| TypedParameters::one(ParameterSet { types: self.described.types.clone(), values });
         match self.description.kind {
-            Kind::Read | Kind::Changes => self.read(&parameters, settings).await,
+            Kind::Read | Kind::Changes => self.read(&typed(parameters), settings).await,
             Kind::Insert => self.run_many(&[parameters], &[self.known_types()]).await.swap_remove(0),
-            Kind::Write => Box::pin(self.change_definition(&parameters)).await,
+            Kind::Write => Box::pin(self.change_definition(&typed(parameters))).await,
         }
     }
 

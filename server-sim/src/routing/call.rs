@@ -142,6 +142,7 @@ pub(super) fn server_error(status: Status) -> ServerError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hstreamdb_proto::sql_error::SqlState;
 
     #[test]
     fn only_a_moved_resource_reroutes_a_call_and_its_audit_line_stays_due() {
@@ -152,5 +153,30 @@ mod tests {
         assert!(!Call { is_owner_unreachable: true.into(), ..refused() }.try_reroute(&moved));
         let call = refused();
         assert!(call.try_reroute(&moved) && call.claim_audit_line());
+    }
+
+    #[test]
+    fn only_an_error_without_a_diagnosis_is_read_by_its_text() {
+        let text = "Bind exception at <line 2, column 8>: division by zero";
+        let bare = ServerError::new(Class::InvalidQuerySql, text);
+        let (code, message) = bare.to_wire();
+        let old = server_error(tonic::Status::new(code, message));
+        assert_eq!(
+            (old.diagnosis().state, old.diagnosis().position),
+            (SqlState::DivisionByZero, Some((2, 8)))
+        );
+        assert_eq!(old.sentence(), "division by zero");
+        for bare in [bare, ServerError::plain(tonic::Code::FailedPrecondition, "use CASCADE")] {
+            let new = bare.clone().with_diagnosis(Diagnosis {
+                state: SqlState::InvalidText,
+                position: Some((1, 3)),
+                message_start: 4,
+            });
+            assert_eq!(
+                (new.to_wire(), new.class(), new.to_string()),
+                (bare.to_wire(), bare.class(), bare.to_string())
+            );
+            assert_eq!(server_error(status(new.clone())), new);
+        }
     }
 }

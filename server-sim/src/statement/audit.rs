@@ -3,12 +3,23 @@
 use crate::audit::{Change, Entry, appends};
 use crate::error::ServerError;
 use crate::node_state::access::Access;
+use crate::query::Parsed;
 use crate::query::TableStatement;
 use hstream_query::engine::{Command, Kind, Statement};
 use hstream_query::internal::{CatalogCommand, SourceTables};
 
-/// Describes a statement with the text `sql`, or returns `None` if it only reads or inserts into a stream.
-pub(super) fn change(node: &Access, command: &Command, sql: &str) -> Option<Change> {
+/// Describes a statement, or returns `None` if it only reads or inserts into a stream.
+pub(super) fn change(node: &Access, command: &Command, parsed: &Parsed) -> Option<Change> {
+    // The line of a definition shows the defaults that it has got.
+    let rendered = matches!(
+        command,
+        Command::Statement(
+            Statement::CreateView { .. } | Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. }
+        ) | Command::IfNotExists(_)
+            | Command::Catalog(CatalogCommand::CreateTables(..))
+    )
+    .then(|| parsed.rendered());
+    let sql = rendered.as_deref().unwrap_or(&parsed.text);
     match command {
         Command::Statement(Statement::Insert { stream, .. }) => of_rows(node, sql, stream, 1),
         Command::InsertRows { stream, records } => of_rows(node, sql, stream, records.len()),

@@ -36,10 +36,10 @@ pub(super) async fn drop_cascade(
     node: &Access,
     (kind, name): (Kind, &str),
     if_exists: bool,
-    statement: &str,
+    names_table: bool,
     run_step: RunStep,
 ) -> Result<Reply> {
-    let cascade = match Cascade::of(node, kind, name, statement).await {
+    let cascade = match Cascade::of(node, kind, name, names_table).await {
         Err(error) if if_exists && is_missing(&error) => return Ok(Reply::default()),
         cascade => cascade?,
     };
@@ -70,7 +70,7 @@ pub(super) async fn drop_cascade(
 }
 
 impl Cascade {
-    async fn of(node: &Access, kind: Kind, name: &str, statement: &str) -> Result<Cascade> {
+    async fn of(node: &Access, kind: Kind, name: &str, names_table: bool) -> Result<Cascade> {
         check_name(if kind == Kind::Stream { Class::InvalidStreamName } else { Class::InvalidViewId }, name)?;
         let (streams, queries) = (&node.stream(Right::Manage, name)?.streams, queries(node)?);
         let table = queries.table_with_stream(name).await?;
@@ -82,7 +82,7 @@ impl Cascade {
             return Err(ServerError::new(Class::InvalidQuerySql, text));
         }
         let view = if kind == Kind::View { Some(queries.view(name).await?) } else { None };
-        if view.is_some() && !queries.context().engine()?.words(statement).has("TABLE") {
+        if view.is_some() && !names_table {
             queries.check_not_table(node.caller(), name)?;
         }
         let stream = match &view {

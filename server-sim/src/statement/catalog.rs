@@ -115,6 +115,7 @@ pub(super) fn describe_select(node: &Access, query: &Query, context: &Context) -
     let schema = queries(node)?
         .context()
         .engine()?
+        .internals()
         .result_schema(query, context)
         .map_err(|error| invalid_sql(&error))?;
     let columns = columns_json(schema.as_ref().filter(|schema| schema.is_declared()));
@@ -137,7 +138,7 @@ fn describe_query(node: &Access, definition: &Definition, kind: &str, name: &str
     if let Some(table) = schema.filter(|schema| schema.kind == SchemaKind::Table) {
         (description["isTable"], description["primaryKey"]) = (true.into(), json!(table.primary_key));
         let (query, context) = queries.stored(definition)?;
-        if let Some(table) = queries.context().engine()?.table(&query, &context) {
+        if let Some(table) = queries.context().engine()?.internals().table(&query, &context) {
             description["defaultColumns"] = json!(table.default_columns);
             description["changeColumn"] = json!(table.change_column);
         }

@@ -4,12 +4,13 @@ use super::select::{ReadOrigin, Selection, Streams};
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::SqlText;
 use crate::query::warnings::check_complete;
+use crate::query::{Settings, SqlText};
 use crate::routing::call::Call;
 use bytes::Bytes;
 use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{Effect, Holder, StateMemory, StatementRead, TableStatement, Verb, step_limit};
+use hstreamdb_proto::sql_error::SqlState;
 
 /// Maximum size of the rows that one statement reads from other sources.
 const MAX_BYTES: usize = 256 << 20;
@@ -20,8 +21,8 @@ pub(super) struct Inputs {
     pub rows: Vec<Vec<Bytes>>,
     /// The warnings about the sources.
     pub warnings: Vec<String>,
-    /// Whether the statement belongs to a PostgreSQL session.
-    is_session: bool,
+    /// Whether a strict read fails if its source may lack rows.
+    must_be_complete: bool,
     bytes: usize,
     memory: Option<StateMemory>,
 }
@@ -30,9 +31,9 @@ pub(super) struct Inputs {
 pub(super) async fn read_inputs(
     node: &Access,
     statement: &TableStatement,
-    is_session: bool,
+    must_be_complete: bool,
 ) -> Result<Inputs> {
-    let mut inputs = Inputs { is_session, ..Inputs::default() };
+    let mut inputs = Inputs { must_be_complete, ..Inputs::default() };
     for read in &statement.reads {
         Box::pin(inputs.add(node, statement.verb, read)).await?;
     }
@@ -44,21 +45,23 @@ impl Inputs {
         &mut self,
         node: &Access,
         verb: Verb,
-        StatementRead { sql, parameters }: &StatementRead,
+        StatementRead { sql, parameters, typed_parameters, is_strict }: &StatementRead,
     ) -> Result<()> {
-        let text = SqlText { parameters, ..SqlText::new(sql, None) };
-        let (Command::Statement(Statement::Select { query, .. }), context) =
-            queries(node)?.parse_text(node.caller(), text).await?
+        let text =
+            SqlText { parameters, ..SqlText::new(sql, Settings::new(None).with_defaults(*is_strict, false)) };
+        let text = typed_parameters.as_ref().map_or(text, |typed| text.in_session(typed));
+        let (Command::Statement(Statement::Select { query, .. }), parsed) =
+            queries(node)?.parse(node.caller(), text).await?
         else {
             return Err(ServerError::new(Class::QueryEngineFailed, "the read of a statement is no SELECT"));
         };
-        let selection = Selection { sql: sql.clone(), query, context, namespace: String::new() };
+        let selection = Selection { query, parsed };
         // The read begins on this node, even if another has forwarded the statement.
         let origin = ReadOrigin::new(&Call::default(), None);
         let ((mut page, mut rest), mut rows) =
             (selection.open(node, &origin, Streams::Scan).await?, Vec::new());
         loop {
-            if self.is_session && selection.context.is_strict {
+            if self.must_be_complete && selection.parsed.context.is_strict {
                 check_complete(&page.warnings)
                     .map_err(|error| not_applied(Class::TableNotRunning, &error.detail()))?;
             }
@@ -67,7 +70,8 @@ impl Inputs {
                 .iter()
                 .find(|warning| matches!(warning.effect(), Effect::OwnFailure | Effect::Gap))
             {
-                return Err(not_applied(Class::InvalidQuerySql, &failure.message));
+                return Err(not_applied(Class::InvalidQuerySql, &failure.message)
+                    .with_state(SqlState::of_code(&failure.sqlstate).unwrap_or(SqlState::InvalidStatement)));
             }
             // `NOT IN` would otherwise delete rows that have a match. An `INSERT` may copy the rows out of a stopped table.
             if let Some(stale) = page.warnings.iter().find(|warning| {

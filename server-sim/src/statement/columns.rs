@@ -14,8 +14,6 @@ use std::sync::Arc;
 
 /// Maximum number of names in a warning.
 const MAX_NAMED: usize = 5;
-/// Begins the warning about the readers of an altered stream.
-pub(crate) const EARLIER_COLUMNS: &str = "the stream is read as before by";
 
 pub(super) fn columns_json(schema: Option<&Schema>) -> Value {
     let columns = schema.iter().flat_map(|schema| &schema.columns);
@@ -26,7 +24,12 @@ pub(super) fn columns_json(schema: Option<&Schema>) -> Value {
 }
 
 /// Changes the declaration of a stream. It warns about records that do not fit, and about readers of the earlier columns.
-pub(super) async fn alter_columns(node: &Access, name: &str, changes: &[ColumnChange]) -> Result<Reply> {
+pub(super) async fn alter_columns(
+    node: &Access,
+    name: &str,
+    changes: &[ColumnChange],
+    refreshes_readers: bool,
+) -> Result<Reply> {
     check_name(Class::InvalidStreamName, name)?;
     let streams = &node.stream(Right::Manage, name)?.streams;
     let refused = |why: String| ServerError::new(Class::InvalidQuerySql, format!("stream {name}: {why}"));
@@ -44,7 +47,7 @@ pub(super) async fn alter_columns(node: &Access, name: &str, changes: &[ColumnCh
     let (old, mut warnings) = outcome.into_inner();
     if old.as_ref() != schema.as_deref() {
         // The change is stored, so a failure to look for problems must not fail the statement.
-        match consequences(node, name, schema.as_ref(), old.is_some()).await {
+        match consequences(node, name, schema.as_ref(), old.is_some(), refreshes_readers).await {
             Ok(found) => warnings.extend(found),
             Err(error) => {
                 warnings.push(format!("the stored records and the readers could not be checked: {error}"))
@@ -60,6 +63,7 @@ async fn consequences(
     name: &str,
     schema: Option<&Arc<Schema>>,
     was_declared: bool,
+    refreshes_readers: bool,
 ) -> Result<Vec<String>> {
     let resources = node.as_server();
     let Some(stream) = resources.streams.by_name(name) else { return Ok(Vec::new()) };
@@ -74,9 +78,9 @@ async fn consequences(
         let (kind, name) = if reader.is_view { ("view", &reader.result.name) } else { ("query", &reader.id) };
         reader.check_see(node.caller()).ok().map(|()| format!("{kind} {name}"))
     });
-    warnings.extend(listed(readers).map(|readers| {
+    warnings.extend(listed(readers).filter(|_| !refreshes_readers).map(|readers| {
         format!(
-            "{EARLIER_COLUMNS} {readers}; to apply the change, run the statement from SHOW CREATE as CREATE OR \
+            "the stream is read as before by {readers}; to apply the change, run the statement from SHOW CREATE as CREATE OR \
              REPLACE, or drop and create it"
         )
     }));

@@ -6,12 +6,11 @@ use crate::auth::Right;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Definition, SqlText};
+use crate::query::{Definition, Parsed, Settings, SqlText, in_place, without_stalling};
 use bytes::Bytes;
-use hstream_query::engine::{Command, Context, Output, Statement};
-use hstream_query::internal::{Description, RequestDefaults, ResultColumn, SessionUse, session};
+use hstream_query::engine::{Command, Output, Statement};
+use hstream_query::internal::{Description, ResultColumn, SessionUse, TypedParameters};
 use hstreamdb_proto::parse::sql::RowChange;
-use hstreamdb_proto::sql_value::Value;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -23,23 +22,24 @@ pub(crate) struct Described {
     pub columns: Vec<ResultColumn>,
     /// The statement with stand-ins for its values and without the contents of its rows. It must not be run.
     pub command: Command,
-    /// The text with the option `STRICT`.
-    pub sql: String,
+    /// The text in our spelling.
+    pub sql: Arc<str>,
     /// As in [`Description::parameters`].
-    pub types: Vec<Option<PgType>>,
+    pub types: Arc<[Option<PgType>]>,
     /// Unless it is `None`, a run needs [`Prepared::with_session`].
     pub session_use: SessionUse,
     /// The session is no part of a stored definition.
     has_session: bool,
+    settings: Settings,
     basis: Mutex<Arc<Basis>>,
 }
 
 /// The inputs for which the description is known to hold.
 struct Basis {
-    context: Context,
+    parsed: Parsed,
     views: Vec<Option<Arc<Definition>>>,
-    /// Whether it reads a single view. Its runs then need no parse.
-    is_view_read: bool,
+    /// Whether it reads a single view or changes a table, and was bound with this definition of it.
+    has_plan: bool,
 }
 
 impl Basis {
@@ -54,78 +54,111 @@ impl Described {
     ///
     /// # Errors
     /// As [`Prepared::new`]; [`Class::StreamNotFound`] or [`Class::TableNotFound`] for a missing source or target.
-    pub(crate) async fn new(node: &Access, sql: &str, given: &[Option<PgType>]) -> Result<Described> {
+    pub(crate) async fn new(
+        node: &Access,
+        sql: &str,
+        given: &[Option<PgType>],
+        settings: Settings,
+    ) -> Result<Described> {
         let queries = queries(node)?;
-        let plain = queries.context().engine()?.plain_spelling(sql);
+        let engine = queries.context().engine()?;
+        let plain = in_place(sql.len(), || engine.internals().plain_spelling(sql));
         let sql = plain.as_deref().unwrap_or(sql);
-        let sql = queries.with_defaults(sql, RequestDefaults { strict: true, wait: false }).into_owned();
         let mut types =
             Vec::from_iter(given.iter().map(|given| given.filter(|one| one.base != Base::Unknown)));
-        let parameters = session::parameters(&types, None);
-        let prepared = Prepared::new(node, text(&sql, &parameters)).await;
+        let parameters = TypedParameters::described(&types);
+        let text = SqlText { typed_parameters: Some(&parameters), ..SqlText::new(sql, settings) };
+        let prepared = Prepared::new(node, text).await;
         // A missing target is bound like an undeclared stream, so its error would mislead.
         if prepared
             .as_ref()
             .is_err_and(|error| matches!(error.class(), Some(Class::InvalidQuerySql | Class::TableNotFound)))
-            && let Some(RowChange { target, .. }) = RowChange::of(&sql)
+            && let Some(RowChange { target, .. }) = RowChange::of(sql)
             && queries.view_as_source(&target).is_none()
         {
             queries.check_stream_exists(node.caller(), Right::Write, &target).await?;
         }
         let mut prepared = prepared?;
         // The owner of a view may have changed its columns just now.
-        if matches!(&queries.views_of(prepared.parts().0)[..], [Some(view)] if !queries.runs_here(view)) {
+        if matches!(&queries.views_of(&prepared.command)[..], [Some(view)] if !queries.runs_here(view))
+            && !prepared.waits_for_outcome()
+        {
             queries.refresh_names().await;
-            let text = text(&sql, &parameters);
-            prepared = Prepared::of(node, text, queries.parse_cached(node.caller(), text)?);
+
+            prepared = Prepared::of(node, queries.parse_cached(node.caller(), text)?);
         }
         let has_session = prepared.takes_parameters();
-        let (command, mut context) = prepared.into_parts();
+        let Prepared { command, mut parsed, .. } = prepared;
         let command = without_rows(command);
         let views = queries.views_of(&command);
         let described = match has_session {
-            true => queries.describe_statement(node.caller(), &sql, (&command, &context), &views).await,
+            true => queries.describe_statement(node.caller(), &command, &parsed, &views).await,
             false => Ok(Description::default()),
         };
         let Description { parameters, columns, plan, session_use } =
-            described.inspect_err(|error| audit::refused(node, &sql, error))?;
+            described.inspect_err(|error| audit::refused(node, sql, error))?;
         types.splice(..parameters.len().min(types.len()), parameters);
+        let context = &mut parsed.context;
         (context.attachment, context.tables) = (plan, Default::default());
-        let is_view_read = match (&command, &views[..]) {
+        let has_plan = match (&command, &views[..]) {
             (Command::Statement(Statement::Select { query, emits: false, .. }), [Some(view)]) => {
                 // The view can have changed since the statement was parsed.
                 queries.schema_of(view)?.as_ref() == context.schemas.get(&view.result.name)
-                    && queries.context().engine()?.is_view_read(query, &context)
+                    && in_place(sql.len(), || engine.is_view_read(query, context))
             }
+            (Command::ChangeTable(change), [Some(table)]) => table.sql == change.definition,
             _ => false,
         };
-        let basis = Mutex::new(Arc::new(Basis { context, views, is_view_read }));
+        let (sql, basis) = (parsed.text.clone(), Mutex::new(Arc::new(Basis { parsed, views, has_plan })));
         let parameters = types.iter().map(|known| known.unwrap_or(PgType::TEXT)).collect();
-        Ok(Described { parameters, columns, command, sql, types, session_use, has_session, basis })
+        Ok(Described {
+            parameters,
+            columns,
+            command,
+            sql,
+            types: types.into(),
+            session_use,
+            has_session,
+            settings,
+            basis,
+        })
     }
 
     /// Binds the statement to values of its parameter types. Returns `None` if its columns have changed.
     ///
     /// # Errors
     /// As [`Described::new`].
-    pub(crate) async fn bind(&self, node: &Access, values: &[Value<'_>]) -> Result<Option<Prepared>> {
-        self.bind_encoded(node, self.encoded(values)).await
-    }
-
-    /// Like [`Described::bind`], with [`Context::parameters`], which can be several sets.
-    pub(crate) async fn bind_encoded(&self, node: &Access, parameters: String) -> Result<Option<Prepared>> {
+    pub(crate) async fn bind(&self, node: &Access, values: &TypedParameters) -> Result<Option<Prepared>> {
         let (queries, basis) = (queries(node)?, self.basis.lock().clone());
         let is_current = |command| basis.has_views(&queries.views_of(command));
-        if basis.is_view_read && is_current(&self.command) {
-            let parsed = (self.command.clone(), basis.context.clone().with_parameters(parameters));
-            return Ok(Some(Prepared::of(node, text(&self.sql, ""), parsed)));
+        if basis.has_plan && is_current(&self.command) {
+            let (engine, mut parsed) = (queries.context().engine()?.internals(), basis.parsed.clone());
+            parsed.context.typed_parameters = Some(values.clone());
+            let command = match &self.command {
+                Command::ChangeTable(_) => {
+                    without_stalling(&self.sql, &parsed.context, || engine.prepared_change(&parsed.context))
+                }
+                read => Some(read.clone()),
+            };
+            if let Some(command) = command {
+                return Ok(Some(Prepared::of(node, (command, parsed))));
+            }
         }
-        let prepared = Box::pin(Prepared::new(node, text(&self.sql, &parameters))).await?;
-        let (command, context) = prepared.parts();
-        if self.columns.is_empty() || (is_current(command) && context.schemas == basis.context.schemas) {
+        let text = match self.has_session {
+            true => SqlText { typed_parameters: Some(values), ..SqlText::new(&self.sql, self.settings) },
+            false => SqlText::new(&self.sql, self.settings.for_definition()),
+        };
+        let prepared = Box::pin(Prepared::new(node, text)).await?;
+        let is_same =
+            is_current(&prepared.command) && prepared.parsed.context.schemas == basis.parsed.context.schemas;
+        if is_same || (self.columns.is_empty() && !matches!(self.command, Command::ChangeTable(_))) {
             return Ok(Some(prepared));
         }
-        let current = Box::pin(Described::new(node, &self.sql, &self.types)).await?;
+        let current = match Box::pin(Described::new(node, &self.sql, &self.types, self.settings)).await {
+            // Without a result, a new description would only give a new plan.
+            Err(_) if self.columns.is_empty() => return Ok(Some(prepared)),
+            current => current?,
+        };
         if current.columns != self.columns {
             return Ok(None);
         }
@@ -141,10 +174,6 @@ impl Described {
         let described = || self.columns.iter().map(|column| column.field.as_ref());
         fields.is_empty() || described().any(|field| field.is_none()) || described().flatten().eq(fields)
     }
-
-    fn encoded(&self, values: &[Value<'_>]) -> String {
-        if self.has_session { session::parameters(&self.types, Some(values)) } else { String::new() }
-    }
 }
 
 /// Frees the bound rows of a change. With all columns of their target, they can be hundreds of times larger than their text.
@@ -157,11 +186,6 @@ fn without_rows(mut command: Command) -> Command {
         _ => {}
     }
     command
-}
-
-/// A session has the latest dialect, whatever the default of its node is.
-fn text<'a>(sql: &'a str, parameters: &'a str) -> SqlText<'a> {
-    SqlText { parameters, ..SqlText::new(sql, None) }
 }
 
 #[cfg(test)]

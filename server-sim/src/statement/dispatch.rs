@@ -9,24 +9,18 @@ use crate::error::{Code, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::{self, queries};
 use crate::operations::{connector, connector_health, stream, stream_settings, table};
-use crate::query::TableChange;
+use crate::query::{Parsed, TableChange};
 use crate::routing::call::Call;
-use hstream_query::engine::{Command, Context, Kind, Statement};
+use hstream_query::engine::{Command, Kind, Statement};
 use hstream_query::internal::CatalogCommand;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::management::AlterStreamRequest;
 use serde_json::json;
 
 /// Runs a statement whose target has no other owner.
-pub(super) async fn run(
-    node: &Access,
-    call: &Call,
-    command: Command,
-    text: &str,
-    context: &Context,
-) -> Result<Reply> {
+pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &Parsed) -> Result<Reply> {
     match command {
-        Command::Statement(statement) => run_statement(node, call, statement, text, context).await,
+        Command::Statement(statement) => run_statement(node, call, statement, parsed).await,
         Command::IfNotExists(Statement::CreateStream { name, options }) => {
             create_stream(node, name, &options, None, None, None, true).await
         }
@@ -53,16 +47,18 @@ pub(super) async fn run(
             .await
         }
         Command::Catalog(CatalogCommand::AlterColumns(name, changes)) => {
-            columns::alter_columns(node, &name, &changes).await
+            columns::alter_columns(node, &name, &changes, parsed.refreshes_readers).await
         }
         Command::Catalog(CatalogCommand::DescribeSelect(query)) => {
-            catalog::describe_select(node, &query, context)
+            catalog::describe_select(node, &query, &parsed.context)
         }
         Command::Catalog(CatalogCommand::ShowCreate(kind, name)) => {
             show_create::show_create(node, kind, &name).await
         }
-        Command::IfNotExists(statement) => create_if_missing(node, &statement, text, context).await,
-        Command::InsertRows { stream, records } => insert::insert(node, &stream, &records, context).await,
+        Command::IfNotExists(statement) => create_if_missing(node, &statement, parsed).await,
+        Command::InsertRows { stream, records } => {
+            insert::insert(node, &stream, &records, &parsed.context).await
+        }
         Command::AppendSelected(statement) => Box::pin(insert::insert_selected(node, &statement)).await,
         Command::Describe(kind, name) => catalog::describe(node, kind, &name).await,
         Command::AlterTable { name, statement, previous, dropped, widened } => {
@@ -80,7 +76,7 @@ pub(super) async fn run(
         Command::Catalog(CatalogCommand::SetOwner { kind, name, owner }) => {
             super::transfer::set_owner(node, kind, name, owner).await
         }
-        Command::Refresh(kind, name) => refresh::refresh(node, kind, name, text).await,
+        Command::Refresh(kind, name) => refresh::refresh(node, kind, name, parsed.options.state).await,
         Command::ShowFunctions => catalog::functions(node),
         Command::Catalog(CatalogCommand::AlterStream(request)) => alter_stream(node, request).await,
         Command::AlterStream { name, duration_secs, retention_bytes } => {
@@ -99,20 +95,14 @@ pub(super) async fn run(
     }
 }
 
-async fn run_statement(
-    node: &Access,
-    call: &Call,
-    statement: Statement,
-    text: &str,
-    context: &Context,
-) -> Result<Reply> {
+async fn run_statement(node: &Access, call: &Call, statement: Statement, parsed: &Parsed) -> Result<Reply> {
     let done = |outcome: Result<()>| outcome.map(|()| Reply::default());
     match statement {
         Statement::CreateStream { name, options } => {
             create_stream(node, name, &options, None, None, None, false).await
         }
         Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. } | Statement::CreateView { .. } => {
-            create_query(node, &statement, text, context).await
+            create_query(node, &statement, parsed).await
         }
         Statement::CreateConnector { name, is_source, target, if_not_exists, config } => {
             let r#type = if is_source { "SOURCE" } else { "SINK" }.to_owned();
@@ -123,10 +113,12 @@ async fn run_statement(
             };
             Ok(Reply::default().with_warnings(warnings))
         }
-        Statement::Insert { stream, record } => insert::insert(node, &stream, &[record], context).await,
+        Statement::Insert { stream, record } => {
+            insert::insert(node, &stream, &[record], &parsed.context).await
+        }
         Statement::Show(kind) => catalog::show(node, kind).await,
         Statement::Drop { kind, name, if_exists } => {
-            done(match drop_resource(node, kind, name, text).await {
+            done(match drop_resource(node, kind, name, parsed.outline.names_table).await {
                 Err(error) if if_exists && is_missing(&error) => Ok(()),
                 dropped => dropped,
             })
@@ -147,12 +139,12 @@ async fn run_statement(
             query::pause(node, wire::PauseQueryRequest { id: id.clone() }).await?;
             Ok(Reply::default().with_warnings(queries(node)?.stop_warning(&id)))
         }
-        Statement::Resume(_, id) if queries(node)?.options_of(text).skip_errors == Some(true) => {
+        Statement::Resume(_, id) if parsed.options.skip_errors == Some(true) => {
             done(query::resume_after_errors(node, id).await)
         }
         Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
         Statement::Explain(query) => {
-            let (plan, warnings) = queries(node)?.explain(node.caller(), text, &query, context).await?;
+            let (plan, warnings) = queries(node)?.explain(node.caller(), &query, parsed).await?;
             Ok(Reply::row("explain", plan).with_warnings(warnings))
         }
         Statement::Select { .. } => Err(unsupported()),
@@ -172,7 +164,7 @@ async fn alter_stream(node: &Access, request: AlterStreamRequest) -> Result<Repl
     Ok(Reply::row("altered_stream", row).with_warnings(altered.notice))
 }
 
-async fn drop_resource(node: &Access, kind: Kind, name: String, text: &str) -> Result<()> {
+async fn drop_resource(node: &Access, kind: Kind, name: String, names_table: bool) -> Result<()> {
     match kind {
         Kind::Stream => {
             let (ignore_non_exist, force) = (false, false);
@@ -180,7 +172,7 @@ async fn drop_resource(node: &Access, kind: Kind, name: String, text: &str) -> R
                 .await
         }
         Kind::Query => query::delete(node, wire::DeleteQueryRequest { id: name }).await,
-        Kind::View => table::drop_view(node, &name, text).await,
+        Kind::View => table::drop_view(node, &name, names_table).await,
         Kind::Connector => connector::delete(node, wire::DeleteConnectorRequest { name }).await,
     }
 }

@@ -154,7 +154,7 @@ impl Sample {
                 self.records += 1;
                 if let Some((schema, engine)) =
                     self.declaration.as_ref().filter(|_| record.len() <= MAX_RECORD_BYTES)
-                    && let Err(why) = engine.check_record(schema, record)
+                    && let Err(why) = engine.internals().check_record(schema, record)
                 {
                     self.misfits.get_or_insert((0, why.into())).0 += 1;
                 }

@@ -61,14 +61,14 @@ pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: 
         && let Some(schema) = streams.schema(&stream).filter(|schema| schema.kind == SchemaKind::Stream)
     {
         let engine = queries(node)?.context().engine()?;
-        let checked = rows.iter().try_for_each(|row| engine.check_record(&schema, &row.record));
+        let checked = rows.iter().try_for_each(|row| engine.internals().check_record(&schema, &row.record));
         checked.map_err(|why| invalid_value(&why))?;
     }
     queries(node)?.check_copies_can_apply(node.caller(), name, rows)?;
     let mut batches = RowBatches::new(node, stream);
     rows.iter().try_for_each(|Output { key, record }| batches.push(key, record))?;
     let stored = batches.append(node).await.complete()?;
-    let reply = match context.rules().session {
+    let reply = match context.rules().session.row_counts {
         true => Reply::applied(Some(rows.len() as u64), None),
         false => Reply::rows("record_id", stored.ids().values().map(RecordId::to_string)),
     };
@@ -84,6 +84,7 @@ pub(super) async fn insert_selected(node: &Access, statement: &TableStatement) -
     for result in std::mem::take(&mut read.rows).into_iter().flatten() {
         fields.clear();
         let key = engine
+            .internals()
             .write_selected(statement, &result, &mut fields)
             .map_err(|error| queries.sql_error(&error))?;
         batches.push_fields(&key, &fields)?;

@@ -1,12 +1,13 @@
 //! Runs SQL statements for every protocol.
 //!
-//! [`Prepared`] is the entry point. It takes the caller, the text and the parameters, and gives an [`Outcome`] or a server error.
+//! [`Prepared`] is the entry point. It takes the caller, the text, the parameters and the settings, and gives an [`Outcome`] or a server error.
 //! The rights, the audit log and the routing to the owner are behind it.
 //!
 //! | file | job |
 //! | --- | --- |
 //! | `prepared`, `outcome` | the entry point and its results |
 //! | `described` | the types of a statement, for the PostgreSQL port |
+//! | `definitions` | the defaults and checks of `CREATE`, `ALTER` and `DROP` that the settings can ask for |
 //! | `audit` | classifies a statement for the audit log |
 //! | `owner` | runs a statement on the owner of its target |
 //! | `dispatch` | maps each statement to its implementation on this node |
@@ -31,6 +32,7 @@ mod changes;
 mod columns;
 mod create_query;
 mod create_stream;
+mod definitions;
 mod described;
 mod dispatch;
 mod fields;
@@ -52,12 +54,12 @@ mod view_feeds;
 mod view_sinks;
 
 pub(crate) use changes::{Changes, failure_to_error, follows_streams};
-pub(crate) use columns::EARLIER_COLUMNS;
+pub(crate) use definitions::is_keyless_table;
 pub(crate) use described::Described;
 pub(crate) use insert::InsertTarget;
 pub(crate) use outcome::{Outcome, OutcomeKind, Reply};
 pub(crate) use pg_catalog::{session, supported_form};
-pub(crate) use prepared::{Options, Prepared, follow_sources, run_step};
+pub(crate) use prepared::{Options, Prepared, follow_sources};
 pub(crate) use row_batches::RowBatches;
 pub(crate) use select::{MAX_STALL, Opened, Pages, Streams, stalled_client};
 pub(crate) use view_feeds::ClusterFeeds;

@@ -6,11 +6,11 @@ use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::SqlText;
+use crate::query::Parsed;
 use crate::routing::call::Call;
 use crate::routing::forwarding::Destination;
 use crate::routing::paths;
-use hstream_query::engine::{Command, Context, Kind, Statement};
+use hstream_query::engine::{Command, Kind, Statement};
 use hstream_query::internal::CatalogCommand;
 use hstreamdb_proto::api::{CommandQuery, CommandQueryResponse};
 use std::time::Duration;
@@ -20,24 +20,17 @@ use tokio::time::sleep;
 const MAX_ATTEMPTS: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(
-    node: &Access,
-    call: &Call,
-    command: Command,
-    sql: &str,
-    context: &Context,
-) -> Result<Reply> {
-    let text = SqlText::parsed_as(sql, context);
-    let (target, created) = (target(node, &command, text).await?, created_query(&command));
+pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &Parsed) -> Result<Reply> {
+    let (target, created) = (target(node, &command, parsed).await?, created_query(&command));
     if target.is_none() && created.is_none() {
-        return dispatch::run(node, call, command, sql, context).await;
+        return dispatch::run(node, call, command, parsed).await;
     }
     let mut attempts = 1;
     loop {
         // A new query runs on this node, unless another node has claimed its name in a concurrent or an interrupted statement.
         // It is also placed by its name if this node lacks memory. Parameters are not forwarded.
         let claimed = created.filter(|id| match attempts {
-            1 => context.parameters.is_empty() && node.as_server().queries.is_too_full_for_new_query(),
+            1 => parsed.context.parameters.is_empty() && node.as_server().queries.is_too_full_for_new_query(),
             _ => node.ownership.is_elsewhere(Owned::Query, id),
         });
         let owner = match (&target, claimed) {
@@ -46,8 +39,8 @@ pub(super) async fn run(
             (None, None) => None,
         };
         let reply = match owner {
-            Some(owner) => forward(node, call, owner, text).await,
-            None => dispatch::run(node, call, command.clone(), sql, context).await,
+            Some(owner) => forward(node, call, owner, parsed).await,
+            None => dispatch::run(node, call, command.clone(), parsed).await,
         };
         if attempts == MAX_ATTEMPTS || !reply.as_ref().is_err_and(|error| call.try_reroute(error)) {
             return reply;
@@ -57,14 +50,14 @@ pub(super) async fn run(
     }
 }
 
-async fn forward(node: &Access, call: &Call, owner: Destination, text: SqlText<'_>) -> Result<Reply> {
-    let request = CommandQuery { stmt_text: text.text.to_owned() };
+async fn forward(node: &Access, call: &Call, owner: Destination, parsed: &Parsed) -> Result<Reply> {
+    let request = CommandQuery { stmt_text: parsed.rendered() };
     let response: CommandQueryResponse = call.forward(node, owner, paths::EXECUTE_QUERY, request).await?;
     Ok(Reply::from_rows(&response.result_set))
 }
 
 /// Returns the resource whose owner must run the statement, or `None` if any node can.
-async fn target(node: &Access, command: &Command, text: SqlText<'_>) -> Result<Option<(Owned, String)>> {
+async fn target(node: &Access, command: &Command, parsed: &Parsed) -> Result<Option<(Owned, String)>> {
     let statement = match command {
         Command::Statement(statement) => statement,
         // The owner of a table alters it, as it drops it.
@@ -89,8 +82,8 @@ async fn target(node: &Access, command: &Command, text: SqlText<'_>) -> Result<O
         | Statement::Resume(Kind::Connector, name) => (Owned::Connector, name.clone()),
         Statement::CreateStreamAs { or_replace: true, .. }
         | Statement::CreateView { or_replace: true, .. } => {
-            match queries(node)?.replaced_by(node.caller(), text) {
-                Some(id) => (Owned::Query, id),
+            match queries(node)?.replaced(&parsed.new_statement(command.clone())?) {
+                Some(query) => (Owned::Query, query.id.clone()),
                 None => return Ok(None),
             }
         }

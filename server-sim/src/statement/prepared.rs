@@ -4,19 +4,19 @@ use super::changes::Changes;
 use super::outcome::{Outcome, OutcomeKind, Reply};
 use super::refresh::Readers;
 use super::select::{ReadOrigin, Selection, Streams};
-use super::{audit, cascade, owner, source_tables, table_change};
+use super::{audit, cascade, definitions, owner, source_tables, table_change};
 use crate::audit::Entry;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
 use crate::operations::query::queries;
-use crate::query::SqlText;
+use crate::query::{NewStatement, Parsed, SqlText, in_place};
 use crate::routing::call::Call;
 use futures::future::BoxFuture;
-use hstream_query::engine::{Command, Context, Statement};
-use hstream_query::internal::{CatalogCommand, Schema, session};
+use hstream_query::engine::{Command, Statement};
+use hstream_query::internal::{CatalogCommand, TypedParameters};
 use std::sync::Arc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// The options of one run.
 #[derive(Debug, Clone, Copy, Default)]
@@ -30,61 +30,69 @@ pub(crate) struct Options {
 /// A statement with its parameters, parsed for one caller. It has had no effect yet.
 pub(crate) struct Prepared {
     node: Access,
-    sql: String,
-    namespace: String,
-    has_parameters: bool,
-    command: Command,
-    context: Context,
+    pub(super) command: Command,
+    pub(super) parsed: Parsed,
 }
 
 impl Prepared {
-    /// Parses a statement. Only a finite `SELECT` may have a namespace.
+    /// Parses a statement. Only a finite `SELECT` and a new query may have a namespace.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`], [`Class::PermissionDenied`]; UNIMPLEMENTED if the node has no SQL engine.
     pub(crate) async fn new(node: &Access, text: SqlText<'_>) -> Result<Prepared> {
-        let parsed = queries(node)?.parse_text(node.caller(), text).await;
-        Ok(Prepared::of(node, text, parsed.inspect_err(|error| audit::refused(node, text.text, error))?))
+        // Another node would take these parameters for those of a session.
+        if TypedParameters::is_encoded(text.parameters) {
+            return Err(ServerError::new(
+                Class::InvalidSqlStatement,
+                "the parameter name @session is reserved; choose another",
+            ));
+        }
+        let parsed = queries(node)?.parse(node.caller(), text).await;
+        Ok(Prepared::of(node, parsed.inspect_err(|error| audit::refused(node, text.text, error))?))
     }
 
-    /// Wraps the result of parsing `text`.
-    pub(super) fn of(node: &Access, text: SqlText<'_>, (command, context): (Command, Context)) -> Prepared {
-        let (sql, namespace) = (text.text.to_owned(), text.namespace.to_owned());
-        let has_parameters = !text.parameters.is_empty();
-        Prepared { node: node.clone(), sql, namespace, has_parameters, command, context }
+    /// Like [`Prepared::new`], for a call that another node may have made for one of its PostgreSQL sessions.
+    pub(crate) async fn of_call(node: &Access, call: &Call, text: SqlText<'_>) -> Result<Prepared> {
+        let invalid = || {
+            ServerError::new(
+                Class::InvalidQuerySql,
+                "a parameter of the session is nested too deeply or out of range",
+            )
+        };
+        let decode = || {
+            in_place(text.parameters.len(), || TypedParameters::decode(text.parameters)).ok_or_else(invalid)
+        };
+        let typed =
+            (call.is_forwarded && TypedParameters::is_encoded(text.parameters)).then(decode).transpose()?;
+        Prepared::new(node, typed.as_ref().map_or(text, |typed| text.in_session(typed))).await
     }
 
-    pub(crate) fn parts(&self) -> (&Command, &Context) {
-        (&self.command, &self.context)
+    /// Like [`Prepared::new`], without parameters and with the settings of this node.
+    pub(crate) async fn with_defaults(node: &Access, sql: &str) -> Result<Prepared> {
+        Prepared::new(node, SqlText::new(sql, queries(node)?.settings())).await
     }
 
-    pub(crate) fn into_parts(self) -> (Command, Context) {
-        (self.command, self.context)
+    pub(super) fn of(node: &Access, (command, parsed): (Command, Parsed)) -> Prepared {
+        Prepared { node: node.clone(), command, parsed }
     }
 
-    /// Like [`Prepared::new`], with the default dialect of this node. `parameters` is JSON, or empty.
-    pub(crate) async fn with_defaults(node: &Access, sql: &str, parameters: &str) -> Result<Prepared> {
-        let text = SqlText::new(sql, queries(node)?.default_dialect());
-        Prepared::new(node, SqlText { parameters, ..text }).await
+    pub(crate) fn command(&self) -> &Command {
+        &self.command
+    }
+
+    pub(crate) fn is_strict(&self) -> bool {
+        self.parsed.context.is_strict
+    }
+
+    /// Returns the statement of a query that its caller names itself.
+    pub(crate) fn into_new_query(self) -> Result<NewStatement> {
+        self.parsed.new_statement(self.command)
     }
 
     /// Lets a finite `SELECT` read PostgreSQL's catalog. It then runs on this node.
     pub(crate) fn with_session(mut self, session: Arc<hstream_query::internal::Session>) -> Prepared {
-        self.context.session = Some(session);
+        self.parsed.context.session = Some(session);
         self
-    }
-
-    /// Lets a finite `SELECT` read a stream with other columns than the declared ones.
-    pub(crate) fn with_columns(mut self, stream: &str, schema: Schema) -> Prepared {
-        self.context.schemas.insert(stream.to_owned(), Arc::new(schema));
-        self.context.attachment = Default::default();
-        self
-    }
-
-    /// Writes the audit line of a change that its protocol refuses to run.
-    pub(crate) fn audit_refusal(&self) {
-        let entry = Entry::begin(&self.node, audit::change(&self.node, &self.command, &self.sql));
-        entry.finish::<()>(&Call::default(), &Err(ServerError::plain(Code::FailedPrecondition, "refused")));
     }
 
     /// Returns the kind of the outcome, so that a protocol can refuse the statement or choose its limits.
@@ -127,60 +135,66 @@ impl Prepared {
     /// The statement's error, with its class on whichever node it ran. [`Class::WrongServer`] if the owner of its target is silent
     /// or changing: nothing was applied then.
     pub(crate) async fn run(self, call: &Call, options: Options) -> Result<Outcome> {
-        if self.has_parameters && !self.takes_parameters() {
+        if !self.parsed.context.parameters.is_empty() && !self.takes_parameters() {
             return Err(ServerError::new(
                 Class::InvalidSqlStatement,
                 "this kind of statement takes no parameters",
             ));
         }
-        // The statement then has stand-ins for its values.
-        if self.context.rules().session && !self.context.parameters.contains(session::VALUES) {
-            let text = format!("the parameter name {} is reserved; choose another", session::TYPES);
-            return Err(ServerError::new(Class::InvalidSqlStatement, text));
+        if self.parsed.settings.checks_definitions
+            && !self.takes_parameters()
+            && !reads_catalog(&self.command)
+        {
+            return self.run_checked(call).await.map(Outcome::Reply);
         }
         let has_reply = self.kind() == OutcomeKind::Reply;
-        let Prepared { node, sql, namespace, command, context, .. } = self;
+        let Prepared { node, command, parsed } = self;
         let _running = has_reply.then(|| node.statements.track());
-        let change = audit::change(&node, &command, &sql);
+        let change = audit::change(&node, &command, &parsed);
         let (has_entry, mut entry) = (change.is_some(), Entry::begin(&node, change));
         let read = ReadOrigin::new(call, options.read_deadline);
         let outcome = match command {
             Command::Statement(Statement::Select { query, emits: true, options }) => {
-                Box::pin(Changes::open(&node, &query, &context, &options))
+                Box::pin(Changes::open(&node, &query, &parsed.context, &options))
                     .await
                     .map(Box::new)
                     .map(Outcome::Changes)
             }
             Command::Statement(Statement::Select { query, .. }) => {
-                let selection = Selection { sql, query, context, namespace };
+                let selection = Selection { query, parsed };
                 selection.open(&node, &read, options.streams).await.map(Box::new).map(Outcome::Rows)
             }
             Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists }) => {
-                let reply = cascade::drop_cascade(&node, (kind, &name), if_exists, &sql, run_step);
+                let reply = cascade::drop_cascade(
+                    &node,
+                    (kind, &name),
+                    if_exists,
+                    parsed.outline.names_table,
+                    run_step,
+                );
                 Box::pin(reply)
                     .await
                     .inspect_err(|error| call.note_refused_step(&node, error))
                     .map(Outcome::Reply)
             }
             Command::Catalog(CatalogCommand::CreateTables(tables, options)) => {
-                Box::pin(source_tables::create(&node, tables, options, &sql, run_step))
+                Box::pin(source_tables::create(&node, tables, options, parsed.options, run_step))
                     .await
                     .inspect_err(|error| call.note_refused_step(&node, error))
                     .map(Outcome::Reply)
             }
             Command::ChangeTable(statement) => {
-                let text = SqlText::parsed_as(&sql, &context);
-                Box::pin(table_change::run(&node, call, statement, text, &mut entry))
+                Box::pin(table_change::run(&node, call, statement, &parsed, &mut entry))
                     .await
                     .map(Outcome::Reply)
             }
             command => {
                 let is_read = reads_catalog(&command);
-                let reply = Box::pin(run_with_readers(&node, call, command, &sql, &context));
+                let reply = Box::pin(run_with_readers(&node, call, command, &parsed));
                 // The general error for an expired deadline says that a change may have been applied.
                 let reply = if is_read { read.await_store(reply).await } else { reply.await };
                 if let (Err(error), false) = (&reply, has_entry) {
-                    audit::refused(&node, &sql, error);
+                    audit::refused(&node, &parsed.text, error);
                 }
                 reply.map(Outcome::Reply)
             }
@@ -188,18 +202,36 @@ impl Prepared {
         entry.finish(call, &outcome);
         outcome
     }
+
+    /// Runs a definition with its checks. The future is boxed, because it runs the statement again without them.
+    fn run_checked(mut self, call: &Call) -> BoxFuture<'_, Result<Reply>> {
+        Box::pin(async move {
+            let node = self.node.clone();
+            let readers =
+                definitions::check(&node, &mut self.command, &mut self.parsed).await.inspect_err(|_| {
+                    let entry = Entry::begin(&node, audit::change(&node, &self.command, &self.parsed));
+                    entry.finish::<()>(call, &Err(ServerError::plain(Code::FailedPrecondition, "refused")));
+                })?;
+            self.parsed.settings.checks_definitions = false;
+            let late = |_| {
+                ServerError::plain(
+                    Code::DeadlineExceeded,
+                    format!("the statement did not end within {:?}", definitions::TIMEOUT),
+                )
+            };
+            let reply = timeout(definitions::TIMEOUT, self.run(call, Options::default()))
+                .await
+                .map_err(late)??
+                .into_reply()?;
+            definitions::refresh(&node, &readers, reply, run_step).await
+        })
+    }
 }
 
 /// Runs a statement on its owner. The node that the client has called then applies the option `CASCADE`.
-async fn run_with_readers(
-    node: &Access,
-    call: &Call,
-    command: Command,
-    sql: &str,
-    context: &Context,
-) -> Result<Reply> {
-    let readers = if call.is_forwarded { None } else { Readers::of(node, &command, sql).await? };
-    let reply = owner::run(node, call, command, sql, context).await?;
+async fn run_with_readers(node: &Access, call: &Call, command: Command, parsed: &Parsed) -> Result<Reply> {
+    let readers = if call.is_forwarded { None } else { Readers::of(node, &command, parsed.options).await? };
+    let reply = owner::run(node, call, command, parsed).await?;
     match readers {
         Some(readers) => readers.refresh(node, reply, run_step).await,
         None => Ok(reply),
@@ -223,7 +255,7 @@ pub(crate) fn follow_sources(node: &Arc<NodeContext>) {
 /// Runs one step of a larger change like a statement of the caller. The future is boxed, because statements call this.
 pub(crate) fn run_step(node: &Access, sql: String) -> BoxFuture<'_, Result<Reply>> {
     Box::pin(async move {
-        let statement = Prepared::with_defaults(node, &sql, "").await?;
+        let statement = Prepared::with_defaults(node, &sql).await?;
         statement.run(&Call::default(), Options::default()).await?.into_reply()
     })
 }

@@ -10,12 +10,17 @@ use crate::operations::query::queries;
 use crate::query::{Definition, OUTDATED_READERS};
 use crate::routing::placement::without_redirect;
 use hstream_query::engine::{Command, Kind, Statement};
+use hstream_query::internal::ServerOptions;
 use hstream_query::internal::{StatePolicy, quoted_name};
 use std::sync::Arc;
 
 /// Refreshes a query or a view that this node serves.
-pub(super) async fn refresh(node: &Access, kind: Kind, name: String, sql: &str) -> Result<Reply> {
-    let state = queries(node)?.options_of(sql).state;
+pub(super) async fn refresh(
+    node: &Access,
+    kind: Kind,
+    name: String,
+    state: Option<StatePolicy>,
+) -> Result<Reply> {
     let id = if kind == Kind::View { queries(node)?.view(&name).await?.id.clone() } else { name };
     let refreshed = run_detached(node, async move |node| {
         let warnings = queries(&node)?.refresh(node.caller(), &id, state).await?;
@@ -36,7 +41,11 @@ pub(super) struct Readers {
 
 impl Readers {
     /// Checks the caller's rights to the readers. Returns `None` without `CASCADE`, or if the statement changes no view.
-    pub(super) async fn of(node: &Access, command: &Command, sql: &str) -> Result<Option<Readers>> {
+    pub(super) async fn of(
+        node: &Access,
+        command: &Command,
+        options: ServerOptions,
+    ) -> Result<Option<Readers>> {
         let (Command::Statement(Statement::CreateView { name, .. })
         | Command::AlterTable { name, .. }
         | Command::Refresh(_, name)) = command
@@ -44,7 +53,6 @@ impl Readers {
             return Ok(None);
         };
         let queries = queries(node)?;
-        let options = queries.options_of(sql);
         let view = match command {
             Command::AlterTable { widened, .. } if options.cascade != Some(true) && !widened.is_empty() => {
                 return Readers::of_widened(node, name, widened).await.map(Some);
@@ -99,12 +107,7 @@ impl Readers {
 
     /// Refreshes the outdated readers, and adds their warnings to the reply of the statement.
     pub(super) async fn refresh(self, node: &Access, mut reply: Reply, run_step: RunStep) -> Result<Reply> {
-        let option = match self.state {
-            None => "",
-            Some(StatePolicy::Keep) => " WITH (STATE = KEEP)",
-            Some(StatePolicy::Rebuild) => " WITH (STATE = REBUILD)",
-            Some(StatePolicy::Discard) => " WITH (STATE = DISCARD)",
-        };
+        let option = self.state.map(|state| format!(" WITH (STATE = {})", state.name())).unwrap_or_default();
         reply.warnings =
             reply.warnings.iter().filter_map(|text| still_true(text)).map(str::to_owned).collect();
         for query in &self.queries {

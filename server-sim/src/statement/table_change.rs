@@ -10,10 +10,10 @@ use crate::cluster::ownership::Kind;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::SqlText;
+use crate::query::{Parsed, without_stalling};
 use crate::routing::call::Call;
 use hstream_query::engine::Command;
-use hstream_query::internal::{Applied, StatementRequest, TableStatement, Verb, session};
+use hstream_query::internal::{Applied, StatementRequest, TableStatement, Verb};
 use hstreamdb_proto::extension::{EXECUTE, ExecuteRequest};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -23,17 +23,17 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay before the next attempt while the table moves or changes.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Runs the statement that `text` was parsed to, and adds its row count to the audit `entry`.
+/// Runs a statement, and adds its row count to the audit `entry`.
 pub(super) async fn run(
     node: &Access,
     call: &Call,
     mut statement: TableStatement,
-    text: SqlText<'_>,
+    parsed: &Parsed,
     entry: &mut Entry,
 ) -> Result<Reply> {
     let deadline = Instant::now() + BEGIN_TIMEOUT;
     loop {
-        match attempt(node, call, statement, text, entry, deadline).await {
+        match attempt(node, call, statement, parsed, entry, deadline).await {
             Ok(Some(reply)) => return Ok(reply),
             Ok(None) if Instant::now() < deadline => {}
             Err(error) if Instant::now() < deadline && call.try_reroute(&error) => {}
@@ -41,7 +41,7 @@ pub(super) async fn run(
             Err(error) => return Err(error),
         }
         sleep(RETRY_DELAY).await;
-        statement = Box::pin(parse_again(node, text)).await?;
+        statement = Box::pin(parse_again(node, parsed)).await?;
     }
 }
 
@@ -50,7 +50,7 @@ async fn attempt(
     node: &Access,
     call: &Call,
     statement: TableStatement,
-    text: SqlText<'_>,
+    parsed: &Parsed,
     entry: &mut Entry,
     deadline: Instant,
 ) -> Result<Option<Reply>> {
@@ -60,8 +60,7 @@ async fn attempt(
         checked => checked.is_ok(),
     };
     // A session gets here without the right to read only if the count of its `INSERT` tells nothing about stored rows.
-    let shows_count =
-        shows_values || (statement.verb == Verb::Insert && session::is_session(text.parameters));
+    let shows_count = shows_values || (statement.verb == Verb::Insert && parsed.settings.session.row_counts);
     let Some(table) = queries.table_of_stream(&statement.table) else { return Ok(None) };
     let draining = &node.statements.draining;
     if draining.is_cancelled() {
@@ -69,13 +68,15 @@ async fn attempt(
     }
     let owner = call.other_owner(node, Kind::Query, &table.id).await.map_err(not_begun)?;
     if let Some(owner) = owner {
-        let (sql, parameters) = (text.text.to_owned(), text.parameters.to_owned());
+        let (sql, parameters) = without_stalling(&parsed.text, &parsed.context, || {
+            (parsed.rendered(), parsed.encoded_parameters())
+        });
         let request = ExecuteRequest { sql, parameters, ..ExecuteRequest::default() };
         return call.forward(node, owner, EXECUTE, request).await.map(Reply::from_response).map(Some);
     }
     let (columns, reads_begun) = (statement.returning.clone(), Instant::now());
     let read = draining
-        .run_until_cancelled(read_inputs(node, &statement, session::is_session(text.parameters)))
+        .run_until_cancelled(read_inputs(node, &statement, parsed.settings.session.complete_reads))
         .await;
     let mut read = read.ok_or_else(|| stopping(call))?.map_err(not_begun)?;
     let inputs = std::mem::take(&mut read.rows);
@@ -91,9 +92,9 @@ async fn attempt(
     }))
 }
 
-async fn parse_again(node: &Access, text: SqlText<'_>) -> Result<TableStatement> {
+async fn parse_again(node: &Access, parsed: &Parsed) -> Result<TableStatement> {
     queries(node)?.refresh_names().await;
-    match queries(node)?.parse_text(node.caller(), text).await? {
+    match queries(node)?.parse(node.caller(), parsed.request()).await? {
         (Command::ChangeTable(statement), _) => Ok(statement),
         _ => Err(table_changed()),
     }

@@ -90,7 +90,7 @@ impl ViewFeeds for ClusterFeeds {
     fn conformer(&self, schema: &Schema) -> Result<Conformer> {
         let node = self.access(Principal::anonymous())?;
         let queries = &node.as_server().queries;
-        queries.context().engine()?.conformer(schema).map_err(|error| queries.sql_error(&error))
+        queries.context().engine()?.internals().conformer(schema).map_err(|error| queries.sql_error(&error))
     }
 
     async fn warning(&self, feed: &str, view: &str) -> Option<String> {

@@ -2,7 +2,7 @@
 
 use crate::cluster::support::{DEADLINE, Wire, cluster, wire};
 use hstream_query::engine::{Command, Context, Dialect, Engine, Operator, Query, SqlError};
-use hstream_query::internal::{FeatureNames, Release, WithDefaultDialect};
+use hstream_query::internal::{Binding, FeatureNames, Planner, Release, WithDefaultDialect};
 use hstream_server::local_cluster::TestCluster;
 use hstream_sql::Sql;
 use hstream_testkit::eventually;
@@ -35,6 +35,12 @@ impl Engine for NextRelease {
         Sql.plan(query, context)
     }
 
+    fn planner(&self) -> &dyn Planner {
+        self
+    }
+}
+
+impl Planner for NextRelease {
     fn release(&self) -> Release {
         NEXT
     }
@@ -43,13 +49,13 @@ impl Engine for NextRelease {
         [FEATURE.to_owned()].into()
     }
 
-    fn used_features(&self, query: &Query, context: &Context) -> Result<FeatureNames, SqlError> {
-        Ok(if query.text.contains("MAX") { context.features.clone() } else { FeatureNames::new() })
-    }
-
-    fn newest_function(&self, query: &Query, context: &Context) -> Option<(&'static str, Release)> {
-        Sql.newest_function(query, context)
-            .map(|(name, since)| (name, if name == "ABS" { NEXT } else { since }))
+    fn bind(&self, query: &Query, context: &Context) -> Result<Binding, SqlError> {
+        let newest = Sql.bind(query, context)?.newest_function;
+        Ok(Binding {
+            features: if query.text.contains("MAX") { context.features.clone() } else { FeatureNames::new() },
+            newest_function: newest.map(|(name, since)| (name, if name == "ABS" { NEXT } else { since })),
+            ..Binding::default()
+        })
     }
 }
 

@@ -187,8 +187,8 @@ pub trait CopyIn: Send {
     fn push(&mut self, row: &[Value<'_>]) -> Result<()>;
 
     /// Stores buffered rows if there are enough, and waits while too many are in flight. It is called after about 8 KiB of
-    /// input, and its future is never dropped.
-    async fn drain(&mut self) -> Result<()>;
+    /// input, with the size of all input so far. Its future is never dropped.
+    async fn drain(&mut self, input_bytes: usize) -> Result<()>;
 
     /// Stores the remaining rows, and returns the count. The error says which rows were stored.
     async fn finish(self: Box<Self>) -> Result<Outcome>;

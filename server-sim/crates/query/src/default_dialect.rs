@@ -1,21 +1,10 @@
 //! An engine decorator that sets the dialect of statements that do not choose one.
 
-use crate::engine::conformer::Conformer;
-use crate::engine::description::{Description, ViewQueries};
-use crate::engine::feature::FeatureNames;
-use crate::engine::pg_catalog::Relation;
-use crate::engine::release::Release;
-use crate::engine::replacement::Replacement;
-use crate::engine::server_options::{RequestDefaults, ServerOptions};
-use crate::engine::table::{Partitioner, TableInfo, ViewFetch};
-use crate::engine::words::Words;
+use crate::engine::internals::{Internals, Planner};
 use crate::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
     Statement,
 };
-use hstream_records::commit_log::TableSchema;
-use hstream_records::internal::Schema;
-use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
 /// An engine with another default dialect. It carries `--sql-dialect`, because a node's configuration cannot gain a field.
@@ -71,31 +60,7 @@ impl Engine for WithDefaultDialect {
         fn plan_finite(select: &Query, context: &Context, max_bytes: usize) -> Result<Box<dyn FiniteQuery>, SqlError>;
         fn is_view_read(select: &Query, context: &Context) -> bool;
         fn functions() -> Vec<FunctionInfo>;
-        fn source_schema(source: &TableSchema) -> Result<Schema, SqlError>;
-        fn migrated_table(statement: &str, before: Option<&TableSchema>, after: &TableSchema) -> Result<String, SqlError>;
-        fn release() -> Release;
-        fn newest_function(query: &Query, context: &Context) -> Option<(&'static str, Release)>;
-        fn second_plan_feature(query: &Query, context: &Context) -> Option<&'static str>;
-        fn plain_spelling(text: &str) -> Option<String>;
-        fn write_selected(statement: &crate::internal::TableStatement, result: &[u8], out: &mut Vec<u8>) -> Result<String, SqlError>;
-        fn relation(name: &str, query: &Query, context: &Context) -> Option<Relation>;
-        fn words(text: &str) -> Words;
-        fn result_schema(query: &Query, context: &Context) -> Result<Option<Schema>, SqlError>;
-        fn describe(text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError>;
-        fn warnings(query: &Query, context: &Context) -> Vec<String>;
-        fn replacement(old: (&Query, &Context), new: (&Query, &Context)) -> Replacement;
-        fn check_record(schema: &Schema, record: &bytes::Bytes) -> Result<(), Fault>;
-        fn conformer(schema: &Schema) -> Result<Conformer, SqlError>;
-        fn table(query: &Query, context: &Context) -> Option<TableInfo>;
-        fn view_fetches(select: &Query, context: &Context) -> Vec<ViewFetch>;
-        fn copied_columns(query: &Query, context: &Context) -> Vec<(String, Option<Vec<String>>)>;
-        fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlError>;
-        fn add_options(text: &str, defaults: RequestDefaults) -> Option<String>;
-        fn take_options(text: &str) -> Result<Option<(ServerOptions, String)>, SqlError>;
-        fn classifier(table: &Query) -> Option<crate::internal::Classifier>;
-        fn partitioner(table: &Query, change_column: Option<String>) -> Option<Partitioner>;
-        fn syntax_features(text: &str) -> FeatureNames;
-        fn features() -> FeatureNames;
-        fn used_features(query: &Query, context: &Context) -> Result<FeatureNames, SqlError>;
+        fn planner() -> &dyn Planner;
+        fn internals() -> &dyn Internals;
     }
 }

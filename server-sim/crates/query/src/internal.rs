@@ -10,8 +10,9 @@ pub use crate::engine::change_class::{ChangeClass, Classifier, ColumnSet};
 pub use crate::engine::conformer::Conformer;
 pub use crate::engine::description::{Attachment, Description, ResultColumn, ViewQueries};
 pub use crate::engine::feature::{self, Feature, FeatureNames};
+pub use crate::engine::internals::{Binding, Internals, Planner};
 pub use crate::engine::lineage::Lineage;
-pub use crate::engine::parameter_sets::{ParameterSets, Repetition};
+pub use crate::engine::outline::Outline;
 pub use crate::engine::pg_catalog::{
     Relation, RelationColumn, RelationKind, Session, SessionFacts, SessionUse, VisibleRelation,
 };
@@ -19,13 +20,14 @@ pub use crate::engine::release::Release;
 pub use crate::engine::replacement::Replacement;
 pub use crate::engine::row_snapshot::{KeyedRow, RowSnapshot, ViewInput};
 pub use crate::engine::rules::{Rules, StateFormat};
-pub use crate::engine::server_options::{RequestDefaults, ServerOptions, StatePolicy};
-pub use crate::engine::session;
+pub use crate::engine::server_options::{ServerOptions, StatePolicy};
+pub use crate::engine::session_rules::SessionRules;
 pub use crate::engine::statement::CatalogCommand;
 pub use crate::engine::table::{CapturedInput, Partitioner, SourceTables, TableInfo, ViewFetch};
 pub use crate::engine::table_operator::{Effects, Execution, TableOperator};
 pub use crate::engine::table_statement::{Applied, StatementRead, TableStatement, Verb};
 pub use crate::engine::tagged_name::{state_of, tagged};
+pub use crate::engine::typed_parameters::{ParameterSet, Repetition, TypedParameters};
 pub use crate::engine::warning::{Effect, Warning};
 pub use crate::engine::watcher::{Coverage, Holdup, Watcher};
 pub use crate::engine::words::Words;

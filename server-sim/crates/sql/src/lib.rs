@@ -40,8 +40,8 @@ use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
 };
 use hstream_query::internal::{
-    Conformer, Description, FeatureNames, Partitioner, Relation, Release, Replacement, RequestDefaults,
-    Schema, SchemaKind, ServerOptions, TableInfo, TableSchema, ViewFetch, ViewQueries, Words, feature,
+    Binding, Conformer, Description, FeatureNames, Internals, Outline, Partitioner, Planner, Relation,
+    Release, Replacement, Schema, SchemaKind, TableInfo, TableSchema, ViewFetch, ViewQueries, Words, feature,
 };
 use hstreamdb_proto::sql_error::Fault;
 use logical::query::VIEW_NEEDS_GROUPS;
@@ -50,6 +50,7 @@ use operators::limit::Limit;
 use operators::pipeline::Continuous;
 use operators::projection::Projection;
 use operators::results::refused;
+use std::sync::Arc;
 use syntax::text_cache::TextCache;
 
 /// Maximum size of the rows of a `SELECT` without a source.
@@ -153,6 +154,92 @@ impl Engine for Sql {
         stored_read::query(select, context, max_bytes)
     }
 
+    fn functions(&self) -> Vec<FunctionInfo> {
+        functions::infos()
+    }
+
+    fn planner(&self) -> &dyn Planner {
+        self
+    }
+
+    fn internals(&self) -> &dyn Internals {
+        self
+    }
+}
+
+#[doc(hidden)]
+impl Planner for Sql {
+    fn release(&self) -> Release {
+        Release::CURRENT
+    }
+
+    fn features(&self) -> FeatureNames {
+        feature::supported()
+    }
+
+    fn bind(&self, query: &Query, context: &Context) -> Result<Binding, SqlError> {
+        planning::bind(query, context)
+    }
+}
+
+#[doc(hidden)]
+impl Internals for Sql {
+    fn outline(&self, text: &str) -> Result<Arc<Outline>, SqlError> {
+        static OUTLINES: TextCache<Result<Arc<Outline>, SqlError>> = TextCache::of_short_texts();
+        OUTLINES.get(text, || syntax::outline(text).map(Arc::new), Result::is_ok)
+    }
+
+    fn prepared_change(&self, context: &Context) -> Option<Command> {
+        binding::table::prepared_change(context)
+    }
+
+    fn syntax_features(&self, text: &str) -> FeatureNames {
+        FeatureNames::from_iter(
+            syntax::public_schema::is_named_in(text).then(|| feature::PUBLIC_SCHEMA.0.to_owned()),
+        )
+    }
+
+    fn words(&self, text: &str) -> Words {
+        static WORDS: TextCache<Words> = TextCache::of_short_texts();
+        WORDS.get(text, || syntax::words::words(text), |_| true)
+    }
+
+    fn result_schema(&self, query: &Query, context: &Context) -> Result<Option<Schema>, SqlError> {
+        binding::result_schema(query, context)
+    }
+
+    fn describe(&self, text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError> {
+        binding::describe(text, context, views)
+    }
+
+    fn plain_spelling(&self, text: &str) -> Option<String> {
+        syntax::spelling::plain_spelling(text)
+    }
+
+    fn write_selected(
+        &self,
+        statement: &hstream_query::internal::TableStatement,
+        result: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<String, SqlError> {
+        execution::table::write_selected(statement, result, out)
+    }
+
+    fn relation(&self, name: &str, query: &Query, context: &Context) -> Option<Relation> {
+        binding::relation(name, query, context).ok()
+    }
+
+    fn check_record(&self, schema: &Schema, record: &bytes::Bytes) -> Result<(), Fault> {
+        match schema.kind {
+            SchemaKind::Table => operators::materialize::check_change(schema, record),
+            _ => binding::check_record(schema, record),
+        }
+    }
+
+    fn conformer(&self, schema: &Schema) -> Result<Conformer, SqlError> {
+        execution::conformer::conformer(schema)
+    }
+
     fn table(&self, query: &Query, _: &Context) -> Option<TableInfo> {
         let table = binding::table::is_table(query).then(|| binding::table::plan(&query.text))?.ok()?;
         let with_default = table.columns.into_iter().filter(|column| column.default.is_some());
@@ -197,92 +284,7 @@ impl Engine for Sql {
         planning::copied_columns(query, context).unwrap_or_default()
     }
 
-    fn functions(&self) -> Vec<FunctionInfo> {
-        functions::infos()
-    }
-
-    fn newest_function(&self, query: &Query, context: &Context) -> Option<(&'static str, Release)> {
-        binding::newest_function(query, context)
-    }
-
-    fn second_plan_feature(&self, query: &Query, context: &Context) -> Option<&'static str> {
-        planning::second_plan_feature(query, context)
-    }
-
-    fn features(&self) -> FeatureNames {
-        feature::supported()
-    }
-
-    fn used_features(&self, query: &Query, context: &Context) -> Result<FeatureNames, SqlError> {
-        planning::used_features(query, context)
-    }
-
-    fn syntax_features(&self, text: &str) -> FeatureNames {
-        FeatureNames::from_iter(
-            syntax::public_schema::is_named_in(text).then(|| feature::PUBLIC_SCHEMA.0.to_owned()),
-        )
-    }
-
-    fn plain_spelling(&self, text: &str) -> Option<String> {
-        syntax::spelling::plain_spelling(text)
-    }
-
-    fn write_selected(
-        &self,
-        statement: &hstream_query::internal::TableStatement,
-        result: &[u8],
-        out: &mut Vec<u8>,
-    ) -> Result<String, SqlError> {
-        execution::table::write_selected(statement, result, out)
-    }
-
-    fn words(&self, text: &str) -> Words {
-        static WORDS: TextCache<Words> = TextCache::of_short_texts();
-        WORDS.get(text, || execution::words::words(text), |_| true)
-    }
-
-    fn result_schema(&self, query: &Query, context: &Context) -> Result<Option<Schema>, SqlError> {
-        binding::result_schema(query, context)
-    }
-
-    fn describe(&self, text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError> {
-        binding::describe(text, context, views)
-    }
-
-    fn relation(&self, name: &str, query: &Query, context: &Context) -> Option<Relation> {
-        binding::relation(name, query, context).ok()
-    }
-
-    fn warnings(&self, query: &Query, context: &Context) -> Vec<String> {
-        planning::warnings(query, context)
-    }
-
     fn replacement(&self, old: (&Query, &Context), new: (&Query, &Context)) -> Replacement {
         execution::replacement::compare(old, new)
-    }
-
-    fn check_record(&self, schema: &Schema, record: &bytes::Bytes) -> Result<(), Fault> {
-        match schema.kind {
-            SchemaKind::Table => operators::materialize::check_change(schema, record),
-            _ => binding::check_record(schema, record),
-        }
-    }
-
-    fn conformer(&self, schema: &Schema) -> Result<Conformer, SqlError> {
-        execution::conformer::conformer(schema)
-    }
-
-    fn take_dialect(&self, text: &str) -> Result<Option<(Dialect, String)>, SqlError> {
-        syntax::take_dialect(text)
-    }
-
-    fn add_options(&self, text: &str, defaults: RequestDefaults) -> Option<String> {
-        syntax::add_options(text, defaults)
-    }
-
-    fn take_options(&self, text: &str) -> Result<Option<(ServerOptions, String)>, SqlError> {
-        static TAKEN: TextCache<Result<Option<(ServerOptions, String)>, SqlError>> =
-            TextCache::of_short_texts();
-        TAKEN.get(text, || syntax::take_options(text), |taken| matches!(taken, Ok(Some(_))))
     }
 }

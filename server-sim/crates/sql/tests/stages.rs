@@ -33,7 +33,7 @@ fn the_engine_names_versions_only_to_parse_and_report_them() {
 fn the_runtime_names_versions_only_to_declare_and_resolve_them() {
     assert_versions_only_in(
         "../query/src",
-        &["default_dialect", "engine", "engine::context", "engine::rules"],
+        &["default_dialect", "engine", "engine::context", "engine::outline", "engine::rules"],
     );
 }
 

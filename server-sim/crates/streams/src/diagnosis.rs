@@ -19,6 +19,8 @@ struct Diagnosed<'a> {
     state: &'a str,
     position: Option<Position>,
     message_start: usize,
+    hint: Option<&'a str>,
+    has_written: bool,
 }
 
 #[doc(hidden)]
@@ -28,9 +30,46 @@ impl ServerError {
         if self.known_diagnosis() == Some(diagnosis) {
             return self;
         }
+        self.with(diagnosis, self.hint(), self.has_written())
+    }
+
+    /// Adds advice, which only the PostgreSQL port shows. It does not leave this node.
+    #[must_use]
+    pub fn with_hint(self, hint: &str) -> ServerError {
+        self.with(self.diagnosis(), Some(hint), self.has_written())
+    }
+
+    /// Notes that an earlier step of the statement was applied. It does not leave this node.
+    #[must_use]
+    pub fn after_write(self) -> ServerError {
+        self.with(self.diagnosis(), self.hint(), true)
+    }
+
+    pub fn hint(&self) -> Option<&str> {
+        self.diagnosed()?.hint
+    }
+
+    pub fn has_written(&self) -> bool {
+        self.diagnosed().is_some_and(|inner| inner.has_written)
+    }
+
+    /// Returns the detail without its stage and position.
+    pub fn sentence(&self) -> String {
+        let detail = self.detail();
+        detail.get(self.diagnosis().message_start..).unwrap_or(&detail).to_owned()
+    }
+
+    fn with(&self, diagnosis: Diagnosis, hint: Option<&str>, has_written: bool) -> ServerError {
         let (Diagnosis { state, position, message_start }, detail) = (diagnosis, &self.detail());
-        let diagnosed =
-            Diagnosed { status: self.code().into(), detail, state: state.code(), position, message_start };
+        let diagnosed = Diagnosed {
+            status: self.code().into(),
+            detail,
+            state: state.code(),
+            position,
+            message_start,
+            hint,
+            has_written,
+        };
         ServerError::new(self.class().unwrap_or(Class::Unclassified), json!({ FIELD: diagnosed }))
     }
 

@@ -176,7 +176,7 @@ async fn create_query(
     JsonBody(NewQuery { name, sql }): JsonBody<NewQuery>,
 ) -> Result<Json<QueryInfo>, Problem> {
     let node = node(&calls)?;
-    let statement = Prepared::with_defaults(&node, &sql, "").await;
+    let statement = Prepared::with_defaults(&node, &sql).await;
     if statement.as_ref().is_ok_and(|statement| !statement.creates_stream_query()) {
         let text = "sql: a query is made by CREATE STREAM … AS SELECT … or INSERT INTO … SELECT …; /v1/sql takes all statements";
         return Err(bad_request(text));

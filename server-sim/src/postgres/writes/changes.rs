@@ -9,7 +9,7 @@ use crate::routing::call::Call;
 use crate::statement::{Described, Options, Reply};
 use hstream_pgwire::{Error, Outcome, Page, Parameters, Result, code};
 use hstream_query::engine::{Command, Statement};
-use hstream_query::internal::{Holder, ParameterSets, Repetition, StateMemory, Verb, session};
+use hstream_query::internal::{Holder, ParameterSet, Repetition, StateMemory, TypedParameters, Verb};
 use hstreamdb_proto::sql_value::pg_type::PgType;
 
 /// The limits of the sets that run together.
@@ -44,8 +44,11 @@ pub(in crate::postgres) async fn run_many(
 ) -> Vec<Result<Outcome>> {
     let mut limit = if statement.sql.len() > MAX_GATHERED_SQL_BYTES { 1 } else { MAX_SETS };
     loop {
-        let (parameters, count) = encoded(sets, types, limit);
-        let _memory = match reserve((statement.sql.len() + parameters.len()) * MEMORY_PER_BYTE).await {
+        let parameters = leading(statement, sets, types, limit);
+        let count = parameters.sets.len();
+        let text_bytes: usize =
+            sets.iter().take(count).flatten().map(|value| size_of::<u64>() + value.text_bytes()).sum();
+        let _memory = match reserve((statement.sql.len() + text_bytes) * MEMORY_PER_BYTE).await {
             Ok(memory) => memory,
             Err(error) => return vec![Err(error)],
         };
@@ -69,26 +72,23 @@ pub(in crate::postgres) async fn run_many(
     }
 }
 
-/// Encodes at most `limit` leading sets, and returns their number.
-fn encoded(sets: &[Parameters], types: &[&[Option<PgType>]], limit: usize) -> (String, usize) {
+/// Takes at most `limit` leading sets, and at least one.
+fn leading(
+    statement: &Described,
+    sets: &[Parameters],
+    types: &[&[Option<PgType>]],
+    limit: usize,
+) -> TypedParameters {
     let mut bytes = 0;
     let fitting = sets.iter().take(limit).take_while(|set| {
         bytes += set.iter().map(|value| size_of_val(value) + value.text_bytes()).sum::<usize>();
         bytes <= MAX_SET_BYTES
     });
-    let count = fitting.count();
-    if count <= 1 {
-        return (
-            session::parameters(
-                types.first().copied().unwrap_or_default(),
-                Some(sets.first().map_or(&[], Vec::as_slice)),
-            ),
-            1,
-        );
-    }
-    let mut all = ParameterSets::new(Repetition::Statements);
-    sets.iter().zip(types).take(count).for_each(|(set, types)| all.push(types, set));
-    (all.as_str().to_owned(), count)
+    let taken = sets.iter().zip(types).take(fitting.count().max(1)).map(|(values, types)| {
+        let types = if **types == *statement.types { statement.types.clone() } else { (*types).into() };
+        ParameterSet { types, values: values.clone() }
+    });
+    TypedParameters::new(Repetition::Statements, Vec::from_iter(taken))
 }
 
 /// Divides a reply among the sets that it covers.
@@ -132,12 +132,16 @@ impl Failure {
 }
 
 /// Runs a change, and waits for the next owner if its table has none. The reply has one count for each statement.
-pub(super) async fn apply(node: &Access, statement: &Described, parameters: &str) -> Result<Reply, Failure> {
+pub(super) async fn apply(
+    node: &Access,
+    statement: &Described,
+    parameters: &TypedParameters,
+) -> Result<Reply, Failure> {
     let failover = Failover::begin();
     loop {
-        let bound = statement.bind_encoded(node, parameters.to_owned()).await.map_err(Failure::Bind)?;
+        let bound = statement.bind(node, parameters).await.map_err(Failure::Bind)?;
         let prepared = bound.ok_or(Failure::ResultChanged)?;
-        let appended = match (appended_rows(prepared.parts().0), appended_rows(&statement.command)) {
+        let appended = match (appended_rows(prepared.command()), appended_rows(&statement.command)) {
             // A stream has replaced the table, so the rows of one set are unknown.
             (Some(_), None) => return Err(Failure::ResultChanged),
             (all, of_one) => all.zip(of_one),

@@ -3,7 +3,7 @@
 use super::changes::reserve;
 use super::stream_target::{KEY, StreamTarget};
 use super::table_target::TableTarget;
-use super::target::{FailedPart, Target};
+use super::target::{FailedPart, PART_BYTES, Target};
 use crate::node_state::access::Access;
 use crate::postgres::errors::pg_error;
 use crate::statement::InsertTarget;
@@ -16,10 +16,12 @@ use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use std::collections::BTreeSet;
 use tokio::task::JoinHandle;
 
-/// The size at which a part is stored. A shorter `COPY` with an invalid row stores nothing, as in PostgreSQL.
-const PART_BYTES: usize = 4 << 20;
+/// A `COPY` with up to this much input stores nothing if it fails, as in PostgreSQL.
+const WHOLE_INPUT_BYTES: usize = 4 << 20;
+/// The memory of a load, as a multiple of the size of its buffered rows.
+const COPIES: usize = 3;
 /// A part can exceed its size, because rows arrive in groups. This bounds that for short rows of a wide relation.
-const MAX_PART_BYTES: usize = 256 << 20;
+const MAX_PART_BYTES: usize = 512 << 20;
 
 const UNDECLARED: &str = "the stream has no declared columns, so COPY has stored all values as strings, and unquoted names in lower case; \
     ALTER STREAM … ADD COLUMNS gives them types";
@@ -54,7 +56,7 @@ pub(in crate::postgres) async fn copy_in(
         progress: Progress::default(),
         storing: None,
         warnings,
-        _memory: reserve(3 * scaled(PART_BYTES)).await?,
+        memory: reserve(COPIES * scaled(PART_BYTES)).await?,
     }))
 }
 
@@ -144,7 +146,7 @@ struct Load {
     progress: Progress,
     storing: Option<JoinHandle<Result<Vec<String>, FailedPart>>>,
     warnings: BTreeSet<String>,
-    _memory: StateMemory,
+    memory: StateMemory,
 }
 
 impl Load {
@@ -168,11 +170,11 @@ impl Load {
     }
 
     /// Begins to store the buffered rows, with the rights that the token has now.
-    async fn send(&mut self) -> Result<()> {
+    async fn send(&mut self, is_last: bool) -> Result<()> {
         self.settle().await?;
         if self.progress.read > self.progress.sent {
             let node = self.node.current().map_err(|error| pg_error(&error, ""))?;
-            self.storing = Some(tokio::spawn(self.target.take(node)));
+            self.storing = Some(tokio::spawn(self.target.take(node, is_last && self.progress.sent == 0)));
             self.progress.sent = self.progress.read;
         }
         Ok(())
@@ -194,18 +196,29 @@ impl CopyIn for Load {
         self.target.push(row).map(|()| self.progress.read += 1)
     }
 
-    async fn drain(&mut self) -> Result<()> {
-        if self.target.bytes() < self.part_bytes {
+    async fn drain(&mut self, input_bytes: usize) -> Result<()> {
+        let bytes = self.target.bytes();
+        let may_be_whole = self.progress.sent == 0
+            && input_bytes <= scaled(WHOLE_INPUT_BYTES)
+            && bytes < self.max_part_bytes / 2;
+        if bytes < self.part_bytes || (may_be_whole && self.memory.resize(COPIES * bytes).await.is_ok()) {
             return Ok(());
         } else if self.node.statements.draining.is_cancelled() {
             // The client learns which rows were stored only while the node still runs.
             return Err(Error::new(code::ADMIN_SHUTDOWN, "the server is stopping"));
         }
-        self.send().await
+        self.send(false).await?;
+        // Parts of the usual size follow the rows that were held back.
+        if bytes > 2 * self.part_bytes {
+            self.settle().await?;
+            // Shrinking cannot fail.
+            let _ = self.memory.resize(COPIES * self.part_bytes).await;
+        }
+        Ok(())
     }
 
     async fn finish(mut self: Box<Self>) -> Result<Outcome> {
-        let sent = self.send().await;
+        let sent = self.send(true).await;
         sent.and(self.settle().await).map_err(|error| self.progress.explain(error))?;
         let page = Page { warnings: self.warnings.into_iter().collect(), ..Page::default() };
         Ok(Outcome { count: Some(self.progress.stored), page, more: None })

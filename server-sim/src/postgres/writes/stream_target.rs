@@ -74,7 +74,7 @@ impl Target for StreamTarget {
         self.batches.bytes()
     }
 
-    fn take(&mut self, node: Access) -> BoxFuture<'static, Result<Vec<String>, FailedPart>> {
+    fn take(&mut self, node: Access, _: bool) -> BoxFuture<'static, Result<Vec<String>, FailedPart>> {
         let batches = std::mem::replace(&mut self.batches, RowBatches::new(&node, self.stream.clone()));
         Box::pin(async move {
             let _running = node.statements.track();

@@ -1,13 +1,15 @@
 //! Stores each part of a `COPY … FROM` in a table with one `INSERT`, which applies the defaults and refuses duplicate keys.
 
-use super::changes::apply;
-use super::target::{FailedPart, Target, misfit};
+use super::changes::{Failure, apply};
+use super::target::{FailedPart, PART_BYTES, Target, misfit};
+use crate::error::Class;
 use crate::node_state::access::Access;
 use crate::postgres::errors::pg_error;
+use crate::query::Settings;
 use crate::statement::Described;
 use futures::future::BoxFuture;
 use hstream_pgwire::{Column, Error, Result};
-use hstream_query::internal::{ParameterSets, Repetition};
+use hstream_query::internal::{ParameterSet, Repetition, TypedParameters, scaled};
 use hstreamdb_proto::sql_value::Value;
 use hstreamdb_proto::sql_value::declared::DeclaredColumn;
 use std::sync::Arc;
@@ -19,8 +21,13 @@ pub(super) struct TableTarget {
     insert: Arc<Described>,
     /// The `NOT NULL` columns, with their positions in a row. They are checked here, so that the error has a line.
     required: Vec<(usize, DeclaredColumn)>,
-    sets: ParameterSets,
-    rows: usize,
+    rows: Vec<ParameterSet>,
+    /// The number of rows in each part but the last.
+    parts: Vec<usize>,
+    /// The number of rows and the size of the last part.
+    last_part: (usize, usize),
+    part_bytes: usize,
+    bytes: usize,
     row_overhead_bytes: usize,
 }
 
@@ -35,19 +42,21 @@ impl TableTarget {
         let names = Vec::from_iter(columns.iter().map(|column| quoted(&column.name))).join(",");
         let values = Vec::from_iter((1..=columns.len()).map(|number| format!("${number}"))).join(",");
         let sql = format!("INSERT INTO {} ({names}) VALUES ({values})", quoted(table));
-        let insert = Box::pin(Described::new(node, &sql, &[]))
+        let insert = Box::pin(Described::new(node, &sql, &[], Settings::POSTGRESQL))
             .await
             .map_err(|error| without_position(pg_error(&error, "")))?;
         let row_overhead_bytes = fields.iter().map(|field| field.name.len() + FIELD_OVERHEAD_BYTES).sum();
         let required = fields.into_iter().filter(|field| field.not_null);
         let required = required
             .filter_map(|field| Some((columns.iter().position(|column| column.name == field.name)?, field)));
-        let sets = ParameterSets::new(Repetition::Rows);
         Ok(TableTarget {
             insert: Arc::new(insert),
             required: required.collect(),
-            sets,
-            rows: 0,
+            rows: Vec::new(),
+            parts: Vec::new(),
+            last_part: (0, 0),
+            part_bytes: scaled(PART_BYTES),
+            bytes: 0,
             row_overhead_bytes,
         })
     }
@@ -60,26 +69,74 @@ impl Target for TableTarget {
         {
             column.fit(Value::Null).map_err(misfit)?;
         }
-        self.sets.push(&self.insert.types, row);
-        self.rows += 1;
+        if self.last_part.1 >= self.part_bytes {
+            self.parts.push(std::mem::take(&mut self.last_part).0);
+        }
+        let bytes = self.row_overhead_bytes + row.iter().map(forwarded_bytes).sum::<usize>();
+        (self.bytes, self.last_part) = (self.bytes + bytes, (self.last_part.0 + 1, self.last_part.1 + bytes));
+        let values = row.iter().map(|value| value.borrowed().into_owned()).collect();
+        self.rows.push(ParameterSet { types: self.insert.types.clone(), values });
         Ok(())
     }
 
-    /// The values count twice, so that a part fits into a request to the table's owner.
     fn bytes(&self) -> usize {
-        2 * self.sets.as_str().len() + self.rows * self.row_overhead_bytes
+        self.bytes
     }
 
-    fn take(&mut self, node: Access) -> BoxFuture<'static, Result<Vec<String>, FailedPart>> {
-        let insert = self.insert.clone();
-        let sets = std::mem::replace(&mut self.sets, ParameterSets::new(Repetition::Rows));
-        self.rows = 0;
+    fn take(&mut self, node: Access, is_whole: bool) -> BoxFuture<'static, Result<Vec<String>, FailedPart>> {
+        let (insert, mut rows, mut parts) =
+            (self.insert.clone(), std::mem::take(&mut self.rows), std::mem::take(&mut self.parts));
+        // A few rows beyond the size of a part are not worth a commit of their own.
+        match (std::mem::take(&mut self.last_part), parts.last_mut()) {
+            ((rows, bytes), Some(previous)) if bytes < self.part_bytes / 8 => *previous += rows,
+            ((rows, _), _) => parts.push(rows),
+        }
+        self.bytes = 0;
         Box::pin(async move {
-            let reply = apply(&node, &insert, sets.as_str()).await;
-            reply
-                .map(|reply| reply.warnings)
-                .map_err(|failure| without_position(failure.into_error("")).into())
+            let failed = |failure: Failure, leading| FailedPart {
+                error: without_position(failure.into_error("")),
+                leading,
+                scattered: 0,
+            };
+            if is_whole && parts.len() > 1 {
+                let all = TypedParameters::new(Repetition::Rows, rows);
+                match apply(&node, &insert, &all).await {
+                    // The owner has less memory, or runs release 0.8. Nothing was stored.
+                    Err(Failure::Bind(error) | Failure::Run(error))
+                        if matches!(
+                            error.class(),
+                            Some(Class::QueryLimitExceeded | Class::ResourceExhausted)
+                        ) =>
+                    {
+                        rows = all.sets.to_vec()
+                    }
+                    outcome => {
+                        return outcome.map(|reply| reply.warnings).map_err(|failure| failed(failure, 0));
+                    }
+                }
+            }
+            let (mut rows, mut stored, mut warnings) = (rows.into_iter(), 0, Vec::new());
+            for count in parts {
+                let part = TypedParameters::new(Repetition::Rows, Arc::from_iter(rows.by_ref().take(count)));
+                warnings.extend(
+                    apply(&node, &insert, &part).await.map_err(|failure| failed(failure, stored))?.warnings,
+                );
+                stored += count as u64;
+            }
+            Ok(warnings)
         })
+    }
+}
+
+/// About twice the size of a value as JSON, so that a part fits into a request to an owner of any release.
+fn forwarded_bytes(value: &Value<'_>) -> usize {
+    match value {
+        Value::Null | Value::Boolean(_) => 8,
+        Value::Integer(_) | Value::Float(_) => 16,
+        Value::Text(text) => {
+            2 * text.len() + 10 * text.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count()
+        }
+        other => 80 + 3 * other.text_bytes(),
     }
 }
 

@@ -6,6 +6,9 @@ use hstream_pgwire::{Error, Result};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::Value;
 
+/// The size of a part, unless the input is short enough to be stored whole.
+pub(super) const PART_BYTES: usize = 4 << 20;
+
 /// Buffers rows, and stores them in parts.
 pub(super) trait Target: Send {
     /// Buffers a row, whose values already have the types of their columns.
@@ -14,8 +17,8 @@ pub(super) trait Target: Send {
     /// The approximate size that the buffered rows have when they are stored.
     fn bytes(&self) -> usize;
 
-    /// Takes the buffered rows. The future stores them, and returns the warnings.
-    fn take(&mut self, node: Access) -> BoxFuture<'static, Result<Vec<String>, FailedPart>>;
+    /// Takes the buffered rows. The future stores them, and returns the warnings. `is_whole` says that they are all rows.
+    fn take(&mut self, node: Access, is_whole: bool) -> BoxFuture<'static, Result<Vec<String>, FailedPart>>;
 }
 
 /// A part that was not stored completely. If [`Error::has_written`] is set, more rows may have been stored than these.
@@ -25,12 +28,6 @@ pub(super) struct FailedPart {
     pub leading: u64,
     /// The number of later rows that other shards have stored.
     pub scattered: u64,
-}
-
-impl From<Error> for FailedPart {
-    fn from(error: Error) -> FailedPart {
-        FailedPart { error, leading: 0, scattered: 0 }
-    }
 }
 
 /// Converts the message for a value that does not fit its column.

@@ -2,7 +2,6 @@
 
 use super::definition::Definition;
 use super::inputs::is_same_select;
-use super::versions::fields::DefaultDialect;
 use crate::error::{Class, ServerError};
 use crate::stream::StreamId;
 use hstream_query::Engine;
@@ -16,20 +15,15 @@ const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A request to create a query.
 #[derive(Debug, Clone)]
-pub struct NewQuery {
+pub(crate) struct NewQuery {
     /// Name of the query, already validated.
     pub id: String,
-    /// `CREATE STREAM … AS SELECT …`, `CREATE VIEW …` or `INSERT INTO … SELECT …`. For a push query, its `SELECT`.
-    pub sql: String,
-    /// Prefix for the stream names in the statement.
-    pub namespace: String,
-    /// The values of the statement's parameters, as in [`Context::parameters`].
-    pub parameters: String,
-    /// The default dialect of the node that the client called.
-    pub default_dialect: DefaultDialect,
+    /// Its statement. A name that is taken is reported before an error in the statement, as on upstream servers.
+    pub statement: Result<NewStatement, ServerError>,
 }
 
 /// A parsed statement that creates a query, with the namespace applied to its names.
+#[derive(Debug, Clone)]
 pub(crate) struct NewStatement {
     /// The text to store.
     pub sql: String,

@@ -28,9 +28,7 @@ impl Queries {
         if query.is_view && query.notice.is_none() {
             warnings.extend(self.skipped_records(&query.inputs()));
         }
-        if let (Ok(engine), Ok((select, context))) = (self.context.engine(), self.stored(query)) {
-            warnings.extend(engine.warnings(&select, &context));
-        }
+        warnings.extend(self.binding(query).unwrap_or_default().warnings);
         warnings.extend(self.context.outdated_copies(query).map(|warning| warning.message));
         warnings.extend(self.stopped_tables(query).into_iter().map(|warning| warning.message));
         warnings.extend(self.shared_names(query));
@@ -45,8 +43,8 @@ impl Queries {
     /// Returns the warning for `CREATE TABLE … AS` over a table, which makes a copy in other databases.
     fn view_instead_of_copy(&self, query: &Definition) -> Option<String> {
         query.all_copies().find(|copy| query.is_view && copy.is_table)?;
-        let words = self.context.engine().ok()?.words(&query.sql);
-        (words.has("TABLE") && !words.has("VIEW")).then(|| {
+        let outline = self.context.engine().ok()?.internals().outline(&query.sql).ok()?;
+        outline.names_table.then(|| {
             format!(
                 "{} is a view, not a copy: it follows every change of its tables, including DELETE and TRUNCATE; to copy the rows, \
                  create a table with columns and run INSERT INTO … SELECT … WITH (WAIT = TRUE)",
@@ -92,7 +90,7 @@ impl Queries {
         context: &Context,
     ) -> Option<String> {
         let Statement::CreateView { name, query, .. } = statement else { return None };
-        let wanted = self.context.engine().ok()?.table(query, context)?.schema;
+        let wanted = self.context.engine().ok()?.internals().table(query, context)?.schema;
         let existing = self.context.catalog.read().view(name).cloned()?;
         existing.check_see(caller).ok()?;
         if !existing.is_table {

@@ -90,7 +90,8 @@ impl Queries {
         let stored = before.parse(engine).and_then(|old| Ok((old, before.plan_context(engine)?))).ok();
         let old = stored.as_ref().map(|((query, _), context)| (query, context));
         let compared = old.filter(|_| context.rules().compares_replacements);
-        let changes = compared.map(|old| engine.replacement(old, (&select, &context))).unwrap_or_default();
+        let changes =
+            compared.map(|old| engine.internals().replacement(old, (&select, &context))).unwrap_or_default();
         let repeats = has_same_views && new.repeats(engine, before);
         // Such a view is computed from the current rows of its tables, so a rebuild loses nothing.
         let is_complete = after.is_view

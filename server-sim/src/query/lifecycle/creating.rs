@@ -36,22 +36,21 @@ impl Queries {
     /// [`Class::StreamNotFound`], [`Class::StreamExists`], [`Class::PermissionDenied`]; store errors.
     pub async fn create(&self, caller: &Principal, new: NewQuery) -> Result<QueryDetails> {
         self.context.engine()?;
-        self.refresh_names().await;
         let query = self.manager.entry(&new.id);
         let created = {
             let _turn = query.turn.lock().await;
             let claim = self.manager.claim(&new.id).await?;
             let created = match self.manager.find(&new.id).await {
                 Ok(existing) => {
-                    let read = self.validate(caller, &new);
+                    let read = new.statement;
                     if !read.as_ref().is_ok_and(|read| read.replaces(&existing)) {
                         return Err(ServerError::new(Class::QueryExists, new.id));
                     }
                     self.replace(caller, read?, &query, claim).await
                 }
                 Err(error) if error.class() == Some(Class::QueryNotFound) => {
-                    let read = self.validate(caller, &new)?;
-                    let made = self.make_with_stream(caller, &new, read, &query, claim.clone()).await;
+                    let read = new.statement?;
+                    let made = self.make_with_stream(caller, &new.id, read, &query, claim.clone()).await;
                     if made.is_err()
                         && let Err(error) = self.context.ownership.forget(&claim).await
                     {
@@ -76,16 +75,16 @@ impl Queries {
     async fn make_with_stream(
         &self,
         caller: &Principal,
-        new: &NewQuery,
+        id: &str,
         read: NewStatement,
         query: &Arc<QueryHandle>,
         claim: Claim,
     ) -> Result<()> {
         let Some(table) = self.table_of(&read) else {
-            return self.make(caller, new, read, query, claim).await;
+            return self.make(caller, id, read, query, claim).await;
         };
         let (name, is_new) = (read.result.clone(), self.prepare_table(caller, &read, table).await?);
-        let made = self.make(caller, new, read, query, claim).await;
+        let made = self.make(caller, id, read, query, claim).await;
         if made.is_err()
             && is_new
             && let Err(error) = self.drop_unfinished_table(caller, &name).await
@@ -98,13 +97,13 @@ impl Queries {
     async fn make(
         &self,
         caller: &Principal,
-        new: &NewQuery,
+        id: &str,
         read: NewStatement,
         query: &Arc<QueryHandle>,
         claim: Claim,
     ) -> Result<()> {
         let streams = &self.context.streams;
-        let (mut definition, mut resolved) = self.draft(caller, new, &read).await?;
+        let (mut definition, mut resolved) = self.draft(caller, id, &read).await?;
         definition.result.name = read.result.clone();
         definition.result.made = (read.into == QueryTarget::NewStream).then(|| made_as(&read.options));
         definition.is_view = read.into == QueryTarget::View;
@@ -164,7 +163,7 @@ impl Queries {
             return Err(error);
         }
         self.manager.start(query, claim, Status::default(), definition.intent.revision);
-        tracing::info!(query = new.id, result = definition.result.name, "a query was created");
+        tracing::info!(query = id, result = definition.result.name, "a query was created");
         Ok(())
     }
 
@@ -172,7 +171,7 @@ impl Queries {
     async fn draft(
         &self,
         caller: &Principal,
-        new: &NewQuery,
+        id: &str,
         read: &NewStatement,
     ) -> Result<(Definition, Resolved)> {
         let table = self.table_of(read);
@@ -180,7 +179,7 @@ impl Queries {
             Some(table) => self.resolve_changes(caller, read, table).await?,
             None => self.resolve(caller, &read.query, read.context.rules()).await?,
         };
-        let mut definition = Definition::new(new.id.clone(), read.sql.clone(), &read.context, now_ms());
+        let mut definition = Definition::new(id.to_owned(), read.sql.clone(), &read.context, now_ms());
         definition.is_table = table.is_some();
         resolved.store_in(&mut definition);
         definition.notice = self.choose_plan(
@@ -215,7 +214,7 @@ impl Queries {
     pub async fn has_leftover(&self, caller: &Principal, new: &NewQuery) -> Result<bool> {
         let is_namesake = |old: &Arc<Definition>| old.result.name == new.id && old.result.made.is_some();
         let Some(old) = self.manager.definition(&new.id).filter(is_namesake) else { return Ok(false) };
-        let read = self.validate(caller, new)?;
+        let read = new.statement.clone()?;
         if read.into != QueryTarget::NewStream
             || read.replaces(&old)
             || old.check_change(caller).is_err()
@@ -223,7 +222,7 @@ impl Queries {
         {
             return Ok(false);
         }
-        self.draft(caller, new, &read).await?;
+        self.draft(caller, &new.id, &read).await?;
         Ok(true)
     }
 

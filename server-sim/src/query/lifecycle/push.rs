@@ -8,7 +8,8 @@ use crate::auth::Principal;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::catalog::closed_key;
 use crate::query::definitions::definition::{Definition, PUSH_QUERIES};
-use crate::query::definitions::statement::{NewQuery, refused};
+use crate::query::definitions::statement::NewQuery;
+use crate::query::definitions::statement::NewStatement;
 use crate::query::reads::warnings::about_query;
 use crate::query::running::context::QueryContext;
 use crate::query::running::manager::Queries;
@@ -17,7 +18,6 @@ use crate::store::{Expect, Lsn, ShardId};
 use crate::task::DesiredState;
 use bytes::Bytes;
 use hstream_query::internal::Warning;
-use hstream_query::internal::session;
 use sha2::{Digest as _, Sha256};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -67,8 +67,7 @@ impl Queries {
         &self,
         caller: &Principal,
         PushId(id): &PushId,
-        select: String,
-        parameters: String,
+        statement: Result<NewStatement>,
     ) -> Result<()> {
         self.context.engine()?;
         match self.manager.find(id).await {
@@ -76,12 +75,7 @@ impl Queries {
             found => return found.map(drop),
         }
         self.check_push_limit(caller)?;
-        if session::is_session(&parameters) {
-            return Err(refused(format!("a stored query cannot have the parameter {}", session::TYPES)));
-        }
-        let default_dialect = self.default_dialect();
-        let new =
-            NewQuery { id: id.clone(), sql: select, namespace: String::new(), parameters, default_dialect };
+        let new = NewQuery { id: id.clone(), statement };
         match self.create(caller, new).await {
             Err(error) if error.class() != Some(Class::QueryExists) => Err(error),
             _ => Ok(()),

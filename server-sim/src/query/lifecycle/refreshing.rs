@@ -5,11 +5,12 @@ use crate::auth::Principal;
 use crate::error::{Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::ViewCopy;
-use crate::query::definitions::statement::{NewQuery, NewStatement};
+use crate::query::definitions::statement::NewStatement;
+use crate::query::planning::parsed::SqlText;
+use crate::query::planning::settings::Settings;
 use crate::query::running::manager::Queries;
 use crate::task::DesiredState;
 use hstream_query::internal::StatePolicy;
-use hstreamdb_proto::parse::sql::with_option;
 use std::sync::Arc;
 
 impl Definition {
@@ -51,7 +52,7 @@ impl Queries {
         if let Some(text) = before.refresh_obstacle() {
             return Err(ServerError::plain(Code::FailedPrecondition, text));
         }
-        let mut statement = self.validate(caller, &self.as_new(&before)?)?;
+        let mut statement = self.as_new(caller, &before)?;
         statement.sql.clone_from(&before.sql);
         (statement.server_options.state, statement.is_refresh) = (state, true);
         // The query has already started there. Starting again would repeat its results or its lookups.
@@ -62,20 +63,18 @@ impl Queries {
         Ok(Vec::from_iter(self.manager.find(id).await?.notice.clone()))
     }
 
-    /// Returns the request that has created a query.
-    fn as_new(&self, query: &Definition) -> Result<NewQuery> {
+    /// Parses the statement of a query with the current columns of its sources.
+    fn as_new(&self, caller: &Principal, query: &Definition) -> Result<NewStatement> {
         let context = query.context();
         let command =
             self.context.engine()?.parse(&query.sql, &context).map_err(|error| self.sql_error(&error))?;
         let written = NewStatement::of(command, &query.sql, &context, "");
         let namespace = written.and_then(|written| query.result.name.strip_suffix(&written.result));
-        Ok(NewQuery {
-            id: query.id.clone(),
-            sql: with_option(&query.sql, "STRICT", &query.is_strict().to_string()),
-            namespace: namespace.unwrap_or_default().to_owned(),
-            parameters: context.parameters,
-            default_dialect: None,
-        })
+        let text =
+            SqlText::new(&query.sql, Settings { strict: Some(query.is_strict()), ..Settings::new(None) });
+        let text =
+            SqlText { parameters: &context.parameters, namespace: namespace.unwrap_or_default(), ..text };
+        self.parse_cached(caller, text).and_then(|(command, parsed)| parsed.new_statement(command))
     }
 
     /// Lists the stored queries that read a view directly or through others. Each follows the views that it reads.

@@ -28,7 +28,7 @@ impl Queries {
         // Returns a column that affects a statement, and whether the statement may use it.
         let conflict = |sql: &str, context: Context| {
             let known = context.schemas.get(name).filter(|known| known.kind == SchemaKind::Stream)?;
-            let words = engine.words(sql);
+            let words = engine.internals().words(sql);
             let conflicts = known.columns.iter().filter_map(|column| {
                 let is_used = words.reads_all_columns || words.has(&column.name);
                 let now = counterpart(new, column);

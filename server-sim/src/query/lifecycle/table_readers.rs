@@ -117,7 +117,7 @@ impl Queries {
         let (current, mut failing, mut lacking) = (self.schema_of(&table)?, BTreeMap::new(), BTreeSet::new());
         for (statement, readers) in by_statement {
             let Some(old) = self.context.table_info(statement).map(|copy| copy.schema) else { continue };
-            if changes.iter().any(|change| engine.check_record(&old, &change.record).is_err()) {
+            if changes.iter().any(|change| engine.internals().check_record(&old, &change.record).is_err()) {
                 failing.extend(readers.into_iter().map(|reader| (reader.id.as_str(), reader.clone())));
                 let names =
                     current.iter().flat_map(|schema| &schema.columns).map(|column| column.name.as_str());

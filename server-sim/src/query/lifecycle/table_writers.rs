@@ -20,7 +20,8 @@ impl Queries {
     /// Returns the warning for a new query that fills a table.
     pub(super) fn filling_warning(&self, query: &Definition) -> Option<String> {
         let engine = self.context.filled_table(query).and(self.context.engine.as_deref())?;
-        let (name, inputs, words) = (&query.result.name, query.inputs(), engine.words(&query.sql));
+        let (name, inputs, words) =
+            (&query.result.name, query.inputs(), engine.internals().words(&query.sql));
         let (has_no_stream, skipped) =
             (inputs.iter().all(|input| input.as_view().is_some()), self.skipping_streams(&inputs));
         let (has_deletions, mut warnings) = (self.context.change_column(query).is_some(), Vec::new());

@@ -7,8 +7,9 @@ use crate::auth::{Principal, Right};
 use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::{NewStatement, made_as, name_taken, refused};
-use crate::query::planning::dialects::SqlText;
+use crate::query::planning::parsed::SqlText;
 use crate::query::planning::resolving::Resolved;
+use crate::query::planning::settings::Settings;
 use crate::query::running::manager::{Queries, STOP_GRACE};
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
 use crate::task::TaskHandle as _;
@@ -22,7 +23,7 @@ const PROBE_BYTES: usize = 1 << 20;
 impl Queries {
     /// Returns the table that a statement creates, if it creates one.
     pub(super) fn table_of(&self, read: &NewStatement) -> Option<TableInfo> {
-        self.context.engine().ok()?.table(&read.query, &read.context)
+        self.context.engine().ok()?.internals().table(&read.query, &read.context)
     }
 
     /// Checks the name of a new table, and gives it its own stream. Returns whether this call has created that stream.
@@ -205,7 +206,7 @@ impl Queries {
     fn plan_altered(&self, caller: &Principal, table: &mut Definition) -> Result<Option<String>> {
         let info = self.context.table_info(&table.sql);
         let Some(info) = info.filter(|info| info.follows_source || !info.lineage.is_empty()) else {
-            return self.check_plan(table).map(|()| None);
+            return self.check_plan(table).map(|_| None);
         };
         self.check_no_copies(caller, &table.result.name)?;
         self.choose_plan(table, table.context().schemas, table.dead_letters.is_some())?;
@@ -252,12 +253,12 @@ impl Queries {
     async fn catch_up_with_changes(&self, caller: &Principal, table: &Definition) -> Result<()> {
         let (name, id) = (&table.result.name, &table.id);
         let text = format!("SELECT * FROM {} LIMIT 0;", quoted_name(name));
-        let (Command::Statement(Statement::Select { query, .. }), context) =
-            self.parse_cached(caller, SqlText::new(&text, None))?
+        let (Command::Statement(Statement::Select { query, .. }), parsed) =
+            self.parse_cached(caller, SqlText::new(&text, Settings::new(None)))?
         else {
             return Err(ServerError::new(Class::ViewNotFound, name.as_str()));
         };
-        if self.read_view(name, &query, &context, PROBE_BYTES, None).await?.state.is_none() {
+        if self.read_view(name, &query, &parsed.context, PROBE_BYTES, None).await?.state.is_none() {
             return Ok(());
         }
         let text = format!(

@@ -5,6 +5,8 @@ use crate::error::{Class, Result};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::ViewCopy;
 use crate::query::definitions::statement::{NewQuery, refused};
+use crate::query::planning::parsed::SqlText;
+use crate::query::planning::settings::Settings;
 use crate::query::running::manager::Queries;
 use crate::task::{Activity, DesiredState};
 use hstream_connectors::view_feed::CHANGE_COLUMN;
@@ -76,8 +78,8 @@ impl Queries {
             "CREATE STREAM `{feed}` AS SELECT *{constant} FROM `{view}` WITH (CHANGE_COLUMN = {CHANGE_COLUMN}{change_key});"
         );
         // The statement needs the latest dialect, whatever the node's default is.
-        let (namespace, parameters, default_dialect) = (String::new(), String::new(), None);
-        Ok(NewQuery { id: feed.to_owned(), sql, namespace, parameters, default_dialect })
+        let (command, parsed) = self.parse(caller, SqlText::new(&sql, Settings::new(None))).await?;
+        Ok(NewQuery { id: feed.to_owned(), statement: parsed.new_statement(command) })
     }
 
     /// Explains why a feed does not follow the view. Returns `None` if it does, or if the store fails.

@@ -1,18 +1,21 @@
 //! Describes a statement of a PostgreSQL session, after checking that its sources exist and may be read.
 
-use super::dialects::{SqlText, without_stalling};
-use super::schemas::KnownNames;
+use super::parsed::Parsed;
+use super::stalling::without_stalling;
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, Context, Statement};
+use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{Description, ViewQueries};
 use std::sync::Arc;
 
 impl Queries {
-    /// Returns the view or the table behind each source of a `SELECT`, according to this node's catalog.
+    /// Returns the view or the table behind each source of a `SELECT`, or the table of a change, according to this node's catalog.
     pub(crate) fn views_of(&self, command: &Command) -> Vec<Option<Arc<Definition>>> {
+        if let Command::ChangeTable(change) = command {
+            return vec![self.table_of_stream(&change.table)];
+        }
         let Command::Statement(Statement::Select { query, emits, .. }) = command else { return Vec::new() };
         let view = |name: &String| match emits {
             true => self.view_as_source(name),
@@ -21,15 +24,15 @@ impl Queries {
         query.sources.iter().map(view).collect()
     }
 
-    /// Describes the statement that [`Queries::parse_text`] has returned with this context. `views` is from [`Queries::views_of`].
+    /// Describes the statement that [`Queries::parse`] has returned. `views` is from [`Queries::views_of`].
     ///
     /// # Errors
     /// [`Class::StreamNotFound`], [`Class::PermissionDenied`], [`Class::InvalidQuerySql`]; store errors.
     pub(crate) async fn describe_statement(
         &self,
         caller: &Principal,
-        text: &str,
-        (command, context): (&Command, &Context),
+        command: &Command,
+        Parsed { plain_text: text, context, .. }: &Parsed,
         views: &[Option<Arc<Definition>>],
     ) -> Result<Description> {
         let mut untyped = ViewQueries::new();
@@ -59,9 +62,8 @@ impl Queries {
             }
             _ => {}
         }
-        let text = self.choose(SqlText::parsed_as(text, context), &KnownNames::default())?.text;
         let engine = self.context.engine()?;
-        without_stalling(&text, context, || engine.describe(&text, context, &untyped))
+        without_stalling(text, context, || engine.internals().describe(text, context, &untyped))
             .map_err(|error| self.sql_error(&error))
     }
 

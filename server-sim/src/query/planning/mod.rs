@@ -1,11 +1,15 @@
 //! Turns the text of a statement into a checked plan: its versions, its names and their columns.
 
 mod describing;
-pub(super) mod dialects;
+mod dialects;
 pub(super) mod following;
+pub(super) mod parsed;
+mod parsing;
 pub(super) mod plans;
 pub(super) mod resolving;
 pub(super) mod schemas;
+pub(super) mod settings;
 mod source_columns;
+pub(super) mod stalling;
 pub(super) mod validation;
 pub(super) mod view_copies;

@@ -12,6 +12,7 @@ use crate::query::definitions::followed::{can_copy_tables, follows_tables};
 use crate::query::definitions::inputs::Schemas;
 use crate::query::definitions::release::StoredRelease;
 use crate::query::running::manager::Queries;
+use hstream_query::internal::Binding;
 use hstream_query::internal::{FeatureNames, feature};
 
 impl Queries {
@@ -28,22 +29,21 @@ impl Queries {
     ) -> Result<Option<String>> {
         let had_features = definition.rules().plans_with_features;
         if !definition.try_allow_features(schemas) {
-            return self.check_plan(definition).map(|()| None);
+            return self.check_plan(definition).map(|_| None);
         }
         // Only a copy has each record when it fails, and counts those that the table drops. A replaced follower would lose its state with a copy.
         let needs_records = has_dead_letters && !definition.is_strict();
-        let mut supported = self.context.engine()?.features();
+        let mut supported = self.context.engine()?.planner().features();
         if needs_records && !follows_tables(&definition.features) && can_copy_tables(&definition.inputs()) {
             supported.remove(feature::TABLE_LOG.0);
         }
         let warning = self.choose_features(definition, supported)?;
-        if !had_features && definition.features.is_empty() {
-            let (query, context) = self.stored(definition)?;
-            if self.context.engine()?.second_plan_feature(&query, &context).is_none()
-                && let Some(first) = self.with_first_plan(definition)
-            {
-                *definition = first;
-            }
+        if !had_features
+            && definition.features.is_empty()
+            && self.binding(definition)?.second_plan_feature.is_none()
+            && let Some(first) = self.with_first_plan(definition)
+        {
+            *definition = first;
         }
         Ok(warning)
     }
@@ -75,6 +75,12 @@ impl Queries {
         Err(ServerError::new(Class::QueryNeedsUpgrade, format!("the query needs {shortfall}")))
     }
 
+    /// Returns the facts about the plan of a definition.
+    pub(in crate::query) fn binding(&self, definition: &Definition) -> Result<Binding> {
+        let (query, context) = self.stored(definition)?;
+        self.context.engine()?.planner().bind(&query, &context).map_err(|error| self.sql_error(&error))
+    }
+
     /// Returns those of the features that all present nodes have.
     pub(in crate::query) fn common_features(&self, features: &FeatureNames) -> FeatureNames {
         features - &self.context.ownership.check_features(features).err().unwrap_or_default().features
@@ -84,9 +90,8 @@ impl Queries {
     ///
     /// # Errors
     /// [`Class::QueryNeedsUpgrade`] if a present node lacks one of the functions.
-    pub(super) fn require_functions(&self, definition: &mut Definition) -> Result<()> {
-        let (query, context) = self.stored(definition)?;
-        let newest = self.context.engine()?.newest_function(&query, &context);
+    pub(super) fn require_functions(&self, definition: &mut Definition, bound: &Binding) -> Result<()> {
+        let newest = bound.newest_function;
         definition.release = newest.and_then(|(_, release)| StoredRelease::of(release));
         let Some((function, _)) = newest else { return Ok(()) };
         self.context.ownership.check_features(&definition.function_features()).map_err(|shortfall| {
@@ -97,16 +102,11 @@ impl Queries {
     /// Checks the plan that a definition has with these features, and enters those that it uses.
     fn plan_with(&self, definition: &mut Definition, mut allowed: FeatureNames) -> Result<()> {
         // The statement has these features whatever its plan is.
-        let mut written = self.context.engine()?.syntax_features(&definition.sql);
+        let mut written = self.context.engine()?.internals().syntax_features(&definition.sql);
         written.extend(definition.features.take(feature::STRICT.0));
         allowed.remove(feature::STRICT.0);
         definition.features = &allowed | &written;
-        self.check_plan(definition)?;
-        if !definition.features.is_empty() {
-            let (query, context) = self.stored(definition)?;
-            let used = self.context.engine()?.used_features(&query, &context);
-            definition.features = &used.map_err(|error| self.sql_error(&error))? | &written;
-        }
+        definition.features = &self.check_plan(definition)?.features | &written;
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //! A stream hides a view of the same name, because continuous queries of earlier releases read only streams. A table hides
 //! its own stream.
 
+use super::parsed::Parsed;
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, Source};
@@ -14,7 +15,7 @@ use crate::query::definitions::statement::refused;
 use crate::query::running::manager::Queries;
 use crate::store::FIRST_LSN;
 use crate::stream::{Stream, StreamId};
-use hstream_query::engine::{Context, Query, SqlError};
+use hstream_query::engine::{Query, SqlError};
 use hstream_query::internal::{FeatureNames, Rules, feature};
 use hstream_query::{Seed, ViewState};
 use std::collections::BTreeMap;
@@ -186,12 +187,11 @@ impl Queries {
     pub async fn explain(
         &self,
         caller: &Principal,
-        text: &str,
         query: &Query,
-        context: &Context,
+        Parsed { outline, context, .. }: &Parsed,
     ) -> Result<(String, Vec<String>)> {
         let engine = &**self.context.engine()?;
-        let words = engine.words(text);
+        let words = &outline.words;
         let is_continuous = ["EMIT", "CREATE", "INSERT"].iter().any(|word| words.has(word));
         let mut resolved = Resolved::default();
         for name in &query.sources {
@@ -221,12 +221,17 @@ impl Queries {
         if is_continuous {
             plan.extend(
                 engine
+                    .internals()
                     .copied_columns(query, &context)
                     .into_iter()
                     .map(|(view, columns)| self.describe_copy(&view, columns, &followed)),
             );
         }
-        let mut warnings = if is_continuous { engine.warnings(query, &context) } else { Vec::new() };
+        let mut warnings = if is_continuous {
+            engine.planner().bind(query, &context).unwrap_or_default().warnings
+        } else {
+            Vec::new()
+        };
         if query.is_view && context.rules().warns_of_surprises && !words.has("EARLIEST") {
             let mut streams = Resolved::default();
             let names = resolved.inputs.iter().filter_map(Input::as_stream).map(|stream| &stream.name);

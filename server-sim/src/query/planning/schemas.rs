@@ -91,9 +91,11 @@ impl Queries {
         }
         let (query, context) = self.stored(definition)?;
         let engine = self.context.engine()?;
-        let schema = match engine.table(&query, &context) {
+        let schema = match engine.internals().table(&query, &context) {
             Some(table) => Some(table.schema),
-            None => engine.result_schema(&query, &context).map_err(|error| invalid_sql(&error))?,
+            None => {
+                engine.internals().result_schema(&query, &context).map_err(|error| invalid_sql(&error))?
+            }
         };
         Ok(definition.result_schema.0.get_or_init(|| schema.map(Arc::new)).clone())
     }
@@ -102,7 +104,12 @@ impl Queries {
     pub(crate) fn relation_of(&self, view: &Definition) -> Option<Arc<Relation>> {
         let relation = view.result_schema.1.get_or_init(|| {
             let (query, context) = self.stored(view).ok()?;
-            self.context.engine().ok()?.relation(&view.result.name, &query, &context).map(Arc::new)
+            self.context
+                .engine()
+                .ok()?
+                .internals()
+                .relation(&view.result.name, &query, &context)
+                .map(Arc::new)
         });
         relation.clone()
     }

@@ -37,6 +37,7 @@ impl Queries {
         } else if self
             .context
             .engine()?
+            .internals()
             .source_schema(latest)
             .is_ok_and(|source| absent(&info, &source).is_empty())
         {
@@ -57,7 +58,7 @@ impl Queries {
     ) -> Result<Definition> {
         let before =
             link.schemas.iter().find(|schema| Some(schema.version) == table.adopted_schema(link.log));
-        let statement = self.context.engine()?.migrated_table(&table.sql, before, latest);
+        let statement = self.context.engine()?.internals().migrated_table(&table.sql, before, latest);
         let mut after = table.clone();
         after.sql = statement.map_err(|error| self.sql_error(&error))?;
         self.check_plan(&mut after)?;
@@ -70,7 +71,7 @@ impl Queries {
     /// Returns the warnings of `CREATE TABLE` about the differences from the source's table.
     pub(in crate::query) async fn source_warnings(&self, table: &Definition) -> Option<Vec<String>> {
         let (link, info) = (self.link_of(table).await.ok()??, self.context.table_info(&table.sql)?);
-        let source = self.context.engine().ok()?.source_schema(link.latest()?).ok()?;
+        let source = self.context.engine().ok()?.internals().source_schema(link.latest()?).ok()?;
         let (name, origin, connector) = (&table.result.name, link.table(), &link.connector);
         let mut warnings = Vec::from_iter(differences(&info, &source).into_iter().map(|difference| {
             format!("table {name} differs from {origin}, which {difference}; without a column list, a table has the source's columns")

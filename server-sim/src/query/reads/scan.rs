@@ -302,7 +302,7 @@ impl ScanTask {
         });
         let failed = query.failures().into_iter();
         let failed = failed.map(|(reason, rows, why)| {
-            warnings::dropped_rows("this SELECT", reason, rows, &why).with_effect(Effect::OwnFailure)
+            warnings::dropped_rows("this SELECT", reason, rows, &why).of_own_failure(reason)
         });
         let advice = query.warnings();
         Ok(ResultPage {

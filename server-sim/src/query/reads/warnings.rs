@@ -35,8 +35,7 @@ pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = Wa
     let failures = result.failures().into_iter();
     let failures = failures.map(|(reason, rows, why)| match rows {
         0 => Warning::new(reason, why),
-        _ => about_rows("an expression of this SELECT failed for", reason, rows, &why)
-            .with_effect(Effect::OwnFailure),
+        _ => about_rows("an expression of this SELECT failed for", reason, rows, &why).of_own_failure(reason),
     });
     failures.chain(result.warnings())
 }

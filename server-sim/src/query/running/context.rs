@@ -74,7 +74,7 @@ impl QueryContext {
     /// Returns the classifier for the change records of a table.
     pub fn classifier(&self, table: &Definition) -> Option<Classifier> {
         let engine = self.engine.as_deref()?;
-        engine.classifier(&table.parse(engine).ok()?.0)
+        engine.internals().classifier(&table.parse(engine).ok()?.0)
     }
 
     /// Returns the table whose own stream receives the results of a query.

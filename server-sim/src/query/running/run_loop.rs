@@ -333,7 +333,7 @@ async fn partitioner(context: &QueryContext, query: &Definition) -> Result<Optio
     context.catalog.catch_up().await?;
     let Some(table) = context.filled_table(query) else { return Ok(None) };
     let engine = &**context.engine().map_err(RunError::transient)?;
-    Ok(engine.partitioner(&table.parse(engine)?.0, context.unknown_change_column(query, &table)))
+    Ok(engine.internals().partitioner(&table.parse(engine)?.0, context.unknown_change_column(query, &table)))
 }
 
 /// Builds the inputs of a new run.

@@ -32,10 +32,13 @@ impl QueryContext {
         table: &Definition,
     ) -> bool {
         let has_same_columns = || {
-            let engine =
-                self.engine.as_deref().filter(|engine| !engine.words(&reader.sql).reads_all_columns)?;
+            let engine = self
+                .engine
+                .as_deref()
+                .filter(|engine| !engine.internals().words(&reader.sql).reads_all_columns)?;
             let (old, new) = (self.table_info(&copy.sql)?, self.table_info(&table.sql)?);
-            let (used, words) = (self.used_columns(reader, &copy.name)?, engine.words(&reader.sql));
+            let (used, words) =
+                (self.used_columns(reader, &copy.name)?, engine.internals().words(&reader.sql));
             let is_same =
                 |before: &SchemaColumn, now: &SchemaColumn| now.name == new.lineage.current(&before.name);
             let mut changed = old.schema.columns.iter().filter(|before| {
@@ -67,7 +70,7 @@ impl QueryContext {
     /// Binds the statement of a table.
     pub(in crate::query) fn table_info(&self, statement: &str) -> Option<TableInfo> {
         let (engine, context) = (self.engine.as_deref()?, Context::latest());
-        engine.table(&parse_stored(engine, statement, &context).ok()?.0, &context)
+        engine.internals().table(&parse_stored(engine, statement, &context).ok()?.0, &context)
     }
 
     /// Returns the `CHANGE_COLUMN` of a query's results.
@@ -95,7 +98,7 @@ fn used(
     inputs: &[Input],
     table: &str,
 ) -> Option<BTreeSet<String>> {
-    let (copied, mut columns) = (engine.copied_columns(query, context), BTreeSet::new());
+    let (copied, mut columns) = (engine.internals().copied_columns(query, context), BTreeSet::new());
     for ((name, source), input) in query.sources.iter().zip(&context.sources).zip(inputs) {
         match (input.as_view(), source) {
             (Some(copy), _) if copy.is_table && copy.name == table => {

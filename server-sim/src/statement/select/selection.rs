@@ -7,13 +7,14 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::Definition;
+use crate::query::Parsed;
 use crate::query::ResultPage;
 use crate::routing::call::Call;
 use crate::routing::forwarding::{Destination, Role};
 use crate::routing::peer::Peer;
 use crate::routing::remote_result::{EncodedRows, RemoteResult};
 use crate::routing::{paths, placement};
-use hstream_query::engine::{Context, Query};
+use hstream_query::engine::Query;
 use hstreamdb_proto::api::ExecuteViewQueryWithNamespaceRequest;
 use hstreamdb_proto::extension::SelectRequest;
 use std::sync::Arc;
@@ -59,12 +60,8 @@ impl ReadOrigin {
 /// A parsed `SELECT` without `EMIT`.
 #[derive(Debug)]
 pub(crate) struct Selection {
-    /// The statement as the caller sent it.
-    pub sql: String,
     pub query: Query,
-    pub context: Context,
-    /// Prefix of the names of the sources.
-    pub namespace: String,
+    pub parsed: Parsed,
 }
 
 /// The first page of a result, and the others if there are any.
@@ -73,7 +70,7 @@ pub(crate) type Opened = (ResultPage, Option<Pages>);
 impl Selection {
     /// Returns the name of the view, or `None` for a `SELECT` without `FROM`.
     fn view(&self) -> Option<String> {
-        self.query.sources.first().map(|name| format!("{}{name}", self.namespace))
+        self.query.sources.first().map(|name| format!("{}{name}", self.parsed.namespace))
     }
 
     /// Takes a snapshot of the result and returns its first page.
@@ -82,7 +79,7 @@ impl Selection {
     /// The statement's error. [`Class::ServerNotAvailable`] with the reason if the view does not answer in time.
     pub(super) async fn read_view(&self, node: &Access, call: &ReadOrigin) -> Result<Opened> {
         let Some(name) = self.view() else {
-            let snapshot = Snapshot::evaluate(node, &self.query, &self.context).await?;
+            let snapshot = Snapshot::evaluate(node, &self.query, &self.parsed.context).await?;
             return Pages::open(node, |_| Ok(()), Source::Local(snapshot)).await;
         };
         let queries = queries(node)?;
@@ -129,18 +126,19 @@ impl Selection {
         if owner == node.me() {
             let on_wait =
                 || *reason = Some("other large results are using this node's memory for views".to_owned());
-            let snapshot = Snapshot::of_view(node, view, &self.query, &self.context, None, on_wait).await;
+            let snapshot =
+                Snapshot::of_view(node, view, &self.query, &self.parsed.context, None, on_wait).await;
             return Pages::open(node, check, Source::Local(snapshot?)).await;
         }
         if call.is_forwarded {
             return Err(placement::wrong_node(Kind::View));
         }
         // Only the unary call takes a namespace.
-        if !self.namespace.is_empty() {
+        if !self.parsed.namespace.is_empty() {
             let owner = Destination { node: owner, role: Role::Owner(Kind::View) };
             let request = ExecuteViewQueryWithNamespaceRequest {
-                sql: self.sql.clone(),
-                namespace: self.namespace.clone(),
+                sql: self.parsed.rendered(),
+                namespace: self.parsed.namespace.clone(),
             };
             let EncodedRows { rows } = Call::default()
                 .forward(node, owner, paths::EXECUTE_VIEW_QUERY_WITH_NAMESPACE, request)
@@ -151,7 +149,7 @@ impl Selection {
             let text = format!("its node {owner} is down, and no other node has taken it over yet");
             ServerError::new(Class::ServerNotAvailable, text)
         })?;
-        let (sql, parameters) = (self.sql.clone(), self.context.parameters.clone());
+        let (sql, parameters) = (self.parsed.rendered(), self.parsed.encoded_parameters());
         let remote =
             RemoteResult::open(&owner, SelectRequest { sql, parameters, ..Default::default() }).await?;
         Pages::open(node, check, Source::Remote(Box::new(remote))).await

@@ -7,6 +7,7 @@ use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
+use crate::query::in_place;
 use crate::query::{RunningScan, ScanSource};
 
 /// The treatment of a source that is a stream.
@@ -35,7 +36,7 @@ impl Selection {
     /// The statement's error. [`Class::ServerNotAvailable`] with the reason if a view or the store does not answer in time.
     pub(crate) async fn open(&self, node: &Access, call: &ReadOrigin, streams: Streams) -> Result<Opened> {
         // Only this node has the session, and a scan runs here.
-        let must_scan = self.context.session.is_some();
+        let must_scan = self.parsed.context.session.is_some();
         // Another node forwards only view reads.
         if (self.query.sources.is_empty() && !must_scan) || call.is_forwarded {
             return self.read_view(node, call).await;
@@ -45,7 +46,7 @@ impl Selection {
         let engine = queries.context().engine()?;
         if !must_scan
             && matches!(named[..], [ScanSource::View(_)])
-            && engine.is_view_read(&self.query, &self.context)
+            && in_place(self.query.text.len(), || engine.is_view_read(&self.query, &self.parsed.context))
         {
             return self.read_view(node, call).await;
         }
@@ -56,13 +57,16 @@ impl Selection {
 
     async fn scan(&self, node: &Access, call: &ReadOrigin, sources: &[ScanSource]) -> Result<RunningScan> {
         let queries = queries(node)?;
-        let (query, context) = queries.plan_scan(&node.scans, &self.query, &self.context, sources)?;
+        let (query, context) = in_place(self.query.text.len(), || {
+            queries.plan_scan(&node.scans, &self.query, &self.parsed.context, sources)
+        })?;
         let views = sources.iter().enumerate().filter_map(|(index, source)| match source {
             ScanSource::View(view) => Some((index, view.clone())),
             ScanSource::Stream(_) => None,
         });
         let (views, engine) = (views.collect(), queries.context().engine()?);
-        let views = open_all(node, call, views, || engine.view_fetches(&self.query, &context)).await?;
+        let views =
+            open_all(node, call, views, || engine.internals().view_fetches(&self.query, &context)).await?;
         queries.scan(&node.scans, query, sources, views).await
     }
 
@@ -70,7 +74,7 @@ impl Selection {
     async fn resolve(&self, node: &Access, streams: Streams) -> Result<Vec<ScanSource>> {
         let mut sources = Vec::with_capacity(self.query.sources.len());
         for name in &self.query.sources {
-            let name = format!("{}{name}", self.namespace);
+            let name = format!("{}{name}", self.parsed.namespace);
             let source = match queries(node)?.view(&name).await {
                 Err(missing)
                     if missing.class() == Some(Class::ViewNotFound) && streams != Streams::Ignore =>

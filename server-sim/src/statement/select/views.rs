@@ -33,13 +33,13 @@ fn selection(node: &Access, view: &Definition, fetch: ViewFetch) -> Result<Selec
     let ViewFetch { items, filter, parameters } = fetch;
     let option = queries.dialect_option(&Context::latest());
     let sql = format!("SELECT {items} FROM \"{}\"{filter}{option};", name.replace('"', "\"\""));
-    let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, queries.default_dialect()) };
-    let (Command::Statement(Statement::Select { query, .. }), context) =
+    let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, queries.settings()) };
+    let (Command::Statement(Statement::Select { query, .. }), parsed) =
         queries.parse_cached(node.caller(), text)?
     else {
         return Err(ServerError::new(Class::ViewNotFound, name.as_str()));
     };
-    Ok(Selection { sql, query, context, namespace: String::new() })
+    Ok(Selection { query, parsed })
 }
 
 /// Opens views by the indexes of their sources. `fetches` describes the parts that the scan can need of all sources.
@@ -118,8 +118,10 @@ async fn read_held(
     tails: &Tails,
 ) -> Option<Vec<ScanView>> {
     let (lacks_memory, mut all) = (Notify::new(), Vec::new());
-    for (view, Selection { query, context, .. }) in reads {
-        all.push(Snapshot::of_view(node, view, query, context, Some(tails), || lacks_memory.notify_one()));
+    for (view, Selection { query, parsed }) in reads {
+        all.push(Snapshot::of_view(node, view, query, &parsed.context, Some(tails), || {
+            lacks_memory.notify_one()
+        }));
     }
     let snapshots = tokio::select! {
         // The statement could wait for the memory of its own snapshots.

@@ -10,6 +10,7 @@ use crate::statement::cascade::RunStep;
 use crate::statement::outcome::Reply;
 use crate::store::{Expect, ShardId};
 use crate::stream::check_name;
+use hstream_query::internal::ServerOptions;
 use hstream_query::internal::{SourceTables, quoted_name};
 use hstream_records::commit_log::{Link, SourceLog, last_commit};
 use std::collections::BTreeSet;
@@ -26,10 +27,9 @@ pub(in crate::statement) async fn create(
     node: &Access,
     tables: SourceTables,
     mut written: Vec<String>,
-    sql: &str,
+    server_options: ServerOptions,
     run_step: RunStep,
 ) -> Result<Reply> {
-    let server_options = queries(node)?.options_of(sql);
     written.extend(server_options.strict.map(|is_strict| format!("STRICT = {is_strict}")));
     let options = TableOptions { written, holds_records: server_options.holds_records };
     match tables {
@@ -70,8 +70,12 @@ fn statement(
             format!("the source has not declared the columns of {} yet", link.table()),
         )
     })?;
-    let schema =
-        queries.context().engine()?.source_schema(latest).map_err(|error| queries.sql_error(&error))?;
+    let schema = queries
+        .context()
+        .engine()?
+        .internals()
+        .source_schema(latest)
+        .map_err(|error| queries.sql_error(&error))?;
     let holds =
         options.holds_records.unwrap_or_else(|| node.caller().check(Right::Manage, &link.stream).is_ok());
     Ok(format!(

@@ -64,7 +64,7 @@ impl Connection<'_> {
         let mut reader = Reader::new(options, relation, target.columns(), self.wire.max_message_bytes)?;
         self.wire.output.send(response(CopyInResponse::new, options, target.columns()));
         self.flush().await?;
-        let mut undrained = 0;
+        let (mut input_bytes, mut undrained) = (0, 0);
         // The reader buffers an incomplete row.
         let (mut row_bytes, mut row_memory) = (0, Vec::new());
         loop {
@@ -72,7 +72,8 @@ impl Connection<'_> {
             let frame = if self.wire.has_message() && undrained < COPY_PIECE_BYTES {
                 self.wire.receive(None).await?
             } else {
-                target.drain().await?;
+                input_bytes += undrained;
+                target.drain(input_bytes).await?;
                 undrained = 0;
                 tokio::select! {
                     biased;

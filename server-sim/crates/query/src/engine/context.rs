@@ -3,8 +3,10 @@
 use super::description::Attachment;
 use super::feature::FeatureNames;
 use super::pg_catalog::Session;
+use super::session_rules::SessionRules;
 use super::statement::Query;
 use super::table::CapturedInput;
+use super::typed_parameters::TypedParameters;
 use hstream_records::internal::Schema;
 use hstream_store::{Lsn, ShardId};
 use std::collections::BTreeMap;
@@ -71,6 +73,12 @@ pub struct Context {
     /// Internal. It is set for the run of a `SELECT` that reads PostgreSQL's catalog or its session, and does not leave the node.
     #[doc(hidden)]
     pub session: Option<Arc<Session>>,
+    /// Internal. Read them through [`Context::rules`].
+    #[doc(hidden)]
+    pub session_rules: SessionRules,
+    /// Internal. A PostgreSQL session has these in place of [`Context::parameters`].
+    #[doc(hidden)]
+    pub typed_parameters: Option<TypedParameters>,
 }
 
 /// A stream or a view that a query reads.
@@ -138,6 +146,8 @@ impl Context {
             captured: CapturedInput::default(),
             attachment: Attachment::default(),
             session: None,
+            session_rules: SessionRules::NONE,
+            typed_parameters: None,
         }
     }
 

@@ -12,14 +12,14 @@ use std::sync::Arc;
 /// The definitions of the views that a statement reads, by their names.
 pub type ViewQueries = BTreeMap<String, (Query, Context)>;
 
-/// The result of [`Engine::describe`](super::Engine::describe).
+/// The result of [`Internals::describe`](super::internals::Internals::describe).
 #[derive(Debug, Clone, Default)]
 pub struct Description {
     /// The type of each parameter. One without a type is read like a string literal.
     pub parameters: Vec<Option<PgType>>,
     /// The columns of a `SELECT` or of `RETURNING`.
     pub columns: Vec<ResultColumn>,
-    /// For [`Context::attachment`]. It spares a view read from being bound again, while its view stays the same.
+    /// For [`Context::attachment`]. It spares a view read or a change from being bound again, while its view or table stays the same.
     pub plan: Attachment,
     /// The part of [`Context::session`] that a run needs.
     pub session_use: SessionUse,

@@ -3,6 +3,7 @@
 //! `docs/decisions/0085-query-rules-and-features.md` gives the reasons.
 
 use super::context::{Context, Dialect, Source};
+use super::session_rules::SessionRules;
 
 /// The behaviours in which queries of different versions differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,9 +66,8 @@ pub struct Rules {
     pub strict: bool,
     /// In `ALL -x` and `DISTINCT +x`, the word is a quantifier. Otherwise it is one only if it cannot be a column.
     pub signed_quantifiers: bool,
-    /// The statement belongs to a PostgreSQL [session](super::session): it has that catalog, typed parameters, and PostgreSQL's
-    /// names. No stored query has this rule.
-    pub session: bool,
+    /// The rules that the port of the statement adds.
+    pub session: SessionRules,
 }
 
 impl Rules {
@@ -107,7 +107,7 @@ impl Rules {
             plans_with_features: !needs_first_plan,
             strict: false,
             signed_quantifiers: false,
-            session: false,
+            session: SessionRules::NONE,
         }
     }
 }
@@ -144,7 +144,7 @@ impl Context {
     #[doc(hidden)]
     pub fn rules(&self) -> Rules {
         let rules = Rules::resolve(self.dialect, self.chose_first_dialect, self.needs_first_plan);
-        let session = rules.standard_syntax && super::session::is_session(&self.parameters);
+        let session = if rules.standard_syntax { self.session_rules } else { SessionRules::NONE };
         Rules { strict: self.is_strict, signed_quantifiers: self.is_strict, session, ..rules }
     }
 

@@ -28,11 +28,13 @@ pub enum StatePolicy {
     Discard,
 }
 
-/// The options that a request sets for a statement that accepts them and does not set them itself.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct RequestDefaults {
-    /// `STRICT = TRUE`.
-    pub strict: bool,
-    /// `WAIT = TRUE`.
-    pub wait: bool,
+impl StatePolicy {
+    /// The value of the option.
+    pub const fn name(self) -> &'static str {
+        match self {
+            StatePolicy::Keep => "KEEP",
+            StatePolicy::Rebuild => "REBUILD",
+            StatePolicy::Discard => "DISCARD",
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Statements that the owner of a table evaluates, and their outcomes.
 
+use super::typed_parameters::TypedParameters;
 use bytes::Bytes;
 use std::any::Any;
 use std::sync::Arc;
@@ -44,12 +45,16 @@ pub enum Verb {
 }
 
 /// A finite `SELECT` whose rows a statement needs.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct StatementRead {
     /// The text.
     pub sql: String,
     /// Its parameters as JSON, or empty.
     pub parameters: String,
+    /// Its parameters in a PostgreSQL session, whose rules it then has.
+    pub typed_parameters: Option<TypedParameters>,
+    /// Whether it runs in strict mode.
+    pub is_strict: bool,
 }
 
 /// The outcome of a statement that was applied.

@@ -1,5 +1,7 @@
 //! Warnings about a result or a query.
 
+use super::tagged_name::state_of;
+use hstreamdb_proto::sql_error::SqlState;
 use serde::{Deserialize, Serialize};
 
 /// The meaning of a warning for the rows that it accompanies. A guard tests this, and never the message.
@@ -38,6 +40,9 @@ pub struct Warning {
     /// The name of the affected table or view. It is empty if the warning is about the statement.
     #[prost(string, tag = "101")]
     pub subject: String,
+    /// For [`Effect::OwnFailure`], the SQLSTATE of the last failure. It is empty if that is unknown.
+    #[prost(string, tag = "102")]
+    pub sqlstate: String,
 }
 
 impl Warning {
@@ -50,6 +55,13 @@ impl Warning {
     #[must_use]
     pub fn with_effect(self, effect: Effect) -> Warning {
         Warning { effect: effect.into(), ..self }
+    }
+
+    /// Marks the warning as one about the statement's own rows, which have failed for this `reason`.
+    #[must_use]
+    pub fn of_own_failure(self, reason: &'static str) -> Warning {
+        let sqlstate = state_of(reason).map_or("", SqlState::code).to_owned();
+        Warning { sqlstate, ..self.with_effect(Effect::OwnFailure) }
     }
 
     /// Sets the subject.

@@ -11,39 +11,40 @@ use crate::syntax::table::TableStatement;
 use crate::syntax::table_change::{Body, ChangeStatement};
 use crate::syntax::{Cursor, with_cursor, with_portion};
 use hstream_query::engine::{Command, Context, SqlError, Statement};
-use hstream_query::internal::{Cause, ParameterSets, Repetition, session, step_limit};
+use hstream_query::internal::{Cause, Repetition, TypedParameters, step_limit};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Maximum memory for the rows of one command.
-const MAX_BYTES: usize = 256 << 20;
+pub(super) const MAX_BYTES: usize = 256 << 20;
 /// Further statements are left to the next command after this time, which also bounds the size of their expressions.
-const MAX_DURATION: Duration = Duration::from_millis(10);
+pub(super) const MAX_DURATION: Duration = Duration::from_millis(10);
 
 /// Returns `None` for a statement that has only one part.
 pub(super) fn statement(text: &str, context: &Context) -> Option<Result<Command, SqlError>> {
-    if !context.rules().session {
-        return None;
+    match &context.typed_parameters {
+        Some(typed) if typed.sets.len() > 1 => Some(of_sets(text, context, typed)),
+        _ if context.rules().session.long_inserts => Some(of_portions(text, context, &portions(text)?)),
+        _ => None,
     }
-    Some(match ParameterSets::split(&context.parameters) {
-        Some((repetition, mut sets)) => of_sets(text, context, repetition, &mut sets),
-        None => of_portions(text, context, &portions(text)?),
-    })
 }
 
-fn of_sets(
-    text: &str,
-    context: &Context,
-    repetition: Repetition,
-    sets: &mut dyn Iterator<Item = String>,
-) -> Result<Command, SqlError> {
-    let mut context = context.clone().with_parameters(sets.next().unwrap_or_default());
+fn of_sets(text: &str, context: &Context, typed: &TypedParameters) -> Result<Command, SqlError> {
+    let (mut context, repetition) = (context.clone(), typed.repetition);
+    // The node that has forwarded a `COPY` keeps its plan to itself.
+    if repetition == Repetition::Rows
+        && let Some(command) = with_new_plan(text, &context, typed)
+    {
+        return Ok(command);
+    }
+    let mut sets = typed.sets.iter().cloned().map(TypedParameters::one);
+    context.typed_parameters = sets.next();
     with_cursor(text, context.rules(), |cursor, source| {
         let (change, mut binder) = (Change::parse(cursor, &context)?, Binder::new(source, &context)?);
         let (mut batch, begun) = (Batch::default(), Instant::now());
         batch.add(change.bind(&mut binder, &context)?, repetition)?;
         for set in sets {
-            context.parameters = set;
+            context.typed_parameters = Some(set);
             let added = ParameterValues::of_context(&context).and_then(|values| {
                 binder.parameters = values;
                 batch.add(change.bind(&mut binder, &context)?, repetition)
@@ -57,9 +58,18 @@ fn of_sets(
     })
 }
 
+fn with_new_plan(text: &str, context: &Context, typed: &TypedParameters) -> Option<Command> {
+    let mut context = context.clone();
+    context.typed_parameters = Some(TypedParameters::described(&typed.sets.first()?.types));
+    context.attachment = super::describe(text, &context, &Default::default()).ok()?.plan;
+    context.typed_parameters = Some(typed.clone());
+    super::table::prepared_change(&context)
+}
+
 fn of_portions(text: &str, context: &Context, portions: &[Portion]) -> Result<Command, SqlError> {
     // The parameters are decoded once, and pass from binder to binder.
-    let without_values = context.clone().with_parameters(session::parameters(&[], Some(&[])));
+    let mut without_values = context.clone();
+    without_values.typed_parameters = None;
     let (mut batch, mut parameters) = (Batch::default(), ParameterValues::of_context(context)?);
     let now = Some(chrono::Utc::now());
     for portion in portions {

@@ -82,7 +82,7 @@ impl Binder<'_> {
         if name == "GROUPING" && self.rules.standard_syntax {
             return self.grouping_call(function);
         }
-        if self.rules.session && SetFunction::named(&name).is_some() {
+        if self.rules.session.set_functions && SetFunction::named(&name).is_some() {
             return self.selected_element(at);
         }
         if name == "GENERATE_SERIES" && self.rules.strict {
@@ -133,7 +133,7 @@ impl Binder<'_> {
             && let Some((expr, value)) = exprs.get(2).copied().zip(arguments.get_mut(2))
             && (matches!(expr, Expr::Function(inner) if name_of(inner) == "TO_JSONB")
                 || self.is_json_parameter(expr))
-            && !(self.rules.session && value.types.declared().is_some())
+            && !(self.rules.session.jsonb && value.types.declared().is_some())
         {
             *value = self.default_scalar(at, "TO_JSON", vec![value.clone()])?;
         }
@@ -215,7 +215,7 @@ impl Binder<'_> {
 
     /// Binds the call of a scalar function by its name.
     pub(super) fn scalar(&self, at: usize, name: &str, arguments: Vec<Bound>) -> Result<Bound, SqlError> {
-        if self.rules.session {
+        if self.rules.session.jsonb {
             self.session_scalar(at, name, arguments)
         } else if self.rules.strict {
             self.strict_scalar(at, name, arguments)
@@ -380,7 +380,7 @@ impl Binder<'_> {
             _ => self.shown_arguments(self.at, &name, arguments)?,
         };
         self.infer_for_aggregate(&name, &mut arguments);
-        if self.rules.session && name.starts_with("JSON") {
+        if self.rules.session.jsonb && name.starts_with("JSON") {
             self.jsonb_members(self.at, &name, &mut arguments)?;
         }
         let filter = modifiers.filter.map(|filter| self.condition(self.at, filter)).transpose()?;

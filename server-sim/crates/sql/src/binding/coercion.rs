@@ -227,7 +227,7 @@ impl Binder<'_> {
             (1.., Type::Text) if array_of(value.types).is_some() => self.with_names(at, value)?,
             (1.., _) | (0, Type::Date | Type::Time | Type::Timestamp | Type::Bytes) => {
                 match &value.expression {
-                    Expression::Constant(Value::Text(text)) if self.rules.session => {
+                    Expression::Constant(Value::Text(text)) if self.rules.session.literals => {
                         Bound::text(self.literal_text(at, to, text)?)
                     }
                     _ => value,

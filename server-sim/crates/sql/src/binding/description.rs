@@ -6,6 +6,7 @@ use super::parameter_values::ParameterValues;
 use super::prepared_read::PreparedRead;
 use super::purpose::Purpose;
 use super::scope::Binder;
+use super::table::PreparedChange;
 use super::visible::Known;
 use crate::expressions::Expression;
 use crate::logical::query::Blocks;
@@ -32,6 +33,7 @@ pub(super) struct Findings {
     /// The result of the query that was bound last.
     columns: Vec<ResultColumn>,
     read: Option<PreparedRead>,
+    pub(super) change: Option<PreparedChange>,
 }
 
 impl Findings {
@@ -41,7 +43,7 @@ impl Findings {
     }
 }
 
-/// See [`Engine::describe`](hstream_query::engine::Engine::describe).
+/// See [`Internals::describe`](hstream_query::internal::Internals::describe).
 pub(crate) fn describe(text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError> {
     let views = views.iter().map(|(name, (query, context))| (name.clone(), column_types(query, context)));
     let (views, mut context): (ViewTypes, _) = (views.collect(), context.clone());
@@ -69,7 +71,8 @@ pub(crate) fn describe(text: &str, context: &Context, views: &ViewQueries) -> Re
             Command::ChangeTable(change) if change.returning.is_some() => (found.columns, None),
             _ => (Vec::new(), None),
         };
-        let plan = read.map(|read| Attachment::new(Arc::new(read))).unwrap_or_default();
+        let change = found.change.map(|change| Attachment::new(Arc::new(change)));
+        let plan = read.map(|read| Attachment::new(Arc::new(read))).or(change).unwrap_or_default();
         return Ok(Description { parameters, columns, plan, session_use: found.session_use });
     }
 }

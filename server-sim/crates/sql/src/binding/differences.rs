@@ -79,7 +79,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn note_selected_null(&self, item: &Item) {
-        if self.rules.session
+        if self.rules.session.jsonb
             && matches!(item, Item::Field(_, value) if value.columns().is_empty() && selects_null(value))
         {
             self.warn(
@@ -102,7 +102,7 @@ impl Binder<'_> {
                 .filter(|part| matches!(part.name, "->>" | "#>>" | "JSON_EXTRACT_PATH_TEXT")),
             _ => None,
         });
-        let Some(part) = part.filter(|_| !self.rules.strict && !self.rules.session) else { return };
+        let Some(part) = part.filter(|_| !self.rules.strict && !self.rules.session.jsonb) else { return };
         let (lower, upper) = (["true", "false"], ["TRUE", "FALSE"]);
         let ([yes, no], missed) = if part.is_revised { (lower, upper) } else { (upper, lower) };
         if let Some(text) = operands.iter().filter_map(constant_text).find(|text| missed.contains(text)) {

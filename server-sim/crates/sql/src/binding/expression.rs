@@ -93,7 +93,7 @@ impl Binder<'_> {
         value: &Located,
     ) -> Result<(Value<'static>, Option<ColumnType>), SqlError> {
         let Bound { mut expression, types } = self.without_columns(value)?;
-        if self.rules.session {
+        if self.rules.session.jsonb {
             refuse_null(&mut expression);
         }
         if is_unbound(&expression) {

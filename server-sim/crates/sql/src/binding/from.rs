@@ -172,7 +172,8 @@ impl Binder<'_> {
         let (types, is_declared) = self.element_types(&bound, *is_series || *is_call);
         resolved.0 = Rows::Unnest(bound.expression, self.source.text(&array.tokens).to_owned());
         // Without a column list, the alias is the element, so `item.sku` is one of its fields.
-        let is_table = *is_series || *is_call || (self.rules.session && !types.may_be(Type::Json));
+        let is_table =
+            *is_series || *is_call || (self.rules.session.set_functions && !types.may_be(Type::Json));
         qualifiers.retain(|_| !table.columns.is_empty() || is_table);
         let index = self.push_table(name, qualifiers, resolved, !is_item)?;
         let columns = self.scope.tables[index].known.iter_mut().zip([types, Types::of(Type::Integer)]);

@@ -6,6 +6,7 @@ use super::bound::Bound;
 use super::description::Findings;
 use super::expected_types::expected_type;
 use super::scope::Binder;
+use crate::expressions::Arithmetic;
 use crate::expressions::function_entry::Function;
 use crate::expressions::{Expression, Operation};
 use crate::values::declared::{ColumnType, Scalar};
@@ -76,6 +77,17 @@ pub(super) fn stand_in(types: Types) -> Value<'static> {
     }
 }
 
+/// Whether an operation on a column and a constant of this type has the same plan for every constant.
+fn is_plain(operation: &Operation, kind: Type) -> bool {
+    match operation {
+        Operation::Compare(_) => kind != Type::Json,
+        Operation::Arithmetic(Arithmetic::Add | Arithmetic::Subtract | Arithmetic::Multiply) => {
+            matches!(kind, Type::Integer | Type::Decimal | Type::Float)
+        }
+        _ => false,
+    }
+}
+
 impl Binder<'_> {
     /// Returns `None` unless the statement is being described.
     pub(super) fn findings(&self) -> Option<MutexGuard<'_, Findings>> {
@@ -137,9 +149,12 @@ impl Binder<'_> {
                 }
             }
         }
-        if let (Operation::Compare(_), [column, value]) = (operation, arguments)
+        if let [column, value] = arguments
             && matches!(column.expression, Expression::Column(_))
-            && column.types.only().is_some_and(|kind| kind != Type::Json && value.types.only() == Some(kind))
+            && column
+                .types
+                .only()
+                .is_some_and(|kind| value.types.only() == Some(kind) && is_plain(operation, kind))
             && let Some((index, mut findings)) = placeholder_index(&value.expression).zip(self.findings())
         {
             findings.parameters[index].plain_uses += 1;

@@ -63,9 +63,11 @@ impl Binder<'_> {
         let fields = schema.columns.iter().zip(given).map(|(column, value)| {
             let column = DeclaredColumn::try_from(column).map_err(|why| self.bind_error(at, why))?;
             let value = match value.filter(|value| !is_default(&value.expr)) {
-                Some(value) if self.rules.session => assign(&column, self.constant_for(value, &column)?)
-                    .and_then(|cast| column.fit(cast))
-                    .map_err(|why| self.bind_error(value.tokens.start, why))?,
+                Some(value) if self.rules.session.assignment_casts => {
+                    assign(&column, self.constant_for(value, &column)?)
+                        .and_then(|cast| column.fit(cast))
+                        .map_err(|why| self.bind_error(value.tokens.start, why))?
+                }
                 Some(value) => self.assigned(value, &column)?,
                 None => column.fit(Value::Null).map_err(|why| self.bind_error(at, why))?,
             };

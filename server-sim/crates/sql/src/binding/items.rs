@@ -33,7 +33,8 @@ impl Binder<'_> {
                 ast::Item::Key(value) => self.selected(value, Item::Key)?,
                 ast::Item::Named { value, alias } => {
                     self.note_selected(&value.expr);
-                    let label = self.rules.session.then(|| self.label(select, value, alias.as_deref()));
+                    let label =
+                        self.rules.session.column_labels.then(|| self.label(select, value, alias.as_deref()));
                     let name = column_name(value, alias.as_deref().or(label.as_deref()), self.source);
                     let mut selected = self.selected(value, |expression| Item::Field(name, expression))?;
                     self.note_selected_null(&selected.item);
@@ -125,8 +126,8 @@ impl Binder<'_> {
         for (_, name, Bound { expression, types }) in
             self.starred_columns(at, &tables, qualifier.is_none())?
         {
-            if (self.rules.session && self.is_postgres) || !is_replaced(&name) {
-                let label = self.rules.session.then(|| self.inherited_label(&name));
+            if (self.rules.session.column_labels && self.is_postgres) || !is_replaced(&name) {
+                let label = self.rules.session.column_labels.then(|| self.inherited_label(&name));
                 let mut item = Item::Field(name, expression);
                 self.qualify_repeat(earlier, &mut item);
                 self.qualify_repeat(&items, &mut item);

@@ -75,7 +75,7 @@ impl Binder<'_> {
                 self.note_number(digits, &number);
                 number
             }
-            ast::Value::HexStringLiteral(_) if self.rules.session => {
+            ast::Value::HexStringLiteral(_) if self.rules.session.syntax => {
                 return Err(self.error(
                     self.at,
                     SqlState::Unsupported
@@ -113,7 +113,7 @@ impl Binder<'_> {
         let ast::Value::SingleQuotedString(text) = &literal.value.value else {
             return Err(self.error(at, "expected a string in single quotes"));
         };
-        if self.rules.session && target.to == Type::Json {
+        if self.rules.session.jsonb && target.to == Type::Json {
             return self.jsonb_cast(at, Bound::text(text), Scalar::Json.into());
         }
         if self.follows_postgres() {
@@ -132,7 +132,7 @@ impl Binder<'_> {
         if interval.leading_precision.is_some() && !self.features.try_use(feature::INTERVAL_PRECISION) {
             return Err(self.error(self.at, "an interval takes no precision here: remove it"));
         }
-        if self.rules.session && interval.leading_precision.is_some_and(|digits| digits < 6) {
+        if self.rules.session.precision && interval.leading_precision.is_some_and(|digits| digits < 6) {
             return Err(self.error(self.at, SqlState::Unsupported.fault(precision::UNSUPPORTED)));
         }
         let count = self.bind(&interval.value)?;
@@ -161,7 +161,8 @@ impl Binder<'_> {
 
     pub(super) fn cast(&mut self, value: &Expr, data_type: &DataType) -> Result<Bound, SqlError> {
         let cast = self.unrounded_cast(value, data_type)?;
-        let Some(digits) = self.rules.session.then(|| reduced_precision(&data_type.to_string())).flatten()
+        let Some(digits) =
+            self.rules.session.precision.then(|| reduced_precision(&data_type.to_string())).flatten()
         else {
             return Ok(cast);
         };
@@ -195,7 +196,7 @@ impl Binder<'_> {
         };
         let value = match exact {
             Some(number) => Bound::constant(number),
-            None if self.rules.session && matches!(target.to, Type::Text | Type::Json) => {
+            None if self.rules.session.jsonb && matches!(target.to, Type::Text | Type::Json) => {
                 let (bound, to) = (self.bind(value)?, self.column_type(data_type)?);
                 match (to.scalar, to.levels == 0 && self.is_jsonb(value, &bound)) {
                     (Scalar::Json, true) => return Ok(bound.with_type(to)),

@@ -65,11 +65,13 @@ mod window;
 
 use crate::logical::query::Blocks;
 use crate::logical::select::Select;
+use crate::syntax::check_stored_size;
 use crate::syntax::{ast::Setting, with_cursor, with_either_quantifier};
 pub(crate) use catalog::relation;
 pub(crate) use declaration::check_record;
 pub(crate) use description::describe;
 use hstream_query::engine::{Command, Context, Query, Source, SqlError, Statement};
+use hstream_query::internal::CatalogCommand;
 use hstream_query::internal::{Release, Schema, feature};
 pub(crate) use prepared_read::{is_view_read, view_read};
 pub(crate) use purpose::Purpose;
@@ -91,6 +93,9 @@ pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlErr
             let statement = cursor.statement()?;
             let mut binder = Binder::new(source, context)?;
             let command = binder.statement(statement)?;
+            if !can_be_long(&command) {
+                check_stored_size(text)?;
+            }
             if context.waits
                 && !context.is_strict
                 && matches!(command, Command::Statement(Statement::InsertSelect { .. }))
@@ -104,6 +109,17 @@ pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlErr
         })
     };
     bind(text, context).map_err(|error| dialect_hint::explain(error, text, context, bind))
+}
+
+/// Whether a statement only reads or appends, so that no node ever stores its text.
+fn can_be_long(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Statement(
+            Statement::Select { emits: false, .. } | Statement::Insert { .. } | Statement::Explain(_)
+        ) | Command::InsertRows { .. }
+            | Command::Catalog(CatalogCommand::DescribeSelect(_))
+    )
 }
 
 /// Binds the text of a query that [`statement()`] returned earlier.
@@ -132,6 +148,9 @@ fn bind_query<T>(
     purpose: Purpose,
     result: impl Fn(&Binder<'_>, Blocks) -> T,
 ) -> Result<T, SqlError> {
+    if query.is_view {
+        check_stored_size(&query.text)?;
+    }
     let source_columns = context.sources.iter().map(|source| match source {
         Source::View { query, context } | Source::TableLog { query, context, .. } => {
             blocks(query, context, Purpose::View).map(|view| view.root.columns())
@@ -184,13 +203,14 @@ pub(crate) fn columns(query: &Query, context: &Context) -> Result<Vec<(String, S
 }
 
 /// Returns the function with the latest release that a continuous query or one of its views calls.
-pub(crate) fn newest_function(query: &Query, context: &Context) -> Option<(&'static str, Release)> {
+pub(crate) fn newest_function(own: &Blocks, context: &Context) -> Option<(&'static str, Release)> {
     let of_views = context.sources.iter().filter_map(|source| match source {
-        Source::View { query, context } => newest_function(query, context),
+        Source::View { query, context } => {
+            newest_function(&blocks(query, context, Purpose::Stream).ok()?, context)
+        }
         _ => None,
     });
-    let own = blocks(query, context, Purpose::Stream).ok()?.newest_function;
-    of_views.chain(own).max_by_key(|(_, release)| *release)
+    of_views.chain(own.newest_function).max_by_key(|(_, release)| *release)
 }
 
 /// Whether a query has an `EMIT` clause.

@@ -122,7 +122,7 @@ impl Binder<'_> {
                 (operation, Some(Scalar::Double))
             }
             (_, Some(Text))
-                if self.rules.session
+                if self.rules.session.jsonb
                     && operator == Arithmetic::Subtract
                     && scalar_of(left.types) == Some(Scalar::Json) =>
             {

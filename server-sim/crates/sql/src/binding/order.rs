@@ -79,7 +79,8 @@ impl Binder<'_> {
             match expression {
                 Expression::Constant(_) if item.is_some() => {}
                 // PostgreSQL refuses only a literal.
-                Expression::Constant(_) if self.rules.session && !matches!(key.expr, Expr::Value(_)) => {}
+                Expression::Constant(_)
+                    if self.rules.session.syntax && !matches!(key.expr, Expr::Value(_)) => {}
                 Expression::Constant(_) => {
                     return Err(self.error(
                         *at,

@@ -5,7 +5,7 @@ use super::scope::unbound;
 use crate::syntax::suggest::nearest;
 use crate::values::{Type, Value, json};
 use hstream_query::engine::{Context, SqlError};
-use hstream_query::internal::session;
+use hstream_query::internal::{ParameterSet, TypedParameters};
 use hstreamdb_proto::label::{self, Label};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::PgType;
@@ -18,14 +18,6 @@ const MAX_BYTES: usize = 4 << 20;
 
 /// The entry of the parameters' object that has the times without a zone. See `docs/reference/interfaces/protocol.md`.
 const WALL_CLOCK: &str = "@wall_clock";
-
-/// The entry of a session's parameters for [`ParameterValues::is_written`].
-const WRITTEN: &str = "@written";
-
-/// Adds [`WRITTEN`] to the parameters of a session.
-pub(super) fn marked_as_written(parameters: &str) -> String {
-    format!("{},\"{WRITTEN}\":true}}", parameters.strip_suffix('}').unwrap_or(parameters))
-}
 
 type ByName = BTreeMap<String, Value<'static>>;
 
@@ -57,44 +49,27 @@ pub(super) struct ParameterValues {
 impl ParameterValues {
     /// Decodes [`Context::parameters`].
     pub(super) fn of_context(context: &Context) -> Result<ParameterValues, SqlError> {
-        let decode =
-            if context.rules().session { ParameterValues::of_session } else { ParameterValues::decode };
-        let decoded = decode(&context.parameters).map_err(unbound)?;
+        let decoded = match &context.typed_parameters {
+            Some(typed) => ParameterValues::of_typed(typed),
+            None => ParameterValues::decode(&context.parameters),
+        };
+        let decoded = decoded.map_err(unbound)?;
         Ok(ParameterValues { findings: context.attachment.get().or(decoded.findings), ..decoded })
     }
 
-    fn of_session(text: &str) -> Result<ParameterValues, Fault> {
-        let invalid = |error| format!("the parameters of the session are invalid: {error}");
-        let entries: BTreeMap<&str, &RawValue> = serde_json::from_str(text).map_err(invalid)?;
-        let entry = |name| entries.get(name).map(|json| json.get());
-        let oids: Vec<u32> = serde_json::from_str(entry(session::TYPES).unwrap_or("[]")).map_err(invalid)?;
-        let mut decoded = ParameterValues {
-            types: oids.into_iter().take(u16::MAX.into()).map(PgType::of_oid).collect(),
-            is_written: entry(WRITTEN).is_some(),
+    /// Takes the first set.
+    fn of_typed(typed: &TypedParameters) -> Result<ParameterValues, Fault> {
+        let Some(set) = typed.sets.first() else { return Ok(ParameterValues::default()) };
+        let mut budget = ValueBudget::default();
+        let values =
+            (0..set.values.len()).map(|index| Ok(((index + 1).to_string(), budget.take(set, index)?)));
+        Ok(ParameterValues {
+            values: values.collect::<Result<_, Fault>>()?,
+            types: set.types.to_vec(),
+            is_written: typed.is_written,
+            findings: typed.is_described.then(|| Findings::new(&set.types, BTreeMap::new())),
             ..ParameterValues::default()
-        };
-        match entry(session::VALUES) {
-            Some(values) if values.len() > MAX_BYTES => return Err(too_large()),
-            Some(values) => decoded.set_values(serde_json::from_str(values).map_err(invalid)?)?,
-            None => decoded.findings = Some(Findings::new(&decoded.types, BTreeMap::new())),
-        }
-        Ok(decoded)
-    }
-
-    /// Replaces the values of a session's parameters.
-    pub(super) fn set_values(&mut self, values: Vec<&RawValue>) -> Result<(), Fault> {
-        self.values = decoded((1_usize..).map(|number| number.to_string()).zip(values).collect(), true)?;
-        (self.findings, self.used_bytes) = (None, 0);
-        // JSON has no whole floats.
-        for (number, pg_type) in (1_usize..).zip(&self.types) {
-            if pg_type.is_some_and(|known| known.column_type().types().only() == Some(Type::Float))
-                && let Some(value) = self.values.get_mut(&number.to_string())
-                && let Some(float) = value.to_float()
-            {
-                *value = Value::Float(float);
-            }
-        }
-        Ok(())
+        })
     }
 
     fn decode(text: &str) -> Result<ParameterValues, Fault> {
@@ -114,7 +89,7 @@ impl ParameterValues {
         };
         let (mut wall_clock, mut positional) = (ByName::new(), 0);
         if let Some(times) = given.remove(WALL_CLOCK) {
-            wall_clock = decoded(serde_json::from_str(times.get()).map_err(invalid)?, false)?;
+            wall_clock = decoded(serde_json::from_str(times.get()).map_err(invalid)?)?;
             if given.keys().all(|name| name.parse::<usize>().is_ok()) {
                 positional = given.len();
             }
@@ -125,7 +100,7 @@ impl ParameterValues {
     fn of(given: BTreeMap<String, &RawValue>) -> Result<ParameterValues, Fault> {
         let floats =
             given.iter().filter(|(_, json)| is_float(json.get())).map(|(name, _)| name.clone()).collect();
-        Ok(ParameterValues { values: decoded(given, false)?, floats, ..ParameterValues::default() })
+        Ok(ParameterValues { values: decoded(given)?, floats, ..ParameterValues::default() })
     }
 
     /// The value of a parameter that was given as a float without a fraction.
@@ -172,6 +147,33 @@ impl ParameterValues {
     }
 }
 
+/// Counts the bytes of the typed values that one statement uses.
+#[derive(Default)]
+pub(super) struct ValueBudget(usize);
+
+impl ValueBudget {
+    /// Returns a value in the form that it has on any node, whether or not it has come there as JSON.
+    pub(super) fn take(&mut self, set: &ParameterSet, index: usize) -> Result<Value<'static>, Fault> {
+        let missing = || {
+            SqlState::UndefinedParameter.fault(format!("no value was given for the parameter ${}", index + 1))
+        };
+        let value = set.values.get(index).ok_or_else(missing)?;
+        self.0 += value.text_bytes();
+        let is_float = matches!(set.types.get(index), Some(Some(known)) if known.column_type().types().only() == Some(Type::Float));
+        match value {
+            _ if self.0 > MAX_BYTES => Err(too_large()),
+            Value::Json(text) => Value::of_any_json(text).ok_or_else(|| too_deep(&(index + 1).to_string())),
+            _ if is_float => Ok(value.to_float().map_or_else(|| value.clone(), Value::Float)),
+            Value::Float(number) => Ok(Value::of_number(*number)),
+            _ => Ok(value.clone()),
+        }
+    }
+}
+
+fn too_deep(name: &str) -> Fault {
+    format!("the value of the parameter {name} is nested too deeply or out of range").into()
+}
+
 fn name(placeholder: &str) -> &str {
     placeholder.get(1..).unwrap_or_default()
 }
@@ -188,14 +190,13 @@ fn too_large() -> Fault {
     format!("the parameters have more than {MAX_BYTES} bytes").into()
 }
 
-/// The client of a session writes no labels, so an object that resembles one is a document.
-fn decoded(given: BTreeMap<String, &RawValue>, is_session: bool) -> Result<ByName, Fault> {
+fn decoded(given: BTreeMap<String, &RawValue>) -> Result<ByName, Fault> {
     let values = given.into_iter().map(|(name, text)| match Value::of_any_json(text.get()) {
-        Some(Value::Json(object)) if !is_session && is_invalid_label(&object) => {
+        Some(Value::Json(object)) if is_invalid_label(&object) => {
             Err(format!("the value of the parameter {name} is not valid for its type label").into())
         }
         Some(value) => Ok((name, value)),
-        None => Err(format!("the value of the parameter {name} is nested too deeply or out of range").into()),
+        None => Err(too_deep(&name)),
     });
     values.collect()
 }

@@ -44,7 +44,7 @@ impl Operand<'_> {
 impl Binder<'_> {
     /// Binds `$1`, `$name` or `:name`. The value becomes a constant, and is never parsed as SQL.
     pub(super) fn parameter(&mut self, at: usize, placeholder: &str) -> Outcome {
-        let index = index_of(placeholder).filter(|_| self.rules.session);
+        let index = index_of(placeholder).filter(|_| self.rules.session.typed_parameters);
         if let Some(unbound) = index.and_then(|index| self.unbound_parameter(index)) {
             return Ok(unbound);
         }
@@ -98,14 +98,21 @@ impl Binder<'_> {
         column: &DeclaredColumn,
     ) -> Result<Value<'static>, SqlError> {
         if self.parameters.findings.is_some() {
-            self.expect(&value.expr, || column.data_type.map(PgType::from));
+            if let Some(index) = parameter_index(&value.expr)
+                && let Some(bound) = self.unbound_parameter(index)
+            {
+                column.data_type.into_iter().for_each(|to| _ = self.expecting(bound.clone(), to.into()));
+                self.findings().iter_mut().for_each(|findings| findings.parameters[index].plain_uses += 1);
+                return Ok(stand_in(column.types()));
+            }
             if is_unbound(&self.without_columns(value)?.expression) {
                 return Ok(stand_in(column.types()));
             }
         }
         let kind = column.types().only();
         // A number in a JSON column stays a plain number.
-        let is_computed = self.rules.session && !matches!(value.expr, Expr::Value(_) | Expr::UnaryOp { .. });
+        let is_computed = self.rules.session.assignment_casts
+            && !matches!(value.expr, Expr::Value(_) | Expr::UnaryOp { .. });
         let is_typed = kind.is_some() || (is_computed && column.data_type.is_some());
         let outer = std::mem::replace(&mut self.is_postgres, is_typed);
         let evaluated = self.evaluated_with_type(value);
@@ -115,13 +122,24 @@ impl Binder<'_> {
             self.wall_clock(&value.expr).filter(|_| scalar_of(column.types()) != Some(Scalar::TimestampTz));
         let evaluated = wall_clock.cloned().unwrap_or(evaluated);
         // A parameter for a JSON column is a value, not the text of one.
-        let is_value = match self.rules.session {
+        let is_value = match self.rules.session.jsonb {
             true => declared == Some(Scalar::Json.into()) || gives_json(&value.expr),
             false => kind.is_none() && placeholder(&value.expr).is_some(),
         };
+        self.read_for(value.tokens.start, column, evaluated, is_value)
+    }
+
+    /// Reads a constant for a column. Unless it `is_value`, a string is the text of a value of the column's type.
+    pub(super) fn read_for(
+        &self,
+        at: usize,
+        column: &DeclaredColumn,
+        evaluated: Value<'static>,
+        is_value: bool,
+    ) -> Result<Value<'static>, SqlError> {
         let read = match (column.data_type, &evaluated) {
             (Some(data_type), Value::Text(text)) if !is_value => {
-                let plain = self.literal_text(value.tokens.start, data_type, text)?;
+                let plain = self.literal_text(at, data_type, text)?;
                 structured(data_type, &plain)
                     .or_else(|| (*plain != **text).then(|| Ok(Value::text(plain.to_string()))))
             }
@@ -129,7 +147,7 @@ impl Binder<'_> {
         };
         let read = read.unwrap_or(Ok(evaluated)).and_then(|read| self.narrowed_value(column, read));
         let read = read.map_err(|why| why.about(format_args!("column {}", column.name)));
-        read.map_err(|why| self.bind_error(value.tokens.start, why))
+        read.map_err(|why| self.bind_error(at, why))
     }
 
     pub(super) fn operand<'e>(&mut self, expr: &'e Expr) -> Result<Operand<'e>, SqlError> {
@@ -181,7 +199,7 @@ impl Binder<'_> {
         let is_given = |operand: &Operand<'_>| operand.has_wall_clock || placeholder(operand.expr).is_some();
         // `$1 = field`
         let position = usize::from(matches!(&operands[..], [first, _] if is_given(first) && !is_list));
-        if self.rules.session
+        if self.rules.session.typed_parameters
             || !operands.iter().any(is_given)
             || placeholder(operands[position].expr).is_some()
         {
@@ -245,6 +263,11 @@ fn placeholder(expr: &Expr) -> Option<&str> {
         Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => Some(name),
         _ => None,
     }
+}
+
+/// Returns the index of a numbered parameter.
+pub(super) fn parameter_index(expr: &Expr) -> Option<usize> {
+    index_of(placeholder(expr)?)
 }
 
 /// The index of `$1` is 0. The PostgreSQL protocol counts parameters in 16 bits.

@@ -1,13 +1,14 @@
 //! Keeps the plan of a described view read, so that its runs only fill in their values.
 
 use super::inference::placeholder_index;
-use super::parameter_values::ParameterValues;
+use super::parameter_values::ValueBudget;
 use super::purpose::Purpose;
 use crate::expressions::Expression;
 use crate::logical::query::Blocks;
 use crate::logical::select::{Item, Select};
 use crate::logical::upkeep::ViewPlan;
 use hstream_query::engine::{Context, Query, SqlError};
+use hstream_query::internal::ParameterSet;
 use hstreamdb_proto::sql_error::Fault;
 
 /// The [attachment](Context::attachment) of a `SELECT` that a view can answer by itself.
@@ -47,12 +48,14 @@ pub(crate) fn is_view_read(query: &Query, context: &Context) -> bool {
 /// Returns the plan of a view read, and its [surprises](Blocks::surprises).
 pub(crate) fn view_read(query: &Query, context: &Context) -> Result<(Select, Vec<String>), SqlError> {
     let prepared = context.attachment.get::<PreparedRead>();
-    let Some(mut select) = prepared.and_then(|read| ungrouped_copy(read.template.as_ref()?)) else {
+    let set = context.typed_parameters.as_ref().and_then(|typed| typed.sets.first());
+    let Some((mut select, set)) = prepared.and_then(|read| ungrouped_copy(read.template.as_ref()?)).zip(set)
+    else {
         return super::blocks(query, context, Purpose::Read)
             .map(|blocks| (blocks.root.select, blocks.surprises));
     };
-    let mut values = ParameterValues::of_context(context)?;
-    let filled = expressions(&mut select).try_for_each(|expression| fill(expression, &mut values));
+    let mut budget = ValueBudget::default();
+    let filled = expressions(&mut select).try_for_each(|expression| fill(expression, set, &mut budget));
     filled.map(|()| (select, Vec::new())).map_err(super::scope::unbound)
 }
 
@@ -74,11 +77,16 @@ fn expressions(Select { items, filter, order, .. }: &mut Select) -> impl Iterato
     items.iter_mut().filter_map(Item::expression).chain(condition).chain(keys.map(|key| &mut key.expression))
 }
 
-fn fill(expression: &mut Expression, values: &mut ParameterValues) -> Result<(), Fault> {
+/// Replaces the placeholders of an expression.
+pub(super) fn fill(
+    expression: &mut Expression,
+    set: &ParameterSet,
+    budget: &mut ValueBudget,
+) -> Result<(), Fault> {
     if let Some(index) = placeholder_index(expression) {
-        *expression = Expression::Constant(values.take(&format!("${}", index + 1))?);
+        *expression = Expression::Constant(budget.take(set, index)?);
     } else if let Expression::Call { arguments, .. } = expression {
-        arguments.iter_mut().try_for_each(|argument| fill(argument, values))?;
+        arguments.iter_mut().try_for_each(|argument| fill(argument, set, budget))?;
     }
     Ok(())
 }

@@ -73,7 +73,7 @@ impl Binder<'_> {
             "{}" => self.unified(at, of.clone()).or(Ok(of)),
             "= ANY"
                 if !of.first().is_some_and(is_untyped)
-                    || (self.rules.session && of.iter().all(is_untyped)) =>
+                    || (self.rules.session.literals && of.iter().all(is_untyped)) =>
             {
                 of[0] = self.coerced(at, of[0].clone(), first)?;
                 let array = ColumnType::of_types(first).map_or(Types::ANY, |column| column.array().types());

@@ -49,7 +49,7 @@ impl Binder<'_> {
         let is_strict = self.rules.strict;
         let differs = match (function.name, of) {
             ("->>" | "#>>" | "JSON_EXTRACT_PATH_TEXT", [whole, ..]) => {
-                !is_strict && !self.rules.session && self.may_be_document(whole)
+                !is_strict && !self.rules.session.jsonb && self.may_be_document(whole)
             }
             ("TO_CHAR" | "TO_DATE" | "TO_TIMESTAMP", [_, format, ..]) => {
                 constant_text(format).is_none_or(|format| revised::changes_format(format, is_strict))
@@ -89,7 +89,7 @@ impl Binder<'_> {
                 if let Some(json) =
                     untyped_text(value).and_then(Value::of_any_json).filter(|_| self.corrects())
                 {
-                    *value = Bound::constant(if json.is_null() && self.rules.session {
+                    *value = Bound::constant(if json.is_null() && self.rules.session.jsonb {
                         jsonb::NULL
                     } else {
                         json

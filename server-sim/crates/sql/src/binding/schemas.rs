@@ -115,8 +115,8 @@ impl Binder<'_> {
         self.has_undeclared_sources = !own().all(is_declared);
         (self.has_declarations, self.is_postgres) = (has_declarations, is_postgres || self.rules.strict);
         // A plain read of one view resolves its names itself.
-        self.uses_view_names =
-            self.rules.knows_columns && (self.rules.session || sources.tables > 1 || sources.selects > 1);
+        self.uses_view_names = self.rules.knows_columns
+            && (self.rules.session.column_labels || sources.tables > 1 || sources.selects > 1);
     }
 
     pub(super) fn declaration_of(&self, source: usize) -> Option<&Schema> {

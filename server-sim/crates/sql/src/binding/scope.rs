@@ -158,7 +158,7 @@ impl<'a> Binder<'a> {
             reads_only_tables: false,
             uses_view_names: false,
             catalog: CatalogState { session: context.session.clone(), scans: Vec::new() },
-            now: context.rules().session.then(Utc::now),
+            now: context.rules().session.one_now.then(Utc::now),
             operations: Cell::new(0),
             computed_bytes: Cell::new(0),
             patterns: Cell::new(0),
@@ -193,7 +193,7 @@ impl<'a> Binder<'a> {
         mut operation: Operation,
         mut arguments: Vec<Bound>,
     ) -> Result<Bound, SqlError> {
-        if self.rules.session {
+        if self.rules.session.jsonb {
             self.adapt_to_jsonb(at, &mut operation, &mut arguments)?;
         }
         if let Operation::Function(function) = &mut operation {
@@ -209,7 +209,7 @@ impl<'a> Binder<'a> {
         let is_constant =
             !arguments.is_empty() && arguments.iter().all(|one| matches!(one, Expression::Constant(_)));
         let expression = Expression::call(operation, arguments).ok_or_else(|| self.too_deep(at))?;
-        if !is_constant || (self.rules.session && selects_null(&expression)) {
+        if !is_constant || (self.rules.session.jsonb && selects_null(&expression)) {
             return Ok(Bound { expression, types });
         }
         match expression.evaluate(&[]) {

@@ -430,7 +430,9 @@ impl Binder<'_> {
         self.expect(&count.expr, || Some(Base::Int8.into()));
         match self.evaluated(count)? {
             Value::Null => Ok(None),
-            Value::Text(text) if self.rules.session && text.parse::<u64>().is_ok() => Ok(text.parse().ok()),
+            Value::Text(text) if self.rules.session.literals && text.parse::<u64>().is_ok() => {
+                Ok(text.parse().ok())
+            }
             value => match value.as_integer().and_then(|count| u64::try_from(count).ok()) {
                 None => Err(self.error(
                     count.tokens.start,

@@ -62,7 +62,7 @@ impl Binder<'_> {
         self.infer(&Operation::Function(&BOUNDS), &mut arguments);
         let are_all = |kinds: Types| arguments.iter().all(|argument| kinds.or(argument.types) == kinds);
         let types = if are_all(Types::of(Type::Integer)) {
-            match self.rules.session {
+            match self.rules.session.set_functions {
                 true => common_types(arguments.iter().map(|argument| argument.types)),
                 false => Types::of(Type::Integer),
             }

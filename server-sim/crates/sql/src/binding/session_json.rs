@@ -86,7 +86,7 @@ impl Binder<'_> {
     /// Binds a string literal beside JSON, if a session reads it differently than the other ports do.
     pub(super) fn jsonb_literal(&self, expr: &Expr) -> Option<Bound> {
         let differs =
-            |text: &&str| self.rules.session && !matches!(pg_input::json(text), Ok(Cow::Borrowed(_)));
+            |text: &&str| self.rules.session.jsonb && !matches!(pg_input::json(text), Ok(Cow::Borrowed(_)));
         let text = Value::text(string_literal(expr).filter(differs)?.to_owned());
         let arguments = [text, Value::Integer(0)].map(Expression::Constant);
         let expression = Expression::call(Operation::Function(&jsonb::PARSED), arguments.into())?;

@@ -23,7 +23,7 @@ impl Binder<'_> {
         to: ColumnType,
         text: &'t str,
     ) -> Result<Cow<'t, str>, SqlError> {
-        if !self.rules.session {
+        if !self.rules.session.literals {
             return Ok(text.into());
         }
         let plain = check_year(to, text).and_then(|()| match to.levels {
@@ -44,7 +44,7 @@ impl Binder<'_> {
 
     /// Fails if a session defines a view, a query or a default.
     pub(super) fn refuse_in_definition(&self, at: usize, what: &str, advice: &str) -> Result<(), SqlError> {
-        if !(self.rules.session && self.is_definition) {
+        if !(self.rules.session.checks_meaning && self.is_definition) {
             return Ok(());
         }
         let message = SqlState::Unsupported.fault(format!(

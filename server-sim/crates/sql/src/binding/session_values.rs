@@ -49,7 +49,7 @@ pub(super) fn real<'a>(value: &Value<'a>) -> Result<Value<'a>, Fault> {
 
 impl Binder<'_> {
     fn rounds_to_real(&self, to: Option<ColumnType>) -> bool {
-        self.rules.session && to.is_some_and(|to| to.scalar == Scalar::Real)
+        self.rules.session.precision && to.is_some_and(|to| to.scalar == Scalar::Real)
     }
 
     /// Rounds a value that a session writes to a `REAL` column.

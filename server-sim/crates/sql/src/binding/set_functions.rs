@@ -142,7 +142,7 @@ impl Binder<'_> {
         while let Some(inner) = array_of(array.types).and_then(ColumnType::element)
             && inner.levels > 0
             && !inner.is_vector()
-            && self.rules.session
+            && self.rules.session.set_functions
         {
             self.refuse_in_definition(at, "UNNEST of a nested array", "use FLATTEN and a cast")?;
             array = self.scalar(at, "FLATTEN", vec![array])?.with_type(inner);
@@ -171,7 +171,7 @@ impl Binder<'_> {
 
     /// Refuses a selected set function beside `OVER`, which PostgreSQL computes before it adds the rows.
     pub(super) fn check_set_functions(&self, at: usize, block: &Block) -> Result<(), SqlError> {
-        match self.rules.session
+        match self.rules.session.set_functions
             && !block.calls.is_empty()
             && block.tables.iter().any(|table| table.alias == SET_ROW)
         {

@@ -6,6 +6,7 @@ use super::scope::Binder;
 use crate::logical::query::{Blocks, VIEW_NEEDS_GROUPS};
 use crate::syntax::ast::{Select, Setting};
 use crate::syntax::statement_ast::{self as ast, Create};
+use crate::syntax::table::CreateTable;
 use crate::values::Value;
 use hstream_query::engine::{Command, Kind, Options, SqlError, Statement};
 use hstream_query::internal::{CatalogCommand, SchemaKind};
@@ -93,6 +94,25 @@ impl Binder<'_> {
 
     fn not_explainable(&self, at: usize) -> SqlError {
         self.error(at, "EXPLAIN is for queries: SELECT …, CREATE STREAM … AS …, CREATE VIEW …")
+    }
+
+    /// Binds a table without a primary key as a stream that keeps its records.
+    pub(super) fn keyless_table(&mut self, table: CreateTable) -> Result<Command, SqlError> {
+        let CreateTable { target, if_not_exists, columns, options, .. } = table;
+        let mut command = self.create_stream(Create {
+            kind: Kind::Stream,
+            name: target.name,
+            or_replace: false,
+            if_not_exists,
+            columns: Some(columns),
+            options,
+            select: None,
+            renamed_text: None,
+        })?;
+        if let Command::Catalog(CatalogCommand::CreateStream { options, .. }) = &mut command {
+            options.duration.get_or_insert(Duration::ZERO);
+        }
+        Ok(command)
     }
 
     /// Binds a `CREATE STREAM` without a query.

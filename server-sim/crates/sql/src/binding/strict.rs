@@ -63,7 +63,7 @@ impl Binder<'_> {
         operation: Operation,
         left: &mut Bound,
     ) -> Result<Operation, SqlError> {
-        let applies = self.rules.strict || (self.rules.session && self.may_be_document(left));
+        let applies = self.rules.strict || (self.rules.session.jsonb && self.may_be_document(left));
         let part = jsonb::PARTS.iter().find(|part| applies && operation.function() == Some(*part));
         if part.is_some() {
             self.parse_text(self.at, left)?;
@@ -74,7 +74,7 @@ impl Binder<'_> {
     /// Parses a document of the type `TEXT`.
     fn parse_text(&self, at: usize, whole: &mut Bound) -> Result<(), SqlError> {
         if whole.types.only() == Some(Type::Text) {
-            if self.rules.session {
+            if self.rules.session.jsonb {
                 self.jsonb_input(at, whole)?;
             }
             *whole = self.plain_call(at, Operation::Function(&jsonb::OF_TEXT), vec![whole.clone()])?;

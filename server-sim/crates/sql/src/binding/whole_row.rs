@@ -54,7 +54,7 @@ impl Binder<'_> {
     /// Whether a field of a table without known columns stands for the whole row here.
     pub(super) fn means_whole_row(&self, field: &str) -> bool {
         // A definition is bound again without its session.
-        let is_shown = self.rules.session && !self.is_definition;
+        let is_shown = self.rules.session.column_labels && !self.is_definition;
         field == WHOLE_ROW
             && self.levels > 0
             && !self.scope.groups_by_record

@@ -10,4 +10,3 @@ pub(crate) mod surprises;
 pub(crate) mod table;
 pub(crate) mod view_fetch;
 pub(crate) mod view_read;
-pub(crate) mod words;

@@ -1,11 +1,11 @@
 //! Compares a continuous query with the statement that replaces it.
 
-use super::words::words;
 use crate::binding::{self, Purpose};
 use crate::expressions::Expression;
 use crate::expressions::adapted::as_written;
 use crate::logical::select::{Aggregate, Item, Select};
 use crate::planning;
+use crate::syntax::words::words;
 use hstream_query::engine::{Context, Query};
 use hstream_query::internal::{Replacement, Schema, SchemaColumn, SchemaKind};
 

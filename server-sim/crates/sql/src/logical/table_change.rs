@@ -11,7 +11,7 @@ use hstream_query::engine::{Context, Query};
 pub(crate) type Assignments = Vec<(usize, Expression)>;
 
 /// A bound `INSERT`, `UPDATE`, `DELETE` or `TRUNCATE`. Its expressions number the table's columns first, and have no `NOW()`.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct ChangePlan {
     pub(crate) action: ChangeAction,
     /// The items of `RETURNING`, over the new row or the deleted one.
@@ -21,7 +21,7 @@ pub(crate) struct ChangePlan {
 }
 
 /// A bound `INSERT … SELECT` that appends to a stream once.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct StreamInsert {
     pub(crate) selection: Box<Selection>,
     /// Each column, and its value over the columns of a result.
@@ -30,14 +30,14 @@ pub(crate) struct StreamInsert {
     pub(crate) key: Option<usize>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum ChangeAction {
     Insert(NewRows, Conflict),
     Update(Matches, Assignments),
     Delete(Matches),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum NewRows {
     /// Each row has all columns.
     Values(Vec<Vec<Value<'static>>>),
@@ -46,7 +46,7 @@ pub(crate) enum NewRows {
 }
 
 /// The effect of a new row whose key exists.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Conflict {
     Replace,
     Fail,
@@ -56,7 +56,7 @@ pub(crate) enum Conflict {
 }
 
 /// The rows that `UPDATE` or `DELETE` changes.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Matches {
     Where(Option<Expression>),
     /// Each result begins with a primary key. For the assignments, its columns follow those of the table.
@@ -64,7 +64,7 @@ pub(crate) enum Matches {
 }
 
 /// The finite `SELECT` of a statement.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Selection {
     pub(crate) query: Query,
     pub(crate) context: Context,
@@ -74,6 +74,29 @@ pub(crate) struct Selection {
 }
 
 impl ChangePlan {
+    /// The assignments of `UPDATE` or of `DO UPDATE`.
+    pub(crate) fn assignments(&mut self) -> &mut [(usize, Expression)] {
+        match &mut self.action {
+            ChangeAction::Update(_, assignments)
+            | ChangeAction::Insert(_, Conflict::Update(assignments, _)) => assignments,
+            _ => &mut [],
+        }
+    }
+
+    /// The assigned values, the condition and the items of `RETURNING`.
+    pub(crate) fn row_expressions(&mut self) -> impl Iterator<Item = &mut Expression> {
+        let (assignments, condition) = match &mut self.action {
+            ChangeAction::Update(Matches::Where(condition), assignments)
+            | ChangeAction::Insert(_, Conflict::Update(assignments, condition)) => {
+                (&mut assignments[..], condition.as_mut())
+            }
+            ChangeAction::Delete(Matches::Where(condition)) => (&mut [][..], condition.as_mut()),
+            _ => (&mut [][..], None),
+        };
+        let returned = self.returning.iter_mut().map(|(_, item)| item);
+        assignments.iter_mut().map(|(_, value)| value).chain(condition).chain(returned)
+    }
+
     /// Whether it computes with rows whose keys it does not give. Its success or failure could then reveal any key and value.
     pub(crate) fn searches(&self, table: &TablePlan) -> bool {
         let (condition, assignments) = match &self.action {

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     fn of(json: &str) -> Result<i64, String> {
-        time_of(&Value::of_json(json).unwrap())
+        time_of(&Value::of_json(json).unwrap()).map_err(String::from)
     }
 
     #[test]

@@ -226,3 +226,25 @@ impl FailedRows {
         self.entries.held_bytes()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_keeps_its_kinds_and_has_the_failures_that_release_0_8_reads() {
+        let all =
+            [("a", 2, SqlState::InvalidText.fault("x: division by zero")), ("b", 1, "y is too large".into())];
+        let state = encoded(&all);
+        assert_eq!(faults(&state), all);
+        assert_eq!(
+            Vec::from_iter(failures(&state)),
+            [("a", 2, "x: division by zero"), ("b", 1, "y is too large")]
+        );
+        let released = faults(state.strip_suffix(b"\x0622P02,").unwrap());
+        assert_eq!(
+            [released[0].2.state, released[1].2.state],
+            [SqlState::DivisionByZero, SqlState::OutOfRange].map(Some)
+        );
+    }
+}

@@ -353,7 +353,10 @@ fn a_continuous_query_keeps_its_first_plan_unless_that_has_a_cross_product() {
             parse(&format!("WITH {} SELECT x.b FROM {from} EMIT CHANGES", tables.join(", "))).unwrap();
         let mut context = context();
         context.needs_first_plan = needs_first_plan;
-        (Sql.describe_plan(&query, &context).unwrap(), Sql.second_plan_feature(&query, &context))
+        (
+            Sql.describe_plan(&query, &context).unwrap(),
+            Sql.planner().bind(&query, &context).unwrap().second_plan_feature,
+        )
     };
     for from in [
         "x, z, y WHERE x.a = z.a AND y.b = z.b AND z.a = 1",

@@ -38,6 +38,7 @@ use crate::operators::node::Mode;
 use crate::operators::pipeline::{Pipeline, Schedule};
 use builder::Graph;
 use hstream_query::engine::{Context, Query, SqlError};
+use hstream_query::internal::Binding;
 use hstream_query::internal::FeatureNames;
 use view_uses::ViewUses;
 
@@ -91,30 +92,24 @@ pub(crate) fn continuous(blocks: Blocks, context: &Context) -> Result<(Pipeline,
     Ok((Pipeline::new(graph.stages).tracking_failures(graph.failed_prefix), graph.schedule))
 }
 
-/// Names the first [feature](crate::logical::feature_use) that a continuous query or one of its views uses.
-pub(crate) fn second_plan_feature(query: &Query, context: &Context) -> Option<&'static str> {
-    let blocks = binding::blocks(query, context, Purpose::Stream).ok()?;
-    match is_pipeline(&blocks, context) {
-        true => build(blocks, context, Mode::Continuous).ok()?.second_plan_feature,
-        false => blocks.features.first(),
-    }
-}
-
-/// Returns the names of features that a continuous query must store.
-pub(crate) fn used_features(query: &Query, context: &Context) -> Result<FeatureNames, SqlError> {
+/// Plans a continuous query for the facts about it.
+pub(crate) fn bind(query: &Query, context: &Context) -> Result<Binding, SqlError> {
     let blocks = binding::blocks(query, context, Purpose::Stream)?;
-    Ok(match is_pipeline(&blocks, context) {
-        true => build(blocks, context, Mode::Continuous)?.own_features,
-        false => blocks.features.names_to_store(),
-    })
-}
-
-/// Says where a continuous query can differ from its own `SELECT`, and how to avoid that.
-pub(crate) fn warnings(query: &Query, context: &Context) -> Vec<String> {
-    let Ok(blocks) = binding::blocks(query, context, Purpose::Stream) else { return Vec::new() };
-    let mut warnings = blocks.surprises.clone();
-    warnings.extend(build(blocks, context, Mode::Continuous).map(|graph| graph.warnings).unwrap_or_default());
-    warnings
+    let is_pipeline = is_pipeline(&blocks, context);
+    let mut bound = Binding {
+        features: blocks.features.names_to_store(),
+        second_plan_feature: blocks.features.first(),
+        newest_function: binding::newest_function(&blocks, context),
+        warnings: blocks.surprises.clone(),
+    };
+    let graph = build(blocks, context, Mode::Continuous);
+    bound.warnings.extend(graph.iter().flat_map(|graph| graph.warnings.clone()));
+    // A single operator runs without this graph.
+    if is_pipeline {
+        let graph = graph?;
+        (bound.features, bound.second_plan_feature) = (graph.own_features, graph.second_plan_feature);
+    }
+    Ok(bound)
 }
 
 /// Plans a `SELECT` that runs once. `NOW()` is a constant in it.

@@ -47,7 +47,7 @@ fn query(select: &str) -> Query {
 fn warnings(select: &str) -> Vec<String> {
     let view = view(select);
     view.operator();
-    super::warnings(&view.query, &view.context)
+    super::bind(&view.query, &view.context).unwrap().warnings
 }
 
 #[test]
@@ -221,13 +221,14 @@ fn a_view_that_can_differ_from_its_select_says_so() {
 
 #[test]
 fn a_query_that_writes_a_stream_tests_a_row_once() {
-    let of =
-        |select: &str| super::warnings(&parse(&format!("{select} EMIT CHANGES")).unwrap(), &context(false));
+    let of = |select: &str| {
+        super::bind(&parse(&format!("{select} EMIT CHANGES")).unwrap(), &context(false)).unwrap().warnings
+    };
     assert!(of("SELECT SUM(v) OVER (ORDER BY id) FROM s")[0].contains("event time"));
     assert_eq!(of("SELECT SUM(v) OVER (ORDER BY CAST(at AS TIMESTAMP)) FROM s"), [""; 0]);
     let recent = parse("SELECT k FROM (SELECT k FROM s WHERE at < NOW()) EMIT CHANGES").unwrap();
-    assert_eq!(super::second_plan_feature(&recent, &context(false)), None);
-    assert_eq!(super::warnings(&recent, &context(false)), [""; 0]);
+    assert_eq!(super::bind(&recent, &context(false)).unwrap().second_plan_feature, None);
+    assert_eq!(super::bind(&recent, &context(false)).unwrap().warnings, [""; 0]);
 }
 
 #[test]
@@ -237,10 +238,10 @@ fn a_stored_view_keeps_the_first_plan_and_says_how_to_upgrade() {
         "SELECT MAX(n) FROM (SELECT COUNT(*) AS n FROM TUMBLE(s, at, INTERVAL 1 HOUR))",
     ] {
         let query = query(select);
-        assert!(super::second_plan_feature(&query, &context(false)).is_some(), "{select}");
-        let found = super::warnings(&query, &context(true));
+        assert!(super::bind(&query, &context(false)).unwrap().second_plan_feature.is_some(), "{select}");
+        let found = super::bind(&query, &context(true)).unwrap().warnings;
         assert!(matches!(&found[..], [only] if only.contains("create it again")), "{select}: {found:?}");
     }
     let plain = query("SELECT k, COUNT(*) FROM TUMBLE(s, at, INTERVAL 1 HOUR) WHERE at < NOW() GROUP BY k");
-    assert_eq!(super::second_plan_feature(&plain, &context(false)), None);
+    assert_eq!(super::bind(&plain, &context(false)).unwrap().second_plan_feature, None);
 }

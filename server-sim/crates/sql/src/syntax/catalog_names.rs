@@ -18,7 +18,9 @@ impl Cursor<'_> {
 
     /// Consumes the name of a catalog relation. As in PostgreSQL, `pg_catalog` is searched before `public`.
     pub(super) fn catalog_relation(&mut self) -> Result<Option<&'static Relation>, SqlError> {
-        let Some(first) = self.rules.session.then(|| self.folded_word(0)).flatten() else { return Ok(None) };
+        let Some(first) = self.rules.session.catalog.then(|| self.folded_word(0)).flatten() else {
+            return Ok(None);
+        };
         let has_schema = *self.peek(1) == Token::Period;
         let found = match self.folded_word(2) {
             _ if !has_schema => declared(PG_CATALOG, &first),

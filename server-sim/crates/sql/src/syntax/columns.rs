@@ -178,7 +178,8 @@ impl Cursor<'_> {
             self.expecting("a type such as BIGINT or TEXT");
             return Err(self.unexpected());
         }
-        if self.rules.session && reduced_precision(&self.source.compact(start..self.at())).is_some() {
+        if self.rules.session.precision && reduced_precision(&self.source.compact(start..self.at())).is_some()
+        {
             return Err(self.refused_at(start, SqlState::Unsupported.fault(precision::UNSUPPORTED)));
         }
         Ok(start..self.at())

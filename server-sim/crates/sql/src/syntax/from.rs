@@ -219,7 +219,7 @@ impl Cursor<'_> {
     /// Whether a PostgreSQL session calls a function other than a window this many tokens ahead.
     fn is_function_at(&self, ahead: usize) -> bool {
         let name = self.peek(ahead);
-        self.rules.session
+        self.rules.session.set_functions
             && *self.peek(ahead + 1) == Token::LParen
             && bare(name).is_some()
             && !(is_any_word(name, &WINDOWS) || is_word(name, "TABLE"))

@@ -47,8 +47,8 @@ pub(crate) const NEGATIVE_INDEX: &str = "a negative index is not supported: use 
 #[derive(Debug)]
 pub(super) struct Hooks {
     pub(super) standard_syntax: bool,
-    /// See [`Rules::session`].
-    session: bool,
+    /// See [`SessionRules::syntax`](hstream_query::internal::SessionRules::syntax).
+    has_session_syntax: bool,
     /// Whether the statement has the words of a `CASE` expression. Otherwise `case - 1` is about a column.
     has_case: bool,
     /// Whether `OVERLAY` is written with keywords instead of commas.
@@ -165,7 +165,7 @@ impl Hooks {
         let (has_case, has_placing) = (["WHEN", "THEN", "END"].iter().all(has), has(&"PLACING"));
         Hooks {
             standard_syntax,
-            session,
+            has_session_syntax: session.syntax,
             has_case,
             has_placing,
             attempts_left,
@@ -213,7 +213,7 @@ impl Hooks {
                 // The binder accepts this only in strict mode.
                 (Some(op), Token::Arrow | Token::LongArrow)
                     if matches!((peek(parser, 0), peek(parser, 1)), (Token::Minus, Token::Number(..)))
-                        && !(self.session && *peek(parser, 2) == Token::DoubleColon) =>
+                        && !(self.has_session_syntax && *peek(parser, 2) == Token::DoubleColon) =>
                 {
                     Expr::BinaryOp { left: root, op, right: Box::new(negative_number(parser)) }
                 }
@@ -237,7 +237,7 @@ impl Hooks {
     /// Parses the operand after `->`. In a PostgreSQL session, a cast belongs to it: drivers write `a -> $1::TEXT`.
     fn key(&self, parser: &mut Parser<'_>) -> Parsed {
         let mut key = self.operand(parser)?;
-        while self.session && parser.consume_token(&Token::DoubleColon) {
+        while self.has_session_syntax && parser.consume_token(&Token::DoubleColon) {
             key = cast(Box::new(key), parser.parse_data_type()?);
         }
         Ok(key)
@@ -248,7 +248,7 @@ impl Hooks {
             _ if self.standard_syntax
                 && parser.get_current_token().token == Token::LParen
                 && (is_query(parser, 0)
-                    || (self.session
+                    || (self.has_session_syntax
                         && is_word(peek(parser, 0), "VALUES")
                         && *peek(parser, 1) == Token::LParen)) =>
             {
@@ -335,7 +335,10 @@ impl Hooks {
                 parser.advance_token();
                 parser.parse_case_expr()
             }
-            _ if self.session && is_string && PgType::named(&word.to_ascii_lowercase()).is_some() => {
+            _ if self.has_session_syntax
+                && is_string
+                && PgType::named(&word.to_ascii_lowercase()).is_some() =>
+            {
                 let data_type = parser.parse_data_type()?;
                 Ok(cast(Box::new(Expr::Value(parser.parse_value()?)), data_type))
             }

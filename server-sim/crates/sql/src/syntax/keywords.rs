@@ -121,7 +121,7 @@ pub(super) fn mark_names(
             }
             Keyword::BOTH | Keyword::LEADING | Keyword::TRAILING => is_modifier || is_word(next, "FROM"),
             Keyword::WITH => is_modifier || is_any_word(next, &["TIME", "LOCAL"]),
-            Keyword::VALUES if session => false,
+            Keyword::VALUES if session.syntax => false,
             Keyword::VALUES | Keyword::TABLE => is_modifier,
             // The statement layer parses subqueries.
             Keyword::SELECT => false,

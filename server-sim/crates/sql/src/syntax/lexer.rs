@@ -5,11 +5,16 @@
 use super::long_insert::Portion;
 use super::source::{Source, error_at, span};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Maximum size of a statement.
-pub(super) const MAX_BYTES: usize = 64 * 1024;
+const MAX_BYTES: usize = 1 << 20;
+/// Maximum size of a text in a definition or a change record. Release 0.8 parses no longer one.
+pub(super) const MAX_STORED_BYTES: usize = 64 << 10;
+/// Maximum number of tokens in a portion.
+const MAX_PORTION_TOKENS: usize = 64 << 10;
 
 /// The symbols that every dialect has.
 const SYMBOLS: [(&str, Token); 27] = [
@@ -62,6 +67,19 @@ const STANDARD_SYMBOLS: [(&str, Token); 16] = [
     ("?", Token::Question),
 ];
 
+/// Refuses a text that is too long to be stored.
+pub(crate) fn check_stored_size(text: &str) -> Result<(), SqlError> {
+    check_size(text, MAX_STORED_BYTES)
+}
+
+fn check_size(text: &str, max_bytes: usize) -> Result<(), SqlError> {
+    if text.len() <= max_bytes {
+        return Ok(());
+    }
+    let message = format!("the text has {} bytes, but the limit is {max_bytes}", text.len());
+    Err(Cause::Parse.error(SqlState::LimitExceeded.fault(message)))
+}
+
 /// Tokenises a statement and skips comments. The last token is [`Token::EOF`].
 pub(super) fn tokens(
     text: &str,
@@ -76,14 +94,15 @@ pub(super) fn portion_tokens<'t>(
     portion: Option<&Portion>,
     standard_syntax: bool,
 ) -> Result<(Vec<TokenWithSpan>, Source<'t>), SqlError> {
-    if text.len() > MAX_BYTES && portion.is_none() {
-        let message = format!("the text has {} bytes, but the limit is {MAX_BYTES}", text.len());
-        return Err(SqlError { class: "Parse", at: None, text: message });
+    if portion.is_none() {
+        check_size(text, MAX_BYTES)?;
     }
     let (mut tokens, mut ranges, mut start, mut question_marks) = (Vec::new(), Vec::new(), 0, 0);
     let mut omitted = portion.into_iter().flatten().peekable();
     while let Some(first) = text[start..].chars().next() {
-        if tokens.len() > MAX_BYTES || omitted.peek().is_some_and(|rows| rows.start < start) {
+        if (text.len() > MAX_BYTES && tokens.len() > MAX_PORTION_TOKENS)
+            || omitted.peek().is_some_and(|rows| rows.start < start)
+        {
             return Err(error_at(text, start, "this row is too long, or its quotes are ambiguous"));
         } else if let Some(rows) = omitted.next_if(|rows| rows.start == start) {
             start = rows.end;
@@ -307,7 +326,7 @@ mod tests {
         assert_eq!(refused("a \\ b"), "Parse exception at <line 1, column 3>: unexpected character \\");
         assert_eq!(
             refused(&"a".repeat(MAX_BYTES + 1)),
-            "Parse exception: the text has 65537 bytes, but the limit is 65536"
+            "Parse exception: the text has 1048577 bytes, but the limit is 1048576"
         );
     }
 }

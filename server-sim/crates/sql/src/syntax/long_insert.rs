@@ -1,6 +1,6 @@
-//! Divides an `INSERT … VALUES` that exceeds the size of a statement, so that only a few of its rows have syntax trees at a time.
+//! Divides a long `INSERT … VALUES`, so that only a few of its rows have syntax trees at a time.
 
-use super::lexer::MAX_BYTES;
+use super::lexer::MAX_STORED_BYTES;
 use hstreamdb_proto::parse::sql::code;
 use std::ops::Range;
 
@@ -13,7 +13,7 @@ pub(crate) type Portion = [Range<usize>; 2];
 /// Returns `None` unless the text is a long `INSERT` whose rows are in parentheses, and whose other clauses are short.
 pub(crate) fn portions(text: &str) -> Option<Vec<Portion>> {
     let mut tokens = code(text);
-    if text.len() <= MAX_BYTES || !tokens.next()?.is("INSERT") {
+    if text.len() <= MAX_STORED_BYTES || !tokens.next()?.is("INSERT") {
         return None;
     }
     let mut depth = 0_isize;
@@ -37,7 +37,7 @@ pub(crate) fn portions(text: &str) -> Option<Vec<Portion>> {
     }
     let all = kept.first()?.start..kept.last()?.end;
     let portions = kept.iter().map(|rows| [all.start..rows.start, rows.end..all.end]);
-    (text.len() - all.len() <= MAX_BYTES).then(|| portions.collect())
+    (text.len() - all.len() <= MAX_STORED_BYTES).then(|| portions.collect())
 }
 
 /// The portion in which the names and the options of a long `INSERT` can be found. No omitted rows precede its options directly.

@@ -37,13 +37,15 @@ pub(crate) mod table_change;
 pub(crate) mod text_cache;
 mod unsupported;
 mod view_columns;
+pub(crate) mod words;
 
 pub(crate) use cursor::Cursor;
 pub(crate) use hooks::NEGATIVE_INDEX;
 pub(crate) use insert::NEEDS_TABLE;
 pub(crate) use keywords::interval_unit;
+pub(crate) use lexer::check_stored_size;
 pub(crate) use series::SERIES_VALUE;
-pub(crate) use server_options::{HOLD_RECORDS, SERVER_OPTIONS, add_options, take_dialect, take_options};
+pub(crate) use server_options::{HOLD_RECORDS, SERVER_OPTIONS, outline};
 pub(crate) use source::{Source, position};
 pub(crate) use unsupported::SUBQUERIES;
 
@@ -74,7 +76,7 @@ pub(crate) fn with_portion<T>(
     read: impl FnOnce(&mut Cursor<'_>, &Source<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     let (mut tokens, mut source) = lexer::portion_tokens(text, portion, standard_syntax)?;
-    if rules.session {
+    if rules.session.syntax {
         postgres_operators::merge(&mut tokens, &mut source);
     }
     keywords::mark_names(&mut tokens, rules);

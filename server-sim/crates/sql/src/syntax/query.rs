@@ -67,7 +67,7 @@ impl Cursor<'_> {
             return self.expect(")").map(|()| *select);
         }
         let start = self.at();
-        let mut select = match self.rules.session && self.take_words(&["VALUES"]) {
+        let mut select = match self.rules.session.syntax && self.take_words(&["VALUES"]) {
             true => all_from(Table::new(start, self.listed_rows()?)),
             false => self.clauses()?,
         };

@@ -39,8 +39,8 @@ impl Cursor<'_> {
         if select.distinct.is_some() && *self.peek(1) == Token::LParen && self.take_words(&["ON"]) {
             (select.distinct, select.distinct_on) = (None, self.parenthesised(Self::sort_key)?);
         }
-        let is_test =
-            self.rules.session && self.source.token(start.saturating_sub(2)).eq_ignore_ascii_case("EXISTS");
+        let is_test = self.rules.session.syntax
+            && self.source.token(start.saturating_sub(2)).eq_ignore_ascii_case("EXISTS");
         select.items = match is_test && is_word(self.peek(0), "FROM") {
             true => vec![Item::All { at: start, qualifier: None }],
             false => self.list(Self::item)?,
@@ -70,7 +70,7 @@ impl Cursor<'_> {
         if self.take_words(&["QUALIFY"]) {
             select.qualify = Some(self.expression()?);
         }
-        if self.rules.session {
+        if self.rules.session.set_functions {
             return self.move_set_functions(&mut select).map(|()| select);
         }
         if self.has_standard_syntax() {
@@ -201,7 +201,7 @@ impl Cursor<'_> {
         }
         let value = self.expression()?;
         let is_key = is_word(self.peek(usize::from(is_word(self.peek(0), "AS"))), "@key");
-        if self.rules.session
+        if self.rules.session.syntax
             && self.source.token(self.at() - 1).eq_ignore_ascii_case("INTERVAL")
             && is_any_word(self.peek(0), &["YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND"])
         {

@@ -5,9 +5,9 @@
 use super::lexer;
 use super::long_insert::last_portion;
 use super::source::Source;
+use super::words::words_of;
 use hstream_query::engine::{Dialect, SqlError};
-use hstream_query::internal::{RequestDefaults, ServerOptions, StatePolicy};
-use hstreamdb_proto::parse::sql::with_option;
+use hstream_query::internal::{Outline, ServerOptions, StatePolicy};
 use hstreamdb_proto::sql_error::SqlState;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -84,7 +84,7 @@ impl ServerOption {
 ///
 /// # Errors
 /// The option names no dialect, or occurs twice.
-pub(crate) fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlError> {
+fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlError> {
     if !mentions(text, DIALECT) {
         return Ok(None);
     }
@@ -102,7 +102,7 @@ pub(crate) fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlE
 ///
 /// # Errors
 /// An option has an unknown value, occurs twice, or is not for this kind of statement.
-pub(crate) fn take_options(text: &str) -> Result<Option<(ServerOptions, String)>, SqlError> {
+fn take_options(text: &str) -> Result<Option<(ServerOptions, String)>, SqlError> {
     if !mentions(text, "WITH") {
         return Ok(None);
     }
@@ -118,15 +118,26 @@ pub(crate) fn take_options(text: &str) -> Result<Option<(ServerOptions, String)>
     Ok((options != ServerOptions::default()).then(|| (options, rest.into_owned())))
 }
 
-/// Ends a statement with the defaults that it accepts and does not set itself. All its tokens keep their line and column.
-pub(crate) fn add_options(text: &str, defaults: RequestDefaults) -> Option<String> {
-    let source = (defaults != RequestDefaults::default()).then(|| tokenised(text))??;
-    // `WAIT` would turn a continuous `INSERT … SELECT` into a single copy.
-    let wanted = [(STRICT, defaults.strict), (WAIT, defaults.wait && !stores_query(&source))];
-    let accepted = wanted.iter().filter(|(option, is_set)| *is_set && (option.accepts)(&source));
-    let added = accepted.fold(text.to_owned(), |text, (option, _)| with_option(&text, option.name, "TRUE"));
-    // The error for an invalid statement must not quote an option that the user never wrote.
-    (added != text && take_options(&added).is_ok_and(|taken| taken.is_some())).then_some(added)
+/// # Errors
+/// As [`take_dialect`] and [`take_options`].
+pub(crate) fn outline(text: &str) -> Result<Outline, SqlError> {
+    let (dialect, without_dialect) = take_dialect(text)?.unzip();
+    let (options, without_options) = take_options(without_dialect.as_deref().unwrap_or(text))?.unzip();
+    let Some(source) = &tokenised(text) else { return Ok(Outline::default()) };
+    let tables = [&["DROP", "TABLE"][..], &["CREATE", "TABLE"], &["CREATE", "OR", "REPLACE", "TABLE"]];
+    Ok(Outline {
+        words: words_of(source),
+        dialect,
+        options: options.unwrap_or_default(),
+        plain_text: without_options.or(without_dialect),
+        tokens: source.ranges.len(),
+        accepts_strict: (STRICT.accepts)(source),
+        changes_rows: changes_rows(source),
+        stores_query: stores_query(source),
+        replaces: begins(source, &["CREATE", "OR"]),
+        names_table: tables.iter().any(|words| begins(source, words)),
+        has_start: !occurrences(source, "START").is_empty(),
+    })
 }
 
 fn mentions(text: &str, option: &str) -> bool {
@@ -270,23 +281,6 @@ mod tests {
             assert_eq!(taken(text).unwrap_err().text, HOLD.misplaced());
         }
         assert_eq!(taken("CREATE SINK CONNECTOR c TO db"), Ok(None));
-    }
-
-    #[test]
-    fn a_default_is_added_where_it_is_accepted_and_not_set() {
-        for (text, wanted) in [
-            ("SELECT 1; -- a", Some("SELECT 1 WITH (STRICT = TRUE); -- a")),
-            ("DELETE FROM t -- a", Some("DELETE FROM t WITH (STRICT = TRUE, WAIT = TRUE) -- a")),
-            ("DELETE FROM t WITH (strict = false)", Some("DELETE FROM t WITH (strict = false, WAIT = TRUE)")),
-            ("INSERT INTO o SELECT a FROM s", Some("INSERT INTO o SELECT a FROM s WITH (STRICT = TRUE)")),
-            ("CREATE STREAM s", None),
-            ("DESCRIBE s", None),
-            ("SELECT (1", None),
-        ] {
-            let added = add_options(text, RequestDefaults { strict: true, wait: true });
-            assert_eq!(added.as_deref(), wanted);
-            assert!(added.is_none_or(|added| !take_options(&added).unwrap().unwrap().1.contains("WITH")));
-        }
     }
 
     #[test]

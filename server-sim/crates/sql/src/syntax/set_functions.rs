@@ -60,7 +60,10 @@ impl Cursor<'_> {
     /// Parses `UNNEST(a, b)` in `FROM` as `(SELECT UNNEST(a), UNNEST(b))`. Consumes nothing unless it has several arrays.
     pub(super) fn zipped_arrays(&mut self) -> Result<Option<Rows>, SqlError> {
         let start = self.at();
-        if !self.rules.session || !is_word(self.peek(0), "UNNEST") || self.source.token(start + 1) != "(" {
+        if !self.rules.session.set_functions
+            || !is_word(self.peek(0), "UNNEST")
+            || self.source.token(start + 1) != "("
+        {
             return Ok(None);
         }
         self.skip(1);

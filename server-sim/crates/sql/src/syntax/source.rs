@@ -7,9 +7,9 @@ use sqlparser::tokenizer::{Location, Span};
 use std::ops::Range;
 
 /// A statement's text and the byte range of each token. The last token is the end of the text.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Source<'a> {
-    pub(super) text: &'a str,
+    pub(crate) text: &'a str,
     pub(super) ranges: Vec<Range<usize>>,
 }
 

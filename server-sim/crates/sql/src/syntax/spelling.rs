@@ -3,10 +3,11 @@
 //! Removed text becomes spaces, which keeps the lines and columns of errors.
 
 use super::cursor::Cursor;
+use super::long_insert::portions;
 use super::public_schema::is_public;
 use super::source::Source;
-use super::{lexer, with_cursor};
-use hstream_query::internal::Rules;
+use super::with_cursor;
+use hstream_query::internal::{Rules, SessionRules};
 use hstreamdb_proto::parse::sql::{TokenKind, code};
 use sqlparser::tokenizer::Token;
 use std::borrow::Cow;
@@ -233,14 +234,14 @@ fn short_forms(text: &str) -> Edits {
 /// Puts the unquoted names of relations and of new columns in lower case. Other names stay, because the fields of records are case-sensitive.
 fn unquoted_names(text: &str) -> Edits {
     // Only `INSERT … VALUES` may exceed the limit, and it names its target before the first parenthesis.
-    let cut = (text.len() > lexer::MAX_BYTES).then(|| code(text).find(|token| token.is("("))).flatten();
+    let cut = portions(text).and_then(|_| code(text).find(|token| token.is("(")));
     let text = &text[..cut.map_or(text.len(), |token| token.start)];
     // Most statements have capitals only in these words, and need no parsing.
     let keywords = ["SELECT", "FROM", "WHERE", "AND", "AS", "INSERT", "INTO", "VALUES"];
     if !code(text).any(|token| has_capitals(token.text) && !keywords.iter().any(|word| token.is(word))) {
         return Edits::new();
     }
-    let rules = Rules { session: true, signed_quantifiers: true, ..Rules::LATEST };
+    let rules = Rules { session: SessionRules::POSTGRESQL, signed_quantifiers: true, ..Rules::LATEST };
     let edits = with_cursor(text, rules, |cursor, source| Ok(folded(&cursor.find_names(), source)));
     edits.unwrap_or_default()
 }

@@ -62,7 +62,7 @@ impl Cursor<'_> {
             let kind = if self.take_view_synonym() { Kind::View } else { self.one_of(&kinds)? };
             return Ok(Statement::Plain(Command::Refresh(kind, self.resource("a name")?)));
         }
-        if self.is_query() || (self.rules.session && is_word(self.peek(0), "VALUES")) {
+        if self.is_query() || (self.rules.session.syntax && is_word(self.peek(0), "VALUES")) {
             return self.select().map(Statement::Select);
         }
         self.refuse(&STATEMENTS)?;

@@ -120,7 +120,7 @@ impl Cursor<'_> {
     /// Whether a target and a query are next in a PostgreSQL session, which inserts results into a stream as into a table.
     fn is_at_session_select(&self) -> bool {
         let after_columns = || self.source.after_parentheses(self.at()) - self.at();
-        self.rules.session
+        self.rules.session.copies_once
             && (self.is_query_at(1) || (*self.peek(1) == Token::LParen && self.is_query_at(after_columns())))
     }
 

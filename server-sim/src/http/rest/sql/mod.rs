@@ -13,6 +13,7 @@ use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
+use crate::query::SqlText;
 use crate::routing::call::Call;
 use crate::statement::{Options, Outcome, OutcomeKind, Prepared};
 use axum::body::Body;
@@ -21,7 +22,6 @@ use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use futures::FutureExt as _;
-use hstream_query::internal::RequestDefaults;
 use hstreamdb_proto::parse::encoding;
 use hstreamdb_proto::parse::sql::unknown_outcome_warning;
 use serde::Deserialize;
@@ -96,8 +96,10 @@ async fn run(
 ) -> Result<Response, Problem> {
     let node = calls.access()?;
     let parameters = parameters(params.as_deref())?;
-    let sql = queries(&node).map_err(sql_problem)?.with_defaults(&sql, RequestDefaults { strict, wait });
-    let statement = Prepared::with_defaults(&node, &sql, parameters).await.map_err(sql_problem)?;
+    let settings = queries(&node).map_err(sql_problem)?.settings().with_defaults(strict, wait);
+    let statement = Prepared::new(&node, SqlText { parameters, ..SqlText::new(&sql, settings) })
+        .await
+        .map_err(sql_problem)?;
     if !parameters.is_empty() && !statement.takes_parameters() {
         return Err(bad_request(
             "params: only SELECT, INSERT … VALUES, UPDATE, DELETE, DESCRIBE SELECT and EXPLAIN take parameters",

@@ -75,7 +75,7 @@ pub(super) fn context(
 /// The reason why it cannot.
 pub(crate) fn check_engine(engine: &dyn Engine, context: &Context) -> Result<(), SqlError> {
     const REASON: &str = "the query needs a later release than this node has";
-    match &context.features - &engine.features() {
+    match &context.features - &engine.planner().features() {
         missing if !missing.is_empty() => {
             Err(Cause::Release.error(format!("{REASON}, because it uses {}", listed(&missing))))
         }

@@ -24,7 +24,7 @@ const BARE: [&str; 6] =
 impl Binder<'_> {
     /// Binds a word such as `current_user`. Many records have a field `user`, so a possible column of that name wins.
     pub(in crate::binding) fn session_word(&self, at: usize, name: &Ident) -> Option<Outcome> {
-        if !self.rules.session || name.quote_style.is_some() {
+        if !self.rules.session.catalog || name.quote_style.is_some() {
             return None;
         }
         let word = BARE.into_iter().find(|word| word.eq_ignore_ascii_case(&name.value))?;

@@ -36,7 +36,7 @@ fn reference_type(types: Types) -> Option<PgType> {
 impl Binder<'_> {
     /// Looks up a type that only a PostgreSQL session has.
     pub(in crate::binding) fn system_type(&self, data_type: &DataType) -> Option<PgType> {
-        let name = self.rules.session.then(|| data_type.to_string())?;
+        let name = self.rules.session.catalog.then(|| data_type.to_string())?;
         ColumnType::parse(&name).err().and_then(|_| PgType::named(&name))
     }
 

@@ -7,7 +7,6 @@ use super::clauses::{Parameters, RowScope, excluded_name};
 use super::row_expression::{Clause, over_table, quoted, row_items};
 use crate::binding::bound::Bound;
 use crate::binding::coercion::structured;
-use crate::binding::parameter_values::marked_as_written;
 use crate::binding::purpose::Purpose;
 use crate::binding::scope::Binder;
 use crate::binding::session_json::refuse_null;
@@ -64,10 +63,15 @@ impl Binder<'_> {
             definition: definition.to_owned(),
             verb,
             returning: names,
-            reads_table: (self.rules.session && reveals_rows) || plan.searches(scope.table),
+            reads_table: (self.rules.session.row_counts && reveals_rows) || plan.searches(scope.table),
             reads: Vec::new(),
             bound: Arc::new(plan),
         }))
+    }
+
+    /// Fixes `NOW()`, unless the plan is for the later runs of a described statement.
+    fn at_now(&self, scope: RowScope<'_>, expression: Expression) -> Expression {
+        if self.parameters.findings.is_some() { expression.folded() } else { expression.at(scope.now) }
     }
 
     fn returning(
@@ -79,7 +83,7 @@ impl Binder<'_> {
         let text = self.spelled(scope, written, &mut parameters)?;
         let items = row_items(scope.table, &text, self.clause_context(scope, &parameters))
             .map_err(|why| self.bind_error(written.at, why))?;
-        Ok(items.into_iter().map(|(name, value)| (name, value.at(scope.now))).collect())
+        Ok(items.into_iter().map(|(name, value)| (name, self.at_now(scope, value))).collect())
     }
 
     fn row_condition(
@@ -88,7 +92,7 @@ impl Binder<'_> {
         action: &Action,
     ) -> Result<Option<Expression>, SqlError> {
         let stored = action.condition.as_ref().map(|text| self.row_text(scope, Clause::Where, text));
-        Ok(stored.transpose()?.map(|stored| stored.expression.at(scope.now)))
+        Ok(stored.transpose()?.map(|stored| self.at_now(scope, stored.expression)))
     }
 
     fn assignments(&mut self, scope: RowScope<'_>, action: &Action) -> Result<Assignments, SqlError> {
@@ -98,11 +102,11 @@ impl Binder<'_> {
                 Some(value) => Ok((column, Expression::Constant(value))),
                 None => {
                     let mut value = self.assigned_expression(scope, column, &written.text)?.expression;
-                    if self.rules.session {
+                    if self.rules.session.jsonb {
                         refuse_null(&mut value);
                     }
                     let to = scope.table.columns[column].declared.data_type;
-                    Ok((column, self.narrowed(written.text.at, to, value.at(scope.now))?))
+                    Ok((column, self.narrowed(written.text.at, to, self.at_now(scope, value))?))
                 }
             });
         assignments.collect()
@@ -285,10 +289,12 @@ impl Binder<'_> {
 }
 
 fn select_context(scope: RowScope<'_>, parameters: &Parameters) -> Context {
-    match scope.context.rules().session {
-        true => scope.context.clone().with_parameters(marked_as_written(&scope.context.parameters)),
-        false => scope.context.clone().with_parameters(parameters.to_json().unwrap_or_default()),
+    let mut context = scope.context.clone();
+    match &mut context.typed_parameters {
+        Some(typed) => typed.is_written = true,
+        None => context.parameters = parameters.to_json().unwrap_or_default(),
     }
+    context
 }
 
 /// Returns the table with a second set of columns, for `EXCLUDED`.

@@ -178,7 +178,8 @@ impl Binder<'_> {
         let (mut uses_now, mut is_repeatable) = (false, true);
         let mut keep = |stored: Stored| {
             uses_now |= stored.expression.uses_now();
-            is_repeatable &= !stored.needs.later_functions && !is_volatile(&stored.expression);
+            is_repeatable &=
+                !stored.needs.later_functions && !stored.needs.is_long && !is_volatile(&stored.expression);
             parameters.add(stored.parameters);
             if stored.needs.corrections { format!("{CORRECTED_MARK}{}", stored.text) } else { stored.text }
         };

@@ -16,7 +16,7 @@ use crate::values::{Types, Value};
 use chrono::{DateTime, Utc};
 use hstream_query::engine::{Context, SqlError};
 use hstream_query::internal::feature::CORRECTIONS;
-use hstreamdb_proto::sql_error::SqlState;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
 use sqlparser::ast::Expr;
 use std::collections::BTreeMap;
 
@@ -174,11 +174,7 @@ impl Binder<'_> {
             Some(value) => {
                 (value.tokens.start, assign(&column.declared, self.constant_for(value, &column.declared)?))
             }
-            None if column.default.is_none() => (at, Ok(Value::Null)),
-            None => (
-                at,
-                column.default_at(scope.now).and_then(|value| self.narrowed_value(&column.declared, value)),
-            ),
+            None => (at, self.default_value(column, scope.now)),
         };
         let checked = |value: Value<'static>| match value.is_null() && !scope.has_outcome {
             true => column.declared.fit(value),
@@ -187,7 +183,18 @@ impl Binder<'_> {
         value.and_then(checked).map_err(|why| self.bind_error(at, why))
     }
 
-    fn is_default_word(&self, value: &Located) -> bool {
+    pub(super) fn default_value(
+        &self,
+        column: &TableColumn,
+        now: DateTime<Utc>,
+    ) -> Result<Value<'static>, Fault> {
+        match column.default {
+            Some(_) => self.narrowed_value(&column.declared, column.default_at(now)?),
+            None => Ok(Value::Null),
+        }
+    }
+
+    pub(super) fn is_default_word(&self, value: &Located) -> bool {
         self.source.text(&value.tokens).eq_ignore_ascii_case("DEFAULT")
     }
 
@@ -288,7 +295,7 @@ impl Binder<'_> {
         parameters: Parameters,
     ) -> Result<Stored, SqlError> {
         let context = || self.clause_context(scope, &parameters);
-        let bound = match parameters.values.is_empty() && !self.rules.session {
+        let bound = match parameters.values.is_empty() && !self.rules.session.typed_parameters {
             true => cached_row_expression(scope.table, clause, &text, self.rules.strict, context),
             false => typed_row_expression(scope.table, clause, &text, context()),
         };
@@ -298,7 +305,7 @@ impl Binder<'_> {
 
     /// The context for a text that [`Binder::spelled`] has built.
     pub(super) fn clause_context(&self, scope: RowScope<'_>, parameters: &Parameters) -> Context {
-        if self.rules.session {
+        if self.rules.session.typed_parameters {
             return scope.context.clone();
         }
         let mut context = Context::latest().with_parameters(parameters.to_json().unwrap_or_default());

@@ -9,6 +9,7 @@ use crate::logical::feature_use::FeatureUse;
 use crate::logical::query::Blocks;
 use crate::logical::table::{TableColumn, TablePlan};
 use crate::syntax::ast::{Located, Setting};
+use crate::syntax::check_stored_size;
 use crate::syntax::suggest::{listed, nearest};
 use crate::syntax::table::{CreateTable, TableStatement};
 use crate::syntax::text_cache::TextCache;
@@ -74,6 +75,7 @@ pub(crate) fn with_definition<T>(
     text: &str,
     read: impl FnOnce(&CreateTable, &Source<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
+    check_stored_size(text)?;
     with_cursor(text, Rules::LATEST, |cursor, source| match cursor.table_statement(|_| false)? {
         Some(TableStatement::Create { table, .. }) => read(&table, source),
         _ => Err(source.error(0, "expected CREATE TABLE with a column list")),
@@ -183,7 +185,7 @@ impl Binder<'_> {
         }
         if !expression.uses_now() {
             let constant = self.assigned(value, column)?;
-            if self.rules.session {
+            if self.rules.session.checks_meaning {
                 let mut stored = Binder::new(self.source, &Context::latest())?;
                 let stored = stored
                     .assigned(value, column)

@@ -9,6 +9,7 @@ mod change_record;
 mod changes;
 mod clauses;
 mod definition;
+mod prepared_change;
 mod row_expression;
 mod source_columns;
 mod source_options;
@@ -16,11 +17,14 @@ mod stream_insert;
 
 pub(crate) use change_record::deletion_record;
 pub(crate) use definition::{blocks, is_table, plan, with_definition};
+pub(super) use prepared_change::PreparedChange;
+pub(crate) use prepared_change::prepared_change;
 pub(crate) use row_expression::{Clause, is_volatile, quoted, row_expression, size};
 pub(crate) use source_columns::{migrated, source_schema};
 
 use super::scope::Binder;
 use crate::syntax::Source;
+use crate::syntax::check_stored_size;
 use crate::syntax::table::TableStatement;
 use crate::syntax::table_change::{Body, ChangeStatement, Insert, Inserted, Target};
 use chrono::{SubsecRound as _, Utc};
@@ -34,12 +38,25 @@ pub(super) fn statement(
     context: &Context,
 ) -> Result<Option<Command>, SqlError> {
     let mut binder = Binder::new(source, context)?;
+    if !matches!(statement, TableStatement::Change(_)) {
+        check_stored_size(source.text)?;
+    }
     let command = match statement {
         TableStatement::Create { table, is_explained } => {
-            let (plan, query, options) = definition::bind(&table, source)?;
+            let is_stream = binder.rules.session.keyless_tables
+                && table.columns.primary_key.is_empty()
+                && table.follows.is_none()
+                && !is_explained;
+            let (plan, query, options) = match definition::bind(&table, source) {
+                // A table that a stream cannot replace, such as one with defaults, keeps its error.
+                Err(error) if is_stream => return binder.keyless_table(table).map(Some).map_err(|_| error),
+                bound => bound?,
+            };
             // The defaults must mean the same in the session.
             for (column, written) in plan.columns.iter().zip(&table.columns.columns) {
-                if let Some(default) = written.default.as_ref().filter(|_| binder.rules.session) {
+                if let Some(default) =
+                    written.default.as_ref().filter(|_| binder.rules.session.checks_meaning)
+                {
                     binder.column_default(default, &column.declared)?;
                 }
             }
@@ -100,7 +117,7 @@ impl Binder<'_> {
             }
         };
         let definition = stored_text(target, self.source, context, rule)?;
-        let table = &*definition::cached_plan(definition)?;
+        let table = &definition::cached_plan(definition)?;
         if let (name, Some(stream)) = (&table.name, &table.follows) {
             let message = format!(
                 "table {name} follows the stream {stream}, so statements cannot change it: append the change to {stream}"
@@ -125,6 +142,8 @@ impl Binder<'_> {
         {
             return Ok(Some(records));
         }
-        self.change_plan(RowScope { has_outcome: true, ..scope }, statement, definition).map(Some)
+        let command = self.change_plan(RowScope { has_outcome: true, ..scope }, statement, definition)?;
+        self.note_change(table, body, &command);
+        Ok(Some(command))
     }
 }

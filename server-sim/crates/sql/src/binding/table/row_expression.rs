@@ -8,6 +8,7 @@ use crate::expressions::{Expression, Operation};
 use crate::logical::query::Blocks;
 use crate::logical::select::{Item, Select};
 use crate::logical::table::TablePlan;
+use crate::syntax::check_stored_size;
 use crate::syntax::text_cache::TextCache;
 use crate::syntax::with_cursor;
 use crate::values::record::Column;
@@ -35,6 +36,8 @@ pub(super) struct Needs {
     /// Whether release 0.7 lacks one of its functions.
     pub(super) later_functions: bool,
     pub(super) corrections: bool,
+    /// Whether it is too long for a change record.
+    pub(super) is_long: bool,
 }
 
 type Typed = (Expression, Types, Needs);
@@ -51,7 +54,11 @@ pub(crate) fn row_expression(
 ) -> Result<Expression, Fault> {
     let mut context = Context::latest().with_parameters(parameters);
     context.features.extend(text.starts_with(CORRECTED_MARK).then(|| CORRECTIONS.0.to_owned()));
-    typed_row_expression(table, clause, text, context).map(|(expression, ..)| expression)
+    check_stored_size(text).map_err(|error| error.fault())?;
+    match typed_row_expression(table, clause, text, context)? {
+        (_, _, Needs { is_long: true, .. }) => Err("the expression is too long for a change record".into()),
+        (expression, ..) => Ok(expression),
+    }
 }
 
 /// Like [`row_expression`], with the types of an assigned value, and its needs.
@@ -67,6 +74,7 @@ pub(super) fn typed_row_expression(
         Clause::Where => over_row(table, "1 AS \"\t\"", &format!(" WHERE ({text}\n)"), context)?,
     };
     let needs = Needs {
+        is_long: check_stored_size(&blocks.root.select.query.text).is_err(),
         later_functions: blocks.newest_function.is_some_and(|(_, release)| release > Release::new(0, 7)),
         corrections: blocks.features.names_to_store().contains(CORRECTIONS.0),
     };

@@ -23,12 +23,14 @@ fn calls_are_found_in_every_clause_and_view() {
         ("SELECT b FROM (SELECT SQRT(a) AS b FROM s)", Some("SQRT")),
         ("SELECT SUM(a) OVER (PARTITION BY b ORDER BY @time) AS c FROM s", Some("SUM")),
     ] {
-        let newest = Sql.newest_function(&query(&format!("{select} EMIT CHANGES")), &context);
+        let newest =
+            Sql.planner().bind(&query(&format!("{select} EMIT CHANGES")), &context).unwrap().newest_function;
         assert_eq!(newest, name.map(|name| (name, Release::BASE)), "{select}");
     }
     let view = query("CREATE VIEW v AS SELECT MAX(a) AS top FROM s GROUP BY b");
     context.sources = vec![Source::View { query: view, context: context.clone() }];
-    let newest = Sql.newest_function(&query("SELECT top FROM v EMIT CHANGES"), &context);
+    let newest =
+        Sql.planner().bind(&query("SELECT top FROM v EMIT CHANGES"), &context).unwrap().newest_function;
     assert_eq!(newest, Some(("MAX", Release::BASE)));
 }
 

@@ -217,5 +217,8 @@ fn a_finite_select_warns_where_it_differs_from_postgresql() {
     assert_eq!(warnings("SELECT COUNT(*) FROM t GROUP BY v / 10 * 10").len(), 1);
     let Statement::Select { query, .. } = parsed("SELECT CAST(2.7 AS INTEGER)").unwrap() else { panic!() };
     let rows = Sql.evaluate(&query, &Context::new(Dialect::STANDARD)).unwrap();
-    assert_eq!(rows.warnings().iter().map(|one| one.reason).collect::<Vec<_>>(), ["differs from PostgreSQL"]);
+    assert_eq!(
+        rows.warnings().into_iter().map(|one| one.reason).collect::<Vec<_>>(),
+        ["differs from PostgreSQL"]
+    );
 }

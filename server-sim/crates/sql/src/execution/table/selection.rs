@@ -42,17 +42,24 @@ pub(crate) fn with_reads(mut command: Command) -> Result<Command, SqlError> {
 }
 
 fn reads(Selection { query, context, target, .. }: &Selection) -> Result<Vec<StatementRead>, SqlError> {
-    let options = if context.is_strict { " WITH (STRICT = TRUE)" } else { "" };
+    let is_strict = context.is_strict;
     let Some(target) = target else {
         return Ok(vec![StatementRead {
-            sql: format!("{}{options}", query.text),
+            sql: query.text.clone(),
+            typed_parameters: context.typed_parameters.clone(),
+            is_strict,
             parameters: context.parameters.clone(),
         }]);
     };
     let sources = query.sources.iter().zip(view_fetch::fetches(query, context)?).enumerate();
     let reads = sources.filter(|(source, _)| source != target).map(|(_, (name, fetch))| {
         let ViewFetch { items, filter, parameters, .. } = fetch;
-        StatementRead { sql: format!("SELECT {items} FROM {}{filter}{options}", quoted(name)), parameters }
+        StatementRead {
+            sql: format!("SELECT {items} FROM {}{filter}", quoted(name)),
+            parameters,
+            typed_parameters: None,
+            is_strict,
+        }
     });
     Ok(reads.collect())
 }

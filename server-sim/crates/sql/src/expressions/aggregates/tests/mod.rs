@@ -80,9 +80,10 @@ impl Subject {
             chunk.push(&mut self.is_x.iter().map(column).collect());
         }
         let evaluator = Evaluator::new(None, self.aggregate.inputs.clone());
-        let evaluated = evaluator.evaluate(&chunk, |failure| self.failures.push(failure.why)).unwrap();
+        let evaluated = evaluator.evaluate(&chunk, |failure| self.failures.push(failure.why.into())).unwrap();
         let groups = vec![group; values.len()];
-        self.column.add((&evaluated, 0), 0..values.len(), &groups, &mut |_, why| self.failures.push(why));
+        self.column
+            .add((&evaluated, 0), 0..values.len(), &groups, &mut |_, why| self.failures.push(why.into()));
     }
 
     fn text(&self) -> String {

@@ -148,7 +148,7 @@ fn scalar_examples_give_the_documented_results() {
             function.name
         );
         let call = constant(example).map_err(|error| error.to_string());
-        let actual = call.and_then(|call| json::plain(&call.evaluate(&[])?));
+        let actual = call.and_then(|call| Ok(json::plain(&call.evaluate(&[])?)?));
         (actual.as_deref() != Ok(result)).then(|| format!("{example} gives {actual:?}"))
     });
     assert_eq!(wrong.collect::<Vec<_>>(), Vec::<String>::new());

@@ -5,13 +5,14 @@ use crate::expressions::functions::{LIKE, build};
 use crate::expressions::typing::{self, Types};
 use crate::expressions::{Arithmetic, Comparison, Expression, Operation};
 use crate::values::{Type, Value};
+use hstreamdb_proto::sql_error::SqlState;
 
 /// Compares the type and the text of each result.
 fn check(cases: &[(&str, &str)]) {
     let wrong = cases.iter().filter_map(|(text, expected)| {
         let found = match constant(text)
             .map_err(|error| error.to_string())
-            .and_then(|call| call.evaluate(&[]).map(Value::into_owned))
+            .and_then(|call| Ok(call.evaluate(&[])?.into_owned()))
         {
             Ok(value) => format!("{} {}", value.kind().name(), value.to_text()),
             Err(error) => format!("error: {error}"),
@@ -291,8 +292,17 @@ fn calls_that_can_never_succeed_are_refused() {
         (less, vec![column(Type::Timestamp), text("soon")], "soon (STRING) is not a TIMESTAMP in ISO 8601"),
     ] {
         let (arguments, types): (Vec<_>, Vec<_>) = operands.into_iter().unzip();
-        assert_eq!(typing::check(&operation, &arguments, &types), Err(expected.to_owned()));
+        assert_eq!(
+            typing::check(&operation, &arguments, &types).map_err(String::from),
+            Err(expected.to_owned())
+        );
     }
-    assert_eq!(build("TAKE", Vec::new()), Some(Err("TAKE takes 2 arguments, not 0".to_owned())));
-    assert_eq!(build("CONCAT", Vec::new()), Some(Err("CONCAT takes at least 1 argument, not 0".to_owned())));
+    assert_eq!(
+        build("TAKE", Vec::new()),
+        Some(Err(SqlState::UndefinedFunction.fault("TAKE takes 2 arguments, not 0")))
+    );
+    assert_eq!(
+        build("CONCAT", Vec::new()),
+        Some(Err(SqlState::UndefinedFunction.fault("CONCAT takes at least 1 argument, not 0")))
+    );
 }

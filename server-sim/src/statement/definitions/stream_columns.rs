@@ -1,13 +1,16 @@
 //! Keeps `ALTER STREAM` from breaking the reads of the stream and the queries over it.
 
-use super::errors::pg_error;
-use crate::error;
+use super::refusal::refusal;
+use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
-use crate::query::{AffectedReader, Definition, Queries, SqlText};
+use crate::query::{AffectedReader, Definition, Queries, Settings, SqlText};
 use crate::routing::call::Call;
-use crate::statement::{EARLIER_COLUMNS, Options, Prepared, Reply, run_step};
-use hstream_pgwire::{Error, Result, code};
+use crate::statement::cascade::RunStep;
+use crate::statement::outcome::Reply;
+use crate::statement::select::{ReadOrigin, Selection, Streams};
+use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{ColumnChange, Schema, SchemaColumn, SchemaKind, changed_schema, quoted_name};
+use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 
 /// Refuses changes that a stored record or a reader does not fit. Returns the readers to [`refresh`].
@@ -25,8 +28,7 @@ pub(super) async fn check(
     let (Ok((new, _)), false) = (changed_schema(old.as_deref(), changes), is_table) else {
         return Ok(Vec::new());
     };
-    let readers =
-        queries.affected_readers(name, old.as_deref(), new.as_ref()).map_err(|error| pg_error(&error, ""))?;
+    let readers = queries.affected_readers(name, old.as_deref(), new.as_ref())?;
     let obstacle =
         readers.iter().find(|reader| !reader.can_follow || reader.query.check_create(node.caller()).is_err());
     if let Some(AffectedReader { query, column, .. }) = obstacle {
@@ -36,7 +38,7 @@ pub(super) async fn check(
         };
         let message =
             format!("cannot change column {column} of stream \"{name}\", because {reader} depends on it");
-        return Err(Error::new(code::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(
+        return Err(refusal(SqlState::DependentObjects, message).with_hint(
             "Drop that reader first. Or run TERMINATE QUERY for it, and CREATE OR REPLACE after the change.",
         ));
     }
@@ -50,10 +52,10 @@ pub(super) async fn check(
     let is_hidden = queries.context().catalog.read().view(name).is_some();
     if let Some(mut checked) = new.filter(|new| !is_hidden && new.columns.iter().any(is_stricter)) {
         checked.columns.retain(is_stricter);
-        Box::pin(read_all(node, name, checked)).await.map_err(|error| {
-            let Error { code, message, .. } = pg_error(&error, "");
-            Error::new(
-                code,
+        Box::pin(read_all(node, queries, name, checked)).await.map_err(|error| {
+            let message = error.sentence();
+            refusal(
+                error.diagnosis().state,
                 format!(
                     "stream \"{name}\" was not altered, because the check of its records failed: {message}"
                 ),
@@ -64,31 +66,42 @@ pub(super) async fn check(
 }
 
 /// Converts every stored record to these columns.
-async fn read_all(node: &Access, name: &str, schema: Schema) -> error::Result<()> {
-    let sql = format!("SELECT COUNT(*) FROM \"{}\" WITH (STRICT = TRUE)", name.replace('"', "\"\""));
-    let read = Prepared::new(node, SqlText::new(&sql, None)).await?.with_columns(name, schema);
-    if let (_, Some(mut pages)) = read.run(&Call::default(), Options::default()).await?.into_rows()? {
+async fn read_all(node: &Access, queries: &Queries, name: &str, schema: Schema) -> Result<()> {
+    let sql = format!("SELECT COUNT(*) FROM \"{}\"", name.replace('"', "\"\""));
+    let text = SqlText::new(&sql, Settings::new(None).with_defaults(true, false));
+    let (Command::Statement(Statement::Select { query, .. }), mut parsed) =
+        queries.parse_cached(node.caller(), text)?
+    else {
+        return Err(ServerError::new(Class::StreamNotFound, name));
+    };
+    parsed.context.schemas.insert(name.to_owned(), Arc::new(schema));
+    let (selection, origin) = (Selection { query, parsed }, ReadOrigin::new(&Call::default(), None));
+    if let (_, Some(mut pages)) = selection.open(node, &origin, Streams::Scan).await? {
         while !pages.next().await?.end {}
     }
     Ok(())
 }
 
 /// Gives the readers the new declaration. They keep their state.
-pub(super) async fn refresh(node: &Access, readers: &[Arc<Definition>], reply: &mut Reply) -> Result<()> {
+pub(in crate::statement) async fn refresh(
+    node: &Access,
+    readers: &[Arc<Definition>],
+    mut reply: Reply,
+    run_step: RunStep,
+) -> Result<Reply> {
     let mut failures = Vec::new();
     for reader in readers {
         let step = format!("REFRESH QUERY {} WITH (STATE = KEEP)", quoted_name(&reader.id));
-        reply.warnings.retain(|warning| !warning.starts_with(EARLIER_COLUMNS));
         match run_step(node, step.clone()).await {
             Ok(refreshed) => reply.warnings.extend(refreshed.warnings),
             Err(error) => failures.push(format!("{step} failed: {}", error.detail())),
         }
     }
     if failures.is_empty() {
-        return Ok(());
+        return Ok(reply);
     }
     let message = format!("the stream was altered, but {}", failures.join("; "));
-    Err(Error::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+    Err(ServerError::plain(Code::FailedPrecondition, message)
         .with_hint("Refresh or replace that query, because new records can abort it.")
         .after_write())
 }

@@ -1,8 +1,9 @@
 //! Lists the words of a statement from its tokens alone.
 
-use crate::syntax::long_insert::last_portion;
-use crate::syntax::with_portion;
-use hstream_query::internal::{Rules, Words};
+use super::lexer;
+use super::long_insert::last_portion;
+use super::source::Source;
+use hstream_query::internal::Words;
 
 /// The tokens after which `*` stands for all columns. `)` ends `DISTINCT ON (…)`.
 const BEFORE_STAR: [&str; 6] = ["SELECT", "DISTINCT", "ALL", ",", ".", ")"];
@@ -11,24 +12,26 @@ const QUERY_STARTS: [&str; 4] = ["SELECT", "WITH", "VALUES", "("];
 
 /// Returns the words of a statement of the standard dialect.
 pub(crate) fn words(text: &str) -> Words {
+    let tokens = lexer::portion_tokens(text, last_portion(text).as_ref(), true);
+    tokens.map(|(_, source)| words_of(&source)).unwrap_or_default()
+}
+
+pub(super) fn words_of(source: &Source<'_>) -> Words {
     let is_any = |token: &str, words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(token));
-    let words = with_portion(text, last_portion(text).as_ref(), Rules::LATEST, |_, source| {
-        let first = usize::from(is_any(source.token(0), &["DESCRIBE"]));
-        let mut words = Words { is_read: is_any(source.token(first), &QUERY_STARTS), ..Words::default() };
-        let mut previous = "";
-        for (index, token) in
-            (0..).map(|index| source.token(index)).take_while(|token| !token.is_empty()).enumerate()
-        {
-            let is_product = previous == ")" && !is_any(source.token(index + 1), &[",", "FROM"]);
-            words.reads_all_columns |= token == "*" && is_any(previous, &BEFORE_STAR) && !is_product;
-            words.reads_all_columns |= is_any(token, &["NATURAL"]);
-            words.is_read &= !(is_any(previous, &["EMIT"]) && is_any(token, &["CHANGES", "FINAL"]));
-            words.names.extend(name_of(token));
-            previous = token;
-        }
-        Ok(words)
-    });
-    words.unwrap_or_default()
+    let first = usize::from(is_any(source.token(0), &["DESCRIBE"]));
+    let mut words = Words { is_read: is_any(source.token(first), &QUERY_STARTS), ..Words::default() };
+    let mut previous = "";
+    for (index, token) in
+        (0..).map(|index| source.token(index)).take_while(|token| !token.is_empty()).enumerate()
+    {
+        let is_product = previous == ")" && !is_any(source.token(index + 1), &[",", "FROM"]);
+        words.reads_all_columns |= token == "*" && is_any(previous, &BEFORE_STAR) && !is_product;
+        words.reads_all_columns |= is_any(token, &["NATURAL"]);
+        words.is_read &= !(is_any(previous, &["EMIT"]) && is_any(token, &["CHANGES", "FINAL"]));
+        words.names.extend(name_of(token));
+        previous = token;
+    }
+    words
 }
 
 fn name_of(token: &str) -> Option<String> {

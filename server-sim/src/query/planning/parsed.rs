@@ -1,0 +1,81 @@
+//! A statement before and after it is parsed, and its text for a definition or another node.
+
+use super::settings::Settings;
+use hstream_query::engine::Context;
+use hstream_query::internal::{Outline, ServerOptions, SessionRules, StatePolicy, TypedParameters};
+use hstreamdb_proto::parse::sql::with_option;
+use std::sync::Arc;
+
+/// A statement as a client sent it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SqlText<'a> {
+    pub text: &'a str,
+    /// As in [`Context::parameters`].
+    pub parameters: &'a str,
+    pub typed_parameters: Option<&'a TypedParameters>,
+    /// Prefix for the stream names in the statement.
+    pub namespace: &'a str,
+    pub settings: Settings,
+}
+
+impl<'a> SqlText<'a> {
+    /// A statement without parameters and without a namespace.
+    pub(crate) fn new(text: &'a str, settings: Settings) -> SqlText<'a> {
+        SqlText { text, parameters: "", typed_parameters: None, namespace: "", settings }
+    }
+
+    /// Continues the statement of a session that has these parameters, such as on the owner of its table.
+    pub(crate) fn in_session(self, typed: &'a TypedParameters) -> SqlText<'a> {
+        let settings = Settings { session: SessionRules::POSTGRESQL, ..self.settings };
+        SqlText { parameters: "", typed_parameters: Some(typed), settings, ..self }
+    }
+}
+
+/// Everything about a parsed statement but its command.
+#[derive(Debug, Clone)]
+pub(crate) struct Parsed {
+    pub text: Arc<str>,
+    /// The text without the options for the server. The engine parses it, and a definition stores it.
+    pub plain_text: Arc<str>,
+    pub namespace: String,
+    pub settings: Settings,
+    pub outline: Arc<Outline>,
+    /// The options of the text, and the defaults that apply to it.
+    pub options: ServerOptions,
+    pub context: Context,
+    /// Whether the readers of an altered stream are refreshed afterwards.
+    pub refreshes_readers: bool,
+}
+
+impl Parsed {
+    /// The statement as it was given, to parse it again after its table has changed.
+    pub(crate) fn request(&self) -> SqlText<'_> {
+        let Parsed { text, namespace, settings, context, .. } = self;
+        let typed_parameters = context.typed_parameters.as_ref();
+        SqlText { text, parameters: &context.parameters, typed_parameters, namespace, settings: *settings }
+    }
+
+    /// The text with its defaults as options. It means the same without the settings.
+    pub(crate) fn rendered(&self) -> String {
+        rendered(&self.text, self.outline.options, self.options)
+    }
+
+    /// The parameters for another node.
+    pub(crate) fn encoded_parameters(&self) -> String {
+        let Context { parameters, typed_parameters, .. } = &self.context;
+        typed_parameters.as_ref().map_or_else(|| parameters.clone(), TypedParameters::encode)
+    }
+}
+
+/// Ends a text with those of `all` options that are not `written`. Its tokens keep their positions.
+pub(super) fn rendered(text: &str, written: ServerOptions, all: ServerOptions) -> String {
+    let word = |is_set| if is_set { "TRUE" } else { "FALSE" };
+    let defaults = [
+        ("STRICT", all.strict.xor(written.strict).map(word)),
+        ("WAIT", all.wait.xor(written.wait).map(word)),
+        ("STATE", all.state.xor(written.state).map(StatePolicy::name)),
+        ("CASCADE", all.cascade.xor(written.cascade).map(word)),
+    ];
+    let defaults = defaults.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    defaults.fold(text.to_owned(), |text, (name, value)| with_option(&text, name, value))
+}

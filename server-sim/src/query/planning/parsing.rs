@@ -1,0 +1,98 @@
+//! Parses a statement with the current columns of the streams, tables and views that it names.
+
+use super::dialects::computes_rows;
+use super::parsed::{Parsed, SqlText};
+use super::schemas::KnownNames;
+use super::stalling::in_place;
+use crate::auth::Principal;
+use crate::error::Result;
+use crate::query::definitions::rights::check_changed_name;
+use crate::query::definitions::statement::invalid_sql;
+use crate::query::running::manager::Queries;
+use hstream_query::engine::{Command, Context, Statement};
+use hstream_query::internal::{Holder, Outline, StateMemory};
+use std::sync::Arc;
+
+/// A statement with more tokens counts towards the node's memory while it is parsed.
+const MAX_UNCHARGED_TOKENS: usize = 64 << 10;
+/// The memory of a token, with its share of the syntax tree and of the plan.
+const BYTES_PER_TOKEN: usize = 512;
+
+impl Queries {
+    /// # Errors
+    /// The statement's error; `UNIMPLEMENTED` if the node has no engine.
+    pub(crate) async fn parse(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Command, Parsed)> {
+        // The parser does not know a table that the caller may not see, so its error would mislead.
+        let or_denied = |error| check_changed_name(caller, sql.text, sql.namespace).err().unwrap_or(error);
+        let outline = self.outline(sql).map_err(or_denied)?;
+        let mut memory = (outline.tokens > MAX_UNCHARGED_TOKENS).then(|| StateMemory::new(Holder::Statement));
+        if let Some(memory) = &mut memory {
+            memory.resize(outline.tokens * BYTES_PER_TOKEN).await.map_err(|error| invalid_sql(&error))?;
+        }
+        let is_stored = outline.stores_query || outline.replaces || sql.settings.is_push;
+        if is_stored {
+            self.refresh_names().await;
+        }
+        let known = self.known_names(caller, &outline.words, sql.namespace);
+        let mut parsed = self.parse_with(sql, &outline, &known);
+        if !is_stored
+            && parsed.as_ref().map_or(true, |(command, parsed)| {
+                in_place(sql.text.len(), || self.needs_current_schemas(command, &parsed.context, sql))
+            })
+        {
+            self.refresh_names().await;
+            let current = self.known_names(caller, &outline.words, sql.namespace);
+            if current != known {
+                parsed = self.parse_with(sql, &outline, &current);
+            }
+        }
+        parsed.map_err(or_denied)
+    }
+
+    /// Like [`Queries::parse`], without a call to the store. It may miss a change that another node has just made.
+    pub(crate) fn parse_cached(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Command, Parsed)> {
+        let outline = self.outline(sql)?;
+        self.parse_with(sql, &outline, &self.known_names(caller, &outline.words, sql.namespace))
+    }
+
+    fn outline(&self, sql: SqlText<'_>) -> Result<Arc<Outline>> {
+        let engine = self.context.engine()?.internals();
+        let mut outline =
+            in_place(sql.text.len(), || engine.outline(sql.text)).map_err(|error| invalid_sql(&error))?;
+        if sql.settings.is_push {
+            Arc::make_mut(&mut outline).words.is_read = false;
+        }
+        Ok(outline)
+    }
+
+    fn parse_with(
+        &self,
+        sql: SqlText<'_>,
+        outline: &Arc<Outline>,
+        known: &KnownNames,
+    ) -> Result<(Command, Parsed)> {
+        let parsed = self.choose(sql, outline, known)?;
+        if sql.settings.is_push { self.parse_push(parsed) } else { self.parse_in_dialect(parsed, known) }
+    }
+
+    /// Whether a change of columns on another node can alter the meaning of a statement. A view read is exempt: the view's owner
+    /// parses it, and has made every change to the view itself.
+    fn needs_current_schemas(&self, command: &Command, context: &Context, sql: SqlText<'_>) -> bool {
+        let is_view =
+            |name: &str| self.context.catalog.read().view(&format!("{}{name}", sql.namespace)).is_some();
+        match command {
+            _ if !context.rules().knows_columns => false,
+            Command::Statement(Statement::Select { query, emits: false, .. }) => match &query.sources[..] {
+                [] => false,
+                [name] if is_view(name) => {
+                    !self.context.engine().is_ok_and(|engine| engine.is_view_read(query, context))
+                }
+                _ => true,
+            },
+            // The table's run refuses a statement that was bound with another definition.
+            Command::ChangeTable(statement) => !statement.reads.is_empty(),
+            Command::Catalog(_) => true,
+            command => computes_rows(command),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The settings with which an interface runs a statement. They are the only way in which interfaces differ.
+
+use crate::query::definitions::versions::fields::DefaultDialect;
+use hstream_query::internal::SessionRules;
+
+/// An option in the text of a statement takes precedence over its setting.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Settings {
+    /// The default dialect of the node that the client called.
+    pub default_dialect: DefaultDialect,
+    /// The default of `STRICT`. Without one, a change of a strict table is strict.
+    pub strict: Option<bool>,
+    /// The default of `WAIT`.
+    pub wait: bool,
+    /// Any `SELECT` is a stored push query, with or without `EMIT`.
+    pub is_push: bool,
+    /// `CREATE`, `ALTER` and `DROP` have PostgreSQL's effect, or are refused. Otherwise they only warn, but drivers hide that.
+    pub checks_definitions: bool,
+    /// The rules that the engine applies.
+    pub session: SessionRules,
+}
+
+impl Settings {
+    /// The settings of the PostgreSQL port. It has the latest dialect, whatever the default of its node is.
+    pub(crate) const POSTGRESQL: Settings = Settings {
+        strict: Some(true),
+        checks_definitions: true,
+        session: SessionRules::POSTGRESQL,
+        ..Settings::new(None)
+    };
+
+    /// The settings of gRPC and REST.
+    pub(crate) const fn new(default_dialect: DefaultDialect) -> Settings {
+        Settings {
+            default_dialect,
+            strict: None,
+            wait: false,
+            is_push: false,
+            checks_definitions: false,
+            session: SessionRules::NONE,
+        }
+    }
+
+    /// Applies the fields `strict` and `wait` of a request.
+    pub(crate) fn with_defaults(self, strict: bool, wait: bool) -> Settings {
+        Settings { strict: strict.then_some(true), wait, ..self }
+    }
+
+    /// Removes the rules that a stored definition cannot have.
+    pub(crate) fn for_definition(self) -> Settings {
+        Settings {
+            session: SessionRules { keyless_tables: self.session.keyless_tables, ..SessionRules::NONE },
+            ..self
+        }
+    }
+}
