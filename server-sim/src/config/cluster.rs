@@ -19,7 +19,7 @@ const REPLICATED_STORE_LEASE: Duration = Duration::from_secs(10);
 const MAX_NAME_BYTES: usize = 255;
 
 /// Cluster flags.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct ClusterFlags {
     /// Nodes to contact to join the cluster; include this node if it bootstraps the cluster with them
     /// [default: none, a standalone node]

@@ -19,7 +19,7 @@ const PROGRAM_KEYS: &str =
 const MAX_TARGET_LEN: usize = 80;
 
 /// Connector flags.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct ConnectorFlags {
     /// Register a program as a connector, such as "source faker /opt/faker/bin/source-faker"; repeatable
     #[arg(long = "io-connector", value_name = "source|sink NAME COMMAND")]

@@ -16,17 +16,20 @@ pub use flags::Arguments;
 use crate::auth::{Token, Tokens};
 use crate::backup::{BackupFlags, Command};
 use crate::cluster::ClusterConfig;
+use crate::limits::Limits;
 use crate::listener::{ExtraListener, apply_protocols, parse_listeners, without_certificates};
 use crate::node_state::config::NodeConfig;
 use crate::postgres::PostgresListen;
 use crate::tls::TlsFiles;
-use file::File;
+use file::{File, Server};
 use flags::Subcommand;
-use hstream_query::engine::Dialect;
+use hstream_query::engine::{Dialect, Engine};
 use hstream_query::internal::WithDefaultDialect;
 use http::HostName;
+use std::mem::take;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tracing::Level;
 
 /// The configuration file that is read if it exists and `--config-path` is not given.
@@ -156,7 +159,7 @@ impl Arguments {
         })
     }
 
-    fn over(self, file: File) -> Result<Settings, String> {
+    fn over(mut self, file: File) -> Result<Settings, String> {
         let mut meaningless: Vec<String> = self.meaningless().into_iter().map(str::to_owned).collect();
         meaningless.extend(file.meaningless());
         let (stores, mut meaningless): (Vec<_>, Vec<_>) = meaningless
@@ -175,54 +178,27 @@ impl Arguments {
             (Some(_), port) if port % 10 == default.internal_port % 10 => port.saturating_add(1),
             _ => default.internal_port,
         });
-        let store = store::store(self.store, file.store)?;
-        let cluster = cluster::cluster(self.cluster, &mut server, internal_port, store.is_some())?;
+        let store = store::store(take(&mut self.store), file.store)?;
+        let cluster = cluster::cluster(take(&mut self.cluster), &mut server, internal_port, store.is_some())?;
         let mut notices = connectors::Warnings::default();
-        let connectors = connectors::registry(self.io, server.hstream_io.take(), &mut notices)?;
+        let connectors = connectors::registry(take(&mut self.io), server.hstream_io.take(), &mut notices)?;
         meaningless.extend(notices.meaningless);
-        let data_dir = self.data_dir.or(embedded.data_dir);
-        let copy_name = self.copy_name.or(server.copy_name.take()).filter(|name| !name.is_empty());
+        self.data_dir = self.data_dir.or(embedded.data_dir);
+        let copy_name = self.copy_name.take().or(server.copy_name.take()).filter(|name| !name.is_empty());
         if let Some(name) = &copy_name {
             cluster::check_name("--copy-name", name)?;
         }
-        let mut warnings = self.ignored;
+        let mut warnings = take(&mut self.ignored);
         warnings.extend(notices.warnings);
         warnings.extend(stores.iter().map(|name| foreign_store(name, store.is_some())));
-        match nodes {
-            None => warnings.extend(about(&cluster, store.is_some())),
-            Some(_) if cluster.seed_nodes.is_empty() => {}
-            Some(_) => warnings.push(
-                "--seed-nodes has no meaning with --nodes and is IGNORED: the nodes of this process are a cluster of their own"
-                    .to_owned(),
-            ),
-        }
-        if self.test.no_sync && self.test.supervised.is_none() {
-            warnings.push(
-                "--no-sync: A POWER LOSS LOSES DATA THAT WERE ACKNOWLEDGED; this is for tests only"
-                    .to_owned(),
-            );
-        }
-        if store.is_some() && data_dir.is_some() {
-            warnings.push(
-                "--data-dir: NOTHING IS KEPT THERE, and what is there stays there: all data go to --store"
-                    .to_owned(),
-            );
-        }
+        warnings.extend(self.storage_warnings(nodes, &cluster, store.is_some()));
 
-        let mut extra_listeners = match &self.advertised_listeners {
-            Some(text) => {
-                parse_listeners(text).map_err(|error| format!("--advertised-listeners: {error}"))?
-            }
-            None => server.listeners().map_err(|error| format!("advertised-listeners: {error}"))?,
-        };
-        let protocols = self.listeners_security_protocol_map.or(server.listeners_security_protocol_map);
-        apply_protocols(&mut extra_listeners, protocols.as_deref().unwrap_or_default())
-            .map_err(|error| format!("--listeners-security-protocol-map: {error}"))?;
+        let extra_listeners = self.extra_listeners(&mut server)?;
         check_internal_port(&cluster, internal_port, port, &extra_listeners)?;
 
-        let key = self.tls_key_path.or(server.tls_key_path);
-        let certificate = self.tls_cert_path.or(server.tls_cert_path);
-        let client_authorities = self.tls_ca_path.or(server.tls_ca_path);
+        let key = self.tls_key_path.take().or(server.tls_key_path.take());
+        let certificate = self.tls_cert_path.take().or(server.tls_cert_path.take());
+        let client_authorities = self.tls_ca_path.take().or(server.tls_ca_path.take());
         let enable_tls = self.enable_tls.or(server.enable_tls).unwrap_or_default();
         let has_authorities = client_authorities.is_some();
         let tls = match (key, certificate) {
@@ -230,54 +206,16 @@ impl Arguments {
             _ => None,
         };
 
-        let max_record_size =
-            self.max_record_size.or(server.max_record_size).unwrap_or(default.max_record_size);
-        if !(1..=MAX_RECORD_SIZE).contains(&max_record_size) {
-            return Err(format!(
-                "--max-record-size: {max_record_size} is not between 1 and {MAX_RECORD_SIZE} bytes"
-            ));
-        }
-        let mut limits = default.limits;
-        limits.max_connections =
-            self.max_connections.or(server.max_connections).unwrap_or(limits.max_connections);
-        if limits.max_connections == 0 {
-            return Err("--max-connections: it must be at least 1".to_owned());
-        }
-
-        let sql = match self.sql_dialect.or(server.sql_dialect).map(Dialect) {
-            None | Some(Dialect::STANDARD) => default.sql,
-            Some(Dialect::FIRST) => {
-                default.sql.map(|engine| WithDefaultDialect::wrap(engine, Dialect::FIRST))
-            }
-            Some(Dialect(other)) => {
-                return Err(format!("--sql-dialect: {other} is not a dialect; use 1 or 2"));
-            }
-        };
-
+        let (max_record_size, limits) = self.limits(&server, default.max_record_size, default.limits)?;
+        let sql = with_dialect(default.sql, self.sql_dialect.or(server.sql_dialect))?;
         let command = self.command.and_then(Subcommand::for_backups);
         if command.is_none() && (self.folder.is_some() || self.backup != BackupFlags::default()) {
             return Err(
                 "`lower-replicas` applies to all streams, and takes only the flags of the store".to_owned()
             );
         }
-        let command = command.zip(self.folder);
-        let http_hosts =
-            if self.http_hosts.is_empty() { server.http_hosts.unwrap_or_default() } else { self.http_hosts };
-        let level = match self.log_level.or(server.log_level) {
-            // Commands print their own progress.
-            None if self.command.is_some() => Level::WARN,
-            None => Level::INFO,
-            Some(text) => parse_level(&text).map_err(|error| format!("--log-level: {error}"))?,
-        };
-        let log_file = self.file_log_path.or(server.file_log_path).map(|path| LogFile {
-            path,
-            max_bytes: self.file_log_size.or(server.file_log_size).unwrap_or(LOG_FILE_BYTES),
-            files: self.file_log_num.or(server.file_log_num).unwrap_or(LOG_FILES),
-        });
-        if let Some(LogFile { max_bytes: 0, .. } | LogFile { files: 0, .. }) = log_file {
-            return Err("--file-log-size and --file-log-num: neither may be 0".to_owned());
-        }
-
+        let command = command.zip(self.folder.take());
+        let log = self.log(&mut server)?;
         let tokens = if self.tokens.is_empty() { server.tokens.unwrap_or_default() } else { self.tokens };
         let token_path = self.token_path.or(server.token_path);
         if has_authorities
@@ -300,6 +238,8 @@ impl Arguments {
             Some(path) => Tokens::with_file(tokens, path)?,
             None => Tokens::new(tokens),
         };
+        let http_hosts =
+            if self.http_hosts.is_empty() { server.http_hosts.unwrap_or_default() } else { self.http_hosts };
         let settings = Settings {
             command,
             node: NodeConfig {
@@ -307,7 +247,7 @@ impl Arguments {
                 port,
                 internal_port,
                 advertised_address: self.advertised_address.or(server.advertised_address),
-                data_dir: data_dir.unwrap_or(default.data_dir),
+                data_dir: self.data_dir.unwrap_or(default.data_dir),
                 copy_name,
                 server_id: self.server_id.or(server.id).unwrap_or(default.server_id),
                 max_record_size,
@@ -331,7 +271,7 @@ impl Arguments {
                 sql,
             },
             nodes,
-            log: LogSettings { level, color: self.log_with_color.or(server.log_with_color), file: log_file },
+            log,
             meaningless,
             warnings,
         };
@@ -339,6 +279,95 @@ impl Arguments {
             settings.node.export_path()?;
         }
         Ok(settings)
+    }
+
+    fn storage_warnings(&self, nodes: Option<u32>, cluster: &ClusterConfig, has_store: bool) -> Vec<String> {
+        let mut warnings = Vec::new();
+        match nodes {
+            None => warnings.extend(about(cluster, has_store)),
+            Some(_) if cluster.seed_nodes.is_empty() => {}
+            Some(_) => warnings.push(
+                "--seed-nodes has no meaning with --nodes and is IGNORED: the nodes of this process are a cluster of their own"
+                    .to_owned(),
+            ),
+        }
+        if self.test.no_sync && self.test.supervised.is_none() {
+            warnings.push(
+                "--no-sync: A POWER LOSS LOSES DATA THAT WERE ACKNOWLEDGED; this is for tests only"
+                    .to_owned(),
+            );
+        }
+        if has_store && self.data_dir.is_some() {
+            warnings.push(
+                "--data-dir: NOTHING IS KEPT THERE, and what is there stays there: all data go to --store"
+                    .to_owned(),
+            );
+        }
+        warnings
+    }
+
+    fn extra_listeners(&mut self, server: &mut Server) -> Result<Vec<ExtraListener>, String> {
+        let mut extra_listeners = match &self.advertised_listeners {
+            Some(text) => {
+                parse_listeners(text).map_err(|error| format!("--advertised-listeners: {error}"))?
+            }
+            None => server.listeners().map_err(|error| format!("advertised-listeners: {error}"))?,
+        };
+        let protocols =
+            self.listeners_security_protocol_map.take().or(server.listeners_security_protocol_map.take());
+        apply_protocols(&mut extra_listeners, protocols.as_deref().unwrap_or_default())
+            .map_err(|error| format!("--listeners-security-protocol-map: {error}"))?;
+        Ok(extra_listeners)
+    }
+
+    /// Returns the maximum size of a record, and the other limits.
+    fn limits(
+        &self,
+        server: &Server,
+        default_size: u32,
+        mut limits: Limits,
+    ) -> Result<(u32, Limits), String> {
+        let max_record_size = self.max_record_size.or(server.max_record_size).unwrap_or(default_size);
+        if !(1..=MAX_RECORD_SIZE).contains(&max_record_size) {
+            return Err(format!(
+                "--max-record-size: {max_record_size} is not between 1 and {MAX_RECORD_SIZE} bytes"
+            ));
+        }
+        limits.max_connections =
+            self.max_connections.or(server.max_connections).unwrap_or(limits.max_connections);
+        if limits.max_connections == 0 {
+            return Err("--max-connections: it must be at least 1".to_owned());
+        }
+        Ok((max_record_size, limits))
+    }
+
+    fn log(&mut self, server: &mut Server) -> Result<LogSettings, String> {
+        let level = match self.log_level.take().or(server.log_level.take()) {
+            // Commands print their own progress.
+            None if self.command.is_some() => Level::WARN,
+            None => Level::INFO,
+            Some(text) => parse_level(&text).map_err(|error| format!("--log-level: {error}"))?,
+        };
+        let log_file = self.file_log_path.take().or(server.file_log_path.take()).map(|path| LogFile {
+            path,
+            max_bytes: self.file_log_size.or(server.file_log_size).unwrap_or(LOG_FILE_BYTES),
+            files: self.file_log_num.or(server.file_log_num).unwrap_or(LOG_FILES),
+        });
+        if let Some(LogFile { max_bytes: 0, .. } | LogFile { files: 0, .. }) = log_file {
+            return Err("--file-log-size and --file-log-num: neither may be 0".to_owned());
+        }
+        Ok(LogSettings { level, color: self.log_with_color.or(server.log_with_color), file: log_file })
+    }
+}
+
+fn with_dialect(
+    engine: Option<Arc<dyn Engine>>,
+    number: Option<u32>,
+) -> Result<Option<Arc<dyn Engine>>, String> {
+    match number.map(Dialect) {
+        None | Some(Dialect::STANDARD) => Ok(engine),
+        Some(Dialect::FIRST) => Ok(engine.map(|engine| WithDefaultDialect::wrap(engine, Dialect::FIRST))),
+        Some(Dialect(other)) => Err(format!("--sql-dialect: {other} is not a dialect; use 1 or 2")),
     }
 }
 

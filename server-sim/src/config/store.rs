@@ -13,7 +13,7 @@ const TIMEOUT_MS: std::ops::RangeInclusive<u64> = 100..=30_000;
 const START_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 1_000..=3_600_000;
 
 /// Shared store flags.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct StoreFlags {
     /// Store logs and metadata in a NATS JetStream cluster shared by all nodes, instead of in --data-dir.
     /// Prefer the environment or the configuration file for a user and password [default: --data-dir]

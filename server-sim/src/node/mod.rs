@@ -23,6 +23,7 @@ pub use stores::Stores;
 use internal::InternalServer;
 pub(crate) use listeners::NodeSockets;
 use membership::{Membership, MembershipStart};
+use progress::Progress;
 use startup_gate::ClientServer;
 use stores::open_embedded;
 pub(crate) use stores::{OwnStore, location_of, open_own};
@@ -226,7 +227,6 @@ impl Node {
         exclusive: bool,
         membership: &mut Membership,
     ) -> Result<(Arc<NodeContext>, Option<InternalServer>), StartError> {
-        let unusable = |source| StartError::Catalogue { place: location_of(&config), source };
         let (progress, lease) = (&client_server.progress, config.cluster.lease);
         let pauses = || pause_before_start(&*stores.meta, config.copy_name.as_deref());
         let pauses = progress.read("checking which connectors may start", lease, pauses).await?;
@@ -239,66 +239,9 @@ impl Node {
             || Ownership::start(membership.session.clone(), stores.meta.clone(), membership.members.clone());
         let ownership = progress.read("reading the owners of resources", lease, ownership).await?;
         let ownership = ownership.map_err(StartError::Metadata)?;
-        let streams = || Streams::open(stores.log.clone(), stores.meta.clone());
-        let streams = progress.read("reading the streams", lease, streams).await?.map_err(unusable)?;
-        let queries = || Queries::follow(stores.meta.clone());
-        let known = progress.read("reading the queries", lease, queries).await?.map_err(unusable)?;
-        streams.also_read_by(Arc::new(QueryReaders(known.clone())));
-        if exclusive {
-            let reclaimed = progress.work("removing the data of deleted streams", streams.reclaim());
-            reclaimed.await.map_err(unusable)?;
-        }
-        let stats = Stats::new(streams.clone());
-        let log = CountedLog::over(stores.log.clone(), stats.clone());
-        let subscriptions =
-            || Subscriptions::open(log.clone(), stores.meta.clone(), streams.clone(), ownership.clone());
-        let subscriptions = progress.read("reading the subscriptions", lease, subscriptions).await?;
-        let subscriptions = subscriptions.map_err(unusable)?;
-        subscriptions.use_tokens(config.tokens.clone());
         let responses = Budget::new(config.limits.response_memory, config.limits.stall);
-        let readers =
-            || PolledReaders::open(log.clone(), stores.meta.clone(), responses.clone(), ownership.clone());
-        let readers = progress.read("reading the polled readers", lease, readers).await?.map_err(unusable)?;
-        let registry = config.all_connectors();
-        let connectors = || {
-            Connectors::open(ConnectorsStart {
-                registry: registry.clone(),
-                tasks: config.tasks_path(),
-                records: log.clone(),
-                meta: stores.meta.clone(),
-                streams: streams.clone(),
-                ownership: ownership.clone(),
-                max_record_size: usize::try_from(config.max_record_size).unwrap_or(usize::MAX),
-                tokens: config.tokens.clone(),
-            })
-        };
-        let connectors = progress.read("reading the connectors", lease, connectors).await?;
-        let connectors = connectors.map_err(unusable)?;
-
-        let queries = Queries::open(QueryContext {
-            engine: config.sql.clone(),
-            records: log.clone(),
-            journals: stores.log.clone(),
-            meta: stores.meta.clone(),
-            streams: streams.clone(),
-            subscriptions: subscriptions.clone(),
-            ownership: ownership.clone(),
-            connectors: connectors.clone(),
-            catalog: known,
-            max_record_size: usize::try_from(config.max_record_size).unwrap_or(usize::MAX),
-            tokens: config.tokens.clone(),
-            quiesce: QuiesceGate::default(),
-            table_owners: Default::default(),
-        });
-        let queries =
-            progress.work("reading the positions of its queries", queries).await.map_err(unusable)?;
-        streams.set_max_batch_bytes(config.max_record_size as usize);
-        // After an upgrade, this precedes the embedded store's first expiry. A full store must not prevent the start.
-        if exclusive
-            && let Err(error) = progress.work("preparing the holds of streams", streams.prepare_holds()).await
-        {
-            tracing::debug!(%error, "the maintenance task will prepare the holds");
-        }
+        let (resources, stats) =
+            open_resources(&config, stores, exclusive, &ownership, &responses, progress).await?;
 
         let bootstrap = membership.bootstrap(&config, &stores.meta);
         let bootstrap =
@@ -311,16 +254,7 @@ impl Node {
             members: membership.members.clone(),
             gossip: membership.meter(),
             ownership,
-            resources: GuardedResources::from(Resources {
-                log,
-                uncounted_log: stores.log.clone(),
-                producers: NamedProducers::new(stores.log.clone(), stores.meta.clone()),
-                streams,
-                subscriptions,
-                readers,
-                connectors,
-                queries,
-            }),
+            resources: GuardedResources::from(resources),
             stats,
             connections: client_server.connections.clone(),
             calls: client_server.calls.clone(),
@@ -352,12 +286,7 @@ impl Node {
         progress.wait("contacting other nodes", lease, joined).await??;
         client_server.serve(context.clone());
         context.bootstrap.answers_clients();
-        context.as_server().connectors.start();
-        context.as_server().queries.start();
-        follow_sources(&context);
-        context.as_server().subscriptions.end_with_streams();
-        context.as_server().streams.watch_removals(context.stop.clone());
-        context.as_server().streams.start_maintenance(context.stop.clone());
+        start_tasks(&context);
         Ok((context, internal))
     }
 
@@ -455,6 +384,98 @@ impl Node {
             internal.close().await;
         }
     }
+}
+
+/// Opens the catalogs of a node. None of their tasks runs yet.
+async fn open_resources(
+    config: &NodeConfig,
+    stores: &Stores,
+    exclusive: bool,
+    ownership: &Arc<Ownership>,
+    responses: &Arc<Budget>,
+    progress: &Progress,
+) -> Result<(Resources, Arc<Stats>), StartError> {
+    let unusable = |source| StartError::Catalogue { place: location_of(config), source };
+    let lease = config.cluster.lease;
+    let streams = || Streams::open(stores.log.clone(), stores.meta.clone());
+    let streams = progress.read("reading the streams", lease, streams).await?.map_err(unusable)?;
+    let queries = || Queries::follow(stores.meta.clone());
+    let known = progress.read("reading the queries", lease, queries).await?.map_err(unusable)?;
+    streams.also_read_by(Arc::new(QueryReaders(known.clone())));
+    if exclusive {
+        let reclaimed = progress.work("removing the data of deleted streams", streams.reclaim());
+        reclaimed.await.map_err(unusable)?;
+    }
+    let stats = Stats::new(streams.clone());
+    let log = CountedLog::over(stores.log.clone(), stats.clone());
+    let subscriptions =
+        || Subscriptions::open(log.clone(), stores.meta.clone(), streams.clone(), ownership.clone());
+    let subscriptions = progress.read("reading the subscriptions", lease, subscriptions).await?;
+    let subscriptions = subscriptions.map_err(unusable)?;
+    subscriptions.use_tokens(config.tokens.clone());
+    let readers =
+        || PolledReaders::open(log.clone(), stores.meta.clone(), responses.clone(), ownership.clone());
+    let readers = progress.read("reading the polled readers", lease, readers).await?.map_err(unusable)?;
+    let registry = config.all_connectors();
+    let connectors = || {
+        Connectors::open(ConnectorsStart {
+            registry: registry.clone(),
+            tasks: config.tasks_path(),
+            records: log.clone(),
+            meta: stores.meta.clone(),
+            streams: streams.clone(),
+            ownership: ownership.clone(),
+            max_record_size: usize::try_from(config.max_record_size).unwrap_or(usize::MAX),
+            tokens: config.tokens.clone(),
+        })
+    };
+    let connectors = progress.read("reading the connectors", lease, connectors).await?;
+    let connectors = connectors.map_err(unusable)?;
+
+    let queries = Queries::open(QueryContext {
+        engine: config.sql.clone(),
+        records: log.clone(),
+        journals: stores.log.clone(),
+        meta: stores.meta.clone(),
+        streams: streams.clone(),
+        subscriptions: subscriptions.clone(),
+        ownership: ownership.clone(),
+        connectors: connectors.clone(),
+        catalog: known,
+        max_record_size: usize::try_from(config.max_record_size).unwrap_or(usize::MAX),
+        tokens: config.tokens.clone(),
+        quiesce: QuiesceGate::default(),
+        table_owners: Default::default(),
+    });
+    let queries = progress.work("reading the positions of its queries", queries).await.map_err(unusable)?;
+    streams.set_max_batch_bytes(config.max_record_size as usize);
+    // After an upgrade, this precedes the embedded store's first expiry. A full store must not prevent the start.
+    if exclusive
+        && let Err(error) = progress.work("preparing the holds of streams", streams.prepare_holds()).await
+    {
+        tracing::debug!(%error, "the maintenance task will prepare the holds");
+    }
+
+    let resources = Resources {
+        log,
+        uncounted_log: stores.log.clone(),
+        producers: NamedProducers::new(stores.log.clone(), stores.meta.clone()),
+        streams,
+        subscriptions,
+        readers,
+        connectors,
+        queries,
+    };
+    Ok((resources, stats))
+}
+
+fn start_tasks(context: &Arc<NodeContext>) {
+    context.as_server().connectors.start();
+    context.as_server().queries.start();
+    follow_sources(context);
+    context.as_server().subscriptions.end_with_streams();
+    context.as_server().streams.watch_removals(context.stop.clone());
+    context.as_server().streams.start_maintenance(context.stop.clone());
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::definition::Definition;
 use super::manager::{ConnectorInfo, Connectors};
 use super::registry::ConnectorKind;
+use super::status::stop_reason;
 use super::view_feed::{ViewHealth, feed_name};
 use hstream_records::commit_log::{Link, last_commit};
 use hstream_task::{Activity, DesiredState, Health, Status, TableHealth, TableState, TaskHandle as _};
@@ -169,18 +170,6 @@ fn fail_tables(health: &mut Health, connector: &Definition, activity: Activity) 
     };
     health.tables.iter_mut().for_each(|table| table.worsen(TableState::Failed, &reason));
     !health.tables.is_empty()
-}
-
-/// Omits the cause of a failure, because the readers of a stream may lack the right to see its source.
-pub(crate) fn stop_reason(connector: &Definition, activity: Activity) -> Option<String> {
-    let Definition { kind, name, .. } = connector;
-    match activity {
-        Activity::Failed | Activity::Stranded => Some(format!(
-            "{kind} {name} has failed, so no changes arrive; `hstream connector describe {name}` has the cause"
-        )),
-        Activity::Paused => Some(format!("{kind} {name} is paused, so no changes arrive")),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

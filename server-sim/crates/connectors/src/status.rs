@@ -1,5 +1,6 @@
 //! Formats the status of a connector for users.
 
+use super::definition::Definition;
 use chrono::{DateTime, SecondsFormat, Utc};
 use hstream_store::Lag;
 use hstream_task::{Activity, Health, Position, Retry, Status, TableHealth, TableState};
@@ -9,6 +10,18 @@ use std::time::Duration;
 
 /// Maximum number of tables that a sentence names beside the first.
 const MAX_NAMED_TABLES: usize = 5;
+
+/// Omits the cause of a failure, because the readers of a stream may lack the right to see its source.
+pub(crate) fn stop_reason(connector: &Definition, activity: Activity) -> Option<String> {
+    let Definition { kind, name, .. } = connector;
+    match activity {
+        Activity::Failed | Activity::Stranded => Some(format!(
+            "{kind} {name} has failed, so no changes arrive; `hstream connector describe {name}` has the cause"
+        )),
+        Activity::Paused => Some(format!("{kind} {name} is paused, so no changes arrive")),
+        _ => None,
+    }
+}
 
 /// Presents the status of a task as the status of a connector.
 pub trait ConnectorStatus {
