@@ -19,6 +19,8 @@ lint_others() {
     python3 -B -m doctest dev/log_arguments.py
     python3 -B dev/log_arguments.py
 
+    python3 -B dev/comment_width.py
+
     # Python.
     .setup/py/bin/ruff format -q --check bindings-python deploy dev examples server-sim tests
     .setup/py/bin/ruff check -q bindings-python deploy dev examples server-sim tests

@@ -1,7 +1,7 @@
 //! Puts the commit into what is built for use.
 //!
-//! `HSTREAM_COMMIT` names it where there is no git checkout, as in a container. A debug build does not look: it would be
-//! compiled again after every commit.
+//! `HSTREAM_COMMIT` names it where there is no git checkout, as in a container. A debug build does not look: it would
+//! be compiled again after every commit.
 
 use std::process::Command;
 

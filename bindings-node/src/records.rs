@@ -95,8 +95,8 @@ pub struct InvalidRecord {
 }
 
 impl Records {
-    /// Passes the valid records to `take`: as views, and also as a batch if they have sequence numbers or annotations. Returns
-    /// its result and the invalid records, in ascending order.
+    /// Passes the valid records to `take`: as views, and also as a batch if they have sequence numbers or annotations.
+    /// Returns its result and the invalid records, in ascending order.
     pub fn show<T>(
         self,
         take: impl FnOnce(&[RecordView<'_>], Option<RecordBatch>) -> T,

@@ -30,8 +30,8 @@ use crate::batch::Batch;
 use crate::errors::{Thrown, to_json};
 use crate::port::Port;
 
-/// The results of a step, as in `ts/worker.ts`. Any other result is the position of a record, in a call that is otherwise
-/// like the previous one.
+/// The results of a step, as in `ts/worker.ts`. Any other result is the position of a record, in a call that is
+/// otherwise like the previous one.
 const CHANGED: i32 = -1;
 const RUNNING: i32 = -2;
 const IDLE: i32 = -3;

@@ -74,7 +74,8 @@ fn is_option(name: &str) -> bool {
     option_table().iter().any(|option| letters(option.name).eq(letters(name)))
 }
 
-/// Converts an integer option or argument, or a `timedelta` if `name` ends in a unit of time. The core checks the range.
+/// Converts an integer option or argument, or a `timedelta` if `name` ends in a unit of time. The core checks the
+/// range.
 pub fn integer(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Value> {
     let py = value.py();
     let _staying = gate::stay(py);

@@ -1,7 +1,7 @@
 //! The `codec` option: converts between the application's values and payloads.
 //!
-//! `hstreamdb._codecs` adapts dataclasses and the classes of other libraries. A value that the model's [`Plan`] does not handle is
-//! read back before it is appended, so that a changed value fails at the producer.
+//! `hstreamdb._codecs` adapts dataclasses and the classes of other libraries. A value that the model's [`Plan`] does
+//! not handle is read back before it is appended, so that a changed value fails at the producer.
 
 use crate::{
     dict_decoder::DictDecoder,
@@ -45,7 +45,8 @@ struct Functions {
     plan: Option<Plan>,
     /// Whether the plan can also build the values.
     plan_reads: bool,
-    /// Takes the fields of a raw record and its JSON text, and returns the fields with the digits that floats have lost.
+    /// Takes the fields of a raw record and its JSON text, and returns the fields with the digits that floats have
+    /// lost.
     with_digits: Option<Py<PyAny>>,
     /// The library's validator. For fields that name no class, it gives the result of `decode` or fails.
     validate: Option<Py<PyAny>>,

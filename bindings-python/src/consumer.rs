@@ -245,8 +245,8 @@ impl ConsumerBase {
         self.pull(py, timeout, at_end)
     }
 
-    /// Prepares a run for `run` and `run_records` in `hstreamdb._handlers`. These call the handlers from Python, because
-    /// a daemon thread that is terminated at exit cannot unwind Rust frames.
+    /// Prepares a run for `run` and `run_records` in `hstreamdb._handlers`. These call the handlers from Python,
+    /// because a daemon thread that is terminated at exit cannot unwind Rust frames.
     fn _new_run(&self, py: Python<'_>, records: bool, options: Option<&Bound<'_, PyDict>>) -> PyResult<Run> {
         let consumer = self.core(py)?;
         let run_options = arguments::apply(py, RunOptions::new(), options, RunOptions::set)?;
@@ -348,8 +348,8 @@ impl ConsumerBase {
     /// current batch. Acks and appends keep working meanwhile, for at most `timeout` seconds (default 30; `None`:
     /// unlimited). Earlier signal handlers are called too. A second signal has its usual effect.
     ///
-    /// A handler that blocks cannot be interrupted. At the timeout the consumer logs a warning and leaves its records to
-    /// the next consumer, but `run` returns only after the handler.
+    /// A handler that blocks cannot be interrupted. At the timeout the consumer logs a warning and leaves its records
+    /// to the next consumer, but `run` returns only after the handler.
     #[pyo3(signature = (timeout = Some(Seconds(30.0))))]
     fn stop_on_signal(slf: &Bound<'_, Self>, timeout: Option<Seconds>) -> PyResult<()> {
         let py = slf.py();

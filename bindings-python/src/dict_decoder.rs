@@ -136,7 +136,8 @@ impl<'py> DictDecoder<'py> {
         }
     }
 
-    /// Returns the native values of a structured record or a JSON object, in stored order. The caller holds `gate::stay`.
+    /// Returns the native values of a structured record or a JSON object, in stored order. The caller holds
+    /// `gate::stay`.
     pub fn native_dict(
         &mut self,
         kind: PayloadKind,

@@ -1,7 +1,7 @@
 //! Encodes a dict as the payload of a structured record.
 //!
-//! JSON values of the built-in types are written without running Python code. A dict with anything else takes the general path of
-//! `typed_encoder`, which also reports every error.
+//! JSON values of the built-in types are written without running Python code. A dict with anything else takes the
+//! general path of `typed_encoder`, which also reports every error.
 
 use crate::{
     errors, gate,

@@ -101,7 +101,8 @@ pub fn attach<R>(f: impl for<'py> FnOnce(Python<'py>) -> R) -> Option<R> {
 
 /// Like [`attach`], in a callback from a C library. Returns `argument` if the interpreter is exiting.
 ///
-/// If this extension called the library, pyo3 assumes that the thread still has the GIL. The library may have released it.
+/// If this extension called the library, pyo3 assumes that the thread still has the GIL. The library may have released
+/// it.
 pub fn attach_from_library<A, R>(argument: A, f: impl for<'py> FnOnce(Python<'py>, A) -> R) -> Result<R, A> {
     let shut = count_in(1);
     let _inside = Inside;

@@ -138,8 +138,8 @@ impl HandlerCall {
         this.finish(py, false)?.map(|next| Bound::new(py, next)).transpose()
     }
 
-    /// Ends this call, which has succeeded unless `fail` was called. Returns the worker's next call if there is one now.
-    /// Otherwise the run passes it on later. The next call has begun, unless `queues_next` is set.
+    /// Ends this call, which has succeeded unless `fail` was called. Returns the worker's next call if there is one
+    /// now. Otherwise the run passes it on later. The next call has begun, unless `queues_next` is set.
     #[pyo3(signature = (queues_next = false))]
     fn finish(&self, py: Python<'_>, queues_next: bool) -> PyResult<Option<HandlerCall>> {
         let _staying = gate::stay(py);
@@ -176,8 +176,8 @@ impl HandlerCall {
         context.map(|context| self.timeout_report(py, context)).transpose()
     }
 
-    /// Returns whether the handler's `exception` follows the signal to give up, or `is_shutdown` is set. The first answer
-    /// stands.
+    /// Returns whether the handler's `exception` follows the signal to give up, or `is_shutdown` is set. The first
+    /// answer stands.
     #[pyo3(signature = (exception, is_shutdown = false))]
     fn is_interrupted_by(&self, exception: &Bound<'_, PyAny>, is_shutdown: bool) -> bool {
         if !self.worker.is_same_process() || self.is_overdue() {

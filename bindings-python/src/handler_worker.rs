@@ -1,7 +1,7 @@
 //! Polls one worker of the core's `run`, in the runtime or in the thread that has called its handler.
 //!
-//! A worker that waits is polled by a task of the runtime, which sends its next call to Python. The Python thread that ends
-//! a call polls the worker itself. While records are buffered, the next call therefore needs no thread switch.
+//! A worker that waits is polled by a task of the runtime, which sends its next call to Python. The Python thread that
+//! ends a call polls the worker itself. While records are buffered, the next call therefore needs no thread switch.
 //!
 //! That thread keeps the GIL. This is safe because the waker never needs the GIL, and neither does a poll while Python
 //! has a call to finish.
@@ -213,8 +213,8 @@ impl Worker {
         self.poll(&mut state, Some(outcome)).map(Next::Call)
     }
 
-    /// Stops waiting for an overdue call whose code still runs, and stores its guard in `unended`. Returns the copy that
-    /// reports the timeout. Release the GIL first.
+    /// Stops waiting for an overdue call whose code still runs, and stores its guard in `unended`. Returns the copy
+    /// that reports the timeout. Release the GIL first.
     pub fn expire(
         &self,
         call: &Arc<HandlerContext>,

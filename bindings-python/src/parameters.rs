@@ -42,7 +42,8 @@ fn is_bytes(value: &Bound<'_, PyAny>) -> bool {
 
 #[derive(Default)]
 struct Converter {
-    /// Whether a `datetime` without a zone becomes the string that a record has for it, instead of an instant in local time.
+    /// Whether a `datetime` without a zone becomes the string that a record has for it, instead of an instant in local
+    /// time.
     uses_wall_clock: bool,
     /// Whether such a `datetime` has occurred.
     has_naive_time: bool,

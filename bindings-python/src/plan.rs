@@ -1,7 +1,8 @@
 //! Converts the instances of a model directly to and from payloads, without Python code per field.
 //!
-//! `hstreamdb._plans` describes the models whose values cannot change in a round trip. A plan handles only values of exactly the
-//! declared types, and records with exactly the declared fields. It declines all others, and the codec then takes its general path.
+//! `hstreamdb._plans` describes the models whose values cannot change in a round trip. A plan handles only values of
+//! exactly the declared types, and records with exactly the declared fields. It declines all others, and the codec then
+//! takes its general path.
 
 use crate::{
     dict_decoder::Objects,

@@ -358,8 +358,8 @@ impl ProducerBase {
 
     /// Appends one record and returns its id once it is stored.
     ///
-    /// A bytes-like or `str` payload is a raw record, and a dict is a structured record. `key` is a string, an integer or a
-    /// UUID. `attributes` is a mapping or pairs of strings.
+    /// A bytes-like or `str` payload is a raw record, and a dict is a structured record. `key` is a string, an integer
+    /// or a UUID. `attributes` is a mapping or pairs of strings.
     ///
     /// A `ReceivedRecord` keeps its kind, and also its key and attributes unless you override them.
     /// A producer with a codec encodes every other value with it. A producer with a `name` needs an increasing
@@ -442,7 +442,8 @@ impl ProducerBase {
     ///
     /// `keys` is one key per payload, one key for all, or `None`. `attributes` is one mapping per payload, one for
     /// all, or `None`. `sequences` is one number per payload, such as a `range`, for a producer with a `name`.
-    /// `idempotency_keys` has a key or `None` for each payload. `deliver_at` and `delay` are one per payload, or one for all.
+    /// `idempotency_keys` has a key or `None` for each payload. `deliver_at` and `delay` are one per payload, or one
+    /// for all.
     ///
     /// Raises the errors of `append`. If only some records fail, it raises the error of the first. Its `ids` has the id
     /// of each stored record and `None` for the others. Its `errors` is a list of `(start, end, error)`.

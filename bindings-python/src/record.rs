@@ -235,8 +235,8 @@ impl ReceivedRecord {
         self.settle(py, Settlement::Reject(reason))
     }
 
-    /// For a record that a test constructed, the first of `("ack", None)`, `("nack", seconds)`, `("postpone", seconds)` and
-    /// `("reject", reason)`. Otherwise `None`.
+    /// For a record that a test constructed, the first of `("ack", None)`, `("nack", seconds)`, `("postpone", seconds)`
+    /// and `("reject", reason)`. Otherwise `None`.
     #[getter]
     fn outcome(&self, py: Python<'_>) -> PyResult<Option<(&'static str, Py<PyAny>)>> {
         let Settler::Test(outcome) = &self.settler else { return Ok(None) };

@@ -86,8 +86,8 @@ impl Drop for Run {
 
 #[pymethods]
 impl Run {
-    /// Returns a list of all pending messages: queued calls, `"timeout"` and `"wake"`. Returns `None` at the end of the run,
-    /// or raises the error that ended it.
+    /// Returns a list of all pending messages: queued calls, `"timeout"` and `"wake"`. Returns `None` at the end of the
+    /// run, or raises the error that ended it.
     fn next<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         self.scope.caller.check(py)?;
         let (messages, run, start) = (self.messages.clone(), self.scope.clone(), self.start.clone());

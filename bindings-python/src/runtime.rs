@@ -11,7 +11,8 @@ use std::{
     time::Duration,
 };
 
-/// Locked only by attached threads. A fork holds the GIL or stops them all, so this mutex is never locked during a fork.
+/// Locked only by attached threads. A fork holds the GIL or stops them all, so this mutex is never locked during a
+/// fork.
 static RUNTIME: Mutex<Option<Arc<Runtime>>> = Mutex::new(None);
 /// How long the exit waits for the runtime's threads.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);

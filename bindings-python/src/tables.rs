@@ -107,11 +107,12 @@ impl ProducerBase {
     /// reader. `key` names the partition key column, which stays in the record. Times, decimals, bytes and large
     /// integers keep their types. NaN and infinities are an error, unless `nan` is `"keep"` or `"null"`.
     ///
-    /// Rows that do not fit the declared columns of the stream or table are stored with a logged warning. `convert` converts
-    /// the values to those columns, and stops at such a row. `on_misfit` is `"warn"`, `"refuse"` or `"ignore"`.
+    /// Rows that do not fit the declared columns of the stream or table are stored with a logged warning. `convert`
+    /// converts the values to those columns, and stops at such a row. `on_misfit` is `"warn"`, `"refuse"` or
+    /// `"ignore"`.
     ///
-    /// A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`: the number of
-    /// rows, with `stored`, `skipped` and `last_sequence`.
+    /// A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`: the number
+    /// of rows, with `stored`, `skipped` and `last_sequence`.
     ///
     /// Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of `append`. The
     /// error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All other rows are stored.

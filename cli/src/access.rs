@@ -29,7 +29,8 @@ pub(crate) fn http_status(error: &str) -> Option<u16> {
     error.split_once("the response is not gRPC but HTTP ")?.1.get(..3)?.parse().ok()
 }
 
-/// Whether the error shows that a web server responded. The statuses of a gateway that may soon reach a node do not count.
+/// Whether the error shows that a web server responded. The statuses of a gateway that may soon reach a node do not
+/// count.
 pub(crate) fn speaks_http(error: &str) -> bool {
     http_status(error).is_some_and(|status| status < 500 && status != 429)
 }
@@ -67,8 +68,8 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// Connects to the first node that responds, retrying for up to `retry_timeout`. If `reports_retries` is set, prints one notice about
-    /// retrying.
+    /// Connects to the first node that responds, retrying for up to `retry_timeout`. If `reports_retries` is set,
+    /// prints one notice about retrying.
     ///
     /// # Errors
     /// An option is invalid, no node responded in time, or the token was rejected.

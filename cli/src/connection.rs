@@ -84,8 +84,8 @@ impl Connection {
         self.access()?.open(Duration::from_secs(self.retry_timeout), !show.json).await
     }
 
-    /// Merges the options with the context. An address on the command line disables the current context, so that its token is
-    /// never sent to another cluster.
+    /// Merges the options with the context. An address on the command line disables the current context, so that its
+    /// token is never sent to another cluster.
     ///
     /// # Errors
     /// The context does not exist, or the file cannot be read.

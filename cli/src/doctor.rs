@@ -67,8 +67,8 @@ impl Findings {
     }
 }
 
-/// Checks the addresses in the options, then those that the cluster advertises. It connects to nothing else, and sends a token
-/// only as the options specify.
+/// Checks the addresses in the options, then those that the cluster advertises. It connects to nothing else, and sends
+/// a token only as the options specify.
 ///
 /// # Errors
 /// An option is invalid.

@@ -3,7 +3,8 @@
 use crate::text;
 use serde_json::{Value as Json, json};
 
-/// Formats an error with its causes. A client error already includes most of its causes, so only the root cause is added.
+/// Formats an error with its causes. A client error already includes most of its causes, so only the root cause is
+/// added.
 pub(crate) fn message(error: &anyhow::Error) -> String {
     let mut parts = Vec::new();
     for part in error.chain() {

@@ -69,7 +69,8 @@ fn formula_starts(text: &str) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Whether the start of a cell needs a guard. Already guarded text does, so that unguarding restores it. Negative numbers do not.
+/// Whether the start of a cell needs a guard. Already guarded text does, so that unguarding restores it. Negative
+/// numbers do not.
 fn is_dangerous(text: &str) -> bool {
     let inner = text.trim_start_matches(TEXT_PREFIX);
     inner.starts_with(FORMULA_PREFIXES) && inner.chars().nth(1).is_some() && !is_number(inner)

@@ -121,8 +121,8 @@ mod tests {
         assert!(std::process::Command::new("kill").args([name, &this]).status().unwrap().success());
     }
 
-    /// One test covers both types, because a signal reaches every listener in the process. The runtime is single-threaded, so no
-    /// other task has run when the signal arrives.
+    /// One test covers both types, because a signal reaches every listener in the process. The runtime is
+    /// single-threaded, so no other task has run when the signal arrives.
     #[tokio::test]
     async fn a_signal_counts_as_soon_as_the_command_listens() {
         let mut ctrl_c = CtrlC::listen().unwrap();

@@ -19,7 +19,8 @@ mod linux {
     /// Bounds of the polling delay, for systems that do not signal a drained pipe. Linux does signal it.
     const POLL_DELAYS: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(100)];
 
-    /// Number of polls before sleeping. A waiting reader takes a record within microseconds, which is faster than a wake-up.
+    /// Number of polls before sleeping. A waiting reader takes a record within microseconds, which is faster than a
+    /// wake-up.
     const SPIN_POLLS: u32 = 20;
 
     /// The pipe connected to stdout.
@@ -36,8 +37,8 @@ mod linux {
         pub(crate) fn of_stdout() -> Option<Self> {
             let end = io::stdout().as_fd().try_clone_to_owned().ok()?;
             let size = fcntl_getpipe_size(&end).ok()?;
-            // A one-page pipe becomes writable only when it is empty, so readiness means that everything was read. Shrinking
-            // fails if other programs have left more data in it, and polling is then the fallback.
+            // A one-page pipe becomes writable only when it is empty, so readiness means that everything was read.
+            // Shrinking fails if other programs have left more data in it, and polling is then the fallback.
             let _ = fcntl_setpipe_size(&end, 1);
             Some(Pipe { end: Sender::from_owned_fd_unchecked(end).ok()?, size })
         }

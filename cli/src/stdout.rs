@@ -43,8 +43,8 @@ pub(crate) async fn reader_gone() {
     {
         use std::os::fd::AsFd as _;
         use tokio::{io::Interest, net::unix::pipe::Sender};
-        // The duplicate is only polled, so the blocking mode stays unchanged. A regular file cannot be polled, and has no reader
-        // to lose.
+        // The duplicate is only polled, so the blocking mode stays unchanged. A regular file cannot be polled, and has
+        // no reader to lose.
         let copy = io::stdout().as_fd().try_clone_to_owned();
         if let Ok(pipe) = copy.and_then(Sender::from_owned_fd_unchecked)
             && pipe.ready(Interest::ERROR).await.is_ok()

@@ -22,7 +22,8 @@ const MAX_DONE: usize = 100;
 /// When to acknowledge a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Acknowledge {
-    /// After the reader of stdout has read it; on Linux a pipe holds one record at a time, elsewhere this equals `written`
+    /// After the reader of stdout has read it; on Linux a pipe holds one record at a time, elsewhere this equals
+    /// `written`
     Read,
     /// After writing it to stdout; faster with a pipe, but unread records are lost if the reader exits
     Written,
@@ -110,7 +111,8 @@ impl Subscribe {
                     left -= records.len().min(left);
                 }
                 Err(error) => {
-                    // Report and acknowledge the record, or its redelivery would block later ones. It remains in the stream.
+                    // Report and acknowledge the record, or its redelivery would block later ones. It remains in the
+                    // stream.
                     eprintln!("hstream: {}", plain(&error.to_string()));
                     done.ids.extend(batch.ids());
                     left -= batch.ids().len().min(left);

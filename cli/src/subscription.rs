@@ -48,7 +48,8 @@ pub(crate) enum Subscription {
     Seek {
         #[command(flatten)]
         subscription: Id,
-        /// New position: earliest, latest, -2h, a time such as 2026-01-31T13:00, or a record id (affects only its shard)
+        /// New position: earliest, latest, -2h, a time such as 2026-01-31T13:00, or a record id (affects only its
+        /// shard)
         #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = read::offset)]
         to: Offset,
         /// Seek even if consumers are attached; they reconnect at the new position
@@ -103,7 +104,8 @@ pub(crate) struct Create {
     /// Keep the stream's records until they are acknowledged, beyond its retention time and size limit
     #[arg(long)]
     hold_records: bool,
-    /// Succeed if the subscription exists; another stream, order or sharing is an error, and other differences give a warning
+    /// Succeed if the subscription exists; another stream, order or sharing is an error, and other differences give a
+    /// warning
     #[arg(long)]
     if_not_exists: bool,
 }

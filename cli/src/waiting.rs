@@ -20,8 +20,9 @@ const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
 /// Time without a response after which an interrupted command gives up.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reports stalled appends. After an interrupt, it prints the number of pending records and abandons them if there is no progress
-/// for [`INTERRUPT_TIMEOUT`]. Their receipts then carry the outcome. Drop the future once all records are resolved.
+/// Reports stalled appends. After an interrupt, it prints the number of pending records and abandons them if there is
+/// no progress for [`INTERRUPT_TIMEOUT`]. Their receipts then carry the outcome. Drop the future once all records are
+/// resolved.
 pub(crate) async fn watch(producer: &Producer, progress: &Progress, mut interrupt: Interrupt) -> Infallible {
     tokio::select! {
         biased;

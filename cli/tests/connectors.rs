@@ -14,8 +14,8 @@ read) grep -q one "$3" && echo '{"type":"RECORD","record":{"stream":"users","emi
 esac
 "#;
 
-/// A destination that confirms at the end of its input, more slowly than the clients' usual timeout. It creates DIR/started when
-/// it starts.
+/// A destination that confirms at the end of its input, more slowly than the clients' usual timeout. It creates
+/// DIR/started when it starts.
 const SINK: &str = r#"#!/bin/sh
 case $1 in
 spec) echo '{"type":"SPEC","spec":{"connectionSpecification":{"type":"object","properties":{"host":{"type":"string"}}},"supported_destination_sync_modes":["append"]}}';;

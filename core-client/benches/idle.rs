@@ -1,7 +1,8 @@
 //! Opens many idle connections, subscriptions and consumers, to measure the server's memory use.
 //!
-//! `cargo bench -p hstreamdb --bench idle -- URL NUMBER` opens that many clients with a connection each, then creates that many
-//! subscriptions, then starts a consumer for each of them. After each step it prints its name and waits for a line on stdin.
+//! `cargo bench -p hstreamdb --bench idle -- URL NUMBER` opens that many clients with a connection each, then creates
+//! that many subscriptions, then starts a consumer for each of them. After each step it prints its name and waits for a
+//! line on stdin.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstreamdb::{Client, Result, StreamOptions, SubscriptionOptions};

@@ -1,7 +1,7 @@
 //! Measures a subscription with many scheduled records, each with a time of its own.
 //!
-//! `cargo bench -p hstreamdb --bench scheduled -- KIND RECORDS [STORE_URL]` starts a server. `KIND` is `plain`, `shared` or
-//! `strict`. The stream has one shard, and its one worker has an empty handler.
+//! `cargo bench -p hstreamdb --bench scheduled -- KIND RECORDS [STORE_URL]` starts a server. `KIND` is `plain`,
+//! `shared` or `strict`. The stream has one shard, and its one worker has an empty handler.
 
 use hstream_testkit::{ServerOptions, ServerProcess, Store, free_port};
 use hstreamdb::{Client, Consumer, Producer, RecordBatch, Result, StreamOptions, SubscriptionOptions};

@@ -1,7 +1,7 @@
 //! Repeats one SQL statement from several clients, and prints the number of calls.
 //!
-//! `cargo bench -p hstreamdb --bench statements -- URL SQL KEYS CLIENTS SECONDS`. Each client has its own connection, and makes one
-//! call at a time. `$1` takes scattered numbers below `KEYS`.
+//! `cargo bench -p hstreamdb --bench statements -- URL SQL KEYS CLIENTS SECONDS`. Each client has its own connection,
+//! and makes one call at a time. `$1` takes scattered numbers below `KEYS`.
 
 use futures::future::try_join_all;
 use hstreamdb::{Client, Parameters, Result};

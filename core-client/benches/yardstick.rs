@@ -3,7 +3,8 @@
 //! `cargo bench -p hstreamdb --bench yardstick -- URL RECORDS SIZE [SHARDS]` appends RECORDS records of SIZE bytes
 //! to a new stream in batches, and to another stream one by one. It then consumes and reads them. For each step it
 //! prints the records per second and this process's CPU microseconds per record, as JSON. With SHARDS, every record
-//! of the first stream has its own key. With `--idempotency-keys`, every record has its own idempotency key of 36 bytes.
+//! of the first stream has its own key. With `--idempotency-keys`, every record has its own idempotency key of 36
+//! bytes.
 
 use hstreamdb::{
     Client, Producer, Receipt, Record, RecordBatch, Result, StartFrom, StreamOptions, SubscriptionOptions,

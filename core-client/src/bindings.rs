@@ -193,8 +193,9 @@ pub async fn append_batch(
 
 /// Returns whether a handler call that was queued for another language's thread or event loop may still run.
 ///
-/// If not, the consumer was stopped or paused or has lost the records in the meantime, and the binding completes the call
-/// with any result. After a pause, the core repeats the call. Otherwise the records go back to the server as unseen.
+/// If not, the consumer was stopped or paused or has lost the records in the meantime, and the binding completes the
+/// call with any result. After a pause, the core repeats the call. Otherwise the records go back to the server as
+/// unseen.
 pub fn admit_handler(context: &HandlerContext) -> bool {
     handlers::begin_call(context)
 }
@@ -202,7 +203,8 @@ pub fn admit_handler(context: &HandlerContext) -> bool {
 /// Decides whether a shutdown caused the exception of a handler. Call it when the handler throws, usually with
 /// [`HandlerContext::is_cancelled`]. The first decision stands and is returned.
 ///
-/// No failure action applies to an interrupted handler. Its records return to the server, and the attempt does not count.
+/// No failure action applies to an interrupted handler. Its records return to the server, and the attempt does not
+/// count.
 pub fn decide_interruption(context: &HandlerContext, is_interrupted: bool) -> bool {
     context.decide_interruption(is_interrupted)
 }
@@ -217,8 +219,8 @@ pub fn is_timed_out(context: &HandlerContext) -> bool {
     context.is_timed_out()
 }
 
-/// Like [`Consumer::run_records_with`], but passes each record as its batch and its position there, and creates no spans.
-/// A binding can then convert each batch once. Calls with the same [`delivery_number`] have the same batch.
+/// Like [`Consumer::run_records_with`], but passes each record as its batch and its position there, and creates no
+/// spans. A binding can then convert each batch once. Calls with the same [`delivery_number`] have the same batch.
 ///
 /// # Errors
 /// Those of [`Consumer::run`].
@@ -231,12 +233,13 @@ where
     consumer.run_positions(options, handler).await
 }
 
-/// Makes a run pass its workers to `spawn` instead of the Tokio runtime, so that a binding can call the handlers on its own
-/// threads or event loop.
+/// Makes a run pass its workers to `spawn` instead of the Tokio runtime, so that a binding can call the handlers on its
+/// own threads or event loop.
 ///
-/// Each worker calls the handler for one record or batch at a time, and there are at most `concurrency` workers. Poll them
-/// within the context of the client's runtime, whose timers they use. A worker does not yield while it has records and the
-/// handler does not wait. Dropping a worker returns its records to the server, and the run ends with its last worker.
+/// Each worker calls the handler for one record or batch at a time, and there are at most `concurrency` workers. Poll
+/// them within the context of the client's runtime, whose timers they use. A worker does not yield while it has records
+/// and the handler does not wait. Dropping a worker returns its records to the server, and the run ends with its last
+/// worker.
 pub fn with_worker_spawner(
     mut options: RunOptions,
     spawn: impl Fn(Pin<Box<dyn Future<Output = ()> + Send>>) + Send + Sync + 'static,

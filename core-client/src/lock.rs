@@ -1,7 +1,7 @@
 //! Locks that ignore poisoning. The client's state is consistent at every point that can panic.
 //!
-//! These wrap `std`, not `parking_lot`, because the client must work after a `fork`. `parking_lot` keeps its waiters in a
-//! process-wide table, which a child can inherit in a locked state.
+//! These wrap `std`, not `parking_lot`, because the client must work after a `fork`. `parking_lot` keeps its waiters in
+//! a process-wide table, which a child can inherit in a locked state.
 
 use std::sync::{self, MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 

@@ -9,8 +9,8 @@ use std::collections::HashMap;
 const SHARDS: u32 = 200;
 const KEYS: usize = 1000;
 
-/// Appends records with many keys in several rounds. Checks that each is stored exactly once, in order, under its reported
-/// id.
+/// Appends records with many keys in several rounds. Checks that each is stored exactly once, in order, under its
+/// reported id.
 async fn append_and_check(member: &Member, script: &Script, shards: u32) -> Client {
     // Otherwise calls would bypass the gateway that counts them.
     script.running(&[member]);

@@ -34,8 +34,8 @@ impl Written {
         let output = written.clone();
         let subscriber =
             tracing_subscriber::fmt().with_ansi(false).with_writer(move || output.clone()).finish();
-        // With only one dispatcher, `tracing` asks the current thread whether an event is wanted and caches the answer for all threads.
-        // Another test in this process would then disable the events that this one counts.
+        // With only one dispatcher, `tracing` asks the current thread whether an event is wanted and caches the answer
+        // for all threads. Another test in this process would then disable the events that this one counts.
         let second_dispatcher = tracing::Dispatch::new(tracing_subscriber::registry());
         (written, (tracing::subscriber::set_default(subscriber), second_dispatcher))
     }

@@ -154,7 +154,8 @@ async fn nothing_is_lost_or_doubled_when_connections_break_before_the_answer() {
     let producer = client.producer("s").batch_max_records(3).batch_max_age(Duration::from_millis(1));
     let producer = producer.build().await.unwrap();
     let mut ids = Vec::new();
-    // Each connection breaks within a response, after the node has stored the batch. The limit exceeds any one response.
+    // Each connection breaks within a response, after the node has stored the batch. The limit exceeds any one
+    // response.
     link.set(Way::ToClient, Flow { ends_after: Some((4096, Ending::Close)), ..Flow::default() });
     // Continue until the responses to several stored batches have been lost.
     for _ in 0..100 {
@@ -355,8 +356,8 @@ async fn recreated_stream_fails_stale_appends_and_accepts_new_ones() {
     node.shutdown(Duration::from_secs(2)).await;
 }
 
-/// Only a refused HTTP/2 stream is certain to be unprocessed. Any other reset leaves the outcome unknown, whatever its gRPC
-/// status.
+/// Only a refused HTTP/2 stream is certain to be unprocessed. Any other reset leaves the outcome unknown, whatever its
+/// gRPC status.
 #[simulated_test]
 async fn without_deduplication_only_refused_streams_are_retried() {
     for (reason, again) in [

@@ -221,7 +221,8 @@ async fn count_idle_time() {
     }
 }
 
-/// This test uses TCP, because a node grants large windows only on sockets. The machine's speed does not limit the link.
+/// This test uses TCP, because a node grants large windows only on sockets. The machine's speed does not limit the
+/// link.
 #[tokio::test(start_paused = true)]
 async fn a_long_link_carries_more_than_the_standard_window_per_round_trip() {
     tokio::spawn(count_idle_time());

@@ -27,7 +27,8 @@ pub const NO_KEY: Digest = [0; 16];
 
 /// Returns the first half of the SHA-256 of the partition key, the byte 0xFF and the idempotency key.
 ///
-/// The hash is cryptographic, because idempotency keys often come from untrusted senders, and a collision drops a record.
+/// The hash is cryptographic, because idempotency keys often come from untrusted senders, and a collision drops a
+/// record.
 pub fn digest(key: &str, idempotency_key: &str) -> Digest {
     // UTF-8 never contains 0xFF.
     let hash = Sha256::new().chain_update(key).chain_update([0xff]).chain_update(idempotency_key).finalize();

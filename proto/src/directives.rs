@@ -30,7 +30,8 @@ pub enum Directive {
     Returned,
     /// From the consumer, after [`Revoked`](Self::Revoked): the application asks for records.
     Ready,
-    /// From the consumer: a request for a receipt with this number. From the server: everything up to that request was applied.
+    /// From the consumer: a request for a receipt with this number. From the server: everything up to that request was
+    /// applied.
     Receipt(u64),
     /// From the server, with a batch: an earlier consumer terminated while it was processing these records.
     Suspect,
@@ -46,7 +47,8 @@ pub enum Directive {
     Reject,
     /// From the consumer: the application is still processing the records, so their ack timeout starts again.
     Extend,
-    /// From the server, with a batch: the number of this attempt. It is omitted for the first, except for scheduled records.
+    /// From the server, with a batch: the number of this attempt. It is omitted for the first, except for scheduled
+    /// records.
     Deliveries(u32),
 }
 

@@ -1,4 +1,5 @@
-//! Encodes several batches as one message of a `StreamingFetch`. `docs/reference/interfaces/protocol.md` describes the format.
+//! Encodes several batches as one message of a `StreamingFetch`. `docs/reference/interfaces/protocol.md` describes the
+//! format.
 //!
 //! The batches are inside the payload, because relaying nodes of earlier releases drop unknown fields.
 

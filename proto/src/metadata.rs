@@ -5,7 +5,8 @@
 
 /// Response metadata: the comma-separated names of the extensions that the server supports.
 ///
-/// Sent with every response to `DescribeCluster`, `Echo`, `Append` and `CreateSubscription`, and in the headers of `StreamingFetch`.
+/// Sent with every response to `DescribeCluster`, `Echo`, `Append` and `CreateSubscription`, and in the headers of
+/// `StreamingFetch`.
 pub const CAPABILITIES: &str = "x-hstream-capabilities";
 
 /// Identity of a cluster: 32 lower-case hexadecimal digits.
@@ -19,8 +20,8 @@ pub const CLUSTER_ID: &str = "x-hstream-cluster-id";
 /// Another node forwards the call to it.
 pub const NODE_ID: &str = "x-hstream-node-id";
 
-/// Metadata of a `WrongServer` error, with the value `1`: the call was not forwarded because the owner does not respond.
-/// It can be repeated until the owner has recovered or another node has taken over.
+/// Metadata of a `WrongServer` error, with the value `1`: the call was not forwarded because the owner does not
+/// respond. It can be repeated until the owner has recovered or another node has taken over.
 pub const OWNER_UNREACHABLE: &str = "x-hstream-owner-unreachable";
 
 /// The `message` field of the error body (UNAVAILABLE, code 0) from a node that is not in the requested cluster. The
@@ -39,7 +40,8 @@ pub const CAPABILITY_SUBSCRIPTION_POLICY: &str = "subscription-policy";
 /// Capability: the server sends a consumer only as many batches as it has credit for.
 pub const CAPABILITY_BATCH_CREDIT: &str = "batch-credit";
 
-/// Capability: the server counts an attempt, and starts its ack timeout, when a consumer reports that the application has the record.
+/// Capability: the server counts an attempt, and starts its ack timeout, when a consumer reports that the application
+/// has the record.
 pub const CAPABILITY_DELIVERY_REPORTS: &str = "delivery-reports";
 
 /// Capability: the server accepts a back-off and a strict order for a subscription, and version 2 of

@@ -1,4 +1,5 @@
-//! Memory of a subscription whose consumer acknowledges nothing: `cargo bench -p hstream-server --bench subscription_window`.
+//! Memory of a subscription whose consumer acknowledges nothing:
+//! `cargo bench -p hstream-server --bench subscription_window`.
 //!
 //! Prints the resident memory of the process before and with a million outstanding records, in the worst case of
 //! one record per batch and with partly acknowledged batches of a thousand.

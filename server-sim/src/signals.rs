@@ -35,8 +35,8 @@ impl Signals {
         })
     }
 
-    /// Also listens for SIGHUP. It stops the program, as a closed terminal expects, unless `reloads` is set or the process
-    /// would have survived it.
+    /// Also listens for SIGHUP. It stops the program, as a closed terminal expects, unless `reloads` is set or the
+    /// process would have survived it.
     pub(crate) fn with_hangup(reloads: bool) -> Result<Signals, String> {
         let mut signals = Signals::new()?;
         match reloads.then_some(true).or_else(survives_hangup) {
@@ -82,7 +82,8 @@ async fn request_reloads(mut hangup: Signal) {
     }
 }
 
-/// Returns whether the process ignores SIGHUP, as under `nohup` or as the first process of a container. Only Linux tells.
+/// Returns whether the process ignores SIGHUP, as under `nohup` or as the first process of a container. Only Linux
+/// tells.
 fn survives_hangup() -> Option<bool> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;

@@ -51,8 +51,8 @@ fn folders() -> Vec<String> {
     names.filter(|name| name.contains(&of_this_process())).collect()
 }
 
-/// Runs a cluster on its own runtime, whose threads exit before the next count. If `find_dead` is set, waits until a killed node is
-/// declared dead.
+/// Runs a cluster on its own runtime, whose threads exit before the next count. If `find_dead` is set, waits until a
+/// killed node is declared dead.
 fn use_a_cluster(find_dead: bool) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {

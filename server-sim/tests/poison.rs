@@ -190,8 +190,8 @@ async fn subscription_delivers_redelivers_and_commits_poison_batches() {
         let each = consumer.next().await;
         let batch_id = each.record_ids[0].batch_id;
         let poison = bad.get(&batch_id);
-        // Only the first record of a bad batch is acknowledged, so the server must extract the rest. The whole batch is redelivered if
-        // the acknowledgement arrives after the ack timeout.
+        // Only the first record of a bad batch is acknowledged, so the server must extract the rest. The whole batch is
+        // redelivered if the acknowledgement arrives after the ack timeout.
         let whole = poison.is_some_and(|poison| each.record_ids.len() == poison.batch.batch_size as usize);
         let is_rest =
             received.contains_key(&batch_id) && !(whole && poison.is_some_and(|poison| poison.packs));

@@ -289,8 +289,8 @@ async fn trimmed_records_move_the_checkpoint() {
     assert_eq!(stack.committed().await, trimmed);
 }
 
-/// Consumers attach, acknowledge some records and disconnect in various ways while appends continue. In the end, the checkpoint must
-/// show that every record was delivered and acknowledged.
+/// Consumers attach, acknowledge some records and disconnect in various ways while appends continue. In the end, the
+/// checkpoint must show that every record was delivered and acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_record_is_lost_while_consumers_attach_and_disconnect() {
     let disk = FaultDisk::new();

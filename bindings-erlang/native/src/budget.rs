@@ -39,7 +39,8 @@ impl Budget {
         Ok(())
     }
 
-    /// Charges the calling process for the part of [`SMALL`](Self::SMALL) that is spent, so that a loop of calls yields.
+    /// Charges the calling process for the part of [`SMALL`](Self::SMALL) that is spent, so that a loop of calls
+    /// yields.
     pub fn report_small(&self, env: Env<'_>) {
         let spent = Budget::SMALL.0.saturating_sub(self.0);
         consume_timeslice(env, 1 + (spent * SMALL_PERCENT / Budget::SMALL.0) as i32);

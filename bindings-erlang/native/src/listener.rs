@@ -53,8 +53,8 @@ impl ListenerSender {
         self.0.0.is_lossless && self.0.0.waiting.load(Relaxed) >= CAPACITY
     }
 
-    /// Sends `{hstreamdb_notification, Listener, Dropped, What}`, where `Dropped` counts the messages dropped before it. Never
-    /// blocks. Must not be called on a VM thread.
+    /// Sends `{hstreamdb_notification, Listener, Dropped, What}`, where `Dropped` counts the messages dropped before
+    /// it. Never blocks. Must not be called on a VM thread.
     pub fn notify(&self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>) {
         let listener = &self.0.0;
         if listener.waiting.fetch_add(1, Relaxed) >= CAPACITY && !listener.is_lossless {

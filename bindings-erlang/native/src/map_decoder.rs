@@ -29,7 +29,8 @@ pub enum Form {
     Plain,
     /// Native values.
     Native,
-    /// Native values, with each time and timestamp as `{precise, Value, Digits}`. `Digits` is the length of its fraction.
+    /// Native values, with each time and timestamp as `{precise, Value, Digits}`. `Digits` is the length of its
+    /// fraction.
     Precise,
 }
 

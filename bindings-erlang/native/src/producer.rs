@@ -68,8 +68,8 @@ impl ProducerResource {
     }
 }
 
-/// Opens a producer. `reports` receives batch reports and `results` the outcomes of `append_no_reply/2`. Each is a pid or
-/// `undefined`.
+/// Opens a producer. `reports` receives batch reports and `results` the outcomes of `append_no_reply/2`. Each is a pid
+/// or `undefined`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn producer<'a>(
     env: Env<'a>,

@@ -148,7 +148,8 @@ impl TableAppend {
         while let Some(batch) = gate::detach(py, || batches.next_batch().transpose()) {
             let batch = match batch {
                 Ok(batch) => batch,
-                // SAFETY: this thread is attached. A reader that was interrupted has left its exception as a pending call.
+                // SAFETY: this thread is attached. A reader that was interrupted has left its exception as a pending
+                // call.
                 Err(_) if unsafe { ffi::Py_MakePendingCalls() } < 0 => return Err(PyErr::fetch(py)),
                 Err(error) => {
                     return Ok(invalid(&format_args!("row {} cannot be read: {error}", window.rows)));

@@ -59,7 +59,8 @@ impl Extent {
     }
 }
 
-/// Finds the Arrow types of a declared stream. Those of a `DECIMAL` without a scale and an `INTERVAL` depend on the values.
+/// Finds the Arrow types of a declared stream. Those of a `DECIMAL` without a scale and an `INTERVAL` depend on the
+/// values.
 pub struct Extents<'c> {
     columns: &'c [DeclaredColumn],
     /// By index into the columns.

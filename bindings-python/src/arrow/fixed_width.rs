@@ -217,7 +217,8 @@ fn in_unit(nanos: i128, unit: TimeUnit) -> Result<i128, Refusal> {
     (count * nanos_per(unit) == nanos && i64::try_from(count).is_ok()).then_some(count).ok_or(INEXACT)
 }
 
-/// Returns the text of a label that is not valid for its type, such as `{"$date": "soon"}`. As in a typed row, it is a string.
+/// Returns the text of a label that is not valid for its type, such as `{"$date": "soon"}`. As in a typed row, it is a
+/// string.
 pub fn invalid_label_text(value: Value<'_>) -> Option<&str> {
     let (text, refusal) = match value {
         Value::Date(text) => (text, date(value).err()),

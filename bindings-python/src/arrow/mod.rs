@@ -1,7 +1,7 @@
 //! Converts between records and Arrow columns, and exchanges them through the Arrow C stream interface.
 //!
-//! Reading: `source` pulls batches, `tokens` and `value` decode them, `declared`, or else `sample` and `inference`, find
-//! the schema, and `column` builds the arrays that `export` and `stream` hand out.
+//! Reading: `source` pulls batches, `tokens` and `value` decode them, `declared`, or else `sample` and `inference`,
+//! find the schema, and `column` builds the arrays that `export` and `stream` hand out.
 //! Appending: `import` pulls batches, `row_encoder` encodes their rows, `fitting` checks them, and `append` posts them.
 
 mod append;

@@ -1,9 +1,9 @@
 //! Infers the schema of a table from its first records.
 //!
 //! The schema must be final before a library gets the first row. A sample alone often misses a type: a structured
-//! record stores `0.0` like `0`, and a field can be null for long. By default, the records after the sample are therefore
-//! converted ahead, and one that does not fit joins the sample. If all fit, the stream takes the converted chunks, so
-//! that no record is converted twice.
+//! record stores `0.0` like `0`, and a field can be null for long. By default, the records after the sample are
+//! therefore converted ahead, and one that does not fit joins the sample. If all fit, the stream takes the converted
+//! chunks, so that no record is converted twice.
 
 use super::{
     chunk::{Chunk, Layout, LayoutOptions},

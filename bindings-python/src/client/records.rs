@@ -56,7 +56,8 @@ impl ClientBase {
     /// Prefer `Producer.append`, which has more options and pipelines its appends. Use this call for an
     /// occasional record, where keeping a producer is not worthwhile.
     ///
-    /// `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf class, needs none.
+    /// `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf class, needs
+    /// none.
     ///
     /// The other arguments are as for `Producer.append`. Options: `compression`, `compression_level`.
     ///

@@ -32,8 +32,8 @@ pub(super) fn delimiter(start: &[u8]) -> Option<u8> {
     most.filter(|(count, _)| **count > 0).map(|(_, delimiter)| delimiter)
 }
 
-/// Checks for a title above the header. `start` begins at `line` and has LF line endings. Without a delimiter, the common ones
-/// are tried.
+/// Checks for a title above the header. `start` begins at `line` and has LF line endings. Without a delimiter, the
+/// common ones are tried.
 ///
 /// # Errors
 /// The first row has fewer columns than the table below it. The message suggests `--header` values.
@@ -49,7 +49,8 @@ pub(super) fn check(start: &[u8], line: u64, delimiter: Option<u8>) -> Result<()
     ))
 }
 
-/// Whether a space follows every delimiter in the header, as in hand-written tables. Such spaces are not part of the cells.
+/// Whether a space follows every delimiter in the header, as in hand-written tables. Such spaces are not part of the
+/// cells.
 pub(super) fn is_spaced(start: &[u8], delimiter: u8) -> bool {
     let names = rows(start, 1, delimiter).into_iter().next();
     names.is_some_and(|(_, names)| names.len() > 1 && names.iter().skip(1).all(|name| name.starts_with(b" ")))

@@ -58,7 +58,8 @@ impl Check {
         Check { fitter, on_misfit: options.on_misfit, log: MisfitLog::default(), of_cells: Vec::new() }
     }
 
-    /// Converts a record if that was requested. Returns whether it deserves a warning; the first ones are added to `notes`.
+    /// Converts a record if that was requested. Returns whether it deserves a warning; the first ones are added to
+    /// `notes`.
     ///
     /// # Errors
     /// The record is refused. The message completes a sentence that starts with the line number.

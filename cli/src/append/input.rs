@@ -105,8 +105,8 @@ impl Input {
         }
     }
 
-    /// Profiles the columns of a whole file or of the start of a pipe, and returns the rewound input. Errors in the table are
-    /// left to the second pass, which stores the rows before them.
+    /// Profiles the columns of a whole file or of the start of a pipe, and returns the rewound input. Errors in the
+    /// table are left to the second pass, which stores the rows before them.
     fn open_profiled(&self, recipe: &RecordMapping) -> Result<(Box<dyn Read + Send>, Option<Columns>)> {
         let profile = |input: &mut dyn Read| {
             let mut columns = None;
@@ -219,7 +219,8 @@ impl Read for Source {
     }
 }
 
-/// Reads the inputs in order on a new thread. The thread may outlive the command, because a read of stdin cannot be interrupted.
+/// Reads the inputs in order on a new thread. The thread may outlive the command, because a read of stdin cannot be
+/// interrupted.
 ///
 /// # Errors
 /// The thread cannot be spawned.

@@ -17,7 +17,8 @@ use std::io::{self, BufRead};
 
 /// Creates a record for each value, and for each object in a top-level array.
 ///
-/// An invalid line loses one record. An invalid multi-line value or array ends the input, because its end cannot be found.
+/// An invalid line loses one record. An invalid multi-line value or array ends the input, because its end cannot be
+/// found.
 ///
 /// # Errors
 /// Reading cannot continue. Values that cannot become records are reported to the outbox instead.

@@ -78,7 +78,8 @@ pub(crate) struct Append {
     /// Convert the values to the declared columns of the stream or table; an empty CSV cell is null
     #[arg(long, conflicts_with = "raw")]
     convert: bool,
-    /// For a line that does not fit the declared columns: warn, refuse or ignore [default: warn, or refuse with --convert]
+    /// For a line that does not fit the declared columns: warn, refuse or ignore [default: warn, or refuse with
+    /// --convert]
     #[arg(long, value_name = "ACTION")]
     on_misfit: Option<OnMisfit>,
     /// CSV: infer one type per column (number, boolean or text), and store empty cells as null

@@ -26,14 +26,15 @@ pub(super) struct Chunk {
     pub bytes: u64,
     /// Number of records that had a key before the separator.
     pub keyed: u64,
-    /// Line numbers cannot identify the missing records, because several start on one line or the whole input is unusable.
+    /// Line numbers cannot identify the missing records, because several start on one line or the whole input is
+    /// unusable.
     pub has_no_lines: bool,
     /// The error that ended this input.
     pub end: Option<String>,
 }
 
-/// Collects records and sends them before the next read. No record waits on an idle input, and a fast input produces large
-/// batches.
+/// Collects records and sends them before the next read. No record waits on an idle input, and a fast input produces
+/// large batches.
 #[derive(Debug)]
 pub(super) struct Outbox {
     pieces: mpsc::Sender<Chunk>,
@@ -141,8 +142,8 @@ impl Outbox {
         self.pieces.blocking_send(piece).map_err(|_| io::Error::other("the producer has stopped"))
     }
 
-    /// Sends the remaining records and the error that ended the input, if any. `is_useless` means that appending the rest would
-    /// fail too.
+    /// Sends the remaining records and the error that ended the input, if any. `is_useless` means that appending the
+    /// rest would fail too.
     pub fn finish(&mut self, failure: Option<String>, is_useless: bool) {
         self.piece.end = failure;
         self.piece.has_no_lines |= is_useless;

@@ -198,7 +198,8 @@ impl Profile {
         match spelling {
             Spelling::BareExponent => !self.has_exponent,
             Spelling::Decorated => !self.has_fraction_or_sign,
-            // Programs write amounts with fixed precision or without trailing zeros, so a mix of 1.9 and 1.10 indicates versions.
+            // Programs write amounts with fixed precision or without trailing zeros, so a mix of 1.9 and 1.10 indicates
+            // versions.
             Spelling::TrailingZero(major) => {
                 self.has_code_name || (!self.has_quantity && self.short_fractions.contains(&major))
             }

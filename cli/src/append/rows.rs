@@ -42,8 +42,8 @@ pub(super) fn profile(
 /// Creates a record for each row. `profiled` is the result of [`profile`] for the same input.
 ///
 /// # Errors
-/// Reading cannot continue, a quote is not closed, the header is invalid, or a column's numbers are ambiguous. Rows that cannot
-/// become records are reported to the outbox instead.
+/// Reading cannot continue, a quote is not closed, the header is invalid, or a column's numbers are ambiguous. Rows
+/// that cannot become records are reported to the outbox instead.
 pub(super) fn parse(
     input: impl BufRead,
     decoded: Option<&'static Encoding>,

@@ -11,8 +11,8 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 /// Size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
 
-/// An input that is read on a thread, because reading a pipe has no timeout. As a [`Read`], it yields the sample and then the
-/// rest.
+/// An input that is read on a thread, because reading a pipe has no timeout. As a [`Read`], it yields the sample and
+/// then the rest.
 pub(super) struct Sampled {
     blocks: Receiver<io::Result<Vec<u8>>>,
     buffer: Cursor<Vec<u8>>,
@@ -43,8 +43,8 @@ impl Sampled {
         Ok(Sampled { blocks, buffer: Cursor::default(), failure: None, has_ended: false })
     }
 
-    /// Waits for more input, and adds whatever arrives within [`MAX_WAIT`] to the sample. Returns whether the sample can still
-    /// grow.
+    /// Waits for more input, and adds whatever arrives within [`MAX_WAIT`] to the sample. Returns whether the sample
+    /// can still grow.
     pub fn grow(&mut self) -> bool {
         let mut next = self.blocks.recv().map_err(RecvTimeoutError::from);
         let deadline = Instant::now() + MAX_WAIT;
@@ -63,8 +63,8 @@ impl Sampled {
         }
     }
 
-    /// Reads the sample. Unless it is the whole input, it ends with `WouldBlock`, so that a partial row is not mistaken for a
-    /// complete one.
+    /// Reads the sample. Unless it is the whole input, it ends with `WouldBlock`, so that a partial row is not mistaken
+    /// for a complete one.
     pub fn sample(&self) -> impl Read {
         self.buffer.get_ref().as_slice().chain(SampleEnd { has_ended: self.has_ended })
     }

@@ -69,7 +69,8 @@ impl Tally {
                 let tally_entry = reasons.entry((unclear, error.to_string())).or_default();
                 lines.iter().for_each(|line| tally_entry.add(*line));
             } else {
-                // This error ends the run and fails all in-flight records. Print the reason once, and the lines at the end.
+                // This error ends the run and fails all in-flight records. Print the reason once, and the lines at the
+                // end.
                 hopeful = false;
                 if self.failure.is_none() {
                     progress.print_line(&error.to_string());

@@ -56,7 +56,8 @@ impl Latency {
                 let record = template.clone().with_key(self.load.key(number));
                 let (producer, meter) = (producer.clone(), Arc::clone(&meter));
                 let bytes = self.load.record_size as u64;
-                // Do not wait for the append. Latency counts from the scheduled time, which avoids coordinated omission.
+                // Do not wait for the append. Latency counts from the scheduled time, which avoids coordinated
+                // omission.
                 tokio::spawn(async move {
                     let stored = match producer.append(record).await {
                         Ok(receipt) => receipt.await.is_ok(),

@@ -65,7 +65,8 @@ impl Meter {
         });
     }
 
-    /// Skips the warm-up, then reports every `interval` until `time` has elapsed, `done` resolves or the user interrupts.
+    /// Skips the warm-up, then reports every `interval` until `time` has elapsed, `done` resolves or the user
+    /// interrupts.
     pub async fn watch(
         &self,
         warmup: Duration,

@@ -25,7 +25,8 @@ const SOURCE_SETTINGS: [(&str, &str); 9] = [
     ("cursor", "--set cursor=updated_at"),
     ("error_stream", "--set error_stream=failures"),
 ];
-/// Server settings for sinks. Without these flags, the configuration may contain `stream` itself, as with upstream servers.
+/// Server settings for sinks. Without these flags, the configuration may contain `stream` itself, as with upstream
+/// servers.
 const SINK_SETTINGS: [(&str, &str); 9] = [
     ("view", "--view totals"),
     ("streams", "--streams users,orders"),
@@ -122,8 +123,9 @@ fn setting(text: &str) -> Result<(String, Value), String> {
 }
 
 impl Settings {
-    /// Wraps the program's configuration in the settings, leaving its text unchanged. Settings that a file has next to its own
-    /// `config` are kept unless a flag overrides them. A sink's `stream` may be inside the program's configuration.
+    /// Wraps the program's configuration in the settings, leaving its text unchanged. Settings that a file has next to
+    /// its own `config` are kept unless a flag overrides them. A sink's `stream` may be inside the program's
+    /// configuration.
     ///
     /// # Errors
     /// The configuration is not a JSON object.
@@ -227,7 +229,8 @@ pub(crate) struct Misplaced {
 }
 
 /// # Errors
-/// The program's schema lacks one of these fields. The user then meant the server setting, which the program would ignore.
+/// The program's schema lacks one of these fields. The user then meant the server setting, which the program would
+/// ignore.
 pub(crate) fn check_fields(misplaced: &[Misplaced], spec: &str) -> Result<()> {
     let spec: Value = serde_json::from_str(spec).unwrap_or_default();
     let alternatives =

@@ -67,7 +67,8 @@ fn oldest(page: &str) -> Option<u32> {
     oldest.parse().ok()
 }
 
-/// Whether the first line shows that this is a different log. A log that has only lost its oldest lines is the same log.
+/// Whether the first line shows that this is a different log. A log that has only lost its oldest lines is the same
+/// log.
 fn is_different_log(first: &str, now: &str) -> bool {
     !first.is_empty() && !now.is_empty() && oldest(now).is_none() && first != now
 }

@@ -69,7 +69,8 @@ pub(crate) enum Connector {
     Reset {
         #[command(flatten)]
         connector: ConnectorName,
-        /// For a source, the stream's name in it, such as users or public.users; for a sink, one of its streams, or none to reset all
+        /// For a source, the stream's name in it, such as users or public.users; for a sink, one of its streams, or
+        /// none to reset all
         stream: Option<String>,
     },
     /// Change a connector's configuration and settings; given fields replace existing ones, and null removes a field

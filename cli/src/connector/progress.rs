@@ -89,8 +89,8 @@ impl FirstRecordsWait {
     }
 }
 
-/// Whether a connector is idle: a source after its run, a webhook, or a sink without new records or with failing requests. The protocol has no field for this, so the
-/// status text is matched.
+/// Whether a connector is idle: a source after its run, a webhook, or a sink without new records or with failing
+/// requests. The protocol has no field for this, so the status text is matched.
 fn is_idle(said: &str) -> bool {
     ["next run at ", "there are no new records", "requests to POST", "retrying since "]
         .iter()

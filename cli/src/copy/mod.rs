@@ -124,8 +124,8 @@ struct Sent {
     on_stored: Option<oneshot::Sender<()>>,
 }
 
-/// Copies until the reader ends or the user interrupts. Returns the number of records and whether it was interrupted. The first
-/// failed record stops the copy.
+/// Copies until the reader ends or the user interrupts. Returns the number of records and whether it was interrupted.
+/// The first failed record stops the copy.
 async fn copy(
     reader: &Reader,
     mut schedule: Option<Schedule>,

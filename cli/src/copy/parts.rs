@@ -12,8 +12,8 @@ const CLOCK_MARGIN_MS: i64 = 5000;
 pub(super) struct Part {
     pub records: RecordBatch,
     pub last: RecordId,
-    /// Whether it is one record whose due time the destination may refuse. Later records must wait for its outcome, or they would
-    /// overtake it.
+    /// Whether it is one record whose due time the destination may refuse. Later records must wait for its outcome, or
+    /// they would overtake it.
     pub may_be_refused: bool,
 }
 

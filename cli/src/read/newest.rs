@@ -11,8 +11,8 @@ const SPAN_FACTOR: u32 = 4;
 /// Beyond this look-back period, the whole stream is read.
 const MAX_SPAN: Duration = Duration::from_secs(400 * 86_400);
 
-/// Returns the newest `count` records, oldest first, and the position after them. Streams can only be read forwards, so this
-/// reads the last second, then the last four, and so on until it has enough.
+/// Returns the newest `count` records, oldest first, and the position after them. Streams can only be read forwards, so
+/// this reads the last second, then the last four, and so on until it has enough.
 ///
 /// # Errors
 /// Reading failed.
@@ -41,8 +41,8 @@ pub(super) async fn newest(
     }
 }
 
-/// Keeps the newest `count` records, merging shards by time. Id order wins within a shard, so a record stamped by a fast clock
-/// never sorts after its successor.
+/// Keeps the newest `count` records, merging shards by time. Id order wins within a shard, so a record stamped by a
+/// fast clock never sorts after its successor.
 fn keep(records: &mut Vec<ReceivedRecord>, count: usize) {
     records.sort_by_key(|record| record.id);
     // Shard and time of the following record.

@@ -25,8 +25,8 @@ pub(super) struct Source {
 }
 
 impl Selection {
-    /// Resolves the selection. A record id implies its shard. A key is read through an index that ends at the newest record, so
-    /// following a key reads its shard instead.
+    /// Resolves the selection. A record id implies its shard. A key is read through an index that ends at the newest
+    /// record, so following a key reads its shard instead.
     ///
     /// # Errors
     /// The stream or the key's shard cannot be looked up, or the ids belong to different shards.

@@ -1,5 +1,5 @@
-//! Formats the responses to SQL statements. A response is a list of single-field objects, and the field name identifies the
-//! content.
+//! Formats the responses to SQL statements. A response is a list of single-field objects, and the field name identifies
+//! the content.
 
 use super::statement::Statement;
 use super::{description, listing};

@@ -7,8 +7,8 @@ use hstreamdb_proto::parse::sql::{Token, TokenKind, quote_name, tokens};
 /// Maximum number of candidates, which limits scrolling.
 const MAX_CANDIDATES: usize = 1000;
 
-/// Returns the start of the last word and its completions. A single completion ends with a space. `known` is called only where a
-/// name is allowed.
+/// Returns the start of the last word and its completions. A single completion ends with a space. `known` is called
+/// only where a name is allowed.
 pub(super) fn complete(text: &str, known: impl FnOnce() -> CachedNames) -> (usize, Vec<String>) {
     let pieces: Vec<Token<'_>> = tokens(text).collect();
     let typed = pieces.last().filter(|last| match last.kind {

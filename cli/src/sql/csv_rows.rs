@@ -27,7 +27,8 @@ impl CsvRows {
         CsvRows { options, order, reported, columns: None }
     }
 
-    /// Returns the lines of these rows, after the header if they are the first. `reported` are the result's columns so far.
+    /// Returns the lines of these rows, after the header if they are the first. `reported` are the result's columns so
+    /// far.
     ///
     /// # Errors
     /// A row cannot be decoded.

@@ -12,7 +12,8 @@ use unicode_width::UnicodeWidthChar as _;
 const MAX_EXCERPT_CHARS: usize = 100;
 const LEADING_CHARS: usize = 60;
 
-/// Prints the error on stderr. Text output includes the failing line, with a marker at the position that the server reports.
+/// Prints the error on stderr. Text output includes the failing line, with a marker at the position that the server
+/// reports.
 pub(super) fn report(error: &Error, statement: &Statement, show: Show) {
     let (text, location) = message(error, statement);
     if show.json {

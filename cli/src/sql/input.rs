@@ -24,7 +24,8 @@ pub(super) enum Input {
     File(PathBuf),
 }
 
-/// Reads the inputs in order on a new thread. The thread may outlive the command, because a read of stdin cannot be interrupted.
+/// Reads the inputs in order on a new thread. The thread may outlive the command, because a read of stdin cannot be
+/// interrupted.
 ///
 /// # Errors
 /// The thread cannot be spawned.

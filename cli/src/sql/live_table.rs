@@ -118,8 +118,8 @@ impl Column {
     }
 }
 
-/// Divides the terminal width: narrow columns get what they need, and the others share the rest equally. `None` if it is too
-/// narrow.
+/// Divides the terminal width: narrow columns get what they need, and the others share the rest equally. `None` if it
+/// is too narrow.
 fn shared(wanted: &[usize], terminal: Option<usize>) -> Option<Vec<usize>> {
     let Some(terminal) = terminal else { return Some(wanted.to_vec()) };
     let mut left = terminal.checked_sub(COLUMN_PADDING * wanted.len() + 1)?;

@@ -58,7 +58,8 @@ pub(crate) struct Sql {
     /// CSV: write text unchanged; by default, text that a spreadsheet would run as a formula is prefixed with '
     #[arg(long)]
     raw: bool,
-    /// Wait until a table has applied each change, and print the row count or the error; the default in the interactive shell
+    /// Wait until a table has applied each change, and print the row count or the error; the default in the interactive
+    /// shell
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     wait: Option<bool>,
     /// Run every statement in strict mode: PostgreSQL's rules apply, and a failed expression is an error

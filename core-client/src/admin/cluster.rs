@@ -75,7 +75,8 @@ impl Client {
         self.run_admin_command(command, Target::Node(node.clone()), None).await
     }
 
-    /// Internal, for the command line: like [`admin_command_at`](Client::admin_command_at), also if nodes share an address.
+    /// Internal, for the command line: like [`admin_command_at`](Client::admin_command_at), also if nodes share an
+    /// address.
     #[doc(hidden)]
     pub async fn admin_command_on(&self, node: &Node, command: &str) -> Result<String> {
         self.run_admin_command(command, Target::Node(node.address.clone()), Some(node.id)).await

@@ -353,7 +353,8 @@ impl Client {
     /// Makes a source read one of its streams from the beginning. `stream` is its name in the source.
     ///
     /// The other streams keep their positions, and stored records stay. The connector restarts unless it is paused.
-    /// A sink exports `stream` again, or all its streams if `stream` is empty. The sink of a view replaces its table's rows.
+    /// A sink exports `stream` again, or all its streams if `stream` is empty. The sink of a view replaces its table's
+    /// rows.
     ///
     /// # Errors
     /// `FailedPrecondition` if the connector has not read that stream, or has one position for all its

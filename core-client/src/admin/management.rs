@@ -27,7 +27,8 @@ impl Client {
         Ok(self.manage_with_node(operation, name, target, request).await?.1)
     }
 
-    /// Finds a node for a call with settings that an earlier release would ignore. `refusal` explains why a node lacks them.
+    /// Finds a node for a call with settings that an earlier release would ignore. `refusal` explains why a node lacks
+    /// them.
     pub(super) async fn supporting_node(
         &self,
         operation: &'static str,

@@ -52,12 +52,14 @@ impl QueueOptions {
         QueueOptions { ack_timeout_secs: Some(seconds), ..self }
     }
 
-    /// Sets the seconds for which finished jobs are kept, and the longest delay of a job. Default: 31 days; 0 is unlimited.
+    /// Sets the seconds for which finished jobs are kept, and the longest delay of a job. Default: 31 days; 0 is
+    /// unlimited.
     pub fn backlog_duration_secs(self, seconds: u32) -> Self {
         QueueOptions { backlog_duration_secs: Some(seconds), ..self }
     }
 
-    /// Sets the seconds for which the queue remembers an idempotency key. Default: 120; maximum: 7 days, and the retention.
+    /// Sets the seconds for which the queue remembers an idempotency key. Default: 120; maximum: 7 days, and the
+    /// retention.
     pub fn idempotency_window_secs(self, seconds: u32) -> Self {
         QueueOptions { idempotency_window_secs: Some(seconds), ..self }
     }
@@ -109,8 +111,8 @@ described! {
 impl Client {
     /// Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter stream.
     ///
-    /// The queue keeps each job until it is done, and its consumers need no options to retry failures. An existing queue
-    /// keeps its settings; given options that differ are logged as a warning.
+    /// The queue keeps each job until it is done, and its consumers need no options to retry failures. An existing
+    /// queue keeps its settings; given options that differ are logged as a warning.
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
@@ -122,8 +124,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// - `FailedPrecondition` if a subscription of this name is not a queue, if the given order or number of shards differs,
-    ///   or if the stream already has records and no [`offset`](QueueOptions::offset) is given.
+    /// - `FailedPrecondition` if a subscription of this name is not a queue, if the given order or number of shards
+    ///   differs, or if the stream already has records and no [`offset`](QueueOptions::offset) is given.
     /// - `InvalidArgument`.
     /// - `Unimplemented` unless all nodes support queues.
     pub async fn create_queue(&self, name: &str, options: QueueOptions) -> Result<QueueInfo> {
@@ -161,8 +163,8 @@ impl Client {
     ///
     /// # Errors
     /// - `NotFound`, `Unimplemented` if the server lacks the call.
-    /// - `FailedPrecondition` if the subscription is not a queue. Without `force`, also if the queue has unfinished jobs, dead
-    ///   letters, workers or other subscriptions.
+    /// - `FailedPrecondition` if the subscription is not a queue. Without `force`, also if the queue has unfinished
+    ///   jobs, dead letters, workers or other subscriptions.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. Another call completes the deletion.
     pub async fn delete_queue(&self, name: &str, force: bool) -> Result<()> {
         let request = DeleteQueueRequest { name: name.to_owned(), force };

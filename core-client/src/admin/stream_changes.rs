@@ -58,7 +58,8 @@ impl AlterStreamOptions {
         self
     }
 
-    /// Sets the time for which the stream remembers an idempotency key, in seconds: at most the retention time and 7 days.
+    /// Sets the time for which the stream remembers an idempotency key, in seconds: at most the retention time and 7
+    /// days.
     pub fn idempotency_window_secs(mut self, seconds: u32) -> Self {
         self.idempotency_window_secs = Some(seconds);
         self

@@ -34,7 +34,8 @@ impl StreamOptions {
 }
 
 impl Client {
-    /// Creates a stream. With [`if_not_exists`](StreamOptions::if_not_exists), returns the existing stream if there is one.
+    /// Creates a stream. With [`if_not_exists`](StreamOptions::if_not_exists), returns the existing stream if there is
+    /// one.
     ///
     /// # Errors
     /// - `AlreadyExists`, unless `if_not_exists` is set.
@@ -126,8 +127,8 @@ impl Client {
 
     /// Creates a stream that did not exist a moment ago, without its limit.
     ///
-    /// After a lost response, `AlreadyExists` may refer to this call's own stream. The stream counts as that if it has the
-    /// requested settings and no limit.
+    /// After a lost response, `AlreadyExists` may refer to this call's own stream. The stream counts as that if it has
+    /// the requested settings and no limit.
     async fn create_missing(&self, request: &CreateLimitedStreamRequest) -> Result<api::Stream> {
         match self.create_unlimited(Operation::once(OPERATION), request).await {
             Err(error) if error.may_have_been_applied() => {}

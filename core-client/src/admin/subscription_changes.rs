@@ -139,7 +139,8 @@ impl Client {
             hold_records: options.hold_records,
         };
         let operation = Operation::once("alter subscription");
-        // An earlier release would ignore the field. A node that knows it forwards the call only to an owner that does too.
+        // An earlier release would ignore the field. A node that knows it forwards the call only to an owner that does
+        // too.
         let target = match options.hold_records {
             Some(_) => {
                 let holding = SubscriptionPolicy { hold_records: true, ..SubscriptionPolicy::default() };

@@ -127,7 +127,8 @@ impl SubscriptionOptions {
     }
 
     /// Sets the delay in milliseconds before a failed record is redelivered. It doubles with each further failure, up
-    /// to [`backoff_max_ms`](Self::backoff_max_ms). Default: 0, no back-off; maximum: 24 hours. Requires server support.
+    /// to [`backoff_max_ms`](Self::backoff_max_ms). Default: 0, no back-off; maximum: 24 hours. Requires server
+    /// support.
     pub fn backoff_base_ms(mut self, ms: u32) -> Self {
         self.chosen.backoff_base_ms = Some(ms);
         self
@@ -149,14 +150,15 @@ impl SubscriptionOptions {
 
     /// Sets whether all consumers share every shard, instead of each shard having one consumer. Default: false.
     ///
-    /// Records then run in no order, or with [`strict_order`](Self::strict_order) in order per key. Requires server support.
+    /// Records then run in no order, or with [`strict_order`](Self::strict_order) in order per key. Requires server
+    /// support.
     pub fn shared(mut self, is_shared: bool) -> Self {
         self.chosen.shared = Some(is_shared);
         self
     }
 
-    /// Sets whether the stream keeps its records until the subscription has acknowledged them, beyond its retention time
-    /// and its size limit. Default: false. Requires the right to manage the stream.
+    /// Sets whether the stream keeps its records until the subscription has acknowledged them, beyond its retention
+    /// time and its size limit. Default: false. Requires the right to manage the stream.
     pub fn hold_records(mut self, holds: bool) -> Self {
         self.chosen.hold_records = Some(holds);
         self
@@ -291,8 +293,8 @@ impl Client {
     ///
     /// # Errors
     /// - `AlreadyExists` unless `if_not_exists` is set, `InvalidArgument`.
-    /// - `FailedPrecondition` if the stream does not exist, or if `if_not_exists` is set and the subscription has another
-    ///   stream, order or sharing.
+    /// - `FailedPrecondition` if the stream does not exist, or if `if_not_exists` is set and the subscription has
+    ///   another stream, order or sharing.
     /// - `NotFound` if the dead-letter stream does not exist.
     /// - `Unimplemented` if the server does not support one of the options.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. Only with `if_not_exists` does the client
@@ -334,8 +336,9 @@ impl Client {
         policy: &SubscriptionPolicy,
     ) -> Result<(SubscriptionInfo, SubscriptionPolicy)> {
         let (id, keys) = (request.subscription_id.as_str(), policy.to_metadata());
-        // A node would ignore a policy that it lacks. A repeatable call may move to another node, so each attempt asks its
-        // node. Another call asks beforehand, because any failure within its attempt would leave the outcome unknown.
+        // A node would ignore a policy that it lacks. A repeatable call may move to another node, so each attempt asks
+        // its node. Another call asks beforehand, because any failure within its attempt would leave the outcome
+        // unknown.
         let (target, asks_node) = match (keys.is_empty(), operation.effect) {
             (true, _) => (Target::Any, false),
             (false, Effect::Once) => (self.node_for(operation.name, policy, id).await?, false),

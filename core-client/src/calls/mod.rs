@@ -401,9 +401,9 @@ calls! {
         |client| client.delete_subscription(&subscription, force);
 
         /// Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter stream. It
-        /// keeps each job until it is done, and its consumers need no options to retry failures for more than an hour. With
-        /// `order_by_key`, a job waits for the earlier jobs of its key. If the stream already has records, `offset` must say
-        /// whether they become jobs. An existing queue keeps its settings.
+        /// keeps each job until it is done, and its consumers need no options to retry failures for more than an hour.
+        /// With `order_by_key`, a job waits for the earlier jobs of its key. If the stream already has records,
+        /// `offset` must say whether they become jobs. An existing queue keeps its settings.
         create_queue(
             name: String;
             order_by_key: Option<bool>, max_deliveries: Option<u32>, backoff_base_ms: Option<u32>,
@@ -423,8 +423,8 @@ calls! {
             },
         );
 
-        /// Deletes a job queue with its stream and its dead letters. With `force`, it is deleted even if it has unfinished
-        /// jobs, dead letters, workers or other subscriptions.
+        /// Deletes a job queue with its stream and its dead letters. With `force`, it is deleted even if it has
+        /// unfinished jobs, dead letters, workers or other subscriptions.
         delete_queue(name: String; force: bool = false) -> (),
         [
             NotFound, FailedPrecondition "if the subscription is not a queue, or is in use and `force` is not set",
@@ -438,8 +438,8 @@ calls! {
         |client| subscription_results::get(client, &subscription);
 
         /// Changes the settings of a subscription, also while consumers run. The arguments are the options of
-        /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit, and also
-        /// the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes the back-off. If one
+        /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit, and
+        /// also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes the back-off. If one
         /// argument is invalid, nothing changes.
         alter_subscription(
             subscription: String;

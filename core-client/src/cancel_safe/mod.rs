@@ -151,8 +151,8 @@ impl<S: Source> CancelSafe<S> {
         self.hand(max_batches).await
     }
 
-    /// Like [`next`](Self::next), but returns `None` if no record arrives within `limit`. That time also ends the wait for
-    /// a full batch.
+    /// Like [`next`](Self::next), but returns `None` if no record arrives within `limit`. That time also ends the wait
+    /// for a full batch.
     pub async fn next_within(&self, limit: Duration) -> Option<PendingDelivery> {
         let next = tokio::time::timeout(limit, self.next()).await;
         next.ok().or_else(|| self.unfilled())

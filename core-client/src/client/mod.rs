@@ -300,8 +300,8 @@ impl ClientBuilder {
         self.set("request_timeout_ms", millis(timeout))
     }
 
-    /// Sets how long a SQL statement other than a read or a plain `INSERT` can take while its node responds. By default, and with
-    /// zero, the request and total timeouts apply.
+    /// Sets how long a SQL statement other than a read or a plain `INSERT` can take while its node responds. By
+    /// default, and with zero, the request and total timeouts apply.
     ///
     /// # Errors
     /// `InvalidArgument` if the value is out of range.

@@ -316,7 +316,8 @@ impl Cluster {
                 self.mark_suspect(node, &error);
             }
             let left = || total.saturating_sub(started.elapsed());
-            // If the server's wait does not fit into the remaining time, a retry would replace its reason with a timeout.
+            // If the server's wait does not fit into the remaining time, a retry would replace its reason with a
+            // timeout.
             let is_too_slow = !operation.min_timeout.is_zero()
                 && !error.is_transport()
                 && attempt_started.elapsed() > left();

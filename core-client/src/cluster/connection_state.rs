@@ -161,8 +161,8 @@ impl ConnectionState {
         self.tracker.round_trips.record_probe(time);
     }
 
-    /// Returns the estimated round-trip time. A new connection through a nearby proxy starts with what probes on earlier
-    /// ones have shown. Otherwise each would be taken for silent, and be replaced, before its first response.
+    /// Returns the estimated round-trip time. A new connection through a nearby proxy starts with what probes on
+    /// earlier ones have shown. Otherwise each would be taken for silent, and be replaced, before its first response.
     pub(crate) fn round_trip(&self) -> Duration {
         let known = &self.tracker.round_trips;
         self.round_trips.estimate().max(if known.has_probed() { known.estimate() } else { Duration::ZERO })

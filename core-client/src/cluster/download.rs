@@ -24,8 +24,8 @@ impl Download {
         total - std::mem::replace(mark, total) >= MIN_PROGRESS_BYTES
     }
 
-    /// Awaits a response that the node may hold back for `wait`. Returns `None` once a further `timeout` has passed, and
-    /// no data has arrived for that long.
+    /// Awaits a response that the node may hold back for `wait`. Returns `None` once a further `timeout` has passed,
+    /// and no data has arrived for that long.
     pub async fn await_response<F: Future>(
         &self,
         wait: Duration,

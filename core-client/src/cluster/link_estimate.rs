@@ -1,7 +1,7 @@
 //! Estimates how many bytes of appends a link should carry at once.
 //!
-//! The window aims at the bandwidth-delay product plus a short queue. Only late probes shrink it. They queue in the link but not
-//! in the store, so a slow disk is never taken for a slow link.
+//! The window aims at the bandwidth-delay product plus a short queue. Only late probes shrink it. They queue in the
+//! link but not in the store, so a slow disk is never taken for a slow link.
 
 use std::time::Duration;
 
@@ -74,8 +74,8 @@ impl LinkEstimate {
         self.is_slow.then_some(self.window / BATCHES_PER_WINDOW)
     }
 
-    /// Records that a probe behind `ahead` bytes is still unanswered, although the node is receiving. Returns whether the queue is
-    /// longer than the window aims at.
+    /// Records that a probe behind `ahead` bytes is still unanswered, although the node is receiving. Returns whether
+    /// the queue is longer than the window aims at.
     pub fn probe_waits(&mut self, ahead: usize, waited: Duration) -> bool {
         if waited > self.target() + CERTAINLY_SLOW {
             self.previous = 0;
@@ -96,8 +96,8 @@ impl LinkEstimate {
     /// Records a probe that was sent while `ahead` bytes were in the link. Returns whether it was timely.
     pub fn probed(&mut self, ahead: usize, took: Duration, is_limiting: bool) -> bool {
         self.round_trip = self.round_trip.min(took);
-        // With so little in flight, the delay is not ours, and yielding to it would starve the appends. It is accepted in steps,
-        // because it may be a passing queue for another node.
+        // With so little in flight, the delay is not ours, and yielding to it would starve the appends. It is accepted
+        // in steps, because it may be a passing queue for another node.
         let is_minimal = self.window == MIN_WINDOW && ahead <= 2 * MIN_WINDOW;
         let step = if is_minimal { self.foreign_delay.max(MIN_QUEUE_TIME) } else { Duration::ZERO };
         self.foreign_delay = (self.foreign_delay + step).min(took - self.round_trip);

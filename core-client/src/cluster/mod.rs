@@ -173,7 +173,8 @@ pub(crate) trait Closable: Send + Sync {
         None
     }
 
-    /// Returns `Some` if the caller is a handler that `close` would wait for. The close must then run in the background.
+    /// Returns `Some` if the caller is a handler that `close` would wait for. The close must then run in the
+    /// background.
     fn handler_spawner(&self) -> Option<HandlerSpawner> {
         None
     }

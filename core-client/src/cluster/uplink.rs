@@ -153,7 +153,8 @@ impl Uplink {
         Uplink { node, state: Mutex::new(state) }
     }
 
-    /// Returns a permit for a batch, or the receiver of a later one. The guard is for a monitor that the caller must start.
+    /// Returns a permit for a batch, or the receiver of a later one. The guard is for a monitor that the caller must
+    /// start.
     pub fn reserve(
         self: &Arc<Self>,
         bytes: usize,

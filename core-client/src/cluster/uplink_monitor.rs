@@ -14,7 +14,8 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-/// The longest time that an append may spend in a slow link, beyond its request timeout. Servers wait as long for a request.
+/// The longest time that an append may spend in a slow link, beyond its request timeout. Servers wait as long for a
+/// request.
 pub(super) const MAX_UPLOAD_TIME: Duration = Duration::from_secs(60);
 /// The pause between probes.
 const TICK: Duration = Duration::from_millis(20);
@@ -28,8 +29,8 @@ const LARGE_WINDOW_THRESHOLD: usize = 1_400_000;
 const LARGE_WINDOW_IDLE: Duration = Duration::from_secs(30);
 
 impl Cluster {
-    /// Waits until the link to the node can take a batch of `bytes`. Returns `None` if the node fails meanwhile and another one is
-    /// available.
+    /// Waits until the link to the node can take a batch of `bytes`. Returns `None` if the node fails meanwhile and
+    /// another one is available.
     ///
     /// # Errors
     /// `Closed`. Nothing was sent.
@@ -93,7 +94,8 @@ async fn monitor(client: Weak<Inner>, uplink: Arc<Uplink>, mut guard: MonitorGua
         if load.acknowledged != progress.0 {
             progress = (load.acknowledged, Instant::now());
         }
-        // A connection that the pool has replaced is probed until its appends have ended. Its successor does not have their queue.
+        // A connection that the pool has replaced is probed until its appends have ended. Its successor does not have
+        // their queue.
         busy = busy
             .filter(|busy| busy.state.has_appends())
             .or_else(|| cluster.0.pool.client_with_appends(&uplink.node));

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeMap;
 
-/// Named values: the content of [`Payload::HRecord`](super::Payload::HRecord). [`HRecord`](crate::HRecord) offers JSON and serde.
+/// Named values: the content of [`Payload::HRecord`](super::Payload::HRecord). [`HRecord`](crate::HRecord) offers JSON
+/// and serde.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Struct {
     /// Values by name.

@@ -1,4 +1,5 @@
-//! Restores the batches of a session from merged messages and from pieces. `docs/reference/interfaces/protocol.md` describes both.
+//! Restores the batches of a session from merged messages and from pieces. `docs/reference/interfaces/protocol.md`
+//! describes both.
 
 use bytes::Bytes;
 use hstreamdb_proto::api::ReceivedRecord;

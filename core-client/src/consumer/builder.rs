@@ -106,15 +106,15 @@ impl ConsumerBuilder {
 
     /// Sets the maximum number of records in a batch. Default: 0, not set.
     ///
-    /// Without batch limits, batches follow the appends. With any of the three, the consumer merges and splits them, also
-    /// across shards. The limits that are not set are then 5,000 records, `prefetch_bytes` and no wait.
+    /// Without batch limits, batches follow the appends. With any of the three, the consumer merges and splits them,
+    /// also across shards. The limits that are not set are then 5,000 records, `prefetch_bytes` and no wait.
     pub fn batch_max_records(mut self, records: usize) -> Self {
         self.settings.batch_limits.records = records;
         self
     }
 
-    /// Sets the maximum size of the keys and payloads in a batch. A larger record is a batch of its own. Default: 0, not
-    /// set. See [`batch_max_records`](Self::batch_max_records).
+    /// Sets the maximum size of the keys and payloads in a batch. A larger record is a batch of its own. Default: 0,
+    /// not set. See [`batch_max_records`](Self::batch_max_records).
     pub fn batch_max_bytes(mut self, bytes: usize) -> Self {
         self.settings.batch_limits.bytes = bytes;
         self

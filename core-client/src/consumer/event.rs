@@ -101,7 +101,8 @@ pub struct StopReport {
     /// Whether the server read every acknowledgement and ended the session with OK, or there was nothing to
     /// send.
     pub clean: bool,
-    /// Number of handlers that had not ended: those that outlasted the timeout, and overdue ones. Their records may be redelivered.
+    /// Number of handlers that had not ended: those that outlasted the timeout, and overdue ones. Their records may be
+    /// redelivered.
     pub unfinished_handlers: u64,
 }
 

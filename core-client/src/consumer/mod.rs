@@ -207,8 +207,8 @@ impl Consumer {
         CallLimit::keep(with_timers(&self.0.runtime, next), late).await
     }
 
-    /// Returns whether the application may still receive a batch from [`next_unreported`](Self::next_unreported). If the
-    /// lease has lapsed, the batch returns to the server.
+    /// Returns whether the application may still receive a batch from [`next_unreported`](Self::next_unreported). If
+    /// the lease has lapsed, the batch returns to the server.
     pub(crate) fn is_offered(&self, batch: &ReceivedBatch) -> bool {
         JobKey::of(batch, 0)
             .is_some_and(|key| self.0.shared.with(|deliveries| deliveries.renew_offer(key, Instant::now())))
@@ -370,8 +370,8 @@ impl Consumer {
         self.0.shared.span_name()
     }
 
-    /// Returns the address of the node of the latest session, without a call to the server. It is `None` before the first
-    /// session, and can change with each reconnect.
+    /// Returns the address of the node of the latest session, without a call to the server. It is `None` before the
+    /// first session, and can change with each reconnect.
     pub fn server_address(&self) -> Option<NodeAddress> {
         self.0.shared.node.lock().clone()
     }

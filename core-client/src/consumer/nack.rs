@@ -57,8 +57,8 @@ impl Consumer {
         self.0.shared.reject(ids, None, reason)
     }
 
-    /// Has the server redeliver records after `delay`, like [`nack`](Self::nack), but their attempt does not count. Use it
-    /// if the records are fine and cannot be processed yet, for example because of a rate limit. Never blocks.
+    /// Has the server redeliver records after `delay`, like [`nack`](Self::nack), but their attempt does not count. Use
+    /// it if the records are fine and cannot be processed yet, for example because of a rate limit. Never blocks.
     ///
     /// # Errors
     /// `FailedPrecondition` if the session has no [lease](super::ConsumerBuilder::lease). Otherwise as for

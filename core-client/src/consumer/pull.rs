@@ -60,7 +60,8 @@ impl ConsumerShared {
         self.take(|deliveries, now| start(deliveries.pull(max(), now), deliveries, now)).await
     }
 
-    /// Takes the records that wait for a full batch, after a pull has timed out. With `starts`, it starts their attempt.
+    /// Takes the records that wait for a full batch, after a pull has timed out. With `starts`, it starts their
+    /// attempt.
     pub(super) fn pull_unfilled(&self, starts: bool) -> Option<Result<Option<Taken>>> {
         if self.settings.batch_limits.wait.is_zero() {
             return None;

@@ -231,7 +231,8 @@ impl Session {
         agenda
     }
 
-    /// Returns an error if the lease has lapsed on a silent connection. While data arrives, the renewal may be behind it.
+    /// Returns an error if the lease has lapsed on a silent connection. While data arrives, the renewal may be behind
+    /// it.
     fn lapsed(&self) -> Option<Error> {
         let now = Instant::now();
         let has_lapsed = self.agenda(false, now).lapses_at.is_some_and(|at| at <= now);

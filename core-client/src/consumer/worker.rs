@@ -327,8 +327,8 @@ impl Worker {
     }
 }
 
-/// Returns the HTTP/2 window in bytes, up to `most`. For a server without batch credit, a smaller window limits the number
-/// of small batches, at the cost of more round trips for large ones.
+/// Returns the HTTP/2 window in bytes, up to `most`. For a server without batch credit, a smaller window limits the
+/// number of small batches, at the cost of more round trips for large ones.
 fn window(settings: &Settings, counts_batches: bool, most: usize) -> usize {
     if counts_batches {
         return settings.prefetch_bytes.clamp(MIN_WINDOW, most);

@@ -69,7 +69,8 @@ impl Fitter {
         &self.misfits
     }
 
-    /// The structured payload to store instead of the record's. Values that do not fit and unknown fields are unchanged in it.
+    /// The structured payload to store instead of the record's. Values that do not fit and unknown fields are unchanged
+    /// in it.
     pub fn converted(&self) -> Option<&[u8]> {
         self.is_converted.then_some(self.converted.as_slice())
     }

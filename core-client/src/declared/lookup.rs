@@ -79,8 +79,8 @@ impl TargetLookup {
     /// Returns `None` if there is nothing to check.
     ///
     /// # Errors
-    /// `FailedPrecondition` if the options need a declaration that the stream lacks; `Unavailable`, `Timeout`, `Closed`. A writer that
-    /// does not [need](FitOptions::needs_declaration) one reports the error and continues.
+    /// `FailedPrecondition` if the options need a declaration that the stream lacks; `Unavailable`, `Timeout`,
+    /// `Closed`. A writer that does not [need](FitOptions::needs_declaration) one reports the error and continues.
     pub async fn find(&self, options: FitOptions) -> Result<Option<Arc<Target>>> {
         if options.needs_declaration() {
             let message =
@@ -105,8 +105,8 @@ impl TargetLookup {
         found
     }
 
-    /// Describing a stream makes the server read records, and describing a `SELECT` does not. Streams without a declaration
-    /// thus cost one cheap call.
+    /// Describing a stream makes the server read records, and describing a `SELECT` does not. Streams without a
+    /// declaration thus cost one cheap call.
     async fn current_if_declared(&self) -> Result<Option<Arc<Target>>> {
         let select = format!("SELECT * FROM {};", quoted(&self.stream));
         if result_columns(&self.client, &select, &Parameters::default()).await?.is_empty() {

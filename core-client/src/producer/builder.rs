@@ -183,8 +183,8 @@ impl ProducerBuilder {
     ///
     /// The callback runs once per batch, after the batch's receipts resolve, in order within each shard. If a
     /// record with a [`tag`](crate::RecordBatch::with_tag) fails before it enters a batch, it is reported
-    /// separately with shard id 0. If only some records of a batch are withdrawn or refused, each run of records with the
-    /// same result has its own report.
+    /// separately with shard id 0. If only some records of a batch are withdrawn or refused, each run of records with
+    /// the same result has its own report.
     ///
     /// The callback runs on a runtime thread, never inside `append` and never under a lock. It must not
     /// block: its shard, `flush` and `close` all wait for it. A panic in it is caught and logged.

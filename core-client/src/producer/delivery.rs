@@ -302,8 +302,8 @@ impl Delivery {
         Ok(if has_duplicates && remaining == 0 { Step::Done(Delivered::Duplicates) } else { Step::Again })
     }
 
-    /// Returns the next attempt and its number of records. All versions of a batch have the same sequence number, so the
-    /// server stores at most one.
+    /// Returns the next attempt and its number of records. All versions of a batch have the same sequence number, so
+    /// the server stores at most one.
     fn next_attempt(&self) -> Result<(Attempt, usize)> {
         let outgoing = self.batch_progress.outgoing.lock();
         let (records, annotations) = outgoing.current()?;

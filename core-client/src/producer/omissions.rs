@@ -19,7 +19,8 @@ pub(super) enum Omission {
 /// The size of the last version that had a record, for a record that was never sent.
 pub(super) const NEVER_SENT: usize = usize::MAX;
 
-/// The omitted records of one batch. Each omission makes a smaller version of the batch, so its size identifies a version.
+/// The omitted records of one batch. Each omission makes a smaller version of the batch, so its size identifies a
+/// version.
 #[derive(Debug, Default)]
 pub(super) struct Omissions {
     /// By position, with the size of the last version that had the record. Empty while the batch is complete.
@@ -88,7 +89,8 @@ impl Omissions {
         self.reasons.iter().flatten().filter(|(reason, _)| is_duplicate(reason)).count()
     }
 
-    /// Returns the result of every record. `remaining` is the result of those that are not omitted, with one id for each.
+    /// Returns the result of every record. `remaining` is the result of those that are not omitted, with one id for
+    /// each.
     pub fn results(&self, shard_id: u64, remaining: Result<&[RecordId], &Error>) -> Vec<Result<RecordId>> {
         let duplicate = RecordId::duplicate(shard_id);
         let mut ids = remaining.unwrap_or_default().iter().copied();

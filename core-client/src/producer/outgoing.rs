@@ -94,8 +94,8 @@ impl Outgoing {
         }
     }
 
-    /// Fails the annotated records that `is_refused` selects by their index in the current version. The batch of a named
-    /// producer stays whole, because its next instance would skip the refused records.
+    /// Fails the annotated records that `is_refused` selects by their index in the current version. The batch of a
+    /// named producer stays whole, because its next instance would skip the refused records.
     pub fn omit_refused(&mut self, error: &Error, is_refused: impl Fn(u32, &Annotation) -> bool) {
         if self.instance.is_some() {
             return;

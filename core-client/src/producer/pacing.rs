@@ -24,7 +24,8 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    /// Returns the permit for the shard's next batch, or starts to wait for it. `max_in_flight` is the shard's usual limit.
+    /// Returns the permit for the shard's next batch, or starts to wait for it. `max_in_flight` is the shard's usual
+    /// limit.
     pub fn permit(
         &mut self,
         shared: &ProducerShared,

@@ -221,7 +221,8 @@ impl Pipeline {
         Next::Idle
     }
 
-    /// Sends as much of the batch as the link takes now, and holds the rest. Returns the batch's deadline if it has to wait.
+    /// Sends as much of the batch as the link takes now, and holds the rest. Returns the batch's deadline if it has to
+    /// wait.
     fn send_or_hold(&mut self, batch: Batch) -> Option<Instant> {
         let Some(mut batch) = self.needs_sending(batch) else {
             self.pacing.cancel();
@@ -255,9 +256,9 @@ impl Pipeline {
         None
     }
 
-    /// Whether the first batch of the epoch is in flight on a slow link. The server holds back an early batch only for a
-    /// producer that it knows, so a batch that overtook the first one would cross the link twice. On a fast link, that
-    /// rare resend costs less than the wait.
+    /// Whether the first batch of the epoch is in flight on a slow link. The server holds back an early batch only for
+    /// a producer that it knows, so a batch that overtook the first one would cross the link twice. On a fast link,
+    /// that rare resend costs less than the wait.
     fn awaits_first_batch(&self) -> bool {
         let in_flight = self.in_flight_batches.len() as u64;
         self.pacing.is_slow() && in_flight > 0 && in_flight == self.next_sequence

@@ -86,7 +86,8 @@ enum Results {
     Mixed(Box<[Result<RecordId>]>),
 }
 
-/// The result of the receipts that were sent in one batch. There are several if a slow link made the producer split the batch.
+/// The result of the receipts that were sent in one batch. There are several if a slow link made the producer split the
+/// batch.
 #[derive(Debug)]
 struct BatchResult {
     receipts: Range<usize>,

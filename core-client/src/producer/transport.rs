@@ -58,7 +58,8 @@ pub(super) struct AppendAck {
 /// Access to the cluster. Each call is one attempt with its own deadline. The transport chooses another node
 /// after a failure.
 pub(super) trait Transport: Send + Sync + 'static {
-    /// Waits until the link to the shard's node can take a batch of `bytes`. Without a permit, the first attempt waits instead.
+    /// Waits until the link to the shard's node can take a batch of `bytes`. Without a permit, the first attempt waits
+    /// instead.
     fn reserve(
         &self,
         _shard_id: u64,

@@ -1,6 +1,7 @@
 //! Withdraws appends that have not reached a connection.
 //!
-//! A withdrawal marks and resolves the receipt or the call. The pipeline omits the marked records when it sends their batch.
+//! A withdrawal marks and resolves the receipt or the call. The pipeline omits the marked records when it sends their
+//! batch.
 
 use super::{
     ManyReceipt, Posted, Producer, Receipt, background, outcome::Call, receipt::withdrawn,
@@ -41,7 +42,8 @@ impl Producer {
 }
 
 impl Posted {
-    /// Like [`Producer::withdraw_many`]. In any case, it [cancels](Self::cancel) the records that still wait for capacity.
+    /// Like [`Producer::withdraw_many`]. In any case, it [cancels](Self::cancel) the records that still wait for
+    /// capacity.
     pub fn withdraw(&self) -> bool {
         let was_refused = matches!(self.accepted(), Some(Err(error)) if !error.may_have_been_applied());
         let is_withdrawn =

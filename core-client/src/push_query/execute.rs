@@ -51,7 +51,8 @@ pub enum Executed {
 
 impl Client {
     /// Like [`execute_query`](Self::execute_query), with values for the placeholders of an `INSERT … VALUES`,
-    /// `UPDATE`, `DELETE` or `EXPLAIN`. For a `SELECT`, use [`select`](Self::select) or [`query_with`](Self::query_with).
+    /// `UPDATE`, `DELETE` or `EXPLAIN`. For a `SELECT`, use [`select`](Self::select) or
+    /// [`query_with`](Self::query_with).
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {

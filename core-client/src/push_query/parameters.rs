@@ -55,8 +55,8 @@ impl Parameters {
         Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(reason))
     }
 
-    /// Internal. Adds the same parameters, in which each time without a zone is a string instead of an instant. The server uses
-    /// that string where the parameter meets a stored time without a zone.
+    /// Internal. Adds the same parameters, in which each time without a zone is a string instead of an instant. The
+    /// server uses that string where the parameter meets a stored time without a zone.
     #[doc(hidden)]
     #[must_use]
     pub fn with_wall_clock(self, wall_clock: &Parameters) -> Self {

@@ -204,16 +204,16 @@ impl Rows {
         self.query.columns()
     }
 
-    /// Returns how much the server has read, or `None` unless this is a `SELECT` over stored records. The server reports
-    /// its progress five times a second, also while it finds no rows.
+    /// Returns how much the server has read, or `None` unless this is a `SELECT` over stored records. The server
+    /// reports its progress five times a second, also while it finds no rows.
     pub fn progress(&self) -> Option<ScanProgress> {
         self.query.progress()
     }
 
     /// Returns the warnings so far, one per reason.
     ///
-    /// For a finite result they are complete after the last row. For a push query they grow, and can lag behind the rows by ten
-    /// seconds.
+    /// For a finite result they are complete after the last row. For a push query they grow, and can lag behind the
+    /// rows by ten seconds.
     pub fn warnings(&self) -> Vec<QueryWarning> {
         self.query.warnings()
     }

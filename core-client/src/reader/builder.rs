@@ -201,8 +201,8 @@ impl ReaderBuilder {
         self
     }
 
-    /// Sets the maximum size of the keys and payloads in a batch. A larger record is a batch of its own. Default: 0, not
-    /// set. See [`batch_max_records`](Self::batch_max_records).
+    /// Sets the maximum size of the keys and payloads in a batch. A larger record is a batch of its own. Default: 0,
+    /// not set. See [`batch_max_records`](Self::batch_max_records).
     pub fn batch_max_bytes(mut self, bytes: usize) -> Self {
         self.batch_limits.bytes = bytes;
         self

@@ -30,8 +30,8 @@ const UNREAD_RECHECK_DELAY: Duration = Duration::from_secs(1);
 /// A call whose connection was alive for this long has worked, even if no record came.
 const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 
-/// Interval between requests on a connection that receives data. A node pings a client after 30 s without a request, and
-/// closes the connection if the ping is stuck behind data for 20 s.
+/// Interval between requests on a connection that receives data. A node pings a client after 30 s without a request,
+/// and closes the connection if the ping is stuck behind data for 20 s.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The connections shared by the sources of one reader. An unread reader fills its connections' flow-control

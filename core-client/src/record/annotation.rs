@@ -5,8 +5,8 @@ use hstreamdb_proto::annotations::{self, BatchAnnotations, Digest, MAX_KEY_BYTES
 use hstreamdb_proto::parse::time;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-// `Record` has only public fields, so it cannot get further ones. These attributes pass its annotation to the producer, and
-// are not stored. No readable name is reserved, so each has a Unicode noncharacter and an arbitrary tag.
+// `Record` has only public fields, so it cannot get further ones. These attributes pass its annotation to the producer,
+// and are not stored. No readable name is reserved, so each has a Unicode noncharacter and an arbitrary tag.
 pub(super) const IDEMPOTENCY_KEY: &str = "\u{fdd0}q7Zk2xVd idempotency key";
 pub(super) const DELIVER_AT_MS: &str = "\u{fdd0}q7Zk2xVd deliver at ms";
 pub(super) const DELAY_MS: &str = "\u{fdd0}q7Zk2xVd delay ms";

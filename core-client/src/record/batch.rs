@@ -202,7 +202,8 @@ impl RecordBatch {
         self.ends.push(Ends { payload: self.payloads.len(), key: self.keys.len(), kind: view.kind });
     }
 
-    /// Like [`Record::with_idempotency_key`], for the record that was pushed at `index`. It allocates nothing per record.
+    /// Like [`Record::with_idempotency_key`], for the record that was pushed at `index`. It allocates nothing per
+    /// record.
     ///
     /// ```
     /// let mut batch = hstreamdb::RecordBatch::default();
@@ -213,7 +214,8 @@ impl RecordBatch {
         self.annotate(index, |annotation, key| annotation.set_idempotency_key(key, idempotency_key));
     }
 
-    /// Like [`Record::with_deliver_at`], for the record that was pushed at `index`, in milliseconds since the Unix epoch.
+    /// Like [`Record::with_deliver_at`], for the record that was pushed at `index`, in milliseconds since the Unix
+    /// epoch.
     pub fn set_deliver_at_ms(&mut self, index: usize, time_ms: i64) {
         self.annotate(index, |annotation, _| annotation.set_time(time_ms));
     }
@@ -223,7 +225,8 @@ impl RecordBatch {
         self.annotate(index, |of_record, _| of_record.set_delay(annotation::millis(delay)));
     }
 
-    /// Passes the annotation and the key of a record to `change`. If there is no such record, the next one will be refused.
+    /// Passes the annotation and the key of a record to `change`. If there is no such record, the next one will be
+    /// refused.
     fn annotate(&mut self, index: usize, change: impl FnOnce(&mut Annotation, &str)) {
         if self.annotations.len() < self.len() {
             self.annotations.resize(self.len(), Annotation::default());
@@ -237,7 +240,8 @@ impl RecordBatch {
         }
     }
 
-    /// Takes over the idempotency keys and delivery times of the batch from whose [`views`](Self::views) this one was built.
+    /// Takes over the idempotency keys and delivery times of the batch from whose [`views`](Self::views) this one was
+    /// built.
     #[doc(hidden)]
     pub fn copy_annotations_from(&mut self, original: &RecordBatch) {
         self.copy_annotations_at(original, 0..self.len());

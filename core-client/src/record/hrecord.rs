@@ -9,7 +9,8 @@ use std::{fmt, str::FromStr};
 /// A JSON object stored as a protobuf `Struct`, which every HStreamDB client can read.
 ///
 /// Numbers are stored as IEEE doubles. An integer that a double cannot represent exactly (most above 2^53) gets a
-/// type label from [`from_serialize`](Self::from_serialize), and is rejected in JSON text. The order of the fields is not preserved.
+/// type label from [`from_serialize`](Self::from_serialize), and is rejected in JSON text. The order of the fields is
+/// not preserved.
 ///
 /// ```
 /// # fn main() -> hstreamdb::Result<()> {

@@ -65,7 +65,8 @@ impl RecordId {
 
     /// Returns whether the record was skipped: the stream has a record with its
     /// [idempotency key](crate::Record::with_idempotency_key), or an earlier instance of its
-    /// [named producer](crate::ProducerBuilder::name) had stored it. Only the shard of such an id is known; its batch id is 0.
+    /// [named producer](crate::ProducerBuilder::name) had stored it. Only the shard of such an id is known; its batch
+    /// id is 0.
     pub fn is_duplicate(&self) -> bool {
         self.batch_id == 0 && self.shard_id != 0
     }

@@ -136,8 +136,8 @@ impl Record {
         self
     }
 
-    /// Sets an idempotency key of 1 to 1,024 bytes. Within the stream's idempotency window, records with the same key and
-    /// idempotency key are stored once. The others are reported as [duplicates](RecordId::is_duplicate).
+    /// Sets an idempotency key of 1 to 1,024 bytes. Within the stream's idempotency window, records with the same key
+    /// and idempotency key are stored once. The others are reported as [duplicates](RecordId::is_duplicate).
     ///
     /// The append fails with `Unimplemented` if a node does not support idempotency keys, and with `Overloaded` if the
     /// server cannot remember more of them. The value is kept in an attribute that is not stored.
@@ -152,8 +152,9 @@ impl Record {
 
     /// Makes subscriptions deliver the record no earlier than `time`, by the server's clock. Readers see it at once.
     ///
-    /// The append fails with `InvalidArgument` if the time is beyond the stream's retention or the record also has a delay,
-    /// and with `Unimplemented` if a node does not support it. The value is kept in an attribute that is not stored.
+    /// The append fails with `InvalidArgument` if the time is beyond the stream's retention or the record also has a
+    /// delay, and with `Unimplemented` if a node does not support it. The value is kept in an attribute that is not
+    /// stored.
     #[must_use]
     pub fn with_deliver_at(self, time: SystemTime) -> Self {
         self.with_attribute(annotation::DELIVER_AT_MS, annotation::unix_millis(time).to_string())

@@ -42,7 +42,8 @@ pub(super) fn find<T: DeserializeOwned>(record: &Json) -> FieldPath {
         };
         let tried = fields.iter().take(MAX_TRIED_FIELDS).map(|(name, value)| (name.as_str(), value));
         let suspects = tried.filter(|(name, _)| error_with(&[(name, None)]) != error && !is_innocent(name));
-        // Serde misses the fields of a struct before it reads the flattened ones. The fault is in the field that it reads last.
+        // Serde misses the fields of a struct before it reads the flattened ones. The fault is in the field that it
+        // reads last.
         let last = suspects.reduce(|one, other| {
             let hides_other = error_with(&[(one.0, None), (other.0, None)]) == error_with(&[(one.0, None)]);
             if hides_other { other } else { one }

@@ -1,5 +1,5 @@
-//! Regression tests for the defects of the upstream clients that `README.md` in this folder lists. A test is named after
-//! its row (`p07_…`).
+//! Regression tests for the defects of the upstream clients that `README.md` in this folder lists. A test is named
+//! after its row (`p07_…`).
 
 mod cluster;
 mod consumer;

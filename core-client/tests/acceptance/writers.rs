@@ -54,8 +54,8 @@ pub fn all() -> Vec<Written> {
     ]
 }
 
-/// Encodes a `BatchHStreamRecords`. Field 1 is a record, with the header in field 1 (flag in 1, key in 3) and the payload in
-/// field 2. Default values are omitted.
+/// Encodes a `BatchHStreamRecords`. Field 1 is a record, with the header in field 1 (flag in 1, key in 3) and the
+/// payload in field 2. Default values are omitted.
 fn content(records: &[(&str, &[u8], bool)]) -> Vec<u8> {
     let mut content = Vec::new();
     for (key, payload, is_hrecord) in records {

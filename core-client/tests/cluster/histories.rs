@@ -36,8 +36,8 @@ async fn acknowledged_records_survive_random_node_faults() {
     cluster.shutdown().await;
 }
 
-/// Injects or heals a fault on a node. At most one node is down at a time, which preserves a majority. The others may be
-/// partitioned from each other or from the store.
+/// Injects or heals a fault on a node. At most one node is down at a time, which preserves a majority. The others may
+/// be partitioned from each other or from the store.
 async fn disturb(cluster: &TestCluster, random: &mut StdRng) {
     let mut away = None;
     for node in cluster.nodes() {

@@ -72,8 +72,8 @@ async fn batches_beyond_a_slow_consumers_prefetch_go_to_another() {
     }
 }
 
-/// Each record is delivered only after the previous one is acknowledged, so batching acknowledgements only adds delay. At 100
-/// ms per record the test would time out.
+/// Each record is delivered only after the previous one is acknowledged, so batching acknowledgements only adds delay.
+/// At 100 ms per record the test would time out.
 #[simulated_test]
 async fn acks_are_sent_at_once_when_the_ack_window_is_full() {
     let mut node = TestNode::start().await;

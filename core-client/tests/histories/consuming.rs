@@ -34,8 +34,8 @@ pub enum Phase {
     Leave,
 }
 
-/// Counts the restarts of a server that ignores acknowledgements of records it has not redelivered yet, or is `None` for
-/// other servers. Records acknowledged before such a restart may be redelivered even after a graceful stop.
+/// Counts the restarts of a server that ignores acknowledgements of records it has not redelivered yet, or is `None`
+/// for other servers. Records acknowledged before such a restart may be redelivered even after a graceful stop.
 #[derive(Debug, Clone)]
 pub struct Restarts(pub Option<Arc<AtomicU32>>);
 
@@ -100,8 +100,8 @@ impl Consuming {
                 .ack_max_age(Duration::from_millis(random.random_range(0..60)))
                 .ack_max_records(random.random_range(1..200))
                 .prefetch_batches(of.prefetch_batches);
-            // Without consumer faults, no consumer may lose its session. Its records would be redelivered only after the ack
-            // timeout, which is longer than the test.
+            // Without consumer faults, no consumer may lose its session. Its records would be redelivered only after
+            // the ack timeout, which is longer than the test.
             let builder = builder.set("probe_interval_ms", if calm { 0 } else { PROBE_MS }).unwrap();
             let number = self.history.attach(self.number, calm);
             let restarts = self.restarts.count();

@@ -21,8 +21,8 @@ use tokio::{sync::Mutex, time::sleep};
 /// Request timeout on links with faults. It is shorter than most faults.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Free space on a full disk. It is below the server's reserve for trims and checkpoints, so only appends are rejected. With
-/// no space at all, metadata writes would also fail until the next start.
+/// Free space on a full disk. It is below the server's reserve for trims and checkpoints, so only appends are rejected.
+/// With no space at all, metadata writes would also fail until the next start.
 const RESERVED: u64 = 32 << 20;
 
 /// The test network. Clients connect through their own links to a proxy in front of the server.

@@ -70,8 +70,8 @@ async fn batch_without_deduplication_is_not_resent_to_another_node() {
     soon(begin(&producer, 0..1).await.remove(0)).await.unwrap();
     world.silence();
     let receipt = begin(&producer, 1..2).await.remove(0);
-    // The client suspects the node and sends other batches elsewhere. This batch may be stored, and a retry could not be
-    // deduplicated.
+    // The client suspects the node and sends other batches elsewhere. This batch may be stored, and a retry could not
+    // be deduplicated.
     hstream_testkit::eventually("a suspicion", Duration::from_secs(20), || async {
         (world.count("node_suspects") == 1).then_some(())
     })

@@ -1,8 +1,8 @@
 //! Runs real clients and nodes on a simulated clock, with the network and the stores in memory.
 //!
-//! A test with the attribute `#[simulated_test]` can assert exact times and counts. The clock advances only while all tasks
-//! wait, so a test polls with `eventually` and never with `yield_now`. The clock does not wait for other threads: tests of
-//! SQL, processes, sockets and the embedded store use `#[tokio::test]`.
+//! A test with the attribute `#[simulated_test]` can assert exact times and counts. The clock advances only while all
+//! tasks wait, so a test polls with `eventually` and never with `yield_now`. The clock does not wait for other threads:
+//! tests of SQL, processes, sockets and the embedded store use `#[tokio::test]`.
 
 pub mod memory_log;
 mod memory_meta;

@@ -1,4 +1,5 @@
-//! Generates `docs/reference/clients/calls.md` (every management call) and `docs/reference/clients/options.md` (every option).
+//! Generates `docs/reference/clients/calls.md` (every management call) and `docs/reference/clients/options.md` (every
+//! option).
 
 use crate::{node::POLLED, output::GeneratedFile, text::lines};
 use hstreamdb::bindings::{

@@ -23,7 +23,8 @@ use view::Airports;
 const STREAM: &str = "flights";
 const SHARDS: u32 = 4;
 
-/// Appends real flights from every language, reads them back in every language, then kills the server and verifies the data.
+/// Appends real flights from every language, reads them back in every language, then kills the server and verifies the
+/// data.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {

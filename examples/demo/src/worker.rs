@@ -1,7 +1,7 @@
 //! The Rust worker of the demo.
 //!
-//! The workers of all languages take the same arguments and print the same JSON lines: `{"event":"progress","rows":N}` while
-//! working, and one `{"event":"done",…}` at the end.
+//! The workers of all languages take the same arguments and print the same JSON lines: `{"event":"progress","rows":N}`
+//! while working, and one `{"event":"done",…}` at the end.
 
 use crate::tally::Tally;
 use anyhow::{Context as _, Result, bail};

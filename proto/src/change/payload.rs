@@ -1,6 +1,7 @@
 //! Classifies the payload of a record as a change, for tables, sinks and destinations.
 //!
-//! `docs/reference/connectors/records.md` describes the forms, and `tests/conformance/vectors/changes.json` has the cases.
+//! `docs/reference/connectors/records.md` describes the forms, and `tests/conformance/vectors/changes.json` has the
+//! cases.
 
 use super::field::{ADDED_PREFIX, CHANGE, DELETE, DELETED_AT, KEY, TRUNCATE, UNCHANGED, UPDATE, VALUE};
 use crate::parse::json_fields::members;
@@ -37,7 +38,8 @@ impl Input {
 /// The component that reads a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reader {
-    /// A SQL table. With [`Input::Auto`] it ignores `"_hstream_change": "delete"`, and an empty `_ab_cdc_deleted_at` deletes.
+    /// A SQL table. With [`Input::Auto`] it ignores `"_hstream_change": "delete"`, and an empty `_ab_cdc_deleted_at`
+    /// deletes.
     Table,
     /// The runtime of a sink, which reads stored records.
     Sink,
@@ -94,7 +96,8 @@ impl FieldValue for &str {
     }
 }
 
-/// Finds the [`Change`] while the fields of one record are read. Of two fields with the same name, the later one counts.
+/// Finds the [`Change`] while the fields of one record are read. Of two fields with the same name, the later one
+/// counts.
 #[derive(Debug, Clone, Copy)]
 pub struct Detector<V> {
     reader: Reader,

@@ -78,8 +78,8 @@ impl<'a> Label<'a> {
         }
     }
 
-    /// Returns the Base64 text in the value of a `$binary` label. `fields` yields the name and the text of each field, or
-    /// `None` for a field that is not a string.
+    /// Returns the Base64 text in the value of a `$binary` label. `fields` yields the name and the text of each field,
+    /// or `None` for a field that is not a string.
     ///
     /// An object with any other field is not a label, because the conversion would drop that field.
     pub fn binary_content<N: AsRef<str>, T>(fields: impl Iterator<Item = Option<(N, T)>>) -> Option<T> {

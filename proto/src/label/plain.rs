@@ -9,8 +9,9 @@ use serde_json::{Map, Value as Json};
 
 /// Converts the SQL values in a row to plain JSON.
 ///
-/// `$numberLong` and `$numberDouble` become numbers. `$numberDecimal` becomes a number if that is exact, and otherwise a
-/// string. `$date`, `$time`, `$timestamp`, `$interval` and `$binary` (Base64) become strings. Other values are unchanged.
+/// `$numberLong` and `$numberDouble` become numbers. `$numberDecimal` becomes a number if that is exact, and otherwise
+/// a string. `$date`, `$time`, `$timestamp`, `$interval` and `$binary` (Base64) become strings. Other values are
+/// unchanged.
 pub fn plain_row(mut row: Map<String, Json>) -> Map<String, Json> {
     row.values_mut().for_each(remove_labels);
     row

@@ -144,7 +144,8 @@ impl Scalar {
         })
     }
 
-    /// A greater precision than a DECIMAL has is accepted, as in `DECIMAL(65, 2)`. A value that does not fit then fails.
+    /// A greater precision than a DECIMAL has is accepted, as in `DECIMAL(65, 2)`. A value that does not fit then
+    /// fails.
     pub fn decimal(precision: u32, scale: u32) -> Result<Scalar, Fault> {
         match precision.min(MAX_DIGITS) {
             precision if precision > 0 && scale <= precision => {

@@ -1,6 +1,7 @@
 //! Converts stored values to the type of a declared column.
 //!
-//! A conversion accepts each form in which producers store the type. It loses nothing but the digits that the type rounds away.
+//! A conversion accepts each form in which producers store the type. It loses nothing but the digits that the type
+//! rounds away.
 
 use super::decimal::{Decimal, MAX_SCALE};
 use super::number::finite;
@@ -161,7 +162,8 @@ fn decimal(value: &Value<'_>, scale: u32) -> Option<Decimal> {
     }
 }
 
-/// Fast path for a float with at most 15 digits, of which at most `scale` follow the point. No other such number has this float.
+/// Fast path for a float with at most 15 digits, of which at most `scale` follow the point. No other such number has
+/// this float.
 fn short_decimal(number: f64, scale: u32) -> Option<Decimal> {
     let unit = 10_u64.checked_pow(scale)? as f64;
     let mantissa = (number * unit + 0.5_f64.copysign(number)) as i64;

@@ -82,7 +82,8 @@ impl DeclaredColumn {
         }
     }
 
-    /// Reads the column from the names and encoded values of a record's fields. The exact spelling wins over another case.
+    /// Reads the column from the names and encoded values of a record's fields. The exact spelling wins over another
+    /// case.
     ///
     /// # Errors
     /// As [`DeclaredColumn::fit`], or the field is damaged.
@@ -90,8 +91,8 @@ impl DeclaredColumn {
         self.fit(self.find(fields).ok_or_else(|| format!("{} is damaged", self.name))?)
     }
 
-    /// Reads NaN or an infinity for a column of floats or decimals. The result is the type label, which SQL passes on but does
-    /// not compute with.
+    /// Reads NaN or an infinity for a column of floats or decimals. The result is the type label, which SQL passes on
+    /// but does not compute with.
     pub fn read_non_finite<'a>(
         &self,
         fields: impl Iterator<Item = (&'a [u8], &'a [u8])>,

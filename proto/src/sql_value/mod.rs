@@ -1,7 +1,8 @@
 //! SQL values. Every value has a type, and a column has one only if it is declared.
 //!
 //! The SQL engine, the sinks and the clients all convert values to declared types with this module.
-//! `tests/conformance/vectors/declared.json` has the cases that they are tested with. Internal to this repository's crates.
+//! `tests/conformance/vectors/declared.json` has the cases that they are tested with. Internal to this repository's
+//! crates.
 
 pub mod change;
 pub mod column_type;
@@ -192,12 +193,14 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Like [`Value::to_decimal`], but a FLOAT with more than 28 digits before or after the point stays a FLOAT in arithmetic.
+    /// Like [`Value::to_decimal`], but a FLOAT with more than 28 digits before or after the point stays a FLOAT in
+    /// arithmetic.
     pub fn to_exact_operand(&self) -> Option<Decimal> {
         self.to_decimal().filter(|number| number.is_narrow() || !matches!(self, Value::Float(_)))
     }
 
-    /// The digits of a labelled decimal that a DECIMAL cannot hold. SQL passes it on and compares it, but does not compute with it.
+    /// The digits of a labelled decimal that a DECIMAL cannot hold. SQL passes it on and compares it, but does not
+    /// compute with it.
     pub fn oversized_decimal(&self) -> Option<&str> {
         let Value::Json(json) = self else { return None };
         let digits = json.strip_prefix("{\"")?.strip_prefix(name::DECIMAL)?.strip_prefix("\":\"")?;
@@ -269,8 +272,8 @@ impl<'a> Value<'a> {
 
     /// Decodes a labelled value of the form `{"label": "text"}`.
     ///
-    /// Unlike [`Label::of_text`], it accepts the values that SQL can compute with, in any notation that SQL reads. Stored
-    /// queries depend on this set.
+    /// Unlike [`Label::of_text`], it accepts the values that SQL can compute with, in any notation that SQL reads.
+    /// Stored queries depend on this set.
     pub fn of_label(label: &str, text: &str) -> Option<Value<'static>> {
         match label {
             name::INTEGER => {

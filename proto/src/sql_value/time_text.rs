@@ -5,7 +5,8 @@ use crate::sql_error::{Fault, SqlState};
 use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, SubsecRound as _, TimeDelta, Utc};
 use std::ops::RangeInclusive;
 
-/// Smaller numbers are before March 1973 as milliseconds. They are far more likely to be seconds or dates such as 20260105.
+/// Smaller numbers are before March 1973 as milliseconds. They are far more likely to be seconds or dates such
+/// as 20260105.
 const MIN_PLAUSIBLE_MILLIS: f64 = 1e11;
 
 /// The day numbers of 1990 to 2059 in spreadsheets.

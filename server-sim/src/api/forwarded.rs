@@ -1,4 +1,5 @@
-//! Serves the calls that only other nodes make: forwarded client calls, and requests for statistics and for the rows of tables.
+//! Serves the calls that only other nodes make: forwarded client calls, and requests for statistics and for the rows of
+//! tables.
 
 use super::audit;
 use super::connector_logs::charged;

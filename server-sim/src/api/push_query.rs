@@ -1,4 +1,5 @@
-//! `PushQuery`: starts, reads, resumes and closes a push query in one call. `docs/reference/interfaces/protocol.md` describes the messages.
+//! `PushQuery`: starts, reads, resumes and closes a push query in one call. `docs/reference/interfaces/protocol.md`
+//! describes the messages.
 
 use super::response_stream::responses;
 use super::streaming_read::{BUFFERED_RESPONSES, Responses, asks, begin, with_ids};

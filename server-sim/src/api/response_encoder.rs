@@ -1,7 +1,7 @@
 //! Encodes streamed responses into buffers that are freed once they are sent.
 //!
-//! The encoder of the gRPC library keeps the buffer of its last message for the rest of the call, outside any budget. A handler
-//! therefore gives the library an empty stream, and passes the real body beside it.
+//! The encoder of the gRPC library keeps the buffer of its last message for the rest of the call, outside any budget. A
+//! handler therefore gives the library an empty stream, and passes the real body beside it.
 
 use bytes::{BufMut as _, Bytes};
 use futures::StreamExt as _;

@@ -1,4 +1,5 @@
-//! `Select`: sends a finite result page by page, as the client grants credit. `docs/reference/interfaces/protocol.md` describes the messages.
+//! `Select`: sends a finite result page by page, as the client grants credit. `docs/reference/interfaces/protocol.md`
+//! describes the messages.
 
 use super::sql::{options, settings, wrong_call};
 use super::subscription::first_of;

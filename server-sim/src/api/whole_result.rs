@@ -19,8 +19,8 @@ const ADVICE: &str =
 /// Collects the rows of all pages. `wrap` converts each row.
 ///
 /// # Errors
-/// [`Class::ResourceExhausted`] if the result is too large or a scan takes too long; `FAILED_PRECONDITION` if changes wait for a
-/// full table; those of [`Pages::next`](crate::statement::Pages::next).
+/// [`Class::ResourceExhausted`] if the result is too large or a scan takes too long; `FAILED_PRECONDITION` if changes
+/// wait for a full table; those of [`Pages::next`](crate::statement::Pages::next).
 pub(super) async fn whole_result(
     node: &Access,
     deadline: Option<Instant>,
@@ -31,8 +31,9 @@ pub(super) async fn whole_result(
     let Some(mut pages) = rest else {
         return Ok(Response::new(EncodedRows { rows: page.rows.into_iter().map(wrap).collect() }));
     };
-    // The rows exist twice while the response is encoded. The charge then shrinks to the size of the response. A scan can
-    // run for minutes, so it keeps its rows in its own budget, and does not take the memory of readers until it ends.
+    // The rows exist twice while the response is encoded. The charge then shrinks to the size of the response. A scan
+    // can run for minutes, so it keeps its rows in its own budget, and does not take the memory of readers until it
+    // ends.
     let mut charge = None;
     if pages.scan().is_none() {
         charge = Some(pages.wait_for(node.responses.reserve(2 * MAX_RESPONSE_BYTES)).await?);

@@ -18,8 +18,8 @@ pub(crate) struct BackupFlags {
     /// With `backup` and --store: leave out the records on NATS servers that do not answer, instead of failing
     #[arg(long, requires = "command", conflicts_with = "verify")]
     pub skip_unreachable: bool,
-    /// With `restore`: FOLDER is a data directory that was put back from a snapshot or a copy; keep its data, and make sure
-    /// that new records get new ids
+    /// With `restore`: FOLDER is a data directory that was put back from a snapshot or a copy; keep its data, and make
+    /// sure that new records get new ids
     #[arg(long, requires = "command")]
     pub in_place: bool,
 }

@@ -27,8 +27,8 @@ pub(super) struct ConnectorFlags {
     /// Directory for the working folders of connectors [default: io in --data-dir; with --store hstream-io]
     #[arg(long = "io-tasks-path", value_name = "DIRECTORY")]
     tasks_path: Option<PathBuf>,
-    /// Servers that included connectors may reach: HOST, HOST:PORT, the path of a Unix socket, * or none [default: * if the
-    /// server listens only on loopback, otherwise none]
+    /// Servers that included connectors may reach: HOST, HOST:PORT, the path of a Unix socket, * or none [default: * if
+    /// the server listens only on loopback, otherwise none]
     #[arg(long = "io-allowed-hosts", value_name = "HOST,...")]
     allowed_hosts: Vec<String>,
     /// Directory below which included connectors write files [default: exports in --data-dir; with --store none]

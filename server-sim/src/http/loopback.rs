@@ -19,8 +19,8 @@ use tower::service_fn;
 
 /// Buffer size in each direction.
 const BUFFER_BYTES: usize = 256 * 1024;
-/// The library's default HTTP/2 window of a call. No budget covers the responses in it, so it is scaled twice, to 32 KiB
-/// under a limit of 256 MiB.
+/// The library's default HTTP/2 window of a call. No budget covers the responses in it, so it is scaled twice, to 32
+/// KiB under a limit of 256 MiB.
 const STREAM_WINDOW: usize = 2 << 20;
 
 /// A factory of gRPC clients for this node.

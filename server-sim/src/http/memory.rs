@@ -1,8 +1,8 @@
 //! Memory budgets for HTTP requests and responses that contain records, shared by all requests.
 //!
-//! Appends, webhooks and the buffers of long reads have one budget each, and responses have two. A response reserves from the first before it is built, and from the second for each
-//! large batch that it unpacks. It never waits for the first while it holds any of the second, so responses
-//! cannot deadlock.
+//! Appends, webhooks and the buffers of long reads have one budget each, and responses have two. A response reserves
+//! from the first before it is built, and from the second for each large batch that it unpacks. It never waits for the
+//! first while it holds any of the second, so responses cannot deadlock.
 
 use super::problem::Problem;
 use crate::limits::{Budget, Charge, Limits, Usage};
@@ -42,8 +42,8 @@ pub(super) struct WebhookCharge {
 }
 
 impl WebhookCharge {
-    /// Extends the charge to a body of `bytes`, and returns whether the budget has room. It never waits, because requests
-    /// that hold a part would wait for each other. A body that exceeds the budget takes all of it.
+    /// Extends the charge to a body of `bytes`, and returns whether the budget has room. It never waits, because
+    /// requests that hold a part would wait for each other. A body that exceeds the budget takes all of it.
     pub(super) fn cover(&mut self, bytes: usize) -> bool {
         // The buffer doubles too, and the number of parts stays small.
         let needed = (WEBHOOK_BYTES + WEBHOOK_COPIES * bytes).next_power_of_two();

@@ -33,7 +33,8 @@ const MAX_CONNECTIONS: usize = 1024;
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// Time that running requests get to finish when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
-/// The buffer of an HTTP/1 connection: the library's default size, and the least that holds the longest URL with headers.
+/// The buffer of an HTTP/1 connection: the library's default size, and the least that holds the longest URL with
+/// headers.
 const BUFFER_BYTES: usize = 408 << 10;
 const MIN_BUFFER_BYTES: usize = 128 << 10;
 /// First byte of every TLS handshake.

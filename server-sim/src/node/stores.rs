@@ -116,7 +116,8 @@ pub(crate) async fn open_embedded(
     Ok(store)
 }
 
-/// Whether the log has shards although the metadata are empty. A node writes metadata before it creates its first shard.
+/// Whether the log has shards although the metadata are empty. A node writes metadata before it creates its first
+/// shard.
 async fn lacks_metadata(store: &EmbeddedStore) -> Result<bool, StoreError> {
     Ok(!store.log().shards().is_empty() && store.meta().list("").await?.is_empty())
 }

@@ -68,8 +68,8 @@ impl Access {
         Ok(Access { node: self.node.clone(), caller: caller.with_address(self.caller.address()) })
     }
 
-    /// Resolves with the reason when the caller no longer passes `check`, the check that admitted a long call. Other errors of the
-    /// check are ignored: the call notices by itself that its stream was deleted.
+    /// Resolves with the reason when the caller no longer passes `check`, the check that admitted a long call. Other
+    /// errors of the check are ignored: the call notices by itself that its stream was deleted.
     pub(crate) fn revoked<C>(&self, check: C) -> impl Future<Output = ServerError> + Send + use<C>
     where
         C: Fn(&Access) -> Result<()> + Send + Sync,
@@ -87,7 +87,8 @@ impl Access {
         }
     }
 
-    /// Resolves with the reason when a read that `check` admitted has to end: see [`Access::revoked`] and [`NodeContext::ends_reads`].
+    /// Resolves with the reason when a read that `check` admitted has to end: see [`Access::revoked`] and
+    /// [`NodeContext::ends_reads`].
     pub(crate) fn ends_read<C>(&self, check: C) -> impl Future<Output = ServerError> + Send + use<C>
     where
         C: Fn(&Access) -> Result<()> + Send + Sync,

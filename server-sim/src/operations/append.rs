@@ -62,7 +62,8 @@ pub(crate) async fn append_annotated(
     .await
 }
 
-/// Like [`append`], for a batch that the server has built. Omits its duplicates, and returns the outcome of each record.
+/// Like [`append`], for a batch that the server has built. Omits its duplicates, and returns the outcome of each
+/// record.
 pub(crate) async fn append_built(
     node: &Access,
     shard: ShardId,

@@ -1,4 +1,5 @@
-//! The operations on streams, subscriptions, queries and connectors, each with one function that checks names and rights.
+//! The operations on streams, subscriptions, queries and connectors, each with one function that checks names and
+//! rights.
 //!
 //! RPCs, admin commands and SQL statements share them. They use the messages of the protocol as plain data, and know no
 //! transport.

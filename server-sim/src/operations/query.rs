@@ -32,7 +32,8 @@ async fn to_change(node: &Access, id: &str) -> Result<()> {
     placement::here(node, Kind::Query, id).await
 }
 
-/// Creates a query on its owner. `CREATE OR REPLACE` applies to the query that writes the result, whatever name `new` has.
+/// Creates a query on its owner. `CREATE OR REPLACE` applies to the query that writes the result, whatever name `new`
+/// has.
 pub(crate) async fn create(
     node: &Access,
     call: &Call,

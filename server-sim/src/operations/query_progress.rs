@@ -1,7 +1,7 @@
 //! Lists queries with the current progress from their owners.
 //!
-//! An owner stores its report only every few seconds, and not at all while the store is full. An old position would also be
-//! compared with a new tail. The stored report is therefore used only if the owner does not answer.
+//! An owner stores its report only every few seconds, and not at all while the store is full. An old position would
+//! also be compared with a new tail. The stored report is therefore used only if the owner does not answer.
 
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;

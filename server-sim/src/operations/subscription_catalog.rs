@@ -16,8 +16,8 @@ use hstreamdb_proto::api::{
 };
 use std::sync::Arc;
 
-/// Checks that all nodes know the settings of a new subscription, and the rights to create it: read on its stream, manage for a
-/// hold, and write on its dead-letter stream.
+/// Checks that all nodes know the settings of a new subscription, and the rights to create it: read on its stream,
+/// manage for a hold, and write on its dead-letter stream.
 pub(crate) fn check_creation<'a>(
     node: &'a Access,
     stream: &str,

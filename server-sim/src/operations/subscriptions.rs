@@ -87,7 +87,8 @@ pub(crate) async fn lag(
     Ok(wire::SubscriptionLag::of(subscriptions.measured_lag(id).await?.into_iter().map(shard).collect()))
 }
 
-/// Waits briefly for the records that other nodes have appended to a subscription's stream. Returns whether it knows them.
+/// Waits briefly for the records that other nodes have appended to a subscription's stream. Returns whether it knows
+/// them.
 async fn sees_all_appends(node: &Access, id: &str) -> bool {
     let resources = node.as_server();
     let stream = resources.subscriptions.get(id).ok().and_then(|found| resources.streams.by_id(found.stream));

@@ -1,4 +1,5 @@
-//! Passes cancel requests between nodes. A request arrives on a new connection, which a load balancer may give to any node.
+//! Passes cancel requests between nodes. A request arrives on a new connection, which a load balancer may give to any
+//! node.
 
 use crate::auth::Principal;
 use crate::node_state::context::NodeContext;
@@ -20,7 +21,8 @@ use tonic_prost::ProstCodec;
 use tower::service_fn;
 use tower::util::BoxCloneSyncService;
 
-/// The service on the internal port, and its only method. The response is a `BoolValue`: whether the node has the session.
+/// The service on the internal port, and its only method. The response is a `BoolValue`: whether the node has the
+/// session.
 pub(crate) const SERVICE: &str = "hstream.internal.PostgresSessions";
 const CANCEL: &str = "/hstream.internal.PostgresSessions/Cancel";
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,4 +1,5 @@
-//! Repeats a change while its target has no reachable owner. Our own clients do that themselves, and PostgreSQL drivers do not.
+//! Repeats a change while its target has no reachable owner. Our own clients do that themselves, and PostgreSQL drivers
+//! do not.
 
 use crate::error::{Class, ServerError};
 use crate::node_state::access::Access;

@@ -1,7 +1,7 @@
 //! The pages of a `SELECT`.
 //!
-//! A task reads one page ahead of the connection. It releases the result if the client stalls or loses its right, also while the
-//! session is idle with an open cursor.
+//! A task reads one page ahead of the connection. It releases the result if the client stalls or loses its right, also
+//! while the session is idle with an open cursor.
 
 use super::errors::pg_error;
 use crate::error::{Class, Result, ServerError};
@@ -162,7 +162,8 @@ fn payload(record: Bytes) -> Result<Bytes> {
     Ok(record.payload)
 }
 
-/// The warnings that the client has. Each response repeats all warnings with their current counts, but a notice cannot be replaced.
+/// The warnings that the client has. Each response repeats all warnings with their current counts, but a notice cannot
+/// be replaced.
 #[derive(Default)]
 struct Reported(Vec<Warning>);
 

@@ -1,6 +1,7 @@
 //! Accepts a plain `CREATE INDEX` on a table without a key, with a warning.
 //!
-//! pandas sends it between `CREATE TABLE` and the rows, so a refusal would leave a replaced table empty. Such an index changes no result.
+//! pandas sends it between `CREATE TABLE` and the rows, so a refusal would leave a replaced table empty. Such an index
+//! changes no result.
 
 use super::caller::Caller;
 use crate::auth::Right;

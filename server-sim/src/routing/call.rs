@@ -43,7 +43,8 @@ impl Call {
     /// Returns the owner of a resource, unless it is this node.
     ///
     /// # Errors
-    /// `WrongServer` if this node is isolated, or if the request would be forwarded a second time; those of [`placement::owner`].
+    /// `WrongServer` if this node is isolated, or if the request would be forwarded a second time; those of
+    /// [`placement::owner`].
     pub(crate) async fn other_owner(
         &self,
         node: &Access,
@@ -94,7 +95,8 @@ impl Call {
         }
     }
 
-    /// Prepares another attempt if the error says that the resource has moved. Only the node that the client called does that.
+    /// Prepares another attempt if the error says that the resource has moved. Only the node that the client called
+    /// does that.
     pub(crate) fn try_reroute(&self, error: &ServerError) -> bool {
         let reroutes = error.class() == Some(Class::WrongServer)
             && !self.is_forwarded
@@ -112,7 +114,8 @@ impl Call {
         self.is_owner_unreachable.store(is_unreachable, Ordering::Relaxed);
     }
 
-    /// Returns whether this node must write the audit line, because no other node has. A forwarding node is told not to.
+    /// Returns whether this node must write the audit line, because no other node has. A forwarding node is told not
+    /// to.
     pub(crate) fn claim_audit_line(&self) -> bool {
         !self.is_logged.swap(self.is_forwarded, Ordering::Relaxed)
     }

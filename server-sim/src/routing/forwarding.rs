@@ -1,7 +1,8 @@
 //! Forwards unary calls. All of them pass [`forward`], which probes the other node first.
 //!
-//! With an [`OwnedCall`], the called node runs the handler first, so it reports missing rights and missing resources itself. Only
-//! a call that the handler refuses with `WrongServer` is forwarded, and at most once: two nodes can disagree about the owner.
+//! With an [`OwnedCall`], the called node runs the handler first, so it reports missing rights and missing resources
+//! itself. Only a call that the handler refuses with `WrongServer` is forwarded, and at most once: two nodes can
+//! disagree about the owner.
 
 use super::forwarded_identity::is_forwarded;
 use super::origin::Origin;
@@ -69,8 +70,8 @@ impl Role {
 /// Makes a call on another node, once that node has answered a liveness probe.
 ///
 /// # Errors
-/// That node's error. If it is silent, `WrongServer` for an owner and otherwise `ServerNotAvailable`: the call was not sent.
-/// UNAVAILABLE without a JSON body if it was lost later: the call may have been applied.
+/// That node's error. If it is silent, `WrongServer` for an owner and otherwise `ServerNotAvailable`: the call was not
+/// sent. UNAVAILABLE without a JSON body if it was lost later: the call may have been applied.
 pub(super) async fn forward<Q, R, F: Future<Output = Outcome<R>>>(
     node: &Access,
     to: Destination,

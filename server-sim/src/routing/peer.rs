@@ -42,8 +42,8 @@ impl Peer {
         Some(Peer::new(node, member, role))
     }
 
-    /// Returns the peer with this id once it has answered a liveness probe. A call that is sent to a dead or frozen node
-    /// would end with an unknown outcome, whereas the client can repeat one that was never sent.
+    /// Returns the peer with this id once it has answered a liveness probe. A call that is sent to a dead or frozen
+    /// node would end with an unknown outcome, whereas the client can repeat one that was never sent.
     ///
     /// # Errors
     /// The reason why the peer is unreachable, as a sentence.

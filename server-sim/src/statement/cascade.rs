@@ -171,7 +171,8 @@ async fn terminate(node: &Access, query: &Definition, run_step: RunStep) -> Resu
 async fn drop_stream(node: &Access, stream: &Stream) -> Result<()> {
     let catalog = &queries(node)?.context().catalog;
     catalog.catch_up().await?;
-    // Push queries end after they have read the rest. A stored query that is new since the check must prevent the deletion.
+    // Push queries end after they have read the rest. A stored query that is new since the check must prevent the
+    // deletion.
     let readers: Vec<bool> = catalog.read().readers_of(stream.id).map(|reader| reader.is_push()).collect();
     let force = !readers.is_empty() && readers.iter().all(|is_push| *is_push);
     stream::delete(
@@ -181,7 +182,8 @@ async fn drop_stream(node: &Access, stream: &Stream) -> Result<()> {
     .await
 }
 
-/// Adds the progress to an error. After the first step, the result has no JSON body, because a body tells clients that nothing was applied.
+/// Adds the progress to an error. After the first step, the result has no JSON body, because a body tells clients that
+/// nothing was applied.
 fn interrupted(error: ServerError, has_begun: bool, dropped: &[(&str, &String)]) -> ServerError {
     if !has_begun && error.class().is_some() {
         return error;

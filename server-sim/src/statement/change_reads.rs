@@ -73,7 +73,8 @@ impl Inputs {
                 return Err(not_applied(Class::InvalidQuerySql, &failure.message)
                     .with_state(SqlState::of_code(&failure.sqlstate).unwrap_or(SqlState::InvalidStatement)));
             }
-            // `NOT IN` would otherwise delete rows that have a match. An `INSERT` may copy the rows out of a stopped table.
+            // `NOT IN` would otherwise delete rows that have a match. An `INSERT` may copy the rows out of a stopped
+            // table.
             if let Some(stale) = page.warnings.iter().find(|warning| {
                 verb != Verb::Insert && matches!(warning.effect(), Effect::Stale | Effect::Stopped)
             }) {

@@ -23,7 +23,8 @@ pub(super) fn columns_json(schema: Option<&Schema>) -> Value {
         .collect()
 }
 
-/// Changes the declaration of a stream. It warns about records that do not fit, and about readers of the earlier columns.
+/// Changes the declaration of a stream. It warns about records that do not fit, and about readers of the earlier
+/// columns.
 pub(super) async fn alter_columns(
     node: &Access,
     name: &str,

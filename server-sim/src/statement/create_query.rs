@@ -28,7 +28,8 @@ pub(super) async fn create_if_missing(
     parsed: &Parsed,
 ) -> Result<Reply> {
     let created = match create_query(node, statement, parsed).await {
-        // A concurrent statement has taken the query's name. A second attempt finds its result, if that has the same name.
+        // A concurrent statement has taken the query's name. A second attempt finds its result, if that has the same
+        // name.
         Err(error) if error.class() == Some(Class::QueryExists) => {
             create_query(node, statement, parsed).await
         }

@@ -15,7 +15,8 @@ use std::sync::Arc;
 /// Default retention of a stream created by SQL, in seconds.
 const DEFAULT_RETENTION_SECS: u32 = 7 * 24 * 3600;
 
-/// Creates a stream. With `if_not_exists`, an existing stream gives no row, or warnings if its settings or columns differ.
+/// Creates a stream. With `if_not_exists`, an existing stream gives no row, or warnings if its settings or columns
+/// differ.
 pub(super) async fn create_stream(
     node: &Access,
     name: String,

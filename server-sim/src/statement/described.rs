@@ -169,14 +169,16 @@ impl Described {
         Ok(Some(prepared))
     }
 
-    /// Whether a result with these fields is the described one. The owner of a view may know a newer definition than this node.
+    /// Whether a result with these fields is the described one. The owner of a view may know a newer definition than
+    /// this node.
     pub(crate) fn fits(&self, fields: &[String]) -> bool {
         let described = || self.columns.iter().map(|column| column.field.as_ref());
         fields.is_empty() || described().any(|field| field.is_none()) || described().flatten().eq(fields)
     }
 }
 
-/// Frees the bound rows of a change. With all columns of their target, they can be hundreds of times larger than their text.
+/// Frees the bound rows of a change. With all columns of their target, they can be hundreds of times larger than their
+/// text.
 fn without_rows(mut command: Command) -> Command {
     match &mut command {
         Command::InsertRows { records, .. } => {

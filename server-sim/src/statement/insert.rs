@@ -53,7 +53,8 @@ async fn session_target(node: &Access, name: &str) -> Result<Arc<Stream>> {
     writable(node, name).await.map_err(|error| queries.explain_missing_target(node.caller(), name, error))
 }
 
-/// Appends the rows of `VALUES`. Returns their record ids in statement order, or only their number to a PostgreSQL session.
+/// Appends the rows of `VALUES`. Returns their record ids in statement order, or only their number to a PostgreSQL
+/// session.
 pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: &Context) -> Result<Reply> {
     let (streams, stream) = (&node.stream(Right::Write, name)?.streams, writable(node, name).await?);
     // The first dialect knows no columns, so the engine has not checked the values.

@@ -1,7 +1,7 @@
 //! Runs SQL statements for every protocol.
 //!
-//! [`Prepared`] is the entry point. It takes the caller, the text, the parameters and the settings, and gives an [`Outcome`] or a server error.
-//! The rights, the audit log and the routing to the owner are behind it.
+//! [`Prepared`] is the entry point. It takes the caller, the text, the parameters and the settings, and gives an
+//! [`Outcome`] or a server error. The rights, the audit log and the routing to the owner are behind it.
 //!
 //! | file | job |
 //! | --- | --- |

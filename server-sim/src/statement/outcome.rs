@@ -113,8 +113,8 @@ impl Reply {
         self
     }
 
-    /// Encodes the rows in the form of upstream servers: each has one field, whose name identifies the content. Warnings come
-    /// last. The rows of `RETURNING` come alone, because a warning would look like one of them.
+    /// Encodes the rows in the form of upstream servers: each has one field, whose name identifies the content.
+    /// Warnings come last. The rows of `RETURNING` come alone, because a warning would look like one of them.
     pub(crate) fn into_rows(self) -> Vec<Bytes> {
         let ExecuteResponse { mut rows, columns, warnings, .. } = self.into_response();
         if columns.is_empty() {

@@ -27,8 +27,8 @@ pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &P
     }
     let mut attempts = 1;
     loop {
-        // A new query runs on this node, unless another node has claimed its name in a concurrent or an interrupted statement.
-        // It is also placed by its name if this node lacks memory. Parameters are not forwarded.
+        // A new query runs on this node, unless another node has claimed its name in a concurrent or an interrupted
+        // statement. It is also placed by its name if this node lacks memory. Parameters are not forwarded.
         let claimed = created.filter(|id| match attempts {
             1 => parsed.context.parameters.is_empty() && node.as_server().queries.is_too_full_for_new_query(),
             _ => node.ownership.is_elsewhere(Owned::Query, id),

@@ -132,8 +132,8 @@ impl Prepared {
     /// Runs the statement on the node that must run it, and writes the audit log.
     ///
     /// # Errors
-    /// The statement's error, with its class on whichever node it ran. [`Class::WrongServer`] if the owner of its target is silent
-    /// or changing: nothing was applied then.
+    /// The statement's error, with its class on whichever node it ran. [`Class::WrongServer`] if the owner of its
+    /// target is silent or changing: nothing was applied then.
     pub(crate) async fn run(self, call: &Call, options: Options) -> Result<Outcome> {
         if !self.parsed.context.parameters.is_empty() && !self.takes_parameters() {
             return Err(ServerError::new(

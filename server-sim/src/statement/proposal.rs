@@ -19,7 +19,8 @@ pub(super) struct Inferred {
     is_array: bool,
 }
 
-/// Within numbers and within strings, a later variant holds the values of the earlier ones, with the exceptions in [`Scalar::with`].
+/// Within numbers and within strings, a later variant holds the values of the earlier ones, with the exceptions in
+/// [`Scalar::with`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Scalar {
     /// There was only NULL.
@@ -132,7 +133,8 @@ impl Inferred {
     }
 }
 
-/// Returns the statement that declares these fields, or `None` if there are none or too many. It omits the names that SQL cannot spell.
+/// Returns the statement that declares these fields, or `None` if there are none or too many. It omits the names that
+/// SQL cannot spell.
 pub(super) fn declaration(stream: &str, fields: &[(&str, Inferred)]) -> Option<String> {
     let mut schema = Schema { kind: SchemaKind::Stream, columns: Vec::new(), primary_key: Vec::new() };
     for (name, inferred) in fields {

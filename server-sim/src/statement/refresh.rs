@@ -40,7 +40,8 @@ pub(super) struct Readers {
 }
 
 impl Readers {
-    /// Checks the caller's rights to the readers. Returns `None` without `CASCADE`, or if the statement changes no view.
+    /// Checks the caller's rights to the readers. Returns `None` without `CASCADE`, or if the statement changes no
+    /// view.
     pub(super) async fn of(
         node: &Access,
         command: &Command,

@@ -45,7 +45,8 @@ pub(super) async fn run(
     }
 }
 
-/// Returns `None` if the statement was bound with an outdated definition of its table, or if this node has begun to stop.
+/// Returns `None` if the statement was bound with an outdated definition of its table, or if this node has begun to
+/// stop.
 async fn attempt(
     node: &Access,
     call: &Call,

@@ -2,8 +2,8 @@
 //!
 //! The process that the test starts reserves the ports and the folder, and runs the server as its child. A
 //! test can therefore kill, pause and restart the server, and nothing remains after the test, however it
-//! ends. The test kits of all languages control it through stdin and stdout; `docs/reference/clients/testing.md` describes the
-//! protocol.
+//! ends. The test kits of all languages control it through stdin and stdout; `docs/reference/clients/testing.md`
+//! describes the protocol.
 
 mod ports;
 mod supervised;

@@ -115,7 +115,8 @@ async fn acks_sent_before_a_cancel_are_applied() {
         last = ids[0];
         consumer.ack(ids).await;
     }
-    // On stop, the client sends its last acknowledgements and cancels. They count as sent once the transport has taken them.
+    // On stop, the client sends its last acknowledgements and cancels. They count as sent once the transport has taken
+    // them.
     let requests = consumer.requests.as_ref().unwrap();
     poll("the transport takes them", async || requests.capacity() == requests.max_capacity()).await;
     client.describe_cluster(authorized(())).await.unwrap();

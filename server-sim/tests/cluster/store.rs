@@ -83,7 +83,8 @@ async fn node_without_the_store_tells_producers_to_retry_elsewhere() {
     let cluster = builder().lease(Duration::from_secs(1)).start().await.unwrap();
     let mut clients = clients(&cluster).await;
     let shard = create(&mut clients[1], "s", 1).await[0];
-    // The append must be in flight when the lease expires. Retry, because on a slow machine the store may time out first.
+    // The append must be in flight when the lease expires. Retry, because on a slow machine the store may time out
+    // first.
     poll("what may be sent again is sent elsewhere", async || {
         cluster.heal_store(1).await.unwrap();
         cluster.await_ready(DEADLINE).await.unwrap();

@@ -43,7 +43,8 @@ pub fn patient_gossip() -> GossipSettings {
     }
 }
 
-/// Starts a cluster for a test without faults. However busy the machine is, no lease expires and no node is declared dead.
+/// Starts a cluster for a test without faults. However busy the machine is, no lease expires and no node is declared
+/// dead.
 pub async fn steady_cluster(nodes: u32) -> TestCluster {
     builder()
         .nodes(nodes)

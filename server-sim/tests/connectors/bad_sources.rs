@@ -42,7 +42,8 @@ async fn non_protocol_output_is_only_logged() {
         node.until_logged("people", line).await;
     }
 
-    // Use a separate connector: a flood on stderr can overtake stdout and fill the logging queue, which then drops lines.
+    // Use a separate connector: a flood on stderr can overtake stdout and fill the logging queue, which then drops
+    // lines.
     node.source("flood", with(json!([{"at": 11, "do": "stderr", "bytes": 3_000_000}])), json!({})).await;
     node.reaches("flood", "COMPLETED").await;
     assert_eq!(node.ids("flood_items").await, up_to(100));

@@ -37,8 +37,8 @@ pub fn fixture(name: &str) -> PathBuf {
     Path::new(FIXTURES).join(name)
 }
 
-/// Returns the server flags that allow the fixtures and set the tasks folder. Use the test's own folder, because its path in the
-/// programs' arguments identifies their processes.
+/// Returns the server flags that allow the fixtures and set the tasks folder. Use the test's own folder, because its
+/// path in the programs' arguments identifies their processes.
 pub fn allowed(tasks: &Path) -> Vec<String> {
     let command = |kind: &str, program: &str| {
         // Without `site`, Python starts in milliseconds.
@@ -168,7 +168,8 @@ impl IoNode {
         self.client().create_connector(request).await.map(tonic::Response::into_inner)
     }
 
-    /// Creates a fixture source. `own` is the program's configuration, and `ours` is the enclosing connector configuration.
+    /// Creates a fixture source. `own` is the program's configuration, and `ours` is the enclosing connector
+    /// configuration.
     pub async fn source(&self, name: &str, own: Value, ours: Value) -> Connector {
         self.try_source(name, own, ours).await.expect("the source is created")
     }

@@ -22,8 +22,8 @@ pub fn endless() -> Value {
     json!({"streams": streams, "per_second": 200, "state_every": 7})
 }
 
-/// Checks the records of `endless`, given in stream order. No record is missing. A record repeats only if a later run resumed before
-/// it. No run writes after a later run.
+/// Checks the records of `endless`, given in stream order. No record is missing. A record repeats only if a later run
+/// resumed before it. No run writes after a later run.
 pub fn check(records: &[Value], notes: &Notes, kills: usize) {
     let number = |record: &Value, name: &str| record[name].as_u64().expect("a number");
     let mut times: BTreeMap<u64, usize> = BTreeMap::new();

@@ -139,7 +139,8 @@ async fn connectors_resume_when_a_killed_node_restarts() {
     node.start_again().await;
     let before = node.ids("people_items").await.len();
     let ids = node.until_ids("people_items", before + 20).await;
-    // The child has exited too. A new child may exist: the program spawns one at record 15, which repeats after an early kill.
+    // The child has exited too. A new child may exist: the program spawns one at record 15, which repeats after an
+    // early kill.
     assert!(!node.processes().contains(&child));
     assert_eq!(node.notes.starts("people", "read").len(), 2);
     let state = node.notes.starts("people", "read")[1]["state"][0]["stream"]["stream_state"]["id"]

@@ -95,8 +95,8 @@ mod privileged {
             let states = cluster.history(node, 2);
             assert!(!states.iter().any(|state| state == "Down"), "node {node} saw node 2 {states:?}");
         }
-        // Indirect probes keep node 2 alive. Without them, node 1 would suspect it after each of its five probes, and node 2 would have to
-        // refute.
+        // Indirect probes keep node 2 alive. Without them, node 1 would suspect it after each of its five probes, and
+        // node 2 would have to refute.
         let suspected = cluster.history(1, 2).iter().filter(|state| *state == "Suspect").count();
         assert!(suspected <= 2, "suspected {suspected} times in five probes");
         cluster.until_all("everybody alive", |seen| seen.count("Alive") == 5);

@@ -28,7 +28,8 @@ async fn post(address: SocketAddr, path: &str, body: Value) -> Value {
     body
 }
 
-/// Appends the numbers to the stream `s` as text, with seven keys. Returns a time after them and before any later record.
+/// Appends the numbers to the stream `s` as text, with seven keys. Returns a time after them and before any later
+/// record.
 async fn append_numbers(address: SocketAddr, numbers: std::ops::Range<u64>) -> u64 {
     let record = |number| json!({"key": format!("k{}", number % 7), "data": format!("{number}")});
     post(address, "/v1/streams/s/records", numbers.map(record).collect()).await;

@@ -31,7 +31,8 @@ async fn status(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> u1
     ask(address, Method::GET, path, headers, "").await.status.as_u16()
 }
 
-/// Lowers a subscription's ack timeout to one second, also for the records in flight. Until then, a test need not hurry.
+/// Lowers a subscription's ack timeout to one second, also for the records in flight. Until then, a test need not
+/// hurry.
 pub async fn shorten_ack_timeout(address: SocketAddr, id: &str, headers: &[(&str, &str)]) {
     let path = format!("/v1/subscriptions/{id}");
     let answer = ask(address, Method::PATCH, &path, headers, r#"{"ack_timeout_seconds": 1}"#).await;

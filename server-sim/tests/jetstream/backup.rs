@@ -232,8 +232,8 @@ async fn failed_backup_and_restore_print_the_reason_and_exit_with_1() {
     );
 }
 
-/// Starts a proxy to the server of `store`, and returns the store's URL through it. The proxy holds back the first chunk of the
-/// second upload: it waits at `gate` when the chunk arrives, and again before it forwards the chunk.
+/// Starts a proxy to the server of `store`, and returns the store's URL through it. The proxy holds back the first
+/// chunk of the second upload: it waits at `gate` when the chunk arrives, and again before it forwards the chunk.
 async fn hold_second_upload(store: &str, gate: Arc<Barrier>) -> String {
     const CHUNK: &[u8] = b"PUB $JS.SNAPSHOT.RESTORE.";
     let server = store.split('/').nth(2).unwrap().to_owned();

@@ -203,7 +203,8 @@ async fn contended_writes_apply_exactly_as_reported_under_connection_faults() {
     let pair = Pair::start(Duration::from_secs(5)).await;
     let seed = sample::seed();
     let saboteur = saboteur(pair.link.clone(), StdRng::seed_from_u64(seed));
-    // Two nodes increment a counter. Each acknowledged increment applies exactly once, and no rejected increment applies.
+    // Two nodes increment a counter. Each acknowledged increment applies exactly once, and no rejected increment
+    // applies.
     let (mut sure, mut open) = (0, 0);
     let (near, stop) = (pair.near.clone(), Arc::new(AtomicBool::new(false)));
     let stopped = stop.clone();
@@ -479,8 +480,8 @@ async fn node_ahead_of_a_restored_store_asks_for_a_restart() {
     new.put("k", value("new"), Expect::Version(kept.version)).await.unwrap();
 }
 
-/// NATS detects a duplicate by comparing it with stored messages, and keeps only the last message per key. After a restart, the
-/// duplicate would therefore undo the next write if the guard were unchanged.
+/// NATS detects a duplicate by comparing it with stored messages, and keeps only the last message per key. After a
+/// restart, the duplicate would therefore undo the next write if the guard were unchanged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resent_guarded_write_is_reported_as_possibly_repeated() {
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();

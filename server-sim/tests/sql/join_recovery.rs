@@ -1,4 +1,5 @@
-//! Tests that joins and other pipelines continue exactly after kills, and from the data directory of an earlier release.
+//! Tests that joins and other pipelines continue exactly after kills, and from the data directory of an earlier
+//! release.
 
 use crate::sql::lifecycle::{read, run};
 use crate::sql::views_as_sources::expect;

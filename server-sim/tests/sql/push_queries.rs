@@ -82,8 +82,8 @@ async fn closing_the_client_removes_dropped_and_cancelled_queries() {
     drop(open);
 }
 
-/// The server trims received rows every two seconds. In every second round, the trim precedes the kill. The restarted query must not
-/// treat the trimmed results as unwritten.
+/// The server trims received rows every two seconds. In every second round, the trim precedes the kill. The restarted
+/// query must not treat the trimmed results as unwritten.
 async fn rows_continue_through_kills(store: Store) {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let options = ServerOptions {

@@ -168,8 +168,8 @@ fn covers(granted: &str, needed: &str) -> bool {
     names == name && (granted == needed || needed == "describe")
 }
 
-/// Builds the attempts for each case: each single right on all streams, all rights except a required one, and exactly the required
-/// rights.
+/// Builds the attempts for each case: each single right on all streams, all rights except a required one, and exactly
+/// the required rights.
 fn attempts(cases: &[Case]) -> Vec<Attempt<'_>> {
     let everything = || NAMES.iter().flat_map(|name| RIGHTS.map(|right| format!("{right}:{name}")));
     let (mut attempts, mut scene) = (Vec::new(), 0);
@@ -226,7 +226,8 @@ async fn is_served(client: &Client, sql: &str, scene: usize) -> bool {
     }
 }
 
-/// The names, statements and states of the streams, queries and connectors. Connectors of earlier scenes create streams meanwhile.
+/// The names, statements and states of the streams, queries and connectors. Connectors of earlier scenes create streams
+/// meanwhile.
 async fn state(admin: &Client) -> BTreeSet<String> {
     let streams = admin.list_streams().await.unwrap().into_iter().map(|stream| stream.name);
     let queries = admin.list_queries().await.unwrap().into_iter().map(|query| format!("{query:?}"));

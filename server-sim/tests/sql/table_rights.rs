@@ -1,4 +1,5 @@
-//! Tests that tables and declarations reveal nothing to a token without the rights, and that such a token learns the reason.
+//! Tests that tables and declarations reveal nothing to a token without the rights, and that such a token learns the
+//! reason.
 
 use crate::sql::TIMEOUT;
 use crate::sql::lifecycle::{read, refusal, run};

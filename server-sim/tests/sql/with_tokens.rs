@@ -92,7 +92,8 @@ impl Server {
         )
     }
 
-    /// Sends an HTTP request and waits for the head of a successful response. HTTP/1.0 keeps the body free of chunk headers.
+    /// Sends an HTTP request and waits for the head of a successful response. HTTP/1.0 keeps the body free of chunk
+    /// headers.
     pub async fn http(&self, token: &str, request: &str, body: &str) -> Body {
         self.try_http(token, request, body).await.unwrap()
     }

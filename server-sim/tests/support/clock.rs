@@ -1,4 +1,5 @@
-//! Controls tokio's clock in tests whose store has its own threads. A merely paused clock would run ahead while they work.
+//! Controls tokio's clock in tests whose store has its own threads. A merely paused clock would run ahead while they
+//! work.
 
 use super::DEADLINE;
 use futures::FutureExt as _;

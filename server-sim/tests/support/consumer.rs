@@ -51,8 +51,8 @@ impl<R: Stream<Item = Result<StreamingFetchResponse, Status>> + Unpin> Consumer<
         self.next().await.record_ids[0]
     }
 
-    /// Waits for the redelivery of a batch's unacknowledged records. Skips redeliveries of the whole batch, which occur if the
-    /// acknowledgements arrive after the ack timeout.
+    /// Waits for the redelivery of a batch's unacknowledged records. Skips redeliveries of the whole batch, which occur
+    /// if the acknowledgements arrive after the ack timeout.
     pub async fn rest_of(&mut self, whole: &[RecordId]) -> ReceivedRecord {
         let begun = Instant::now();
         loop {

@@ -68,8 +68,8 @@ impl TestNode {
     }
 }
 
-/// Starts a node on the store that `HSTREAM_TEST_STORE` selects. All tests start nodes this way, except tests of the embedded store
-/// itself. Those are in modules named `embedded` and are skipped on other stores.
+/// Starts a node on the store that `HSTREAM_TEST_STORE` selects. All tests start nodes this way, except tests of the
+/// embedded store itself. Those are in modules named `embedded` and are skipped on other stores.
 pub async fn start_node(config: NodeConfig) -> Result<Node, StartError> {
     Node::start(on_chosen_store(config)).await
 }

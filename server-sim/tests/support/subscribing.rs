@@ -3,8 +3,8 @@
 use async_nats::{Client, Subscriber};
 use futures::StreamExt as _;
 
-/// Subscribes and waits until the server has registered the subscription. `Client::flush` only writes to the socket, so a publish on
-/// another connection could overtake the subscription. A round trip through our own inbox prevents that.
+/// Subscribes and waits until the server has registered the subscription. `Client::flush` only writes to the socket, so
+/// a publish on another connection could overtake the subscription. A round trip through our own inbox prevents that.
 pub async fn subscribe(client: &Client, subject: impl Into<String>) -> Subscriber {
     let subscription = client.subscribe(subject.into()).await.unwrap();
     let inbox = client.new_inbox();

@@ -1,4 +1,5 @@
-//! Tests of the two plans of continuous queries, and of tables, with the data of a release that has only the first plan.
+//! Tests of the two plans of continuous queries, and of tables, with the data of a release that has only the first
+//! plan.
 
 use crate::support::poll;
 use crate::upgrade::queries::execute_at;

@@ -206,7 +206,8 @@ pub(crate) async fn execute_at(seat: &NodeSlot, sql: &str) -> Result<u64, String
     Ok(rows.iter().filter_map(count).sum())
 }
 
-/// Appends rows with one event time, which is in a window of the view `hops`. Then checks that each view has counted all rows.
+/// Appends rows with one event time, which is in a window of the view `hops`. Then checks that each view has counted
+/// all rows.
 async fn append_and_check(seat: &NodeSlot, numbers: Range<u64>, at_ms: u64, views: &[&str]) {
     for n in numbers.clone() {
         execute_at(seat, &format!("INSERT INTO rides (n, \"end\", at) VALUES ({n}, 'x', {at_ms});"))

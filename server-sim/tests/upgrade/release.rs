@@ -11,8 +11,8 @@ use std::process::Command;
 /// The exit status that `dev/upgrade.sh` counts as skipped, as Automake does.
 const SKIPPED: i32 = 77;
 
-/// Ends a test that does not apply to the older server. The test harness cannot skip a running test, so the script gives each test
-/// its own process.
+/// Ends a test that does not apply to the older server. The test harness cannot skip a running test, so the script
+/// gives each test its own process.
 fn skip(reason: &str) -> ! {
     println!("skipped: {reason}");
     std::process::exit(SKIPPED)

@@ -1,4 +1,5 @@
-//! Tests that a capture source, tables, views over them and a sink continue with the state that another release has stored.
+//! Tests that a capture source, tables, views over them and a sink continue with the state that another release has
+//! stored.
 
 use crate::upgrade::queries::until_all_run;
 use crate::upgrade::release::{Feature, old_server_with, preceding_server};

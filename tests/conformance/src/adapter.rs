@@ -53,8 +53,8 @@ pub struct Failure {
 /// The result of a command.
 pub type Answer = Result<Map<String, Value>, Failure>;
 
-/// Builds the command for a call from the core's table, with named arguments. Its `placed` field lists the arguments that the
-/// languages take positionally.
+/// Builds the command for a call from the core's table, with named arguments. Its `placed` field lists the arguments
+/// that the languages take positionally.
 pub fn managing(name: &str, arguments: &Value) -> Value {
     let call = call_table().iter().find(|call| call.name == name);
     let placed = call.into_iter().flat_map(|call| call.arguments).filter(|argument| !argument.is_named);

@@ -30,8 +30,8 @@ pub fn failed(answer: Answer, expected: &ExpectedError) -> Result<()> {
     Ok(())
 }
 
-/// Whether `actual` matches `expected`. Expected objects may omit fields, lists must have the same length, and `null` matches
-/// anything. With `is_short`, fields that are missing from `actual` also match.
+/// Whether `actual` matches `expected`. Expected objects may omit fields, lists must have the same length, and `null`
+/// matches anything. With `is_short`, fields that are missing from `actual` also match.
 pub fn holds(actual: &Value, expected: &Value, is_short: bool) -> bool {
     match (actual, expected) {
         (_, Value::Null) => true,

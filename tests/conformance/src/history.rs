@@ -72,7 +72,8 @@ impl History {
         self.appended.get(id).map(|record| record.key.as_str())
     }
 
-    /// Checks that a record matches the append with its id. Returns false if it comes from an append with an unknown outcome.
+    /// Checks that a record matches the append with its id. Returns false if it comes from an append with an unknown
+    /// outcome.
     ///
     /// # Errors
     /// If the record was never appended or was altered.

@@ -1,7 +1,7 @@
 //! The conformance suite: scenarios that every language must pass.
 //!
-//! Scenarios are data (`scenarios/*.json`). The runner manages the server process and the fault proxy, and checks the results.
-//! Each language has an adapter process that exposes its public API as JSON lines.
+//! Scenarios are data (`scenarios/*.json`). The runner manages the server process and the fault proxy, and checks the
+//! results. Each language has an adapter process that exposes its public API as JSON lines.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 

@@ -49,8 +49,8 @@ pub struct Scenario {
     /// The records that may be redelivered.
     #[serde(default)]
     pub redelivery: Redelivery,
-    /// Languages that are expected to fail, each with the reason. They still run, and passing is an error, so the list can only
-    /// shrink.
+    /// Languages that are expected to fail, each with the reason. They still run, and passing is an error, so the list
+    /// can only shrink.
     #[serde(default)]
     pub except: BTreeMap<String, String>,
     /// Runners to which a scenario with scripted handlers does not apply, each with the reason. They do not run it.
@@ -144,7 +144,8 @@ pub enum Step {
         records: usize,
         /// Timeout of the close, in milliseconds. Default: `$timeout`.
         timeout_ms: Option<u64>,
-        /// Whether the records are stored in that time. Otherwise the close report and the append must report them as unresolved.
+        /// Whether the records are stored in that time. Otherwise the close report and the append must report them as
+        /// unresolved.
         stored: bool,
     },
     /// Stores an undecodable batch. The runner writes it without a client.
@@ -218,8 +219,8 @@ pub enum Step {
         /// The expected error.
         error: ExpectedError,
     },
-    /// Runs a handler that leaves the subscription while it handles a record. That call must not wait for the handler itself. The
-    /// handler succeeds, so the record counts as acknowledged.
+    /// Runs a handler that leaves the subscription while it handles a record. That call must not wait for the handler
+    /// itself. The handler succeeds, so the record counts as acknowledged.
     LeaveInHandler {
         /// Closes the whole client instead of stopping the consumer. [`Step::KillClient`] starts a new one.
         #[serde(default)]
@@ -293,8 +294,8 @@ pub enum Step {
     },
     /// Breaks every open connection.
     CutConnections {},
-    /// Points the advertised node address at another cluster, which has records and a stream and subscription with the same
-    /// names.
+    /// Points the advertised node address at another cluster, which has records and a stream and subscription with the
+    /// same names.
     AnnounceStranger {
         /// Number of records in the other cluster.
         records: usize,
@@ -398,7 +399,8 @@ fn three() -> usize {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Read {
-    /// `shard`, `stream`, `key`, `single`, `polled`, or `by_id` (a polled reader that one call creates and other calls read).
+    /// `shard`, `stream`, `key`, `single`, `polled`, or `by_id` (a polled reader that one call creates and other calls
+    /// read).
     pub kind: String,
     /// Number of undecodable batches that the reader must report and skip.
     #[serde(default)]

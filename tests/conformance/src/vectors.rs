@@ -1,7 +1,7 @@
 //! Checks the golden vectors through each language's public API.
 //!
-//! Routing is checked by the shard in a record's id, and encoding by the stored bytes. Decoding is checked with batches that the
-//! runner stores, and error bodies with responses from the proxy.
+//! Routing is checked by the shard in a record's id, and encoding by the stored bytes. Decoding is checked with batches
+//! that the runner stores, and error bodies with responses from the proxy.
 
 use crate::adapter::{Adapter, AdapterCommand, managing};
 use anyhow::{Context as _, Result, ensure};

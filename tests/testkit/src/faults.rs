@@ -1,7 +1,7 @@
 //! The faults that the gRPC proxy can inject, one at a time.
 //!
-//! A fault changes requests ([`Fault::of_requests`]), changes responses ([`Fault::of_responses`]), or responds in place of the
-//! server ([`Fault::instead`], [`Fault::refusal`]).
+//! A fault changes requests ([`Fault::of_requests`]), changes responses ([`Fault::of_responses`]), or responds in place
+//! of the server ([`Fault::instead`], [`Fault::refusal`]).
 
 use crate::messages::{Change, MessageBody};
 use bytes::Bytes;
@@ -28,8 +28,8 @@ pub enum Fault {
     LoseCreationReplies(u32),
     /// Appends never get a response.
     Hang,
-    /// Each append is delayed by up to this many milliseconds, so appends can be reordered. It reaches the server even if the
-    /// client has cancelled it.
+    /// Each append is delayed by up to this many milliseconds, so appends can be reordered. It reaches the server even
+    /// if the client has cancelled it.
     Late(u32),
     /// Appends are acknowledged with fake ids and discarded.
     ForgetAppends,

@@ -1,7 +1,7 @@
 //! The network of a test: loopback TCP or, after [`simulate`], connections in memory.
 //!
-//! [`Link`](crate::Link) and [`RpcProxy`](crate::RpcProxy) work on both. A paused clock needs the simulated network, because it
-//! does not wait for the kernel.
+//! [`Link`](crate::Link) and [`RpcProxy`](crate::RpcProxy) work on both. A paused clock needs the simulated network,
+//! because it does not wait for the kernel.
 
 use hyper_util::rt::TokioIo;
 use std::{

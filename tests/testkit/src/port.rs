@@ -6,8 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 /// A loopback port, TCP and UDP, reserved until this value is dropped.
 ///
-/// No socket that binds to port 0 gets it, in any process. A server can listen on it, exit and listen again. While no server
-/// listens, connections are refused.
+/// No socket that binds to port 0 gets it, in any process. A server can listen on it, exit and listen again. While no
+/// server listens, connections are refused.
 #[derive(Debug)]
 pub struct Port {
     number: u16,

@@ -16,13 +16,14 @@ use tempfile::TempDir;
 
 /// The environment variable that names the folder of the executables. The default is the PATH, then Debian's location.
 const VARIABLE: &str = "HSTREAM_POSTGRES_BIN";
-/// [`Postgres::PASSWORD`] as the server stores it, with 2 iterations. The usual 4,096 make each login of an unoptimised client slow.
+/// [`Postgres::PASSWORD`] as the server stores it, with 2 iterations. The usual 4,096 make each login of an unoptimised
+/// client slow.
 const VERIFIER: &str = "SCRAM-SHA-256$2:c2FsdA==$wF4CXJtYRtoH5RD4pm4mgxseK/6pi6+AS7hoZVk7qdk=:Iy51lGpZYMUxXwZvE34CbQFhrq3JqZ4jSLrZsm7qNYg=";
 /// The column and row separators for `psql`. Neither occurs in values.
 const SEPARATORS: [char; 2] = ['\x1f', '\x1e'];
 
-/// A PostgreSQL server on a free loopback port and a Unix socket. It is killed on drop and when this process exits. It does not
-/// sync, and its data is not kept.
+/// A PostgreSQL server on a free loopback port and a Unix socket. It is killed on drop and when this process exits. It
+/// does not sync, and its data is not kept.
 #[derive(Debug)]
 pub struct Postgres {
     process: Child,
@@ -43,7 +44,8 @@ impl Postgres {
         Postgres::start_with(|_| Ok(Vec::new()))
     }
 
-    /// Like [`Postgres::start`], with additional `name=value` settings. The closure gets a folder for the files that they name.
+    /// Like [`Postgres::start`], with additional `name=value` settings. The closure gets a folder for the files that
+    /// they name.
     ///
     /// # Errors
     /// As [`Postgres::start`], and those of the closure.
@@ -66,7 +68,8 @@ impl Postgres {
         Ok(server)
     }
 
-    /// Ends the server without a checkpoint, calls `while_down` with the data directory, and starts it on the same port.
+    /// Ends the server without a checkpoint, calls `while_down` with the data directory, and starts it on the same
+    /// port.
     ///
     /// # Errors
     /// When PostgreSQL does not start.

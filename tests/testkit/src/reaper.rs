@@ -1,8 +1,8 @@
 //! Kills child processes and removes folders when this process exits for any reason.
 //!
-//! `Drop` is not enough: statics are never dropped, and nothing is dropped when a test run is killed. A small shell script
-//! therefore reads from a pipe that this process holds open. When the pipe closes, the script kills the registered processes and
-//! removes the registered folders. This needs no `unsafe`, only `/bin/sh`.
+//! `Drop` is not enough: statics are never dropped, and nothing is dropped when a test run is killed. A small shell
+//! script therefore reads from a pipe that this process holds open. When the pipe closes, the script kills the
+//! registered processes and removes the registered folders. This needs no `unsafe`, only `/bin/sh`.
 
 use parking_lot::Mutex;
 use std::{

@@ -1,7 +1,7 @@
 //! A gRPC proxy that injects faults into individual messages.
 //!
-//! It works with any client and server of the protocol, so every language is tested with the same faults. It rewrites node
-//! addresses in responses to its own, so that discovery does not bypass it.
+//! It works with any client and server of the protocol, so every language is tested with the same faults. It rewrites
+//! node addresses in responses to its own, so that discovery does not bypass it.
 
 use crate::{
     faults::{Fault, decoded, forget, respond},

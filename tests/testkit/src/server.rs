@@ -101,8 +101,8 @@ impl ServerProcess {
         ServerProcess::start_nodes(command, options.nodes as usize, options.log.as_deref())
     }
 
-    /// Starts a server from a custom command, for example the test executable with another environment. The command must report
-    /// readiness on stderr as `hstream-server` does: see [`announce_ready`].
+    /// Starts a server from a custom command, for example the test executable with another environment. The command
+    /// must report readiness on stderr as `hstream-server` does: see [`announce_ready`].
     ///
     /// # Errors
     /// As [`ServerProcess::start`].

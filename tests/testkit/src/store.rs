@@ -28,7 +28,8 @@ pub enum Store {
 impl Store {
     /// Returns the store URL for a node with this data directory, or `None` for the embedded store.
     ///
-    /// Each directory maps to its own NATS namespace, so a restart on the same directory finds the same data with either store.
+    /// Each directory maps to its own NATS namespace, so a restart on the same directory finds the same data with
+    /// either store.
     ///
     /// # Errors
     /// If the required NATS server cannot be started, or the variable's value is invalid.

@@ -171,7 +171,8 @@ impl CallSignal {
         i64::from(is_running(after)) - i64::from(is_running(before))
     }
 
-    /// Like [`set_kept`](Self::set_kept) and [`resolve`](Self::resolve), returns the change in the number of running calls.
+    /// Like [`set_kept`](Self::set_kept) and [`resolve`](Self::resolve), returns the change in the number of running
+    /// calls.
     pub fn set_queued(&self, is_queued: bool) -> i64 {
         self.set(QUEUED, is_queued)
     }

@@ -6,7 +6,8 @@ use std::time::Duration;
 const DECAY: f64 = 0.95;
 /// The least time that a record counts, in seconds.
 const MIN_RECORD_SECS: f64 = 1e-6;
-/// The cost halves whenever successes have taken this multiple of the last failed call. After an outage, retries succeed.
+/// The cost halves whenever successes have taken this multiple of the last failed call. After an outage, retries
+/// succeed.
 const HALF_LIFE_CALLS: f64 = 64.0;
 
 #[derive(Debug, Default)]

@@ -129,7 +129,8 @@ impl Deliveries {
                 if space.is_full() || !is_mergeable(batch) {
                     break;
                 }
-                // A retry must not make other records fail. It may pass newer ones, but stays ahead of them in its shard.
+                // A retry must not make other records fail. It may pass newer ones, but stays ahead of them in its
+                // shard.
                 let attempts = attempt_of(batch).cmp(&attempt_of(oldest));
                 if attempts.is_lt() || (attempts.is_gt() && is_shared) {
                     continue;

@@ -6,8 +6,8 @@
 //!        └────────────────┴→ dropped with their session, or returned to the server
 //! ```
 //!
-//! `receiving`, `taking`, `calls`, `outcomes` and `timers` have the transitions, and `sending` builds the messages to the server.
-//! See `docs/decisions/0066-record-states-and-leases.md`.
+//! `receiving`, `taking`, `calls`, `outcomes` and `timers` have the transitions, and `sending` builds the messages to
+//! the server. See `docs/decisions/0066-record-states-and-leases.md`.
 
 mod buffer;
 mod call_clock;

@@ -1,6 +1,7 @@
 //! The records that the application still has after a crash of the server has made their deliveries void.
 //!
-//! Their outcomes no longer count, but they occupy their keys on the server until the application has finished with them.
+//! Their outcomes no longer count, but they occupy their keys on the server until the application has finished with
+//! them.
 
 use super::open_records::OpenRecords;
 use super::pending_acks::runs_of;

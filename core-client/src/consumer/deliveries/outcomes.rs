@@ -65,7 +65,8 @@ impl Deliveries {
         })
     }
 
-    /// Acknowledges records, except those whose delivery has another outcome. Without `delivery`, that is the latest one.
+    /// Acknowledges records, except those whose delivery has another outcome. Without `delivery`, that is the latest
+    /// one.
     pub fn ack(&mut self, ids: &[RecordId], delivery: Option<DeliveryId>) -> Result<(), Refusal> {
         if self.refuses_outcomes {
             return Err(Refusal::Closed);
@@ -130,8 +131,8 @@ impl Deliveries {
         }
     }
 
-    /// Nacks, rejects or postpones records that have no outcome yet. If the server lacks the report, they wait for the ack
-    /// timeout.
+    /// Nacks, rejects or postpones records that have no outcome yet. If the server lacks the report, they wait for the
+    /// ack timeout.
     pub fn release(
         &mut self,
         release: Release<'_>,

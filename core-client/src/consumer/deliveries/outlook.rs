@@ -1,4 +1,5 @@
-//! Measures how long records wait in a consumer of a shared subscription, and returns them when the server recalls them.
+//! Measures how long records wait in a consumer of a shared subscription, and returns them when the server recalls
+//! them.
 //!
 //! The server compares these times to find the consumer that would start a record first.
 
@@ -18,8 +19,8 @@ const RESOLUTION: Duration = Duration::from_millis(50);
 const SHORT_WAIT: Duration = Duration::from_millis(200);
 /// The mean time of a job covers about this many jobs per handler.
 const AVERAGED_JOBS: f64 = 8.0;
-/// After a recall, a consumer with long jobs runs one per handler before it prefetches again. If the next recall follows
-/// at once, it runs this many.
+/// After a recall, a consumer with long jobs runs one per handler before it prefetches again. If the next recall
+/// follows at once, it runs this many.
 const UNPREFETCHED_JOBS: usize = 16;
 /// The directives for the result of [`Deliveries::waiting_times`].
 const DIRECTIVES: [fn(u64) -> LeaseDirective; 3] =

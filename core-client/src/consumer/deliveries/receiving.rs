@@ -141,7 +141,8 @@ impl Deliveries {
         self.wakes.all_takers = true;
     }
 
-    /// Returns the longest delay before a reconnect, while the application has records. A new owner waits for one lease.
+    /// Returns the longest delay before a reconnect, while the application has records. A new owner waits for one
+    /// lease.
     pub fn max_reconnect_delay(&self) -> Option<Duration> {
         let has_records = !self.started.is_empty() || self.occupied.has_pulled();
         self.kind().lease().filter(|_| has_records).map(|lease| (lease / 2).min(MAX_RECONNECT_DELAY))
@@ -388,7 +389,8 @@ impl Deliveries {
         let (timeout, resumes) = (self.pulled_timeout(), self.kind().resumes());
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
             if job.handler.as_ref().is_some_and(Handler::is_abandoned) {
-                // The handler blocks its worker. Its attempt has failed, and its late outcome must not end the next one.
+                // The handler blocks its worker. Its attempt has failed, and its late outcome must not end the next
+                // one.
                 let failed: Vec<_> = ids.iter().filter(|id| job.open.contains(id)).copied().collect();
                 self.released.release(&failed, DeliveryId::new(key.delivery, ids), true);
                 continue;

@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Maximum number of remembered records, about 8 MB. Beyond it, the older half is forgotten.
 const MAX_RELEASED_RECORDS: usize = 100_000;
 
-/// The number of the last delivery, rounded up to an even one. All consumers share it, because one may settle a batch of another.
+/// The number of the last delivery, rounded up to an even one. All consumers share it, because one may settle a batch
+/// of another.
 static LAST_DELIVERY: AtomicU64 = AtomicU64::new(0);
 
 /// One delivery of a batch to the application.

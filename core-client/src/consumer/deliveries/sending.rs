@@ -30,7 +30,8 @@ const BUSY_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 const PREFETCHED_PERIODS: u64 = 4;
 /// About the memory use of a buffered batch without its records. It bounds the number of batches.
 const BATCH_OVERHEAD_BYTES: usize = 512;
-/// A prefetch period is this time plus two round trips. On a shared subscription, the consumer prefetches the work of one.
+/// A prefetch period is this time plus two round trips. On a shared subscription, the consumer prefetches the work of
+/// one.
 const PREFETCH_PERIOD: Duration = Duration::from_millis(50);
 
 /// One `StreamingFetch` call.
@@ -196,7 +197,8 @@ impl Deliveries {
 
     /// Whether the session may read its next message.
     ///
-    /// Directives must reach a consumer whose buffer is full. With a lease, the credit bounds all batches ahead of them.
+    /// Directives must reach a consumer whose buffer is full. With a lease, the credit bounds all batches ahead of
+    /// them.
     pub fn may_read(&self) -> bool {
         let Some(terms) = self.call.as_ref().and_then(|call| call.terms) else { return true };
         let has_bytes = !self.is_closed && self.buffer.bytes() < self.settings.prefetch_bytes;
@@ -214,8 +216,8 @@ impl Deliveries {
         self.kind().reports_starts() && self.reports.has_unsent()
     }
 
-    /// Returns whether acknowledged batches have not been delivered in this session, in one shard or in any. A restarted
-    /// server may have ignored their acknowledgements.
+    /// Returns whether acknowledged batches have not been delivered in this session, in one shard or in any. A
+    /// restarted server may have ignored their acknowledgements.
     pub fn expects_redelivery(&self, shard: Option<u64>) -> bool {
         self.call.as_ref().is_some_and(|call| match shard {
             Some(shard) => self.pending_acks.reaches_beyond_in(shard, &call.seen),
@@ -265,7 +267,8 @@ impl Deliveries {
         let Some((terms, is_resuming)) = self.call.as_ref().map(|call| (call.terms, call.is_resuming)) else {
             return message;
         };
-        // A suspect may crash the process. Earlier records are acknowledged with its start, so that they are not blamed.
+        // A suspect may crash the process. Earlier records are acknowledged with its start, so that they are not
+        // blamed.
         let is_urgent =
             is_urgent || is_resuming || self.reports.awaits_receipt() || self.settings.ack_max_age.is_zero();
         if self.acks_due(is_urgent, now).is_some_and(|due| due <= now) {

@@ -116,8 +116,8 @@ impl Deliveries {
         self.pulled_due = has_pulled.then(|| now + (interval / 2).max(TICK));
     }
 
-    /// Signals the running handlers if another consumer may receive their records: under strict order and in a job queue
-    /// when the lease lapses, otherwise when the last confirmed extension may have run out.
+    /// Signals the running handlers if another consumer may receive their records: under strict order and in a job
+    /// queue when the lease lapses, otherwise when the last confirmed extension may have run out.
     pub(super) fn signal_if_lapsed(&mut self, now: Instant) {
         let Some(lease) = self.lease.filter(|lease| now >= lease.until) else { return };
         let has_run_out = |timeout| now + lease.duration + self.extension_interval() >= lease.until + timeout;

@@ -84,8 +84,8 @@ impl HandlerContext {
     /// - The handler has exceeded [`call_timeout`](crate::RunOptions::call_timeout) or
     ///   [`max_ack_extension`](crate::RunOptions::max_ack_extension). It is then dropped.
     ///
-    /// In the first three cases an error is no failure: no failure action applies, and the attempt does not count. Each call
-    /// has its own signal, which never fires after the call has ended.
+    /// In the first three cases an error is no failure: no failure action applies, and the attempt does not count. Each
+    /// call has its own signal, which never fires after the call has ended.
     pub async fn cancelled(&self) {
         self.signal().token().cancelled().await;
     }

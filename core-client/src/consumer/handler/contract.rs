@@ -1,7 +1,7 @@
 //! The binding's side of the handler contract: it reports when the application's code begins and ends.
 //!
-//! By default, a call begins when the core invokes the handler, and ends when its future resolves. A binding reports only
-//! the exceptions: a later begin with [`queue_call`], and a later end with [`keep_call`].
+//! By default, a call begins when the core invokes the handler, and ends when its future resolves. A binding reports
+//! only the exceptions: a later begin with [`queue_call`], and a later end with [`keep_call`].
 
 use super::context::HandlerContext;
 use super::failure::timeout_text;
@@ -24,21 +24,22 @@ pub use crate::consumer::deliveries::Cancellation;
 
 /// Makes a run wait for the future of an overdue call instead of dropping it.
 ///
-/// After [`Cancellation::Timeout`], the binding resolves the future, after [`keep_call`] if the code still runs. Its error
-/// becomes the source of the failure.
+/// After [`Cancellation::Timeout`], the binding resolves the future, after [`keep_call`] if the code still runs. Its
+/// error becomes the source of the failure.
 pub fn with_reported_calls(mut options: RunOptions) -> RunOptions {
     options.limits.is_end_reported = true;
     options
 }
 
-/// Makes `end` end the run without stopping the consumer. No further call begins, and the running ones are cancelled. The
-/// run returns when they have ended, and acknowledges those that succeed.
+/// Makes `end` end the run without stopping the consumer. No further call begins, and the running ones are cancelled.
+/// The run returns when they have ended, and acknowledges those that succeed.
 pub fn with_run_end(mut options: RunOptions, end: CancelToken) -> RunOptions {
     options.end_request = Some(end);
     options
 }
 
-/// Reports that the application's code begins only at [`begin_call`]. Call it as soon as the core has invoked the handler.
+/// Reports that the application's code begins only at [`begin_call`]. Call it as soon as the core has invoked the
+/// handler.
 pub fn queue_call(context: &HandlerContext) {
     let HandlerScope { consumer, signal } = &context.scope;
     let Some(shared) =
@@ -155,8 +156,8 @@ pub fn retries(options: &RunOptions) -> u32 {
     options.retries
 }
 
-/// Makes the records that a sink receives wait for [`begin_record`]. Until then they do not time out, and a stop returns
-/// them without an attempt.
+/// Makes the records that a sink receives wait for [`begin_record`]. Until then they do not time out, and a stop
+/// returns them without an attempt.
 pub fn with_queued_sink(mut builder: ConsumerBuilder) -> ConsumerBuilder {
     builder.settings.is_queued = true;
     builder

@@ -17,7 +17,8 @@ const MAX_JOBS: usize = 2048;
 
 /// Appends that a handler has returned.
 pub trait PendingAppends: Send + Sync {
-    /// Returns their first error once all are resolved. With a `waker`, the worker waits for them, so they must not linger.
+    /// Returns their first error once all are resolved. With a `waker`, the worker waits for them, so they must not
+    /// linger.
     fn poll(&mut self, waker: Option<&Waker>) -> Poll<Result<()>>;
 }
 

@@ -48,7 +48,8 @@ use std::sync::Arc;
 /// # }
 /// ```
 ///
-/// A closure that returns an `async move` block, because it clones what it has captured, ends in `HandlerResult::Ok(())`.
+/// A closure that returns an `async move` block, because it clones what it has captured, ends in
+/// `HandlerResult::Ok(())`.
 pub type HandlerResult = Result<(), Box<dyn StdError + Send + Sync>>;
 
 impl Consumer {
@@ -136,8 +137,9 @@ impl Consumer {
     /// This is the recommended way to process a subscription. [`run_records_with`](Self::run_records_with)
     /// takes options.
     ///
-    /// Each record is scheduled on its own, so [concurrent](RunOptions::concurrency) handlers share a batch as far as the
-    /// [order](RunOptions::order_by) allows. For a batch that cannot be decoded, [`RunOptions::on_unreadable`] applies.
+    /// Each record is scheduled on its own, so [concurrent](RunOptions::concurrency) handlers share a batch as far as
+    /// the [order](RunOptions::order_by) allows. For a batch that cannot be decoded, [`RunOptions::on_unreadable`]
+    /// applies.
     ///
     /// In all other respects this behaves like [`run`](Self::run).
     ///

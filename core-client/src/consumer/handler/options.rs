@@ -179,7 +179,8 @@ impl RunOptions {
         self
     }
 
-    /// Sets whether the records of a shard, or [of a key](Self::order_by), are handled in order and one at a time. Default: true.
+    /// Sets whether the records of a shard, or [of a key](Self::order_by), are handled in order and one at a time.
+    /// Default: true.
     pub fn ordered(mut self, ordered: bool) -> Self {
         (self.ordered, self.is_order_set) = (ordered, true);
         self
@@ -194,14 +195,15 @@ impl RunOptions {
 
     /// Sets the maximum number of records in a batch. Default: 0, not set.
     ///
-    /// Each of the three batch limits replaces [that of the consumer](crate::ConsumerBuilder::batch_max_records) for this run.
+    /// Each of the three batch limits replaces [that of the consumer](crate::ConsumerBuilder::batch_max_records) for
+    /// this run.
     pub fn batch_max_records(mut self, records: usize) -> Self {
         self.batch_limits.records = records;
         self
     }
 
-    /// Sets the maximum size of the keys and payloads in a batch. A larger record is a batch of its own. Default: 0, not
-    /// set. See [`batch_max_records`](Self::batch_max_records).
+    /// Sets the maximum size of the keys and payloads in a batch. A larger record is a batch of its own. Default: 0,
+    /// not set. See [`batch_max_records`](Self::batch_max_records).
     pub fn batch_max_bytes(mut self, bytes: usize) -> Self {
         self.batch_limits.bytes = bytes;
         self
@@ -293,8 +295,8 @@ impl RunOptions {
         self
     }
 
-    /// Sets whether a handler is cancelled at [`max_ack_extension`](Self::max_ack_extension). Otherwise it keeps running,
-    /// and the server redelivers its records after the ack timeout. Default: true.
+    /// Sets whether a handler is cancelled at [`max_ack_extension`](Self::max_ack_extension). Otherwise it keeps
+    /// running, and the server redelivers its records after the ack timeout. Default: true.
     pub fn cancel_overdue(mut self, cancel: bool) -> Self {
         self.limits.cancels_overdue = cancel;
         self
@@ -331,8 +333,8 @@ impl RunOptions {
     /// Sets whether the run returns when the subscription has no lag: every record that is due is acknowledged or
     /// dead-lettered. The consumer stays attached. Default: false.
     ///
-    /// Except on a job queue, [`on_error`](Self::on_error) then defaults to [`FailureAction::Stop`]. With an upstream server,
-    /// the run fails with `Unimplemented`.
+    /// Except on a job queue, [`on_error`](Self::on_error) then defaults to [`FailureAction::Stop`]. With an upstream
+    /// server, the run fails with `Unimplemented`.
     pub fn until_caught_up(mut self, ends: bool) -> Self {
         self.until_caught_up = ends;
         self

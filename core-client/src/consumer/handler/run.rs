@@ -38,8 +38,8 @@ impl Drop for RunGuard<'_> {
     }
 }
 
-/// Calls `handler` until the consumer ends or is stopped, or `finished` resolves. If a failure asks to stop, returns its
-/// error as `Some`.
+/// Calls `handler` until the consumer ends or is stopped, or `finished` resolves. If a failure asks to stop, returns
+/// its error as `Some`.
 ///
 /// # Errors
 /// The error that ended the consumer, or that of `finished`.

@@ -388,7 +388,8 @@ impl ReceivedBatch {
     /// `Codec` if the content cannot be decompressed, is not a list of records, or exceeds the size limit. The batch
     /// can still be acknowledged through [`ids`](Self::ids).
     pub fn content(&self) -> Result<&BatchContent> {
-        // The watch runs outside the initialisation: it may need a lock, such as Python's, whose holder waits for the content.
+        // The watch runs outside the initialisation: it may need a lock, such as Python's, whose holder waits for the
+        // content.
         let source = self.0.source.as_ref().map(|(source, positions)| (source.content(), positions));
         let mut is_decoded_here = false;
         let content = self.0.content.get_or_init(|| {

@@ -193,8 +193,8 @@ enum Wanted {
     Bytes,
 }
 
-/// Like [`split_label`], but also accepts a decimal that is not plain digits, such as MongoDB's `1.5E+3`. Text that is not
-/// a number stays an object, unless the type asks for a scalar.
+/// Like [`split_label`], but also accepts a decimal that is not plain digits, such as MongoDB's `1.5E+3`. Text that is
+/// not a number stays an object, unless the type asks for a scalar.
 #[inline]
 fn split_wanted_label<'a>(field: &'a [Token<'a>], wanted: Wanted) -> Option<(Label<'a>, &'a [Token<'a>])> {
     let [Token::Name(name::DECIMAL), Token::Text(text), rest @ ..] = field else { return split_label(field) };

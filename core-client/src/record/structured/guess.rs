@@ -27,8 +27,8 @@ pub(super) struct GuessWatch {
 }
 
 impl GuessWatch {
-    /// Notes a visitor that takes any value. An untagged enum copies the value into serde's buffer `Content`. Tagged enums and
-    /// flattened structs also use the buffer, but ask for it as the type of a field.
+    /// Notes a visitor that takes any value. An untagged enum copies the value into serde's buffer `Content`. Tagged
+    /// enums and flattened structs also use the buffer, but ask for it as the type of a field.
     #[inline]
     pub(super) fn note_any(&mut self, produced: &str, tokens: &[Token<'_>]) {
         if let [Token::Object(count), fields @ ..] = tokens

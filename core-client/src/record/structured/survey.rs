@@ -1,7 +1,7 @@
 //! [`Survey`]: what the serialiser learns about the application's type.
 //!
-//! One value cannot show that a type stores all values unchanged: zero survives a multiplication, and equal fields survive
-//! an exchange. So this looks at how the type serialises, and not at the result. A false alarm only costs time.
+//! One value cannot show that a type stores all values unchanged: zero survives a multiplication, and equal fields
+//! survive an exchange. So this looks at how the type serialises, and not at the result. A false alarm only costs time.
 
 use super::{
     findings::{Findings, is_known},

@@ -47,8 +47,8 @@ async fn p12_a_name_whose_address_changed_is_found() {
     let client = soon(client).await.unwrap();
     soon(client.create_stream("first", StreamOptions::new())).await.unwrap();
 
-    // The name resolves to a new address while the old node is up. The client keeps its connection until told to resolve
-    // again.
+    // The name resolves to a new address while the old node is up. The client keeps its connection until told to
+    // resolve again.
     let (second, _two) = node_at(loopback(2), port, "db.test").await;
     last.store(2, Ordering::SeqCst);
     assert_eq!(soon(client.list_streams()).await.unwrap().len(), 1);

@@ -402,8 +402,8 @@ async fn p07_each_try_sends_its_deadline_to_the_server() {
     assert_eq!(peer.seen("Echo")[0].headers["grpc-timeout"], "7250m");
 }
 
-/// The server enforces the timeout of a connector's program and reports why it failed. A client that timed out first would
-/// miss the reason.
+/// The server enforces the timeout of a connector's program and reports why it failed. A client that timed out first
+/// would miss the reason.
 #[simulated_test]
 async fn p07_connector_calls_get_a_long_deadline() {
     let address = Arc::new(OnceLock::<SocketAddr>::new());

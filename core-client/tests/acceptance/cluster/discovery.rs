@@ -217,7 +217,8 @@ async fn p12_probing_ends_when_the_cluster_declares_the_node_dead() {
         _ => None,
     })
     .await;
-    // The client follows the node state that the cluster reports, so it has no suspicion to clear when the node returns.
+    // The client follows the node state that the cluster reports, so it has no suspicion to clear when the node
+    // returns.
     one.link.come_back().await;
     script.running(&[&two, &one]);
     soon(client.refresh_nodes()).await.unwrap();

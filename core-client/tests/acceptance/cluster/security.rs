@@ -134,7 +134,8 @@ async fn p12_client_certificate_from_files_works_with_a_real_node() {
     assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
 }
 
-/// An operator reissues all certificates from a new authority, replaces the files on both sides and restarts the server.
+/// An operator reissues all certificates from a new authority, replaces the files on both sides and restarts the
+/// server.
 #[tokio::test]
 async fn p12_client_reloads_renewed_certificates() {
     let (data, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

@@ -16,8 +16,8 @@ async fn p18_slow_application_applies_backpressure_to_the_server() {
     for _ in 0..BATCHES {
         node.append("s", shard, &[("k", vec![7; BATCH as usize])]).await;
     }
-    // The bound is the prefetch size, one batch and the HTTP/2 window. The window is the prefetch size clamped to between 64
-    // KiB and 2 MiB.
+    // The bound is the prefetch size, one batch and the HTTP/2 window. The window is the prefetch size clamped to
+    // between 64 KiB and 2 MiB.
     for (prefetch, window) in [(1 << 20, 1 << 20), (4 << 20, 2 << 20), (1, 64 << 10)] {
         let link = Link::to(node.address());
         let mapped = (node.address().to_string(), link.address().to_string());

@@ -195,7 +195,8 @@ async fn p01_lost_replies_are_ids_with_the_capability_and_unknown_outcomes_witho
         node.stream("s", 1).await;
         let client = connect(&proxy.url()).await;
         let producer = client.producer("s").batch_max_records(5).build().await.unwrap();
-        // A server that knows the producer queues out-of-order batches. Otherwise the lost responses could be rejections.
+        // A server that knows the producer queues out-of-order batches. Otherwise the lost responses could be
+        // rejections.
         soon(producer.append(Record::raw("0").with_key("first")).await.unwrap()).await.unwrap();
         proxy.set(Fault::LoseReplies(2));
         let outcome = soon(producer.append_many(numbered(0..50, "")).await.unwrap()).await;

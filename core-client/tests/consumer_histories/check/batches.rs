@@ -1,4 +1,5 @@
-//! Rule 8: a batch stays within the application's limits, and reaches them while records wait, however those were appended.
+//! Rule 8: a batch stays within the application's limits, and reaches them while records wait, however those were
+//! appended.
 //!
 //! Only first deliveries must fill a batch, and only if the link, the window and the buffer allow it. A worker may miss
 //! a tenth, and its first two calls per handler, which can start while the first records arrive.

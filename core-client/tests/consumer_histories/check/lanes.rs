@@ -49,7 +49,8 @@ pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violat
     }
 }
 
-/// Returns whether `run` had to wait for the call of a stopping worker. A fault or a join may have moved the shard first.
+/// Returns whether `run` had to wait for the call of a stopping worker. A fault or a join may have moved the shard
+/// first.
 fn is_awaited(timeline: &Timeline<'_>, holder: &Run, run: &Run) -> bool {
     let may_have_moved = || {
         let before_stop = Period(

@@ -1,8 +1,8 @@
 //! Rule 2: under strict order, no record of a key starts after a later one has started, unless a seek or a crash of
 //! the server lost its acknowledgement. A key always ends on its newest record.
 //!
-//! No record starts while a handler still runs its key, if that handler's worker has kept its session or has reconnected
-//! within a lease of a new owner's start.
+//! No record starts while a handler still runs its key, if that handler's worker has kept its session or has
+//! reconnected within a lease of a new owner's start.
 //!
 //! Order is judged by starts. A trimmed record may start late, because a consumer may have buffered it. So may a
 //! record of a session that predates a seek.

@@ -244,7 +244,8 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// Returns whether `holder` ran when its worker began to stop, and keeps the shard's next owner from starting `run`.
+    /// Returns whether `holder` ran when its worker began to stop, and keeps the shard's next owner from starting
+    /// `run`.
     pub fn holds_through_stop(&self, holder: &Run, run: &Run) -> bool {
         let (worker, is_pulled) =
             (&self.workers[holder.worker], self.plan.workers[holder.worker].api == Api::Pull);

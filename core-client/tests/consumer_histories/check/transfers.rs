@@ -1,9 +1,9 @@
 //! Rule 7: the server sends a record about once per run, and moves it only to a worker that starts it sooner.
 //!
 //! A transfer is unused if the record arrives again before it starts. That is expected at a fault, when its worker
-//! stops or loses the shard, and once for a record that an ordered worker returns to make room for other keys. Any other
-//! unused transfer is a move. The server cannot know when a job will end, so one job and a tenth of the bytes may move
-//! in vain.
+//! stops or loses the shard, and once for a record that an ordered worker returns to make room for other keys. Any
+//! other unused transfer is a move. The server cannot know when a job will end, so one job and a tenth of the bytes may
+//! move in vain.
 //!
 //! A worker postpones the record of a call that it has abandoned, with growing delays, until an idle worker takes it.
 

@@ -2,8 +2,8 @@
 
 use super::token::{Token, code};
 
-/// Returns the statement with `name = value` among its final options, unless they set `name` already. The text before the
-/// new option keeps its positions.
+/// Returns the statement with `name = value` among its final options, unless they set `name` already. The text before
+/// the new option keeps its positions.
 pub fn with_option(sql: &str, name: &str, value: &str) -> String {
     let mut tokens: Vec<Token<'_>> = code(sql).collect();
     while tokens.pop_if(|token| token.is(";")).is_some() {}

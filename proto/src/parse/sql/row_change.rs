@@ -27,7 +27,8 @@ impl RowChange {
     }
 }
 
-/// Returns the warning for a statement that has returned record ids, if it is an `UPDATE` or `DELETE` without the option `WAIT`.
+/// Returns the warning for a statement that has returned record ids, if it is an `UPDATE` or `DELETE` without the
+/// option `WAIT`.
 pub fn unknown_outcome_warning(sql: &str) -> Option<&'static str> {
     let is_change = code(sql).next().is_some_and(|verb| verb.is("UPDATE") || verb.is("DELETE"));
     (is_change && with_option(sql, "WAIT", "TRUE") != sql).then_some(

@@ -67,8 +67,8 @@ fn leads_to_select<'a>(mut tokens: impl Iterator<Item = Token<'a>>) -> bool {
     false
 }
 
-/// Skips `name [(columns)] AS [[NOT] MATERIALIZED] (query), …` and returns the next token. Returns `None` if the text ends,
-/// or a name stands for something other than a query.
+/// Skips `name [(columns)] AS [[NOT] MATERIALIZED] (query), …` and returns the next token. Returns `None` if the text
+/// ends, or a name stands for something other than a query.
 fn after_named_queries<'a>(tokens: &mut impl Iterator<Item = Token<'a>>) -> Option<Token<'a>> {
     loop {
         tokens.find(|token| token.is("AS"))?;

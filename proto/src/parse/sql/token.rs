@@ -159,8 +159,8 @@ pub fn quote_name(name: &str) -> String {
     }
 }
 
-/// Replaces comments and byte order marks with spaces, because servers parse them differently. All other characters keep
-/// their line and column. An unterminated comment is left to the server.
+/// Replaces comments and byte order marks with spaces, because servers parse them differently. All other characters
+/// keep their line and column. An unterminated comment is left to the server.
 pub fn without_comments(text: &str) -> String {
     let mut blanked = String::with_capacity(text.len() + 1);
     for token in tokens(text) {

@@ -1,6 +1,7 @@
 //! Exact numbers of up to 38 digits. Decision 0069 has the reasons for their rules.
 //!
-//! Their arithmetic is in the SQL crate. Its 256-bit integers would change type inference for `i128` in programs that use the client.
+//! Their arithmetic is in the SQL crate. Its 256-bit integers would change type inference for `i128` in programs that
+//! use the client.
 
 mod rounding;
 mod text;
@@ -42,8 +43,8 @@ impl Decimal {
         self.scale
     }
 
-    /// Whether the number fits a 96-bit mantissa with up to 28 places. Such numbers have their own stored forms and rounding,
-    /// on which the states of existing queries depend.
+    /// Whether the number fits a 96-bit mantissa with up to 28 places. Such numbers have their own stored forms and
+    /// rounding, on which the states of existing queries depend.
     pub fn is_narrow(self) -> bool {
         self.mantissa.unsigned_abs() < 1 << 96 && self.scale <= NARROW_DIGITS
     }

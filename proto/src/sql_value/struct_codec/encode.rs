@@ -275,7 +275,8 @@ pub(super) fn write_parsed(
 pub(super) enum Form {
     /// Numbers have type labels.
     Stored,
-    /// For in-process use and for clients. Numbers have no label unless they would lose precision, because labels are expensive.
+    /// For in-process use and for clients. Numbers have no label unless they would lose precision, because labels are
+    /// expensive.
     Read,
 }
 

@@ -31,7 +31,8 @@ pub fn write_exact_fields(out: &mut Vec<u8>, json: &[u8], is_exact: &dyn Fn(&[u8
     }
 }
 
-/// Like [`write_exact_fields`], for the objects in the named fields. It writes nothing unless the first of them is an object.
+/// Like [`write_exact_fields`], for the objects in the named fields. It writes nothing unless the first of them is an
+/// object.
 pub fn write_exact_parts(out: &mut Vec<u8>, json: &[u8], parts: &[&str], is_exact: &dyn Fn(&[u8]) -> bool) {
     let fields = fields_of(json);
     let objects = parts.iter().map_while(|part| {
@@ -62,7 +63,8 @@ fn fields_of(json: &[u8]) -> Fields<'_> {
     parsed.into_iter().map(|(name, value)| (Cow::Owned(name.into_bytes()), value.get().as_bytes())).collect()
 }
 
-/// Converts a long number, or an array that has one. A number that no DECIMAL holds becomes a string, which columns also read.
+/// Converts a long number, or an array that has one. A number that no DECIMAL holds becomes a string, which columns
+/// also read.
 pub fn exact(json: &str, depth: usize) -> Option<Value<'_>> {
     if is_long_number(json) {
         return Some(Decimal::parse(json).map_or(Value::text(json), Value::Decimal));

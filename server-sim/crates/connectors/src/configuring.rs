@@ -344,8 +344,8 @@ impl Connectors {
         Ok(())
     }
 
-    /// Changes only the setting `cleanup`. This needs neither the program nor the other system, so that a connector can be
-    /// deleted after either is gone. It takes the rights of a deletion, and does not affect the runs.
+    /// Changes only the setting `cleanup`. This needs neither the program nor the other system, so that a connector can
+    /// be deleted after either is gone. It takes the rights of a deletion, and does not affect the runs.
     async fn alter_cleanup(&self, caller: &Principal, name: &str, change: Config) -> Result<()> {
         let connector = self.manager.entry(name);
         let _guard = connector.turn.lock().await;

@@ -229,7 +229,8 @@ impl Definition {
         self.config.ours.get("source")?.as_str()
     }
 
-    /// Whether the destination has the extension `tables`. Release 0.7 did not store that for the included database sinks.
+    /// Whether the destination has the extension `tables`. Release 0.7 did not store that for the included database
+    /// sinks.
     pub(super) fn has_tables(&self) -> bool {
         self.extension.tables || (self.is_included() && ["postgresql", "sqlite"].contains(&self.type_name()))
     }

@@ -11,7 +11,8 @@ use super::source::state_file;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Timeout for `status`, unless `answer-within` is shorter. One unreachable database must not delay the others for long.
+/// Timeout for `status`, unless `answer-within` is shorter. One unreachable database must not delay the others for
+/// long.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Definition {

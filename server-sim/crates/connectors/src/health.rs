@@ -20,7 +20,8 @@ impl Connectors {
         health
     }
 
-    /// Explains why changes of a source are missing, from its failure or pause until it has caught up. Works on any node.
+    /// Explains why changes of a source are missing, from its failure or pause until it has caught up. Works on any
+    /// node.
     #[doc(hidden)]
     pub fn stopped_source(&self, name: &str) -> Option<String> {
         let source = self.manager.definition(name)?;

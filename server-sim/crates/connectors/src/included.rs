@@ -16,7 +16,8 @@ const INHERITED_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "SSL_CERT_DIR"];
 const HTTP_END_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Registry {
-    /// Adds the included connectors. They may connect only to `hosts`, and write only below the absolute path `exports`.
+    /// Adds the included connectors. They may connect only to `hosts`, and write only below the absolute path
+    /// `exports`.
     #[doc(hidden)]
     pub fn include(&mut self, hosts: &[String], exports: Option<&Path>) {
         let Some(folder) = self.included_folder() else {
@@ -27,7 +28,8 @@ impl Registry {
         programs(&folder, hosts, exports).into_iter().for_each(|program| self.add(program));
     }
 
-    /// Returns the absolute directory of the included programs. `PATH` is not searched, because it may have another release.
+    /// Returns the absolute directory of the included programs. `PATH` is not searched, because it may have another
+    /// release.
     #[doc(hidden)]
     pub fn included_folder(&self) -> Option<PathBuf> {
         if let Some(folder) = &self.included_path {

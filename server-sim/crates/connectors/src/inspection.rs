@@ -59,8 +59,8 @@ struct Inspection {
 }
 
 impl Connectors {
-    /// Checks a configuration as creating a connector does. For a source, it also checks the settings against the streams
-    /// that the source offers. Returns warnings.
+    /// Checks a configuration as creating a connector does. For a source, it also checks the settings against the
+    /// streams that the source offers. Returns warnings.
     ///
     /// # Errors
     /// Those of [`Connectors::create`] and [`Connectors::get`]; `RESOURCE_EXHAUSTED` if too many tests are waiting.
@@ -195,7 +195,8 @@ impl Connectors {
         catalog.map_err(|Failure { why, final_ }| if final_ { refused(why) } else { program_failed(why) })
     }
 
-    /// Applies a configuration update from the program. It may replace a single-use token, so a connector must store it.
+    /// Applies a configuration update from the program. It may replace a single-use token, so a connector must store
+    /// it.
     async fn apply_update(&self, inspection: &mut Inspection, mut update: Members) -> Result<()> {
         let Inspection { definition: used, is_stored, warnings, .. } = inspection;
         update.retain(|key, value| used.config.own.get(key) != Some(value));

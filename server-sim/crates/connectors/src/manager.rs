@@ -395,7 +395,8 @@ impl Connectors {
         self.restart_if_idle(&connector, claim, &shown).await.map(drop)
     }
 
-    /// Starts a connector unless a run is in progress, and returns whether it did. The caller holds the connector's lock.
+    /// Starts a connector unless a run is in progress, and returns whether it did. The caller holds the connector's
+    /// lock.
     pub(super) async fn restart_if_idle(
         &self,
         connector: &Arc<Connector>,

@@ -24,8 +24,8 @@ pub fn pause_all_at_start() {
     PAUSES_ALL.store(true, Ordering::Relaxed);
 }
 
-/// Pauses the connectors that must not start, and warns of the other restored sinks. Call it before [`StoreId::for_clients`]
-/// stores `copy_name`, so that a start which crashes in between is still the copy's first.
+/// Pauses the connectors that must not start, and warns of the other restored sinks. Call it before
+/// [`StoreId::for_clients`] stores `copy_name`, so that a start which crashes in between is still the copy's first.
 ///
 /// # Errors
 /// An error of the store. Some connectors may be paused, and the call can be repeated.
@@ -33,7 +33,8 @@ pub async fn pause_before_start(meta: &dyn MetaStore, copy_name: Option<&str>) -
     let pauses_all = PAUSES_ALL.load(Ordering::Relaxed);
     let mut is_done = !pauses_all && copy_name.is_none();
     while !is_done {
-        // The list precedes the check. If a faster node starts the copy and a user resumes a sink, its version is outdated.
+        // The list precedes the check. If a faster node starts the copy and a user resumes a sink, its version is
+        // outdated.
         let stored = meta.list(DEFINITIONS).await?;
         let is_new_copy = match copy_name {
             Some(name) => StoreId::is_new_copy(meta, name).await?,

@@ -63,8 +63,8 @@ pub(super) async fn keep_publishing(context: Arc<ConnectorContext>, closed: Canc
 }
 
 impl ConnectorContext {
-    /// Returns the registry's name for the type that a request names. A program that the operator has registered, here or on
-    /// another running node, takes precedence over the included connector of that type.
+    /// Returns the registry's name for the type that a request names. A program that the operator has registered, here
+    /// or on another running node, takes precedence over the included connector of that type.
     pub fn resolve_target(&self, kind: ConnectorKind, target: &str) -> String {
         let included = included_name(target);
         let is_included = self.registry.has(kind, &included)

@@ -164,8 +164,8 @@ impl fmt::Debug for Program {
 pub struct Registry {
     /// The parent of the connectors' working directories. By default the node chooses one.
     pub tasks_path: Option<PathBuf>,
-    /// Maximum number of concurrent runs per node, over all registered programs. Change capture sources have as many slots
-    /// of their own.
+    /// Maximum number of concurrent runs per node, over all registered programs. Change capture sources have as many
+    /// slots of their own.
     pub max_running: usize,
     /// The same limit for the included connectors, which do not count towards `max_running`.
     pub max_running_included: usize,

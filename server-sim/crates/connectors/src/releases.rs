@@ -1,7 +1,8 @@
-//! The suffix that release 0.8 gives to the stored name of a program, if release 0.7 would ignore one of the connector's settings.
+//! The suffix that release 0.8 gives to the stored name of a program, if release 0.7 would ignore one of the
+//! connector's settings.
 //!
-//! Nodes of 0.8 look for that name among the programs that their peers publish. These lists never grow: a later setting is a feature
-//! (decision 0086).
+//! Nodes of 0.8 look for that name among the programs that their peers publish. These lists never grow: a later setting
+//! is a feature (decision 0086).
 
 use super::settings::Config;
 

@@ -44,8 +44,8 @@ impl Connectors {
     }
 
     /// Discards the position of a source in one of its streams, and starts a run unless the connector is paused. Stored
-    /// records stay. A sink delivers the stream again from its earliest record, or all its streams if `stream` is empty.
-    /// The sink of a view replaces the rows of its table.
+    /// records stay. A sink delivers the stream again from its earliest record, or all its streams if `stream` is
+    /// empty. The sink of a view replaces the rows of its table.
     ///
     /// # Errors
     /// - [`Class::ConnectorNotFound`].

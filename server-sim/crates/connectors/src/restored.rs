@@ -1,7 +1,7 @@
 //! Handles connectors from a restored backup, whose other system has not been restored.
 //!
-//! A restored connector has the id of the original, and so the same replication slot. The server cannot know whether the
-//! original still runs. The source therefore stops until a user has seen the reason and resumed it.
+//! A restored connector has the id of the original, and so the same replication slot. The server cannot know whether
+//! the original still runs. The source therefore stops until a user has seen the reason and resumed it.
 //!
 //! The table of a view's sink may have rows that the restored view has never had, so the sink replaces all rows.
 
@@ -64,8 +64,8 @@ pub(super) async fn check(meta: &dyn MetaStore, saved: &CheckpointStore) -> Resu
     }
 }
 
-/// Returns whether the source with the checkpoint prefix `task` has a restore that no user has accepted. Works on any node.
-/// Returns false if the store fails.
+/// Returns whether the source with the checkpoint prefix `task` has a restore that no user has accepted. Works on any
+/// node. Returns false if the store fails.
 pub(super) async fn is_pending(meta: &dyn MetaStore, task: &str) -> bool {
     let stored = checkpoint::list(meta, task, KEY).await.unwrap_or_default();
     let mark = stored.first().and_then(|(_, value)| serde_json::from_slice::<Mark>(value).ok());

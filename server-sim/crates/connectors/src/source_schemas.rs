@@ -32,8 +32,8 @@ impl SourceSchemas {
         SourceSchemas { context: context.clone(), definition: definition.clone(), sql }
     }
 
-    /// Suggests `primary_key` if the stream's source has a key that the sink could use and does not, or another destination
-    /// if this one cannot apply the source's changes. Returns `None` if the store fails.
+    /// Suggests `primary_key` if the stream's source has a key that the sink could use and does not, or another
+    /// destination if this one cannot apply the source's changes. Returns `None` if the store fails.
     pub async fn key_hint(&self, stream: &str) -> Option<String> {
         if self.unapplied_changes(stream).await.is_some() {
             return Some(format!("{}, as {UNAPPLIED_CHANGES}", hint_subject(stream)));
@@ -57,7 +57,8 @@ impl SourceSchemas {
         None
     }
 
-    /// Explains why a run would fail, if `primary_key` names a column inside change records that the destination gets whole.
+    /// Explains why a run would fail, if `primary_key` names a column inside change records that the destination gets
+    /// whole.
     pub async fn key_objection(&self, stream: &str) -> Option<String> {
         let settings = self.definition.settings().ok().filter(|all| matches!(all.schema, Schema::Learned))?;
         let fields = self.unapplied_changes(stream).await?;
@@ -74,7 +75,8 @@ impl SourceSchemas {
             && self.definition.sync_modes.iter().any(|mode| mode == "append_dedup")
     }
 
-    /// Returns the source's `properties` if they describe change records, and the destination's table would keep them as rows.
+    /// Returns the source's `properties` if they describe change records, and the destination's table would keep them
+    /// as rows.
     async fn unapplied_changes(&self, stream: &str) -> Option<Map<String, Value>> {
         if !self.deduplicates_stream() || self.definition.extension.changes || self.definition.is_included() {
             return None;

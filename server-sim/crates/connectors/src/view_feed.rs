@@ -11,7 +11,8 @@ use std::fmt::Debug;
 /// The column of a feed that says `insert`, `update` or `delete`.
 pub const CHANGE_COLUMN: &str = hstreamdb_proto::change::field::CHANGE;
 
-/// Internal. Appends the form of a stored record that has exactly the declared columns, or says why the record does not fit.
+/// Internal. Appends the form of a stored record that has exactly the declared columns, or says why the record does not
+/// fit.
 #[doc(hidden)]
 pub type Conformer = Box<dyn Fn(&Bytes, &mut Vec<u8>) -> Result<(), String> + Send + Sync>;
 
@@ -99,8 +100,8 @@ pub trait ViewFeeds: Debug + Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Internal. Returns the number of a feed's first records, which have all rows of the view. Returns `None` until the
-    /// feed has computed them.
+    /// Internal. Returns the number of a feed's first records, which have all rows of the view. Returns `None` until
+    /// the feed has computed them.
     #[doc(hidden)]
     async fn initial_rows(&self, _feed: &str) -> Option<u64> {
         Some(0)

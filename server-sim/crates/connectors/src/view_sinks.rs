@@ -55,8 +55,8 @@ impl Definition {
         (!is_of_view && !key.is_empty()).then_some(key)
     }
 
-    /// Returns the key of the sink's table if it may not identify a row of the view, and otherwise no columns. A column without a
-    /// type can have both `7` and `"7"`.
+    /// Returns the key of the sink's table if it may not identify a row of the view, and otherwise no columns. A column
+    /// without a type can have both `7` and `"7"`.
     fn ambiguous_key(&self) -> Vec<String> {
         let key = self.settings().map(|settings| settings.primary_key).unwrap_or_default();
         let is_typed = |name: &String| {

@@ -1,4 +1,5 @@
-//! Decides whether a table takes the rows out of wrapped records: `{"key": {"id": 1}, "value": {"id": 1, "name": "x"}}`.
+//! Decides whether a table takes the rows out of wrapped records:
+//! `{"key": {"id": 1}, "value": {"id": 1, "name": "x"}}`.
 //!
 //! Change capture and producers for the upstream sinks write this form. `value` is the row, or null for a deletion.
 //! `key` has the fields that identify the row, and `unchanged` lists columns whose values were left out.

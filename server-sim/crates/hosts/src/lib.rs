@@ -1,4 +1,5 @@
-//! The entries of a list of allowed hosts. The server validates the operator's list, and the connector programs enforce it.
+//! The entries of a list of allowed hosts. The server validates the operator's list, and the connector programs enforce
+//! it.
 #![forbid(unsafe_code)]
 
 use std::fmt;

@@ -1,7 +1,7 @@
 //! Compares the throughput of the JetStream store, the embedded store and plain JetStream publishing.
 //!
-//! `cargo bench -p hstream-jetstream --bench engines [-- SHAPE ...]` with shapes such as `1x64` (one shard, 64 KiB batches); all
-//! without one. It starts NATS servers of its own: `make setup` installs the binary.
+//! `cargo bench -p hstream-jetstream --bench engines [-- SHAPE ...]` with shapes such as `1x64` (one shard, 64 KiB
+//! batches); all without one. It starts NATS servers of its own: `make setup` installs the binary.
 //!
 //! | variable | default | meaning |
 //! | --- | --- | --- |

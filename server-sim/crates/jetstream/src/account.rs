@@ -29,7 +29,8 @@ impl AccountLimits {
         let replicas = u64::from(replicas.max(1));
         let tiers = account.get("tiers").and_then(Value::as_object).filter(|tiers| !tiers.is_empty());
         let tier = tiers.map(|_| format!("R{replicas}"));
-        // The limit of a tier is for one replica, while its usage counts all of them (`wouldExceedLimits` in nats-server).
+        // The limit of a tier is for one replica, while its usage counts all of them (`wouldExceedLimits` in
+        // nats-server).
         let (usage, scale) = match tiers.zip(tier.as_ref()) {
             Some((tiers, tier)) => (tiers.get(tier)?.as_object()?, replicas),
             None => (account, 1),

@@ -51,7 +51,8 @@ pub struct CancelKey {
 /// The server as one session sees it. The connection cancels a call by dropping its future.
 #[async_trait]
 pub trait Backend: Send + Sync {
-    /// Describes one statement without running it. `given` has the parameter types that the client has named, and may be short.
+    /// Describes one statement without running it. `given` has the parameter types that the client has named, and may
+    /// be short.
     async fn prepare(
         &self,
         sql: &str,
@@ -96,9 +97,9 @@ pub trait Statement: Send + Sync {
 
     /// Runs a statement of the kind [`Kind::Insert`] once for each set, in order.
     ///
-    /// Returns a result for each set up to the first error, which comes last. Later sets must have had no effect, unless that
-    /// error says so. If there are fewer results and no error, the connection calls again with the other sets.
-    /// `types` has the [`Statement::known_types`] of the statement to which each set was bound.
+    /// Returns a result for each set up to the first error, which comes last. Later sets must have had no effect,
+    /// unless that error says so. If there are fewer results and no error, the connection calls again with the other
+    /// sets. `types` has the [`Statement::known_types`] of the statement to which each set was bound.
     async fn run_many(&self, sets: &[Parameters], types: &[&[Option<PgType>]]) -> Vec<Result<Outcome>>;
 
     /// Statements with the same text can run together. Drivers prepare one for each combination of parameter types.
@@ -186,8 +187,8 @@ pub trait CopyIn: Send {
     /// Buffers a row, which has one value for each column.
     fn push(&mut self, row: &[Value<'_>]) -> Result<()>;
 
-    /// Stores buffered rows if there are enough, and waits while too many are in flight. It is called after about 8 KiB of
-    /// input, with the size of all input so far. Its future is never dropped.
+    /// Stores buffered rows if there are enough, and waits while too many are in flight. It is called after about 8 KiB
+    /// of input, with the size of all input so far. Its future is never dropped.
     async fn drain(&mut self, input_bytes: usize) -> Result<()>;
 
     /// Stores the remaining rows, and returns the count. The error says which rows were stored.

@@ -69,7 +69,8 @@ impl Output {
         self.send(ErrorResponse::new(fields));
     }
 
-    /// Takes back the last `bytes`, which answer a Bind, if PostgreSQL raises this error there. postgres.js retries only then.
+    /// Takes back the last `bytes`, which answer a Bind, if PostgreSQL raises this error there. postgres.js retries
+    /// only then.
     pub(crate) fn retract_bind(&mut self, bytes: usize, error: &Error) {
         if error.is_stale_plan {
             self.bytes.truncate(self.bytes.len().saturating_sub(bytes));

@@ -20,7 +20,8 @@ const IDLE_BYTES: usize = 8 * 1024;
 const HEADER_BYTES: usize = 5;
 /// PostgreSQL's `MAX_STARTUP_PACKET_LENGTH`.
 const MAX_STARTUP_BYTES: usize = 10_000;
-/// The time to receive a message that holds a reservation. Others have no limit: libpq holds back the end of its buffer.
+/// The time to receive a message that holds a reservation. Others have no limit: libpq holds back the end of its
+/// buffer.
 const LONG_MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -108,7 +109,8 @@ impl Wire {
         Ok(self.input.split_to(length - 4))
     }
 
-    /// Returns the next message, which must be short without a backend. Dropping the future loses no input. Errors are fatal.
+    /// Returns the next message, which must be short without a backend. Dropping the future loses no input. Errors are
+    /// fatal.
     pub(crate) async fn receive(&mut self, backend: Option<&dyn Backend>) -> Result<Frame> {
         loop {
             match self.expected {
@@ -249,7 +251,8 @@ impl Wire {
     }
 }
 
-/// Decodes a message that begins with so many strings. They are checked first, because pgwire replaces invalid characters.
+/// Decodes a message that begins with so many strings. They are checked first, because pgwire replaces invalid
+/// characters.
 pub(crate) fn decode<M: Message>(mut body: BytesMut, strings: usize) -> Result<M> {
     (0..strings).try_fold(&body[..], |rest, _| string(rest).map(|text| &rest[text.len() + 1..]))?;
     let length = body.len() + 4;

@@ -7,7 +7,8 @@ use std::fmt;
 
 /// The size at which a table is full on any node.
 const MAX_TABLE_BYTES: usize = 2 << 30;
-/// A full table needs room for this fraction of its size before it grows again, so that it does not alternate with each row.
+/// A full table needs room for this fraction of its size before it grows again, so that it does not alternate with each
+/// row.
 const MARGIN_SHARE: usize = 32;
 const MIN_MARGIN_BYTES: usize = 4 << 20;
 
@@ -40,7 +41,8 @@ impl fmt::Display for TableLimit {
 #[derive(Debug)]
 pub(crate) struct Capacity {
     reached: Option<TableLimit>,
-    /// The table may return to this size. Scattered deletions free memory for new rows, but few whole pages for the system.
+    /// The table may return to this size. Scattered deletions free memory for new rows, but few whole pages for the
+    /// system.
     granted_bytes: Option<usize>,
 }
 

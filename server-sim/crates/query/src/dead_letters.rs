@@ -1,7 +1,7 @@
 //! Turns failed rows into records for the dead-letter stream.
 //!
-//! A query that follows a table writes the same records as one that reads the table's input: the change log has those that the
-//! table has dropped, and the ids of the others.
+//! A query that follows a table writes the same records as one that reads the table's input: the change log has those
+//! that the table has dropped, and the ids of the others.
 
 use crate::change_log::{InputRecord, Place, RowChange};
 use crate::compute::{ErrorPolicy, run_blocking};
@@ -36,8 +36,8 @@ pub(crate) struct DeadLetter {
 
 /// Builds one dead letter for each failed record of this step, in the order of their ids.
 ///
-/// An error in a record of an earlier step gives none. A join can fail for a stored record any number of times, and the record
-/// must not be written twice.
+/// An error in a record of an earlier step gives none. A join can fail for a stored record any number of times, and the
+/// record must not be written twice.
 pub(crate) fn dead_letters(policy: &ErrorPolicy, dropped: &[RowError], slices: &[Slice]) -> Vec<DeadLetter> {
     let Some(query) = policy.dead_letter_query.as_deref() else { return Vec::new() };
     let errors: HashMap<Place, &RowError> =
@@ -91,7 +91,8 @@ fn of_change(query: &str, change: &Bytes, in_log: Place, reason: Option<String>)
     })
 }
 
-/// Replaces the rows of tables with their input records. A row stays if its record is gone, or exceeds the limit of the step.
+/// Replaces the rows of tables with their input records. A row stays if its record is gone, or exceeds the limit of the
+/// step.
 ///
 /// # Errors
 /// The store failed.

@@ -7,7 +7,8 @@ use crate::engine::{
 };
 use std::sync::Arc;
 
-/// An engine with another default dialect. It carries `--sql-dialect`, because a node's configuration cannot gain a field.
+/// An engine with another default dialect. It carries `--sql-dialect`, because a node's configuration cannot gain a
+/// field.
 #[derive(Debug)]
 pub struct WithDefaultDialect {
     engine: Arc<dyn Engine>,

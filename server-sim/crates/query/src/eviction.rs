@@ -1,4 +1,5 @@
-//! Frees the state of views and queries when a table lacks memory. They can continue later, whereas a full table refuses writes.
+//! Frees the state of views and queries when a table lacks memory. They can continue later, whereas a full table
+//! refuses writes.
 
 use hstream_store::memory;
 use parking_lot::Mutex;
@@ -47,7 +48,8 @@ impl fmt::Debug for Evictable {
 }
 
 impl Evictable {
-    /// `bytes` returns the current size of the state. `evict` is called at most once, and must cause the state to be freed.
+    /// `bytes` returns the current size of the state. `evict` is called at most once, and must cause the state to be
+    /// freed.
     pub fn new(
         bytes: impl Fn() -> usize + Send + Sync + 'static,
         evict: impl Fn() + Send + Sync + 'static,

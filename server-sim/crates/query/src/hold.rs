@@ -23,7 +23,8 @@ pub struct InputHold {
 }
 
 impl InputHold {
-    /// Waits for earlier holds and statements to end. The query then takes no further batch until the guard allows it or is dropped.
+    /// Waits for earlier holds and statements to end. The query then takes no further batch until the guard allows it
+    /// or is dropped.
     pub async fn begin(&self) -> HoldGuard {
         let turn = self.turn.clone().write_owned().await;
         self.limits.send_replace(Some(BTreeMap::new()));

@@ -1,7 +1,8 @@
 //! A query's write-ahead journal, stored in a dedicated shard.
 //!
-//! An entry holds changes to the [state table](super::state_table) and the results that they produce. It is durable before it
-//! takes effect. An entry larger than a batch is split into pieces. Replay ignores an entry whose last piece is missing.
+//! An entry holds changes to the [state table](super::state_table) and the results that they produce. It is durable
+//! before it takes effect. An entry larger than a batch is split into pieces. Replay ignores an entry whose last piece
+//! is missing.
 
 use crate::engine::cause::Cause;
 use crate::failure::Failure;
@@ -20,7 +21,8 @@ use std::sync::Arc;
 
 /// Entries above this size are compressed.
 const MAX_UNCOMPRESSED_BYTES: usize = 4096;
-/// Entries are soon trimmed, so speed matters more than size. The default level took up to two fifths of a query's time.
+/// Entries are soon trimmed, so speed matters more than size. The default level took up to two fifths of a query's
+/// time.
 const ZSTD_LEVEL: i32 = -5;
 /// Maximum size of an entry's content.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
@@ -262,7 +264,8 @@ impl Journal {
         Ok(Replay { next, up_to, pieces: Vec::new(), begun: next, was_trimmed: false })
     }
 
-    /// Returns the entries that one read from the store completes. The caller must [`Journal::unpack`] each of them, in order.
+    /// Returns the entries that one read from the store completes. The caller must [`Journal::unpack`] each of them, in
+    /// order.
     ///
     /// # Errors
     /// [`Failure::Damaged`] if part of the journal is lost.

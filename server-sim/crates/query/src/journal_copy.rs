@@ -7,7 +7,8 @@ use crate::run::RunStart;
 use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable};
 use hstream_store::ShardId;
 
-/// Fences all earlier runs of a query, and copies its journal into the empty shard `to`. A later run can use either journal.
+/// Fences all earlier runs of a query, and copies its journal into the empty shard `to`. A later run can use either
+/// journal.
 ///
 /// # Errors
 /// See [`Failure`].
@@ -15,8 +16,8 @@ pub async fn copy_journal(start: RunStart, to: ShardId) -> Result<(), Failure> {
     copy(start, to, |_| ()).await
 }
 
-/// Like [`copy_journal`], but copies only the counters and the results that may not be written yet. The operator's state, the
-/// watermark and the positions are omitted. Returns those positions.
+/// Like [`copy_journal`], but copies only the counters and the results that may not be written yet. The operator's
+/// state, the watermark and the positions are omitted. Returns those positions.
 ///
 /// # Errors
 /// See [`Failure`].

@@ -1,4 +1,5 @@
-//! Runs engine code on the blocking thread pool. Each kind of work has its own permits, so short work never queues behind long work.
+//! Runs engine code on the blocking thread pool. Each kind of work has its own permits, so short work never queues
+//! behind long work.
 
 use crate::engine::SqlError;
 use crate::failure::{Failure, engine_failure};

@@ -1,7 +1,7 @@
 //! Runtime for continuous queries, which read streams and write each result exactly once, even after a crash.
 //!
-//! This crate is independent of SQL. An [`Engine`] parses statements and turns rows into results. The runtime reads the log,
-//! records progress and state in a journal, and recovers from that journal.
+//! This crate is independent of SQL. An [`Engine`] parses statements and turns rows into results. The runtime reads the
+//! log, records progress and state in a journal, and recovers from that journal.
 //!
 //! | Module | Purpose |
 //! | --- | --- |

@@ -1,7 +1,7 @@
 //! Decides whether the state of a query or statement may grow. Decision 0006 has the reasons.
 //!
-//! Estimates of state are too low, so the decision uses the measured usage of the process. Estimates only say when to measure,
-//! and how much to keep free for hash tables that double.
+//! Estimates of state are too low, so the decision uses the measured usage of the process. Estimates only say when to
+//! measure, and how much to keep free for hash tables that double.
 
 use crate::engine::SqlError;
 use crate::engine::cause::Cause;
@@ -143,7 +143,8 @@ impl MemoryUsage {
 
 /// Returns the room that is kept for the growth of states with these sizes.
 fn growth_bytes(limit: MemoryLimit, queries: usize, tables: usize) -> usize {
-    // An rlimit counts a doubled hash table at once. Otherwise only rehashing needs both copies, and no query exceeds 2 GiB.
+    // An rlimit counts a doubled hash table at once. Otherwise only rehashing needs both copies, and no query exceeds 2
+    // GiB.
     tables / TABLE_GROWTH_SHARE + if limit.counts_mappings { queries } else { (queries / 2).min(2 << 30) }
 }
 
@@ -176,7 +177,8 @@ fn refuse(holder: Holder, bytes: usize) -> SqlError {
 
 /// Returns the size of the largest new allocation that an rlimit allows, less a part of the reserve.
 ///
-/// An rlimit also counts the gaps in the heap. They are not resident, but only small allocations are sure to fit into them.
+/// An rlimit also counts the gaps in the heap. They are not resident, but only small allocations are sure to fit into
+/// them.
 fn mappable_bytes(limit: MemoryLimit) -> usize {
     let mapped = || {
         let status = std::fs::read_to_string("/proc/self/status").ok()?;
@@ -193,8 +195,8 @@ fn is_small(limit: usize, bytes: usize) -> bool {
 
 /// Returns the usage of the process up to which a state of this size may grow.
 ///
-/// The reserve above it is for requests, responses and the rows of running steps. Small states may use half of it, so that they
-/// continue when a large one has taken all that it can.
+/// The reserve above it is for requests, responses and the rows of running steps. Small states may use half of it, so
+/// that they continue when a large one has taken all that it can.
 fn ceiling(limit: usize, holder: Holder, bytes: usize) -> usize {
     let reserve = ((32 << 20) + limit / 8).min(1 << 30);
     let quarters = match holder {
@@ -229,7 +231,8 @@ impl StateMemory {
         self
     }
 
-    /// Records the estimated size of the state. Returns `false` if it has grown, and the node has no room for more growth.
+    /// Records the estimated size of the state. Returns `false` if it has grown, and the node has no room for more
+    /// growth.
     pub(crate) fn fits(&mut self, bytes: usize) -> bool {
         if bytes.abs_diff(self.bytes) < UNIT_BYTES {
             return true;

@@ -1,7 +1,7 @@
 //! Briefly suspends all query runs on a node, for a backup.
 //!
-//! A backup captures journals, sources and results at one instant. They are consistent between two steps: every written result is
-//! in the journal, and no position in the journal is ahead of its source.
+//! A backup captures journals, sources and results at one instant. They are consistent between two steps: every written
+//! result is in the journal, and no position in the journal is ahead of its source.
 
 use parking_lot::Mutex;
 use std::sync::Arc;

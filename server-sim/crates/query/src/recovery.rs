@@ -111,7 +111,8 @@ enum Target {
     Buffer(JournalState, Box<dyn Operator>),
 }
 
-/// Replays the entries up to `up_to`. `each` then receives every entry with its LSN, possibly without the operator's changes.
+/// Replays the entries up to `up_to`. `each` then receives every entry with its LSN, possibly without the operator's
+/// changes.
 ///
 /// # Errors
 /// [`Failure::Damaged`], [`Failure::Engine`], or a store error.

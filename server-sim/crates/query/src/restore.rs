@@ -1,7 +1,8 @@
 //! Rebuilds operator state from the journal.
 //!
 //! A journal may hold millions of changes. Replay only appends them to buckets. Each bucket fits in the CPU cache and
-//! is sorted once, at the end. The buffers are freed while the operator takes the state, so the state is not in memory twice.
+//! is sorted once, at the end. The buffers are freed while the operator takes the state, so the state is not in memory
+//! twice.
 
 use crate::memory::CopyMeter;
 use crate::state_table::{PARTS, part_of};
@@ -22,7 +23,8 @@ const MAX_LENGTH_BYTES: usize = 20;
 /// A key and its state, or `None` for a deletion.
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// The changes of one part. Keys that differ only in their last bytes share a part, so one part can hold most of a state.
+/// The changes of one part. Keys that differ only in their last bytes share a part, so one part can hold most of a
+/// state.
 #[derive(Debug, Clone)]
 struct Part {
     /// Their number is a power of two. All changes of a key are in the same bucket.
@@ -202,7 +204,8 @@ impl SortedBucket {
         take(&mut self.rest()).map(|(key, _)| key).unwrap_or_default()
     }
 
-    /// Moves to the entry that begins `left` bytes before the end of the page. Returns `false` at the end of the bucket.
+    /// Moves to the entry that begins `left` bytes before the end of the page. Returns `false` at the end of the
+    /// bucket.
     fn advance(&mut self, left: usize) -> bool {
         self.offset += self.rest().len() - left;
         if left == 0 {

@@ -77,7 +77,8 @@ impl Default for ResultWriter {
 }
 
 impl ResultWriter {
-    /// Sends the pending batches of a phase, up to `window` at once. Returns `false` if the store has lost the query's producer state.
+    /// Sends the pending batches of a phase, up to `window` at once. Returns `false` if the store has lost the query's
+    /// producer state.
     pub async fn send(
         &mut self,
         (log, window): (&dyn LogStore, usize),
@@ -114,7 +115,8 @@ impl ResultWriter {
         }
     }
 
-    /// Returns the error of the first batch. A later one can fail only because it has overtaken its predecessor, and stays pending.
+    /// Returns the error of the first batch. A later one can fail only because it has overtaken its predecessor, and
+    /// stays pending.
     async fn append_window(
         &mut self,
         log: &dyn LogStore,
@@ -153,8 +155,8 @@ impl ResultWriter {
         (self.is_last_unknown, self.has_acknowledged) = (lsn.is_none(), true);
     }
 
-    /// Scans the shard after the last acknowledged result, and removes the pending batches that it finds there. Those before
-    /// them were stored too, even if they have been trimmed.
+    /// Scans the shard after the last acknowledged result, and removes the pending batches that it finds there. Those
+    /// before them were stored too, even if they have been trimmed.
     pub async fn find_stored(&mut self, log: &dyn LogStore, shard: ShardId) -> Result<(), Failure> {
         log.catch_up(&[shard]).await?;
         let (mut next, tail) = (self.sent.last + 1, log.tail(shard)?);

@@ -1,7 +1,8 @@
 //! Writes query results to their stream exactly once.
 //!
-//! Each result is journalled with a fixed producer stamp before it is sent, so the store deduplicates a resend, even after a
-//! restart. Result shards need no fencing, because an earlier run can only send results that are in the journal.
+//! Each result is journalled with a fixed producer stamp before it is sent, so the store deduplicates a resend, even
+//! after a restart. Result shards need no fencing, because an earlier run can only send results that are in the
+//! journal.
 
 use crate::engine::Output;
 use crate::engine::table::Partitioner;
@@ -24,7 +25,8 @@ use std::time::Duration;
 
 /// Encoding overhead of a batch, including the marker.
 const BATCH_OVERHEAD_BYTES: usize = 64;
-/// Delay before and after a barrier. Readers order the batches of different shards by their append time in milliseconds.
+/// Delay before and after a barrier. Readers order the batches of different shards by their append time in
+/// milliseconds.
 const BARRIER_DELAY: Duration = Duration::from_millis(2);
 
 /// Concurrent appends to a change log, which has a batch for each millisecond of its input.
@@ -107,7 +109,8 @@ impl Results {
         }
     }
 
-    /// Builds stamped batches and the matching journal changes. Also returns the results that are too large for a batch.
+    /// Builds stamped batches and the matching journal changes. Also returns the results that are too large for a
+    /// batch.
     pub fn prepare(
         &mut self,
         kind: Kind,
@@ -219,7 +222,8 @@ impl Results {
         self.lanes.keys().filter_map(|shard| Some((*shard, end(*shard)?))).collect()
     }
 
-    /// Returns the journal changes that spare a later run from resending the results that were acknowledged since the last call.
+    /// Returns the journal changes that spare a later run from resending the results that were acknowledged since the
+    /// last call.
     pub fn take_acknowledged(&mut self) -> Vec<Change> {
         let known = self.lanes.iter_mut().filter(|(_, lane)| !lane.is_last_unknown);
         let changed =
@@ -286,7 +290,8 @@ impl Results {
         self.lanes.values().filter_map(|lane| Some(lane.open.front()?.entry)).min()
     }
 
-    /// Sends all pending batches, in order per shard. Returns the shards for which the store has lost the query's producer state.
+    /// Sends all pending batches, in order per shard. Returns the shards for which the store has lost the query's
+    /// producer state.
     ///
     /// # Errors
     /// [`Failure::NoResultStream`], or a store error.
@@ -321,8 +326,8 @@ impl Results {
         sent.await.into_iter().filter_map(Result::transpose).collect()
     }
 
-    /// Assigns new stamps to a shard's pending results after the store has lost the producer state. Results that are already
-    /// stored are removed first. The caller must journal the returned entry before sending.
+    /// Assigns new stamps to a shard's pending results after the store has lost the producer state. Results that are
+    /// already stored are removed first. The caller must journal the returned entry before sending.
     ///
     /// # Errors
     /// The store failed.
@@ -351,7 +356,8 @@ impl Results {
     }
 }
 
-/// Adds a unique marker to a batch. The marker uses the publish time field, which readers receive as the append time instead.
+/// Adds a unique marker to a batch. The marker uses the publish time field, which readers receive as the append time
+/// instead.
 fn marked(batch: Bytes, query: u128, epoch: u32, sequence: u64) -> Bytes {
     let seconds = (query as i64) ^ (i64::from(epoch) << 32);
     let mark = prost_types::Timestamp { seconds, nanos: (sequence % MARKED_SEQUENCES) as i32 };

@@ -30,8 +30,8 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// Appends the seed to the journal of `start`. The journal must have no state entries or positions, and no run may use it
-    /// before this has succeeded.
+    /// Appends the seed to the journal of `start`. The journal must have no state entries or positions, and no run may
+    /// use it before this has succeeded.
     ///
     /// # Errors
     /// See [`Failure`].

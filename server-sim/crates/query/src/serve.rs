@@ -191,8 +191,8 @@ async fn main_loop<R: Read>(
     Ok(())
 }
 
-/// Ends a run that was stopped. Earlier releases can continue only from the start of a batch, and readers need whole rows and
-/// whole transactions.
+/// Ends a run that was stopped. Earlier releases can continue only from the start of a batch, and readers need whole
+/// rows and whole transactions.
 async fn finish(mut run: Run, feed: &mut Feed) -> Result<(), Failure> {
     while !run.is_finished() {
         if run.input().is_within_entry() && !run.check_capacity().await {

@@ -1,6 +1,7 @@
 //! A query's key-value state: read positions, producer state, counters and operator state.
 //!
-//! The journal records every change. Compaction rewrites one part of the table at a time, so that older entries can be trimmed.
+//! The journal records every change. Compaction rewrites one part of the table at a time, so that older entries can be
+//! trimmed.
 
 use crate::journal::{Change, Entry};
 use crate::positions::Positions;
@@ -40,8 +41,9 @@ pub fn part_of(mut key: &[u8]) -> u32 {
     (hash >> 32) as u32 % PARTS
 }
 
-/// While a position is within a batch, the table has this invalid producer state for shard 0, which does not exist. Release
-/// 0.6 Views ignores [`KeyKind::Offset`] and would count rows twice. This entry makes it abort the query instead.
+/// While a position is within a batch, the table has this invalid producer state for shard 0, which does not exist.
+/// Release 0.6 Views ignores [`KeyKind::Offset`] and would count rows twice. This entry makes it abort the query
+/// instead.
 pub(crate) const OFFSET_GUARD: (ShardId, &[u8]) = (0, &[0xff]);
 
 /// The kind of a table entry. The discriminant is the first byte of the key.

@@ -88,14 +88,14 @@ impl QueryStats {
         self.0.is_finished.load(Ordering::Acquire)
     }
 
-    /// Returns a receiver that sees a change when the next run is healthy: it has no work left, or has passed the row at which the
-    /// previous run stopped.
+    /// Returns a receiver that sees a change when the next run is healthy: it has no work left, or has passed the row
+    /// at which the previous run stopped.
     pub fn health(&self) -> watch::Receiver<()> {
         self.0.health.subscribe()
     }
 
-    /// Internal. Returns the number of written results when the operator first had no work left. They include the results for
-    /// all rows that the query's copies of views began with.
+    /// Internal. Returns the number of written results when the operator first had no work left. They include the
+    /// results for all rows that the query's copies of views began with.
     #[doc(hidden)]
     pub fn initial_results(&self) -> Option<u64> {
         self.0.initial_results.get().copied()

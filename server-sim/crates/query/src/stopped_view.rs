@@ -41,7 +41,8 @@ impl StoppedView {
     /// Restores an operator from the journal in this shard.
     ///
     /// # Errors
-    /// [`Failure::Lost`] if a run trimmed the journal during the replay; the caller can try again. Otherwise see [`Failure`].
+    /// [`Failure::Lost`] if a run trimmed the journal during the replay; the caller can try again. Otherwise see
+    /// [`Failure`].
     pub async fn load(
         log: Arc<dyn LogStore>,
         journal: ShardId,
@@ -79,7 +80,8 @@ impl StoppedView {
         &self.status
     }
 
-    /// Internal. Returns whether a view with this many uses of followed tables has all their initial rows, and only whole commits.
+    /// Internal. Returns whether a view with this many uses of followed tables has all their initial rows, and only
+    /// whole commits.
     #[doc(hidden)]
     pub fn is_complete(&self, uses: usize) -> bool {
         self.progress.is_complete(uses)
@@ -90,8 +92,8 @@ impl StoppedView {
         self.journal_tail
     }
 
-    /// Internal. Returns the first batch of a table's change log that the rows do not reflect. It is unknown until the table runs
-    /// again if its last commit is incomplete, or may be missing from the log.
+    /// Internal. Returns the first batch of a table's change log that the rows do not reflect. It is unknown until the
+    /// table runs again if its last commit is incomplete, or may be missing from the log.
     ///
     /// # Errors
     /// The store failed.

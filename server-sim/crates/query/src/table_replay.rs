@@ -1,5 +1,5 @@
-//! Replays a journal straight into the rows of a table or a view. The rows are smaller than their journal entries, so a full table has
-//! no room to collect those first.
+//! Replays a journal straight into the rows of a table or a view. The rows are smaller than their journal entries, so a
+//! full table has no room to collect those first.
 //!
 //! A rewritten part need not be cleared, because the deletion of a replayed key is in the journal too.
 

@@ -1,9 +1,10 @@
-//! An engine for tests of this crate and of the server. It numbers each row, which exposes lost, duplicated and reordered rows.
+//! An engine for tests of this crate and of the server. It numbers each row, which exposes lost, duplicated and
+//! reordered rows.
 //!
-//! It parses `CREATE [OR REPLACE] STREAM a AS SELECT * FROM b, c`, `INSERT INTO a SELECT * FROM b` and `SELECT * FROM b EMIT
-//! CHANGES`, each optionally with `WITH (START = EARLIEST)` or `WITH (DEAD_LETTER_STREAM = d)`. Views have the same form and hold
-//! the last number for each letter. Rows are strings, numbered per first letter. A row that starts with a dash gives no result,
-//! and one that starts with an exclamation mark fails.
+//! It parses `CREATE [OR REPLACE] STREAM a AS SELECT * FROM b, c`, `INSERT INTO a SELECT * FROM b` and
+//! `SELECT * FROM b EMIT CHANGES`, each optionally with `WITH (START = EARLIEST)` or `WITH (DEAD_LETTER_STREAM = d)`.
+//! Views have the same form and hold the last number for each letter. Rows are strings, numbered per first letter. A
+//! row that starts with a dash gives no result, and one that starts with an exclamation mark fails.
 
 use crate::engine::{Engine, Operator, Options, Output, Query, RowError, Rows, SqlError, Statement, Step};
 use crate::state_table::part_of;

@@ -1,9 +1,11 @@
 //! Merges the batches of several shards by append time.
 //!
-//! A shard without unread batches delays no other. This node's tail of such a shard may be stale, though. The merge therefore
-//! releases a batch only after it has [caught up](LogStore::catch_up) with the store at least once since that batch was stored.
+//! A shard without unread batches delays no other. This node's tail of such a shard may be stale, though. The merge
+//! therefore releases a batch only after it has [caught up](LogStore::catch_up) with the store at least once since that
+//! batch was stored.
 //!
-//! The order needs only the time of each shard's next batch. If memory is short, the merge frees batches and reads them again.
+//! The order needs only the time of each shard's next batch. If memory is short, the merge frees batches and reads them
+//! again.
 
 use futures::future::select_all;
 use hstream_records::cursor::{Cursor, Step};
@@ -62,7 +64,8 @@ struct MergedShard {
 }
 
 impl TimeMerge {
-    /// Opens the merge. Each shard comes with its first LSN, and with whether it leads. It buffers about `max_buffered_bytes`.
+    /// Opens the merge. Each shard comes with its first LSN, and with whether it leads. It buffers about
+    /// `max_buffered_bytes`.
     pub fn open(
         log: Arc<dyn LogStore>,
         mut starts: Vec<(ShardId, Lsn, bool)>,
@@ -191,8 +194,8 @@ impl TimeMerge {
         Ok(())
     }
 
-    /// Reads until each shard has a known next batch or is at its tail. Stops early at a gap. The `needed` shard keeps its
-    /// batches in any case. Cancel-safe.
+    /// Reads until each shard has a known next batch or is at its tail. Stops early at a gap. The `needed` shard keeps
+    /// its batches in any case. Cancel-safe.
     async fn read_ahead(&mut self, needed: Option<usize>) -> Result<()> {
         while self.gap.is_none()
             && let Some(&index) = self.unread.last()

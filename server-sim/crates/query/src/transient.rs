@@ -116,8 +116,8 @@ impl TransientQuery {
         })
     }
 
-    /// Makes the query fail after the remaining records of a deleted source. `deleted_source` resolves with the shards of that
-    /// stream.
+    /// Makes the query fail after the remaining records of a deleted source. `deleted_source` resolves with the shards
+    /// of that stream.
     #[must_use]
     pub fn until(self, deleted_source: BoxFuture<'static, Vec<ShardId>>) -> TransientQuery {
         TransientQuery { deleted_source, ..self }
@@ -145,8 +145,8 @@ impl TransientQuery {
     /// Records that are trimmed or lost before they are read count as dropped.
     ///
     /// # Errors
-    /// [`Failure::NoSource`], [`Failure::Engine`], or a store error. It also fails if an earlier call was cancelled during a
-    /// step.
+    /// [`Failure::NoSource`], [`Failure::Engine`], or a store error. It also fails if an earlier call was cancelled
+    /// during a step.
     pub async fn next(&mut self) -> Result<Vec<Output>, Failure> {
         while !self.is_finished() {
             self.wait_for_work().await?;

@@ -20,7 +20,8 @@ pub struct ViewRead {
     pub answer: oneshot::Sender<Result<Vec<Bytes>, SqlError>>,
 }
 
-/// A request to evaluate `SELECT … FROM view` with [`Operator::snapshot`]. The query continues while the caller takes the rows.
+/// A request to evaluate `SELECT … FROM view` with [`Operator::snapshot`]. The query continues while the caller takes
+/// the rows.
 #[derive(Debug)]
 pub struct SnapshotRead {
     /// The query to evaluate.

@@ -37,7 +37,8 @@ impl ViewState {
     /// It follows the journal until the view has processed the batches in `awaited`, or until `deadline`.
     ///
     /// # Errors
-    /// [`Failure::Lost`] if the view trimmed entries before they were read; the caller can try again. Otherwise see [`Failure`].
+    /// [`Failure::Lost`] if the view trimmed entries before they were read; the caller can try again. Otherwise see
+    /// [`Failure`].
     pub async fn load(
         log: Arc<dyn LogStore>,
         journal: ShardId,

@@ -1,7 +1,8 @@
 //! Stores the state of a query's [`Watcher`] in its table, and publishes its warnings.
 //!
-//! Release 0.6 Joins keeps these entries without reading them. While a field is awaited, a second entry counts the rows that
-//! the watcher has seen. It falls behind the total if such a node runs the query, and the field may have occurred then.
+//! Release 0.6 Joins keeps these entries without reading them. While a field is awaited, a second entry counts the rows
+//! that the watcher has seen. It falls behind the total if such a node runs the query, and the field may have occurred
+//! then.
 
 use crate::engine::watcher::{Coverage, Watcher};
 use crate::state_table::{KeyKind, StateTable, stored_number};

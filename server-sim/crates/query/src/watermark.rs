@@ -3,8 +3,8 @@
 use hstream_store::{LogStore, Lsn, ShardId, now_ms};
 use std::collections::BTreeMap;
 
-/// How far an idle shard's watermark trails this node's clock, in milliseconds. This allows for clock skew between nodes and for
-/// the delay between timestamping a batch and storing it.
+/// How far an idle shard's watermark trails this node's clock, in milliseconds. This allows for clock skew between
+/// nodes and for the delay between timestamping a batch and storing it.
 pub(crate) const IDLE_LAG_MS: u64 = if cfg!(test) { 50 } else { 10_000 };
 
 /// Tracks the watermark across all source shards.

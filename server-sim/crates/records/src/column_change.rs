@@ -38,7 +38,8 @@ pub enum ColumnEdit {
     NotNull(bool),
 }
 
-/// Applies changes to the declaration of a stream. Returns the new one, and a warning for each `IF NOT EXISTS` that kept a different column.
+/// Applies changes to the declaration of a stream. Returns the new one, and a warning for each `IF NOT EXISTS` that
+/// kept a different column.
 ///
 /// # Errors
 /// The reason why a change is impossible.

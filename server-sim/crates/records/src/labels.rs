@@ -1,4 +1,5 @@
-//! Replaces the type labels in JSON text, such as `{"$numberLong": "7"}`, with plain values. All other text is copied unchanged.
+//! Replaces the type labels in JSON text, such as `{"$numberLong": "7"}`, with plain values. All other text is copied
+//! unchanged.
 
 use hstreamdb_proto::label::{self, SqlValue};
 use serde_json::value::RawValue;

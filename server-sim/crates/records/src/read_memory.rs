@@ -1,7 +1,7 @@
 //! The memory of one reader that keeps batches between its reads. Decision 0006 has the reasons.
 //!
-//! A reader takes a turn before it reads, and afterwards reports what it keeps. It must free what it keeps before it waits
-//! for its next turn, and when the pool is contended while it waits for a client.
+//! A reader takes a turn before it reads, and afterwards reports what it keeps. It must free what it keeps before it
+//! waits for its next turn, and when the pool is contended while it waits for a client.
 
 use crate::memory_pool::{MemoryPool, Reservation};
 use std::fmt;

@@ -43,7 +43,8 @@ pub enum SchemaKind {
 pub struct SchemaColumn {
     /// The name as it was declared, which is also the name of the field.
     pub name: String,
-    /// The SQL type in its canonical spelling, such as `DECIMAL(12,2)`. Empty if a view's column can have several types.
+    /// The SQL type in its canonical spelling, such as `DECIMAL(12,2)`. Empty if a view's column can have several
+    /// types.
     #[serde(rename = "type", default, skip_serializing_if = "String::is_empty")]
     pub data_type: String,
     /// Whether the column is `NOT NULL`.

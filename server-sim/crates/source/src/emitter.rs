@@ -102,7 +102,8 @@ pub struct Emitter {
 }
 
 impl Emitter {
-    /// Names the history in which positions are comparable. It precedes all other messages, and abandons an open transaction.
+    /// Names the history in which positions are comparable. It precedes all other messages, and abandons an open
+    /// transaction.
     ///
     /// The transactions after `start` follow. `end` is the current end of the database's log.
     pub fn timeline(&mut self, id: &str, start: Option<u64>, end: u64) -> Result<()> {
@@ -145,7 +146,8 @@ impl Emitter {
         self.reached = self.reached.max(position);
     }
 
-    /// Adds a record that is not a change. `data` appends its JSON object, on one line. If `data` fails, the record is left out.
+    /// Adds a record that is not a change. `data` appends its JSON object, on one line. If `data` fails, the record is
+    /// left out.
     pub fn record(
         &mut self,
         prefix: &RecordPrefix,

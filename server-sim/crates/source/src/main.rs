@@ -1,4 +1,5 @@
-//! `hstream-source`: an Airbyte source that captures the changes of PostgreSQL, MySQL and MariaDB, or generates records.
+//! `hstream-source`: an Airbyte source that captures the changes of PostgreSQL, MySQL and MariaDB, or generates
+//! records.
 //!
 //! It works under any runtime of the Airbyte protocol. Exit codes:
 //!

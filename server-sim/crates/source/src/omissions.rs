@@ -1,6 +1,7 @@
 //! Applies `omit_columns`, and keeps a column omitted after it or its table is renamed.
 //!
-//! The later names are in the shared state, which outlasts a reset. They apply while the setting matches the first name.
+//! The later names are in the shared state, which outlasts a reset. They apply while the setting matches the first
+//! name.
 
 use crate::{pattern::Pattern, state::State};
 use serde::{Deserialize, Serialize};
@@ -93,7 +94,8 @@ impl Omissions {
         self.columns().iter().any(|column| column.id.is_some_and(|id| id.0 == table) && !is_named(column))
     }
 
-    /// Notes the columns of a table without ids. Unless `knows_renames`, any new one may be an omitted one that is gone.
+    /// Notes the columns of a table without ids. Unless `knows_renames`, any new one may be an omitted one that is
+    /// gone.
     pub fn track_names(&self, [schema, table]: [&str; 2], names: &[String], knows_renames: bool) {
         let mut columns = self.columns();
         for name in names.iter().map(|name| [schema, table, name]).filter(|name| self.matches(*name)) {

@@ -1,4 +1,5 @@
-//! Checks that the stages of the crate depend on each other in one direction, and that version numbers stay in their modules.
+//! Checks that the stages of the crate depend on each other in one direction, and that version numbers stay in their
+//! modules.
 
 use hstream_testkit::modules::{order_violations, sources};
 use std::collections::BTreeSet;

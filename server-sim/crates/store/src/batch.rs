@@ -3,7 +3,8 @@
 use crate::shard::Lsn;
 use bytes::Bytes;
 
-/// The bytes by which a batch with one captured row may exceed the maximum size, for the attributes that the server adds.
+/// The bytes by which a batch with one captured row may exceed the maximum size, for the attributes that the server
+/// adds.
 #[doc(hidden)]
 pub const MAX_BATCH_EXCESS: usize = 512;
 

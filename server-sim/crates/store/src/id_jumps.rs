@@ -1,8 +1,8 @@
 //! Keeps a restored store from issuing a record id twice. Decision 0064 in `docs/decisions/` gives the reasons.
 //!
-//! A restore adds a jump to every shard: its next LSN is derived from the clock, and exceeds every LSN that the original
-//! or an earlier restore has issued. The jumps are in the metadata, so they are part of every later backup. The engines
-//! do not see them.
+//! A restore adds a jump to every shard: its next LSN is derived from the clock, and exceeds every LSN that the
+//! original or an earlier restore has issued. The jumps are in the metadata, so they are part of every later backup.
+//! The engines do not see them.
 
 use crate::error::{Result, StoreError};
 use crate::layer::{Layer, Layered};

@@ -149,7 +149,8 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
 
     /// Returns when the store last found that a shard may have lost stamps, in Unix milliseconds.
     ///
-    /// [`LogStore::named_positions`] may omit batches from before that time. Call it first, because it detects the loss.
+    /// [`LogStore::named_positions`] may omit batches from before that time. Call it first, because it detects the
+    /// loss.
     fn stamps_lost_ms(&self, _shard: ShardId) -> Option<u64> {
         None
     }
@@ -159,8 +160,8 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
 
     /// Announces the shards and positions of a reader's next reads, beginning with the one that it makes now.
     ///
-    /// If that read needs a round trip, a remote store fetches the data of the following ones at the same time. The call
-    /// does not wait, and it does not change the result of any read.
+    /// If that read needs a round trip, a remote store fetches the data of the following ones at the same time. The
+    /// call does not wait, and it does not change the result of any read.
     #[doc(hidden)]
     fn prefetch(&self, _reads: &mut dyn Iterator<Item = (ShardId, Lsn)>, _limits: ReadLimits) {}
 

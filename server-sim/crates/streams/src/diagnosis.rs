@@ -1,7 +1,7 @@
 //! Gives a server error its SQLSTATE and its position.
 //!
-//! The variants of [`ServerError`] are released, and cannot gain a field. So a diagnosis that does not follow from the class
-//! is kept in `extra`, and is taken out before the error is shown or sent.
+//! The variants of [`ServerError`] are released, and cannot gain a field. So a diagnosis that does not follow from the
+//! class is kept in `extra`, and is taken out before the error is shown or sent.
 
 use crate::error::{Class, Code, ServerError};
 use hstreamdb_proto::sql_error::{Diagnosis, Position, SqlState};

@@ -1,6 +1,7 @@
 //! Sends heartbeats on an HTTP/2 connection while a request is arriving slowly.
 //!
-//! A client's liveness probe queues behind its own request. Without heartbeats, a node behind a slow link would look dead.
+//! A client's liveness probe queues behind its own request. Without heartbeats, a node behind a slow link would look
+//! dead.
 
 use std::io;
 use std::pin::Pin;

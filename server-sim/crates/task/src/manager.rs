@@ -198,7 +198,8 @@ impl<T: ManagedTask> Manager<T> {
         Ok(KeyVersions(versions))
     }
 
-    /// Deletes keys in order. A key that has changed since it was read stays: it may belong to a new task of the same name.
+    /// Deletes keys in order. A key that has changed since it was read stays: it may belong to a new task of the same
+    /// name.
     ///
     /// # Errors
     /// The store fails.

@@ -1,7 +1,7 @@
 //! Console endpoint that finds records by time and key, oldest first.
 //!
-//! Each request reads a bounded amount and returns the positions at which the next request continues. SQL cannot do this
-//! search, because it skips records that are not JSON objects.
+//! Each request reads a bounded amount and returns the positions at which the next request continues. SQL cannot do
+//! this search, because it skips records that are not JSON objects.
 
 use super::error::with_store_timeout;
 use super::records::{MAX_PREVIEW_BYTES, MAX_RECORDS, Record, damaged, describe, open};

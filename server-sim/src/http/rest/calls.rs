@@ -117,7 +117,8 @@ impl Calls {
         self.within(CONNECTOR_CALL_TIMEOUT, message, call).await
     }
 
-    /// Runs a statement other than a `SELECT`. It counts as the RPC `method` and has its limits, like other REST requests.
+    /// Runs a statement other than a `SELECT`. It counts as the RPC `method` and has its limits, like other REST
+    /// requests.
     ///
     /// # Errors
     /// The statement's error.

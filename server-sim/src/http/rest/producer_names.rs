@@ -21,7 +21,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 #[derive(Debug, Serialize, ToSchema)]
 struct ProducerName {
     name: String,
-    /// The highest sequence number that any shard has stored. It is a string, because JavaScript numbers lack the precision.
+    /// The highest sequence number that any shard has stored. It is a string, because JavaScript numbers lack the
+    /// precision.
     last_sequence: Option<String>,
     /// The time of the last open or append.
     #[schema(format = DateTime)]

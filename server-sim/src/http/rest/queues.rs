@@ -84,8 +84,8 @@ struct QueueInfo {
 
 /// Creates a job queue unless it exists.
 ///
-/// Append jobs to the stream of the same name, and fetch them from the subscription of that name. An existing queue keeps
-/// its settings.
+/// Append jobs to the stream of the same name, and fetch them from the subscription of that name. An existing queue
+/// keeps its settings.
 #[utoipa::path(post, path = "/v1/queues", tag = "Queues", request_body = NewQueue,
     responses((status = OK, body = QueueInfo)))]
 async fn create_queue(calls: Calls, JsonBody(new): JsonBody<NewQueue>) -> Result<Json<QueueInfo>, Problem> {

@@ -63,8 +63,8 @@ struct NewStream {
     #[serde(default, deserialize_with = "given")]
     #[schema(minimum = 1, maximum = 604800, value_type = u32, required = false)]
     idempotency_window_secs: Option<u32>,
-    /// Succeed if the stream exists, and leave it unchanged. Another `shard_count` is an error, and other given settings
-    /// that differ are reported in `warning`.
+    /// Succeed if the stream exists, and leave it unchanged. Another `shard_count` is an error, and other given
+    /// settings that differ are reported in `warning`.
     #[serde(default)]
     if_not_exists: bool,
     /// Ignored.

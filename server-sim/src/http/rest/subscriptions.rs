@@ -97,11 +97,11 @@ struct NewSubscription {
     strict_order: Option<bool>,
     /// Whether all consumers share every shard.
     shared: Option<bool>,
-    /// Whether the stream keeps its records until the subscription has acknowledged them. A hold needs the right to manage
-    /// the stream.
+    /// Whether the stream keeps its records until the subscription has acknowledged them. A hold needs the right to
+    /// manage the stream.
     hold_records: Option<bool>,
-    /// Succeed if the subscription exists, and leave it unchanged. Another stream, `strict_order` or `shared` is an error,
-    /// and other given settings that differ are reported in `warning`.
+    /// Succeed if the subscription exists, and leave it unchanged. Another stream, `strict_order` or `shared` is an
+    /// error, and other given settings that differ are reported in `warning`.
     #[serde(default)]
     if_not_exists: bool,
     /// Ignored.
@@ -312,7 +312,8 @@ struct SubscriptionChange {
     max_unacked_records: Option<u32>,
     /// Whether the records of a disconnected consumer are redelivered without waiting for the ack timeout.
     redeliver_on_disconnect: Option<bool>,
-    /// Maximum deliveries of a record. 0 removes the limit, and also the dead-letter stream unless the request names one.
+    /// Maximum deliveries of a record. 0 removes the limit, and also the dead-letter stream unless the request names
+    /// one.
     #[serde(default, deserialize_with = "given")]
     #[schema(maximum = 2147483647, value_type = u32, required = false)]
     max_deliveries: Option<u32>,
@@ -326,8 +327,8 @@ struct SubscriptionChange {
     #[serde(default, deserialize_with = "given")]
     #[schema(maximum = 86400000, value_type = u32, required = false)]
     backoff_max_ms: Option<u32>,
-    /// Whether the stream keeps its records until the subscription has acknowledged them. A hold needs the right to manage
-    /// the stream.
+    /// Whether the stream keeps its records until the subscription has acknowledged them. A hold needs the right to
+    /// manage the stream.
     hold_records: Option<bool>,
 }
 

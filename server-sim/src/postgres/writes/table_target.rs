@@ -1,4 +1,5 @@
-//! Stores each part of a `COPY … FROM` in a table with one `INSERT`, which applies the defaults and refuses duplicate keys.
+//! Stores each part of a `COPY … FROM` in a table with one `INSERT`, which applies the defaults and refuses duplicate
+//! keys.
 
 use super::changes::{Failure, apply};
 use super::target::{FailedPart, PART_BYTES, Target, misfit};

@@ -17,7 +17,8 @@ pub(super) trait Target: Send {
     /// The approximate size that the buffered rows have when they are stored.
     fn bytes(&self) -> usize;
 
-    /// Takes the buffered rows. The future stores them, and returns the warnings. `is_whole` says that they are all rows.
+    /// Takes the buffered rows. The future stores them, and returns the warnings. `is_whole` says that they are all
+    /// rows.
     fn take(&mut self, node: Access, is_whole: bool) -> BoxFuture<'static, Result<Vec<String>, FailedPart>>;
 }
 

@@ -53,7 +53,8 @@ fn release_of(engine: Option<&dyn Engine>) -> Option<StoredRelease> {
     StoredRelease::of(engine.map_or(Release::CURRENT, |engine| engine.planner().release()))
 }
 
-/// Returns the features that a node has for queries. A node without an engine runs no query, so it restricts no statement.
+/// Returns the features that a node has for queries. A node without an engine runs no query, so it restricts no
+/// statement.
 pub(crate) fn sql_features(engine: Option<&dyn Engine>) -> FeatureNames {
     let mut features = engine.map_or_else(feature::supported, |engine| engine.planner().features());
     // The nodes of the preceding release look for its functions.

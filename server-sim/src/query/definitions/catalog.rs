@@ -19,9 +19,11 @@ use std::time::Duration;
 
 /// Key prefix of the status reports that query owners write.
 const REPORTS: &str = "query/status/";
-/// Key prefix of the last-use times of temporary and push queries and of the change logs of tables, in milliseconds since 1970.
+/// Key prefix of the last-use times of temporary and push queries and of the change logs of tables, in milliseconds
+/// since 1970.
 const USES: &str = "query/used/";
-/// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the query.
+/// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the
+/// query.
 const CLOSED: &str = "query/closed/";
 /// The key prefixes that the catalog mirrors. A definition must appear before its pending hold disappears.
 pub(crate) const PREFIXES: [&str; 7] =

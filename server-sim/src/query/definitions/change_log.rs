@@ -1,4 +1,5 @@
-//! The parts of a table's definition that exist only while queries follow it, or while statements wait for their outcome.
+//! The parts of a table's definition that exist only while queries follow it, or while statements wait for their
+//! outcome.
 
 use super::definition::Definition;
 use crate::store::ShardId;

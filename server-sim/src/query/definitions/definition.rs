@@ -83,7 +83,8 @@ pub struct Definition {
     /// Set for a table that follows its source, or that was created over a captured stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::query) captured: Option<Captured>,
-    /// Whether a table's stream may have echoes of statements. A release without outcomes would apply them as new changes.
+    /// Whether a table's stream may have echoes of statements. A release without outcomes would apply them as new
+    /// changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::query) has_echoes: bool,
     /// The option `HOLD_RECORDS`. The statement is stored without it, so that earlier releases can run the query.
@@ -123,7 +124,8 @@ pub struct Definition {
     pub(in crate::query) result_schema: CachedSchema,
 }
 
-/// The columns of a query's result, once they are computed. A clone is empty, because definitions are cloned to be changed.
+/// The columns of a query's result, once they are computed. A clone is empty, because definitions are cloned to be
+/// changed.
 #[derive(Debug, Default)]
 pub(crate) struct CachedSchema(
     pub OnceLock<Option<Arc<Schema>>>,
@@ -149,7 +151,8 @@ pub struct Source {
     pub name: String,
     /// The stream id.
     pub stream: StreamId,
-    /// The first batch to read in each shard, unless the journal has a later position. Empty if only a followed table reads it.
+    /// The first batch to read in each shard, unless the journal has a later position. Empty if only a followed table
+    /// reads it.
     pub start: Vec<(ShardId, Lsn)>,
 }
 

@@ -1,7 +1,7 @@
 //! The change logs that a query follows in place of copying their tables.
 //!
-//! A followed table is stored as a [`ViewCopy`], which gives the query the table's columns. The stream behind it stays among
-//! [`Definition::sources`] without start positions: the query depends on it, and does not read it.
+//! A followed table is stored as a [`ViewCopy`], which gives the query the table's columns. The stream behind it stays
+//! among [`Definition::sources`] without start positions: the query depends on it, and does not read it.
 
 use super::definition::{Definition, Source};
 use super::inputs::{Input, ViewCopy, flatten};
@@ -22,7 +22,8 @@ pub(crate) struct LogInput {
     pub start: (Lsn, u32),
 }
 
-/// Whether a query over these inputs can copy all its tables. It cannot if a view follows one, or if release 0.7 could not run one.
+/// Whether a query over these inputs can copy all its tables. It cannot if a view follows one, or if release 0.7 could
+/// not run one.
 pub(crate) fn can_copy_tables(inputs: &[Input]) -> bool {
     let mut copies = flatten(inputs).into_iter().filter_map(Input::as_view);
     copies.all(|copy| if copy.is_table { copy.features.is_empty() } else { !follows_tables(&copy.features) })
@@ -60,7 +61,8 @@ pub(crate) fn initial_source(number: usize) -> usize {
     (1 << u8::BITS) + number
 }
 
-/// Returns the streams behind a query, each also with the logs of the tables that read it. The query ends with any of them.
+/// Returns the streams behind a query, each also with the logs of the tables that read it. The query ends with any of
+/// them.
 pub(crate) fn with_logs_of_tables(mut sources: Vec<Source>, inputs: &[Input]) -> Vec<Source> {
     for (table, log) in uses(inputs) {
         let is_read = |source: &&mut Source| table.streams().any(|stream| stream.name == source.name);

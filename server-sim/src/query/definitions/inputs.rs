@@ -1,4 +1,5 @@
-//! The stored meaning of the names after `FROM` and `JOIN`: streams, tables, and views of which the query keeps its own copy.
+//! The stored meaning of the names after `FROM` and `JOIN`: streams, tables, and views of which the query keeps its own
+//! copy.
 
 use super::followed::{LogInput, follows_tables, initial_source, logs};
 use super::versions::fields::{SecondPlan, check_engine};
@@ -96,7 +97,8 @@ impl Input {
         }
     }
 
-    /// Whether both are the same stream. Start positions do not count, and a stream that was created again has other shards.
+    /// Whether both are the same stream. Start positions do not count, and a stream that was created again has other
+    /// shards.
     pub fn is_same_stream(&self, other: &Input) -> bool {
         let (Input::Stream(one), Input::Stream(other)) = (self, other) else { return false };
         one.start.iter().map(|start| start.0).eq(other.start.iter().map(|start| start.0))
@@ -152,7 +154,8 @@ pub(crate) fn stream_names(inputs: &[Input]) -> Vec<&str> {
     names
 }
 
-/// Lists the streams and tables whose rights give access to the rows of these inputs. A table hides the stream that it follows.
+/// Lists the streams and tables whose rights give access to the rows of these inputs. A table hides the stream that it
+/// follows.
 pub(crate) fn protected_names(inputs: &[Input]) -> Vec<&str> {
     let names = inputs.iter().flat_map(|input| match input {
         Input::Stream(stream) => vec![stream.name.as_str()],

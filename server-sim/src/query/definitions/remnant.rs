@@ -20,7 +20,8 @@ impl Definition {
         self.id.starts_with(REMNANTS)
     }
 
-    /// Refuses to change a remnant or to give it a reader. Its followers know it by another name, so no other check protects them.
+    /// Refuses to change a remnant or to give it a reader. Its followers know it by another name, so no other check
+    /// protects them.
     pub(in crate::query) fn check_not_remnant(&self) -> Result<()> {
         if !self.is_remnant() {
             return Ok(());
@@ -51,8 +52,8 @@ impl Catalog {
         Some(remnant)
     }
 
-    /// Returns the state in which its followers need a query, if it is a remnant. Its stored intent stays `Running` while it
-    /// rests, so that a resumed follower waits for it.
+    /// Returns the state in which its followers need a query, if it is a remnant. Its stored intent stays `Running`
+    /// while it rests, so that a resumed follower waits for it.
     pub(in crate::query) fn remnant_demand(&self, query: &Definition) -> Option<DesiredState> {
         query.is_remnant().then(|| self.demand_for(query))
     }

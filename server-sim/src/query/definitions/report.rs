@@ -42,7 +42,8 @@ pub struct Report {
     /// The reason why results wait although the query has read all records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holdup: Option<Holdup>,
-    /// Results written when the query first had no work left, which include those for the rows of the views that it reads.
+    /// Results written when the query first had no work left, which include those for the rows of the views that it
+    /// reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initial_results: Option<u64>,
     /// What the query does while it lacks the first rows of a table, as a predicate.
@@ -142,7 +143,8 @@ impl Report {
         }
     }
 
-    /// Whether two reports differ in more than their numbers: in the status, the warnings, or the reasons for dropped rows.
+    /// Whether two reports differ in more than their numbers: in the status, the warnings, or the reasons for dropped
+    /// rows.
     pub fn differs_in_state(&self, other: &Report) -> bool {
         self.task != other.task
             || self.full != other.full

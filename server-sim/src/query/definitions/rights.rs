@@ -1,4 +1,5 @@
-//! The rights that callers need to create, see, change and read queries and views, and the rights with which queries run.
+//! The rights that callers need to create, see, change and read queries and views, and the rights with which queries
+//! run.
 
 use super::definition::Definition;
 use super::table_statement::TableStatement;
@@ -15,11 +16,11 @@ pub(crate) fn check_changed_name(caller: &Principal, sql: &str, namespace: &str)
     caller.check(right, &format!("{namespace}{name}"))
 }
 
-/// Each check fails with [`Class::PermissionDenied`](crate::error::Class::PermissionDenied), except that nobody may change
-/// the remnant of a table.
+/// Each check fails with [`Class::PermissionDenied`](crate::error::Class::PermissionDenied), except that nobody may
+/// change the remnant of a table.
 impl Definition {
-    /// Checks that a caller may create this query, or replace its statement. A replacement keeps the state, so the caller is checked
-    /// against the old definition and the new one.
+    /// Checks that a caller may create this query, or replace its statement. A replacement keeps the state, so the
+    /// caller is checked against the old definition and the new one.
     pub fn check_create(&self, caller: &Principal) -> Result<()> {
         self.check_not_remnant()?;
         self.check_run(caller)?;
@@ -42,18 +43,21 @@ impl Definition {
         self.check_sources(caller, Right::Describe)
     }
 
-    /// Checks that a caller may see the columns and the plan. They can have declared columns that the statement does not name.
+    /// Checks that a caller may see the columns and the plan. They can have declared columns that the statement does
+    /// not name.
     pub fn check_see_columns(&self, caller: &Principal) -> Result<()> {
         self.check_see(caller)?;
         if self.uses_declarations() { self.check_sources(caller, Right::Describe) } else { Ok(()) }
     }
 
-    /// Checks that a caller may see values that come from the sources: the rows of a view or a push query, or why a row was dropped.
+    /// Checks that a caller may see values that come from the sources: the rows of a view or a push query, or why a row
+    /// was dropped.
     pub fn check_read(&self, caller: &Principal) -> Result<()> {
         self.check_sources(caller, Right::Read)
     }
 
-    /// Checks that a caller may read all fields of the records behind this query, including those that a table leaves out.
+    /// Checks that a caller may read all fields of the records behind this query, including those that a table leaves
+    /// out.
     pub(in crate::query) fn check_read_records(&self, caller: &Principal) -> Result<()> {
         self.sources.iter().try_for_each(|source| caller.check(Right::Read, &source.name))
     }
@@ -62,8 +66,8 @@ impl Definition {
         self.protected_names().into_iter().try_for_each(|name| caller.check(right, name))
     }
 
-    /// Checks that a caller may do what the running query does. A view needs no right for its name to keep running: earlier releases
-    /// created views without one.
+    /// Checks that a caller may do what the running query does. A view needs no right for its name to keep running:
+    /// earlier releases created views without one.
     fn check_run(&self, caller: &Principal) -> Result<()> {
         if !self.is_table {
             self.check_read(caller)?;

@@ -59,11 +59,11 @@ pub struct Shortage {
 }
 
 impl Shortage {
-    /// `cost` is the estimated memory of the state, and `room` what the node has left without it. `earlier` is the shortage after
-    /// which the failed run began.
+    /// `cost` is the estimated memory of the state, and `room` what the node has left without it. `earlier` is the
+    /// shortage after which the failed run began.
     ///
-    /// `room` was too little, so the query asks for more. But others may have freed memory at the same time, so `room` counts only
-    /// up to a bound that rises with each attempt.
+    /// `room` was too little, so the query asks for more. But others may have freed memory at the same time, so `room`
+    /// counts only up to a bound that rises with each attempt.
     pub(in crate::query) fn new(cost: u64, room: u64, earlier: Option<Shortage>, now_ms: u64) -> Shortage {
         let bound = earlier.map_or(0, |earlier| 2 * earlier.needed_bytes).max(cost + cost / 2);
         let insufficient = room.clamp(cost, bound);
@@ -75,7 +75,8 @@ impl Shortage {
         }
     }
 
-    /// Whether this node has a higher limit than the query failed with. It then gets an attempt, because its estimate can be too high.
+    /// Whether this node has a higher limit than the query failed with. It then gets an attempt, because its estimate
+    /// can be too high.
     pub(in crate::query) fn had_lower_limit(self) -> bool {
         self.limit_bytes < memory::limit().bytes
     }

@@ -111,7 +111,8 @@ pub(crate) fn made_as(options: &Options) -> (Option<u32>, u32, u32) {
 }
 
 impl Definition {
-    /// Returns the stream that the statement has created, if any, and the retention in seconds that it gave that stream.
+    /// Returns the stream that the statement has created, if any, and the retention in seconds that it gave that
+    /// stream.
     pub fn created_stream(&self, engine: &dyn Engine) -> Option<(StreamId, u32)> {
         match self.own_stream() {
             Some(own) => Some((own.stream, made_as(&self.parse(engine).ok()?.1).1)),

@@ -103,7 +103,8 @@ impl Queries {
         })
     }
 
-    /// Returns the warning for a paused or terminated query that suspends the retention of a stream, or for a table that does not.
+    /// Returns the warning for a paused or terminated query that suspends the retention of a stream, or for a table
+    /// that does not.
     pub fn stop_warning(&self, id: &str) -> Option<String> {
         let (query, streams) = (self.manager.definition(id)?, &self.context.streams);
         let has_retention = |stream| {

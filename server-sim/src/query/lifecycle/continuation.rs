@@ -30,13 +30,14 @@ pub(crate) enum Continuation {
     Resume { notice: Option<String> },
     /// The query keeps its position in the streams that it names, discards its state, and copies its views again.
     Reset { notice: Option<String> },
-    /// The view starts again with empty state: where it once began, or else at the oldest records of its sources. The notice says
-    /// what it can no longer count.
+    /// The view starts again with empty state: where it once began, or else at the oldest records of its sources. The
+    /// notice says what it can no longer count.
     Rebuild { keeps_start: bool, notice: Option<String> },
 }
 
 impl Queries {
-    /// `after` has the new statement and its sources. It keeps the plan of `before` if only its new plan would cost the query its state.
+    /// `after` has the new statement and its sources. It keeps the plan of `before` if only its new plan would cost the
+    /// query its state.
     pub(super) async fn continuation(
         &self,
         before: &Definition,
@@ -69,7 +70,8 @@ impl Queries {
         Ok(Continuation::Resume { notice: Some(notice) })
     }
 
-    /// Whether a query that reads a view would lose state or repeat results, if its own statement were repeated after a rebuild.
+    /// Whether a query that reads a view would lose state or repeat results, if its own statement were repeated after a
+    /// rebuild.
     fn has_stateful_readers(&self, view: &Definition) -> bool {
         let catalog = self.context.catalog.read();
         let mut readers =
@@ -186,7 +188,8 @@ impl Queries {
         }))
     }
 
-    /// Whether a view can count the same records again, without another effect. A join with a view would find other rows now.
+    /// Whether a view can count the same records again, without another effect. A join with a view would find other
+    /// rows now.
     pub(super) async fn can_rebuild(&self, before: &Definition, after: &Definition) -> Result<bool> {
         let (old_inputs, new_inputs) = (before.inputs(), after.inputs());
         let known = known_streams(&old_inputs, &new_inputs);

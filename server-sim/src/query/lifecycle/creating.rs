@@ -167,7 +167,8 @@ impl Queries {
         Ok(())
     }
 
-    /// Returns a definition with the sources and the dead-letter stream of a statement, once it is known that the statement can run.
+    /// Returns a definition with the sources and the dead-letter stream of a statement, once it is known that the
+    /// statement can run.
     async fn draft(
         &self,
         caller: &Principal,
@@ -206,8 +207,8 @@ impl Queries {
         Ok(())
     }
 
-    /// Returns whether `new` creates a stream again, while the query of the dropped stream still has the name `new.id`. That
-    /// query has no result stream, so the caller can delete it and reuse the name.
+    /// Returns whether `new` creates a stream again, while the query of the dropped stream still has the name `new.id`.
+    /// That query has no result stream, so the caller can delete it and reuse the name.
     ///
     /// # Errors
     /// If there is such a query, the errors of the statement and its sources; store errors.

@@ -38,10 +38,11 @@ impl Queries {
         Ok(self.context.catalog.read().view(name).filter(|view| view.own_stream().is_some()).cloned())
     }
 
-    /// Lists the stored queries that depend on something directly or through views. Each precedes the views that it reads.
+    /// Lists the stored queries that depend on something directly or through views. Each precedes the views that it
+    /// reads.
     ///
-    /// Terminated queries are included, so that a repeated statement completes an interrupted one. The result stream of a query
-    /// outlives it, so the readers of that stream are not included.
+    /// Terminated queries are included, so that a repeated statement completes an interrupted one. The result stream of
+    /// a query outlives it, so the readers of that stream are not included.
     ///
     /// # Errors
     /// [`Class::PermissionDenied`] if the caller may not drop one of them; store errors.

@@ -6,8 +6,8 @@ use crate::query::running::manager::Queries;
 use hstream_query::internal::ColumnSet;
 
 impl Queries {
-    /// Lets a full table only drop columns that no waiting change needs. It could not restore larger rows, and it would drop
-    /// such a change. The table must have read all earlier changes.
+    /// Lets a full table only drop columns that no waiting change needs. It could not restore larger rows, and it would
+    /// drop such a change. The table must have read all earlier changes.
     pub(super) fn check_alter_fits(&self, before: &Definition, after: &Definition) -> Result<()> {
         let Some(full) = self.report_of(&before.id).full else { return Ok(()) };
         let Some((old, new)) = self.schema_of(before)?.zip(self.schema_of(after)?) else { return Ok(()) };

@@ -76,7 +76,8 @@ impl Queries {
         Ok(warnings)
     }
 
-    /// Holds the streams of a definition until [`Queries::end_pending_hold`]. Call it before the start positions are chosen.
+    /// Holds the streams of a definition until [`Queries::end_pending_hold`]. Call it before the start positions are
+    /// chosen.
     pub(super) async fn begin_pending_hold(&self, query: &Definition) -> Result<()> {
         self.prepare_holds(query).await?;
         let streams = self.context.held_streams(query);

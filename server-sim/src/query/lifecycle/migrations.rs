@@ -1,6 +1,7 @@
 //! Applies the migrations of capture sources to the tables that follow them, and finds the readers that these outdate.
 //!
-//! Such a table waits before the first commit with a later schema version, so it reads no record with columns that it lacks.
+//! Such a table waits before the first commit with a later schema version, so it reads no record with columns that it
+//! lacks.
 
 use crate::cluster::ownership::Kind;
 use crate::error::Result;
@@ -75,7 +76,8 @@ impl Queries {
         tables.into_iter().filter_map(|table| link(&table).map(|link| (table, link))).collect()
     }
 
-    /// Gives a table the newest columns of its source, if it follows them. It does nothing while another call changes the table.
+    /// Gives a table the newest columns of its source, if it follows them. It does nothing while another call changes
+    /// the table.
     ///
     /// # Errors
     /// The table has moved; store errors.
@@ -149,8 +151,8 @@ impl Queries {
         change.await.map(drop)
     }
 
-    /// Lists the running views over tables, and the feeds of sinks, that this node owns and that predate a migration. Each has a
-    /// text that changes whenever it or one of its tables and views does.
+    /// Lists the running views over tables, and the feeds of sinks, that this node owns and that predate a migration.
+    /// Each has a text that changes whenever it or one of its tables and views does.
     pub(crate) fn migrated_readers(&self) -> Vec<(Arc<Definition>, String)> {
         let current = |copy: &ViewCopy| self.context.catalog.read().view(&copy.name).cloned();
         let is_migrated = |copy: &ViewCopy| {

@@ -1,8 +1,8 @@
 //! Push queries: hidden, journalled queries whose rows go to the one client that holds their resume token.
 //!
-//! A push query runs like any other query, on its owner, and writes its rows into a hidden stream with one shard. Any node serves the
-//! client from that stream and trims what the client has received. The owner deletes the query when the client has closed it or when
-//! no node has served it for four minutes; see `supervision`.
+//! A push query runs like any other query, on its owner, and writes its rows into a hidden stream with one shard. Any
+//! node serves the client from that stream and trims what the client has received. The owner deletes the query when the
+//! client has closed it or when no node has served it for four minutes; see `supervision`.
 
 use crate::auth::Principal;
 use crate::error::{Class, Code, Result, ServerError};
@@ -37,7 +37,8 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a close waits for the owner to delete the query.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The name of a push query. It is derived from the resume token, so that neither the store nor the log holds the token.
+/// The name of a push query. It is derived from the resume token, so that neither the store nor the log holds the
+/// token.
 #[derive(Debug, Clone)]
 pub struct PushId(String);
 
@@ -243,8 +244,8 @@ impl PushResults {
         Ok((self.shard, ShardRange { start, end: None }))
     }
 
-    /// Keeps the query from expiring and deletes the rows that the client has received. Resolves with the reason when no further row
-    /// will come.
+    /// Keeps the query from expiring and deletes the rows that the client has received. Resolves with the reason when
+    /// no further row will come.
     pub async fn maintain(&self) -> ServerError {
         let mut trimmed = 0;
         loop {

@@ -92,7 +92,8 @@ impl Queries {
         Ok(readers)
     }
 
-    /// Whether the results of a query depend on an earlier definition of a view or a table. Reflects all earlier writes of any node.
+    /// Whether the results of a query depend on an earlier definition of a view or a table. Reflects all earlier writes
+    /// of any node.
     ///
     /// # Errors
     /// Store errors.

@@ -1,7 +1,7 @@
 //! Replaces the statement of a query.
 //!
-//! The query usually continues from its journal. It gets a copy of that journal when it moves to a later dialect or plan, a copy without
-//! state when a pipeline changes, and an empty journal when a view is rebuilt.
+//! The query usually continues from its journal. It gets a copy of that journal when it moves to a later dialect or
+//! plan, a copy without state when a pipeline changes, and an empty journal when a view is rebuilt.
 
 use super::continuation::Continuation;
 use super::seeding::{copy_journal, copy_journal_without_state, write_seed};
@@ -81,7 +81,8 @@ impl Queries {
         self.context.catalog.catch_up().await?;
         let notices = notice.into_iter().chain(plan_notice).chain(self.outdated_readers(caller, &after));
         after.notice = notices.reduce(|first, second| format!("{first}; {second}"));
-        // Once the run has ended, the journal has its final position. If a later step fails, the supervisor restarts the query.
+        // Once the run has ended, the journal has its final position. If a later step fails, the supervisor restarts
+        // the query.
         query.end(STOP_GRACE).await;
         self.stopped_views.evict(&before.id);
         if let Err(error) = self.prepare_journal(&before, &mut after, &claim, resolved, views).await {

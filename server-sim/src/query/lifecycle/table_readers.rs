@@ -1,7 +1,7 @@
 //! Keeps the readers of a table equal to their `SELECT` after `ALTER TABLE`.
 //!
-//! A follower takes the columns that it reads from the change log. A query of release 0.7 instead applies the table's input to a
-//! copy, which has the columns that the table had when it was made.
+//! A follower takes the columns that it reads from the change log. A query of release 0.7 instead applies the table's
+//! input to a copy, which has the columns that the table had when it was made.
 
 use crate::auth::Principal;
 use crate::error::{Code, Result, ServerError};

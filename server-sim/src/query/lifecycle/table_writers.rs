@@ -51,8 +51,8 @@ impl Queries {
         warnings.into_iter().reduce(|deletions, effect| format!("{effect}; also, {deletions}"))
     }
 
-    /// Returns the warning for a new table or query, if a table follows the query's results without its `CHANGE_COLUMN`. It names
-    /// only the stream, because the caller may not see the other of the two.
+    /// Returns the warning for a new table or query, if a table follows the query's results without its
+    /// `CHANGE_COLUMN`. It names only the stream, because the caller may not see the other of the two.
     pub(super) fn ignored_deletions(&self, new: &Definition) -> Option<String> {
         let follows = |table: &Definition, query: &Definition| {
             table.is_table

@@ -1,7 +1,8 @@
-//! Creates, alters and drops tables. A table is a view, with a stream of changes of the same name unless it follows another one.
+//! Creates, alters and drops tables. A table is a view, with a stream of changes of the same name unless it follows
+//! another one.
 //!
-//! Its own stream is created first and deleted before its definition. The stream has a [mark](SchemaKind::Table), so that after a
-//! crash `CREATE TABLE` can adopt it and `DROP TABLE` can remove it.
+//! Its own stream is created first and deleted before its definition. The stream has a [mark](SchemaKind::Table), so
+//! that after a crash `CREATE TABLE` can adopt it and `DROP TABLE` can remove it.
 
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Code, Result, ServerError};
@@ -140,11 +141,12 @@ impl Queries {
         }
     }
 
-    /// Gives a table that this node serves the columns of a new `CREATE TABLE` statement, and keeps its rows. Returns warnings.
+    /// Gives a table that this node serves the columns of a new `CREATE TABLE` statement, and keeps its rows. Returns
+    /// warnings.
     ///
     /// # Errors
-    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; `FAILED_PRECONDITION` if the table does not run, or if a query
-    /// depends on a dropped or widened column; store errors.
+    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; `FAILED_PRECONDITION` if the table does not run, or if a
+    /// query depends on a dropped or widened column; store errors.
     pub async fn alter_table(&self, caller: &Principal, change: TableChange) -> Result<Vec<String>> {
         let TableChange { name, statement, previous, dropped, widened } = change;
         let table = self.view(&name).await?;
@@ -202,7 +204,8 @@ impl Queries {
         Ok(unfilled.into_iter().chain(following).chain(self.outdated_readers(caller, &after)).collect())
     }
 
-    /// Plans an altered table, and enters the effects of `RENAME COLUMN` and `FOLLOW SOURCE`. Returns the warning for the latter.
+    /// Plans an altered table, and enters the effects of `RENAME COLUMN` and `FOLLOW SOURCE`. Returns the warning for
+    /// the latter.
     fn plan_altered(&self, caller: &Principal, table: &mut Definition) -> Result<Option<String>> {
         let info = self.context.table_info(&table.sql);
         let Some(info) = info.filter(|info| info.follows_source || !info.lineage.is_empty()) else {
@@ -224,7 +227,8 @@ impl Queries {
     /// Ends the warnings about the changes that a table on this node has dropped so far. Its status keeps their counts.
     ///
     /// # Errors
-    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; `FAILED_PRECONDITION` if the table does not run; store errors.
+    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; `FAILED_PRECONDITION` if the table does not run; store
+    /// errors.
     pub(crate) async fn clear_warnings(&self, caller: &Principal, name: &str) -> Result<()> {
         let table = self.view(name).await?;
         table.check_change(caller)?;

@@ -6,7 +6,8 @@ use crate::query::running::manager::{Queries, STOP_GRACE};
 use crate::task::{DesiredState, TaskHandle as _};
 
 impl Queries {
-    /// Makes a query that this node serves run with the rights of `owner`, and keeps its state. Returns the stored owner.
+    /// Makes a query that this node serves run with the rights of `owner`, and keeps its state. Returns the stored
+    /// owner.
     ///
     /// # Errors
     /// The query does not exist, or `caller` or `owner` could not create it; store errors.

@@ -59,8 +59,8 @@ impl Queries {
         self.manager.find(feed).await.is_ok_and(|query| !query.sql.contains(&change_key_option(key)))
     }
 
-    /// Returns the query of a new feed, for a sink that keeps one row for each value of `key`. Both names must be valid, so that they
-    /// need no escapes.
+    /// Returns the query of a new feed, for a sink that keeps one row for each value of `key`. Both names must be
+    /// valid, so that they need no escapes.
     ///
     /// # Errors
     /// As [`Queries::feed_key`].

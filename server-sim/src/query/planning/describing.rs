@@ -11,7 +11,8 @@ use hstream_query::internal::{Description, ViewQueries};
 use std::sync::Arc;
 
 impl Queries {
-    /// Returns the view or the table behind each source of a `SELECT`, or the table of a change, according to this node's catalog.
+    /// Returns the view or the table behind each source of a `SELECT`, or the table of a change, according to this
+    /// node's catalog.
     pub(crate) fn views_of(&self, command: &Command) -> Vec<Option<Arc<Definition>>> {
         if let Command::ChangeTable(change) = command {
             return vec![self.table_of_stream(&change.table)];
@@ -67,7 +68,8 @@ impl Queries {
             .map_err(|error| self.sql_error(&error))
     }
 
-    /// Replaces the error for a missing stream if the caller sees a view of that name, or a table that follows another stream.
+    /// Replaces the error for a missing stream if the caller sees a view of that name, or a table that follows another
+    /// stream.
     pub(crate) fn explain_missing_target(
         &self,
         caller: &Principal,

@@ -39,7 +39,8 @@ impl Queries {
         self.context.engine.as_ref().map_or(Dialect::STANDARD, |engine| engine.dialect())
     }
 
-    /// Returns the suffix with which a statement gets the dialect of a context on this node. It is empty for the default.
+    /// Returns the suffix with which a statement gets the dialect of a context on this node. It is empty for the
+    /// default.
     pub fn dialect_option(&self, context: &Context) -> String {
         let is_default = context.dialect == self.default_dialect().unwrap_or_else(|| self.dialect());
         if is_default { String::new() } else { format!(" WITH (DIALECT = {})", context.dialect.0) }
@@ -145,7 +146,8 @@ impl Queries {
             Ok(command) => return Ok((command, parsed)),
             Err(error) => error,
         };
-        // Tools send statements such as `SHOW FUNCTIONS` without regard to the default, and these have only one meaning.
+        // Tools send statements such as `SHOW FUNCTIONS` without regard to the default, and these have only one
+        // meaning.
         let latest = context(self.dialect());
         if is_free
             && latest.dialect > chosen

@@ -1,4 +1,5 @@
-//! Connects a new query to the logs of its tables, and tells stored queries with copies of tables how to follow them instead.
+//! Connects a new query to the logs of its tables, and tells stored queries with copies of tables how to follow them
+//! instead.
 
 use super::resolving::Resolved;
 use crate::error::Result;
@@ -13,12 +14,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long `CREATE` waits for the first rows. A query over small tables is then complete, even if it is paused right away.
+/// How long `CREATE` waits for the first rows. A query over small tables is then complete, even if it is paused right
+/// away.
 const BUILD_WAIT: Duration = Duration::from_secs(1);
 const BUILD_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Queries {
-    /// Gives each table that a statement names a log, if the query's features make it follow them. It does not hold the logs.
+    /// Gives each table that a statement names a log, if the query's features make it follow them. It does not hold the
+    /// logs.
     pub(in crate::query) async fn open_logs(
         &self,
         resolved: &mut Resolved,
@@ -41,7 +44,8 @@ impl Queries {
         Ok(())
     }
 
-    /// Moves the start of a use past the last commit. The log must be held, because only that commit survives earlier trims.
+    /// Moves the start of a use past the last commit. The log must be held, because only that commit survives earlier
+    /// trims.
     pub(super) async fn start_after_last_commit(&self, used: &mut LogInput) -> Result<()> {
         self.context.journals.catch_up(&[used.shard]).await?;
         let last = self.context.last_commit(used.shard).await?;

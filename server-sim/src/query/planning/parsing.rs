@@ -75,8 +75,8 @@ impl Queries {
         if sql.settings.is_push { self.parse_push(parsed) } else { self.parse_in_dialect(parsed, known) }
     }
 
-    /// Whether a change of columns on another node can alter the meaning of a statement. A view read is exempt: the view's owner
-    /// parses it, and has made every change to the view itself.
+    /// Whether a change of columns on another node can alter the meaning of a statement. A view read is exempt: the
+    /// view's owner parses it, and has made every change to the view itself.
     fn needs_current_schemas(&self, command: &Command, context: &Context, sql: SqlText<'_>) -> bool {
         let is_view =
             |name: &str| self.context.catalog.read().view(&format!("{}{name}", sql.namespace)).is_some();

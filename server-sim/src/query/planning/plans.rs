@@ -16,11 +16,12 @@ use hstream_query::internal::Binding;
 use hstream_query::internal::{FeatureNames, feature};
 
 impl Queries {
-    /// Plans a new definition, whose sources are resolved, and enters its features. A query that has never used one gets the first
-    /// plan. Returns a warning if a node keeps it from using a feature.
+    /// Plans a new definition, whose sources are resolved, and enters its features. A query that has never used one
+    /// gets the first plan. Returns a warning if a node keeps it from using a feature.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`] if the query is invalid; [`Class::QueryNeedsUpgrade`] if a present node cannot run it.
+    /// [`Class::InvalidQuerySql`] if the query is invalid; [`Class::QueryNeedsUpgrade`] if a present node cannot run
+    /// it.
     pub(in crate::query) fn choose_plan(
         &self,
         definition: &mut Definition,
@@ -31,7 +32,8 @@ impl Queries {
         if !definition.try_allow_features(schemas) {
             return self.check_plan(definition).map(|_| None);
         }
-        // Only a copy has each record when it fails, and counts those that the table drops. A replaced follower would lose its state with a copy.
+        // Only a copy has each record when it fails, and counts those that the table drops. A replaced follower would
+        // lose its state with a copy.
         let needs_records = has_dead_letters && !definition.is_strict();
         let mut supported = self.context.engine()?.planner().features();
         if needs_records && !follows_tables(&definition.features) && can_copy_tables(&definition.inputs()) {

@@ -1,7 +1,7 @@
 //! Resolves the names after `FROM` and `JOIN` to streams and views.
 //!
-//! A stream hides a view of the same name, because continuous queries of earlier releases read only streams. A table hides
-//! its own stream.
+//! A stream hides a view of the same name, because continuous queries of earlier releases read only streams. A table
+//! hides its own stream.
 
 use super::parsed::Parsed;
 use crate::auth::{Principal, Right};
@@ -154,7 +154,8 @@ impl Queries {
         Err(ServerError::new(Class::StreamNotFound, text))
     }
 
-    /// Chooses the start of each stream that the statement names itself. A stream that `before` names too keeps its start.
+    /// Chooses the start of each stream that the statement names itself. A stream that `before` names too keeps its
+    /// start.
     ///
     /// Views must be copied first, so that no new record is older than a copy.
     pub(in crate::query) async fn start_streams(
@@ -180,10 +181,12 @@ impl Queries {
         Ok(())
     }
 
-    /// Describes the plan of a query, and returns it with the warnings that `CREATE` would give. Its streams need not exist.
+    /// Describes the plan of a query, and returns it with the warnings that `CREATE` would give. Its streams need not
+    /// exist.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`]; [`Class::PermissionDenied`] if the caller may not see one of its views; store errors.
+    /// [`Class::InvalidQuerySql`]; [`Class::PermissionDenied`] if the caller may not see one of its views; store
+    /// errors.
     pub async fn explain(
         &self,
         caller: &Principal,

@@ -14,7 +14,8 @@ pub(crate) struct Settings {
     pub wait: bool,
     /// Any `SELECT` is a stored push query, with or without `EMIT`.
     pub is_push: bool,
-    /// `CREATE`, `ALTER` and `DROP` have PostgreSQL's effect, or are refused. Otherwise they only warn, but drivers hide that.
+    /// `CREATE`, `ALTER` and `DROP` have PostgreSQL's effect, or are refused. Otherwise they only warn, but drivers
+    /// hide that.
     pub checks_definitions: bool,
     /// The rules that the engine applies.
     pub session: SessionRules,

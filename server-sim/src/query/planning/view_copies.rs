@@ -1,8 +1,8 @@
 //! Copies views into the queries that read them, and relates those queries to later changes of the views.
 //!
-//! A query maintains its copy from the streams and tables behind the view, so it does not depend on the view's own query. The copy keeps
-//! its definition when the view is replaced. Users learn of that: a stored query causes a warning and prevents `DROP VIEW`, and a
-//! push query ends with an error.
+//! A query maintains its copy from the streams and tables behind the view, so it does not depend on the view's own
+//! query. The copy keeps its definition when the view is replaced. Users learn of that: a stored query causes a warning
+//! and prevents `DROP VIEW`, and a push query ends with an error.
 
 use super::resolving::Resolved;
 use crate::auth::Principal;
@@ -35,7 +35,8 @@ const MAX_LISTED_QUERIES: usize = 5;
 pub(crate) const OUTDATED_READERS: &str = "the previous definition of";
 
 impl Queries {
-    /// Reads the state of each view, and moves its starts to the matching positions. A followed table starts at its last commit.
+    /// Reads the state of each view, and moves its starts to the matching positions. A followed table starts at its
+    /// last commit.
     ///
     /// The caller must then use [`QueryContext::confirm_copies`], because a view may be replaced meanwhile.
     pub(in crate::query) async fn load_views(

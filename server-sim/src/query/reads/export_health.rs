@@ -8,7 +8,8 @@ use hstream_task::TableState;
 use hstreamdb_proto::api::TaskStatusPb;
 
 impl Queries {
-    /// Works on any node. The texts quote no keys or values, because the right to see a sink does not cover the tables of its view.
+    /// Works on any node. The texts quote no keys or values, because the right to see a sink does not cover the tables
+    /// of its view.
     pub(crate) async fn export_health(&self, feed: &str, view: &str) -> ViewHealth {
         let is_running = self.manager.definition(feed).is_some_and(|feed| {
             self.report_of(&feed.id).state(feed.intent, false) == TaskStatusPb::TaskRunning

@@ -128,7 +128,8 @@ impl Queries {
             let found = find_spans(&**log, &scans.placement, shards, &range).await;
             let mut found = found.map_err(|error| store_error(&streams, error))?;
             let cutoff_ms = retention_cutoff_ms(stream);
-            // After an extension of its retention, even a young stream can begin with a gap. A scan of one stream tolerates that.
+            // After an extension of its retention, even a young stream can begin with a gap. A scan of one stream
+            // tolerates that.
             if range.from_ms.unwrap_or(if streams.len() > 1 { 0 } else { stream.created_ms }) <= cutoff_ms {
                 let marked = ShardSpan::mark_expired(&**log, &mut found, cutoff_ms).await;
                 marked.map_err(|error| store_error(&streams, error))?;

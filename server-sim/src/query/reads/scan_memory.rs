@@ -55,7 +55,8 @@ impl Reservation {
         self.resize_with_state(bytes, 0).await
     }
 
-    /// Like [`Reservation::resize`], and also covers the state of the query. The query has checked that against the node's limit.
+    /// Like [`Reservation::resize`], and also covers the state of the query. The query has checked that against the
+    /// node's limit.
     pub async fn resize_with_state(&mut self, buffer_bytes: usize, state_bytes: usize) -> Result<()> {
         let resized = self.buffers.resize(buffer_bytes).await;
         resized.map_err(|error| ServerError::new(Class::ResourceExhausted, error.text))?;

@@ -56,7 +56,8 @@ impl ScanViews {
         (views, Pins::of(&pinned))
     }
 
-    /// Returns the next page, or `None` after the last view. An engine that wants no particular view gets all rows of each.
+    /// Returns the next page, or `None` after the last view. An engine that wants no particular view gets all rows of
+    /// each.
     pub(super) async fn next(&mut self, wanted: Option<(usize, ViewFetch)>) -> Result<Option<ScanInput>> {
         let current = self.current.take().or_else(|| {
             let (source, fetch) =

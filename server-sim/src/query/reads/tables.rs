@@ -30,7 +30,8 @@ impl Queries {
         Some(query.table.clone())
     }
 
-    /// Returns the rows after all earlier changes, or at the batches where the caller holds the table. `None` if no run is active.
+    /// Returns the rows after all earlier changes, or at the batches where the caller holds the table. `None` if no run
+    /// is active.
     pub(super) async fn published(
         &self,
         table: &Definition,

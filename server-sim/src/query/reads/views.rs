@@ -43,7 +43,8 @@ pub struct ViewRows<R = Box<dyn RowSet>> {
 }
 
 impl ViewRows {
-    /// Replaces the counters of the view's operators with the failures that still affect its rows, if the view tracks those.
+    /// Replaces the counters of the view's operators with the failures that still affect its rows, if the view tracks
+    /// those.
     fn with_current_failures(mut self) -> ViewRows {
         if let Some(failures) = self.rows.view_failures() {
             // These records have never reached an operator.
@@ -87,13 +88,14 @@ impl Queries {
         known().ok_or_else(|| ServerError::new(Class::ViewNotFound, name))
     }
 
-    /// Reads a view that this node serves. The rows of a running view reflect all earlier appends. A stopped view returns its
-    /// last rows. The caller must [advance](RowSet::advance) the result, which can hold `max_bytes`, or more for a large view.
-    /// `held_at` has the batches at which the caller holds the view.
+    /// Reads a view that this node serves. The rows of a running view reflect all earlier appends. A stopped view
+    /// returns its last rows. The caller must [advance](RowSet::advance) the result, which can hold `max_bytes`, or
+    /// more for a large view. `held_at` has the batches at which the caller holds the view.
     ///
     /// # Errors
     /// [`Class::ViewNotFound`], [`Class::InvalidQuerySql`]; [`Class::StreamNotFound`] if the source was deleted;
-    /// [`Class::WrongServer`] if the view moves to another node; [`Class::ServerNotAvailable`] after [`VIEW_READ_TIMEOUT`].
+    /// [`Class::WrongServer`] if the view moves to another node; [`Class::ServerNotAvailable`] after
+    /// [`VIEW_READ_TIMEOUT`].
     pub async fn read_view(
         &self,
         view: &str,

@@ -1,5 +1,5 @@
-//! Warnings that accompany a result: dropped rows, failed expressions, missing fields, and a view that is not running or has
-//! outdated copies.
+//! Warnings that accompany a result: dropped rows, failed expressions, missing fields, and a view that is not running
+//! or has outdated copies.
 
 use super::views::ViewRows;
 use crate::error::{Code, Result, ServerError};

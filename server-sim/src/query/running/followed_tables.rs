@@ -131,8 +131,8 @@ impl Queries {
         self.report_of(table).full.is_some_and(|full| full.has_backlog)
     }
 
-    /// Waits until a table's log has its input up to these tails, and returns the last commit. Also returns the reason if the table
-    /// stops before that.
+    /// Waits until a table's log has its input up to these tails, and returns the last commit. Also returns the reason
+    /// if the table stops before that.
     pub(super) async fn await_commit(
         &self,
         table: &Definition,

@@ -17,7 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
-/// The views and tables with `HOLD_RECORDS`, by name. Copies have no option of their own, so they follow an `ALTER` at once.
+/// The views and tables with `HOLD_RECORDS`, by name. Copies have no option of their own, so they follow an `ALTER` at
+/// once.
 pub(crate) struct HoldingViews {
     views: BTreeMap<String, Arc<Definition>>,
     /// The tasks of the tables that read their stream on behalf of a query with the option.

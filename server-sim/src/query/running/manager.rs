@@ -110,7 +110,8 @@ pub struct QueryDetails {
 }
 
 impl QueryDetails {
-    /// The query as a caller may see it. The reason for a dropped row may quote the row, so it takes the right to read the sources.
+    /// The query as a caller may see it. The reason for a dropped row may quote the row, so it takes the right to read
+    /// the sources.
     pub fn for_caller(mut self, caller: &Principal) -> QueryDetails {
         if self.definition.check_read(caller).is_err() {
             self.report.dropped.values_mut().for_each(|dropped| dropped.why = HIDDEN_REASON.to_owned());

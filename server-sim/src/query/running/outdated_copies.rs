@@ -117,7 +117,8 @@ impl QueryContext {
         ))
     }
 
-    /// Returns the warning for a query with a copy of an earlier definition of a table or a view, also behind other views.
+    /// Returns the warning for a query with a copy of an earlier definition of a table or a view, also behind other
+    /// views.
     pub(in crate::query) fn outdated_copies(&self, query: &Definition) -> Option<Warning> {
         query.copies().next()?;
         let inputs = query.inputs();

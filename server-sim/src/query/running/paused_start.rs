@@ -14,7 +14,8 @@ pub(crate) fn pause_at_start() {
     IS_REQUESTED.store(true, Ordering::Relaxed);
 }
 
-/// The queries to pause, each as its unique id and its revision. A query that is resumed or replaced gets a new revision.
+/// The queries to pause, each as its unique id and its revision. A query that is resumed or replaced gets a new
+/// revision.
 #[derive(Debug)]
 pub(crate) struct PausedStart(HashSet<(u128, u64)>);
 

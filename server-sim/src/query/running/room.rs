@@ -33,8 +33,8 @@ impl Queries {
         self.manager.definitions().iter().filter_map(size).collect()
     }
 
-    /// Returns the names of those waiting queries that may start now. Tables start before large views, and a query that lacked
-    /// memory needs room.
+    /// Returns the names of those waiting queries that may start now. Tables start before large views, and a query that
+    /// lacked memory needs room.
     pub(in crate::query) fn admit(&self, mut waiting: Vec<Arc<Definition>>) -> Vec<String> {
         waiting.retain(|query| !self.context.ownership.is_elsewhere(Kind::Query, &query.id));
         if waiting.is_empty() {
@@ -64,7 +64,8 @@ impl Queries {
         waiting.iter().map(|query| query.id.clone()).collect()
     }
 
-    /// Counts the copy that reads of a stopped view use as free. Otherwise regular reads would keep the view from resuming.
+    /// Counts the copy that reads of a stopped view use as free. Otherwise regular reads would keep the view from
+    /// resuming.
     fn room_to_resume(&self, mut usage: MemoryUsage, query: &Definition, bytes: u64) -> u64 {
         let cached = usage.cost(query.is_table, self.stopped_views.cached_bytes(&query.id));
         usage.used_bytes = usage.used_bytes.saturating_sub(cached);
@@ -91,7 +92,8 @@ impl Queries {
         !roomy.is_empty() && full.iter().any(|node| node.node == ownership.me())
     }
 
-    /// Returns the memory that a node must have left to receive a query. It uses the stored report, on which all nodes agree.
+    /// Returns the memory that a node must have left to receive a query. It uses the stored report, on which all nodes
+    /// agree.
     pub(super) fn bytes_to_receive(&self, id: &str) -> u64 {
         let catalog = self.context.catalog.read();
         let Some((query, report)) = catalog.definition(id).zip(catalog.report(id)) else {

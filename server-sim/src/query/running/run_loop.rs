@@ -29,8 +29,8 @@ const COUNTERS_INTERVAL: Duration = Duration::from_secs(10);
 const STATE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum back-off after a failure.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Maximum retries when the engine keeps failing at the same position. The engine is deterministic, and each retry restores the
-/// whole state.
+/// Maximum retries when the engine keeps failing at the same position. The engine is deterministic, and each retry
+/// restores the whole state.
 const MAX_ENGINE_RETRIES: u32 = 1;
 
 /// The runs of one query.

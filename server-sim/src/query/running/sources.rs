@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Interval at which a query checks that its sources exist. After a deletion it waits this long again, for appends that other
-/// nodes had already accepted.
+/// Interval at which a query checks that its sources exist. After a deletion it waits this long again, for appends that
+/// other nodes had already accepted.
 const DELETION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Queries {

@@ -1,7 +1,7 @@
 //! Starts and ends the change log of a table.
 //!
-//! A node that needs the log records a use of the table, and then reads the definition. The owner marks the log as closing, and
-//! then reads the uses. One of them therefore sees the other, and no follower gets a log that ends.
+//! A node that needs the log records a use of the table, and then reads the definition. The owner marks the log as
+//! closing, and then reads the uses. One of them therefore sees the other, and no follower gets a log that ends.
 
 use super::context::QueryContext;
 use super::manager::Queries;
@@ -25,7 +25,8 @@ const OWNER_TIMEOUT: Duration = Duration::from_secs(20);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl QueryContext {
-    /// Returns the change log of a table, unless its stream is missing, as after the restore of a backup during which it ended.
+    /// Returns the change log of a table, unless its stream is missing, as after the restore of a backup during which
+    /// it ended.
     pub(super) fn change_log<'d>(&self, table: &'d Definition) -> Option<&'d ChangeLog> {
         let exists =
             |log: &&ChangeLog| self.streams.by_id(log.stream).is_some_and(|found| found.name == log.name);
@@ -50,8 +51,8 @@ impl QueryContext {
 }
 
 impl Queries {
-    /// Makes sure that a table writes its change log for at least another minute, and returns the position after its last commit.
-    /// Works on any node. Only a hold keeps that position from being trimmed.
+    /// Makes sure that a table writes its change log for at least another minute, and returns the position after its
+    /// last commit. Works on any node. Only a hold keeps that position from being trimmed.
     ///
     /// # Errors
     /// [`Class::ViewNotFound`]; [`Class::ServerNotAvailable`] if the owner does not start the log; store errors.

@@ -16,7 +16,8 @@ pub trait TableOwners: Send + Sync + fmt::Debug {
 }
 
 impl QueryContext {
-    /// Streams the rows of a running or stopped table that follow a key, with their position in its change log. It checks no rights.
+    /// Streams the rows of a running or stopped table that follow a key, with their position in its change log. It
+    /// checks no rights.
     ///
     /// # Errors
     /// The owner is unavailable, or has no rows with a position in that log yet.

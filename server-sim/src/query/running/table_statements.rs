@@ -16,8 +16,9 @@ use tokio_util::sync::CancellationToken;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Queries {
-    /// Applies a statement unless the deadline passes before it begins. Returns `None`, without an effect, if it must be parsed
-    /// again because the table has changed, or if it would have to wait for a run although the node is `draining`.
+    /// Applies a statement unless the deadline passes before it begins. Returns `None`, without an effect, if it must
+    /// be parsed again because the table has changed, or if it would have to wait for a run although the node is
+    /// `draining`.
     ///
     /// # Errors
     /// `UNAVAILABLE` without a class if the statement may have been applied. After any other error it was not.

@@ -117,7 +117,8 @@ impl Queries {
         jobs
     }
 
-    /// Removes the batches that all readers have journalled. The end of the last commit stays, because it has the table's positions.
+    /// Removes the batches that all readers have journalled. The end of the last commit stays, because it has the
+    /// table's positions.
     async fn trim_log(&self, &ChangeLog { stream, shard, .. }: &ChangeLog) -> Result<()> {
         let log = &self.context.journals;
         let first = log.trim_point(shard)?;

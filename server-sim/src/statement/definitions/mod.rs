@@ -22,8 +22,8 @@ use tokio::time::timeout;
 /// The limit for a check, and for the change itself, which may have to wait for a connector program.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(150);
 
-/// Checks a statement, and gives it its defaults. Returns the queries to [`refresh`] afterwards. A caller without the right is
-/// left to the statement's own refusal.
+/// Checks a statement, and gives it its defaults. Returns the queries to [`refresh`] afterwards. A caller without the
+/// right is left to the statement's own refusal.
 pub(super) async fn check(
     node: &Access,
     command: &mut Command,

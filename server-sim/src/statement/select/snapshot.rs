@@ -54,7 +54,8 @@ impl Snapshot {
         Ok(Snapshot::new(rows, Vec::new(), None))
     }
 
-    /// Reads a view that this node serves, up to its first page unless it is held. Calls `on_wait` before it waits for memory.
+    /// Reads a view that this node serves, up to its first page unless it is held. Calls `on_wait` before it waits for
+    /// memory.
     pub(super) async fn of_view(
         node: &Access,
         view: &Definition,

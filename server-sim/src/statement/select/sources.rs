@@ -33,7 +33,8 @@ impl Selection {
     /// Starts the statement and returns its first page.
     ///
     /// # Errors
-    /// The statement's error. [`Class::ServerNotAvailable`] with the reason if a view or the store does not answer in time.
+    /// The statement's error. [`Class::ServerNotAvailable`] with the reason if a view or the store does not answer in
+    /// time.
     pub(crate) async fn open(&self, node: &Access, call: &ReadOrigin, streams: Streams) -> Result<Opened> {
         // Only this node has the session, and a scan runs here.
         let must_scan = self.parsed.context.session.is_some();

@@ -1,6 +1,7 @@
 //! Provides the rows of tables and views to a scan.
 //!
-//! Those that run on this node are taken at one instant. Any other is read when the scan gets to it, by the keys found until then.
+//! Those that run on this node are taken at one instant. Any other is read when the scan gets to it, by the keys found
+//! until then.
 
 use super::pages::{Pages, Source};
 use super::selection::{Opened, ReadOrigin, Selection};
@@ -111,7 +112,8 @@ async fn read_alone(
     Ok(pages.boxed())
 }
 
-/// Takes the snapshots of held views. Returns `None` if a view fails: its own read then waits for it, or reports the reason.
+/// Takes the snapshots of held views. Returns `None` if a view fails: its own read then waits for it, or reports the
+/// reason.
 async fn read_held(
     node: &Access,
     reads: &[(&Arc<Definition>, Selection)],
@@ -148,7 +150,8 @@ fn pages(open: impl Future<Output = Result<Opened>> + Send + 'static) -> ViewPag
     pages.boxed()
 }
 
-/// Adds a warning to the last of several views that are read one by one, unless their streams have got no record meanwhile.
+/// Adds a warning to the last of several views that are read one by one, unless their streams have got no record
+/// meanwhile.
 fn with_warning(pages: ViewPages, held: Option<HeldViews>) -> ViewPages {
     let warning = Warning::new("snapshot", NO_COMMON_SNAPSHOT.to_owned());
     let mut is_common = None;

@@ -88,7 +88,8 @@ fn statement(
     ))
 }
 
-/// Returns the links of the tables that a source has now. `streams` can have further ones, which its log does not list yet.
+/// Returns the links of the tables that a source has now. `streams` can have further ones, which its log does not list
+/// yet.
 pub(super) async fn current_links(
     node: &Access,
     log: ShardId,

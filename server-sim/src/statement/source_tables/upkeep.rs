@@ -142,7 +142,8 @@ fn maker(node: &Arc<NodeContext>, set: &TableSet) -> Result<Access> {
     Ok(node.for_caller(Principal::new(name, rights)))
 }
 
-/// Creates the tables that a set lacks, and stores the failures. It removes a set whose connector or whose tables were all dropped.
+/// Creates the tables that a set lacks, and stores the failures. It removes a set whose connector or whose tables were
+/// all dropped.
 async fn complete(
     node: &Arc<NodeContext>,
     stored: &TableSet,

@@ -160,7 +160,8 @@ async fn in_time<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, future).await.unwrap()
 }
 
-/// Defines a small test for each kind of reader, with the given rounds of appends, and one with 1,000 readers on each store.
+/// Defines a small test for each kind of reader, with the given rounds of appends, and one with 1,000 readers on each
+/// store.
 macro_rules! tests {
     ($($name:ident: $readers:ident($rounds:literal),)*) => {
         $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,7 @@
 //! Failover test with three NATS peers and three nodes under load.
 //!
-//! Each round kills or freezes a peer, a node or both. On success the last line is `failover-jetstream: 1 passed, 0 failed`.
+//! Each round kills or freezes a peer, a node or both. On success the last line is
+//! `failover-jetstream: 1 passed, 0 failed`.
 #![forbid(unsafe_code)]
 
 use anyhow::Result;

@@ -1,7 +1,8 @@
 //! Checks that every management call has the same request, result and error in each language as in Rust.
 //!
-//! Requests go to a [`SampleServer`], which implements every rpc and fills in every field. Arguments, responses and expected
-//! results are derived from the core's table and the upstream descriptors, so a new call is tested as soon as it is in the table.
+//! Requests go to a [`SampleServer`], which implements every rpc and fills in every field. Arguments, responses and
+//! expected results are derived from the core's table and the upstream descriptors, so a new call is tested as soon as
+//! it is in the table.
 
 mod arguments;
 mod sample_server;

@@ -10,7 +10,8 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// Duration of an outage in milliseconds: long enough for the cluster to reassign the node's resources and for clients to notice.
+/// Duration of an outage in milliseconds: long enough for the cluster to reassign the node's resources and for clients
+/// to notice.
 const AWAY: std::ops::Range<u64> = 7_000..9_000;
 /// Duration of a pause in milliseconds. Only some pauses are long enough to cause a takeover.
 const PAUSED: std::ops::Range<u64> = 500..8_000;

@@ -19,8 +19,8 @@ use tokio::{sync::watch, time::sleep};
 
 /// Interval between two appends of one language.
 const APPEND_INTERVAL: Duration = Duration::from_millis(40);
-/// Number of shards per append. Each record is a batch, and consumers receive one batch at a time. With more shards, the test
-/// would measure the throughput of the slowest language.
+/// Number of shards per append. Each record is a batch, and consumers receive one batch at a time. With more shards,
+/// the test would measure the throughput of the slowest language.
 const SHARDS_PER_APPEND: usize = 2;
 /// A consumer counts as caught up if it has received a record appended within this time.
 const UP_TO_DATE: Duration = Duration::from_secs(1);
@@ -142,8 +142,8 @@ fn failed(language: &str, what: &str, failure: &Failure) -> anyhow::Error {
     anyhow::anyhow!("{language}: {what} failed: {}: {}", failure.kind, failure.message)
 }
 
-/// Returns a consumer's lag at `moment`: the age of the newest record it had received. Each delivery is a pair of its arrival
-/// time and the append time of its newest record.
+/// Returns a consumer's lag at `moment`: the age of the newest record it had received. Each delivery is a pair of its
+/// arrival time and the append time of its newest record.
 fn behind(deliveries: &[(Instant, Instant)], moment: Instant) -> Duration {
     let before = deliveries.iter().take_while(|(came, _)| *came < moment);
     let newest = before.map(|(_, appended)| *appended).max();
@@ -175,8 +175,8 @@ impl Consuming {
         Arc::new(Consuming { language: language.into(), number, deliveries, acked })
     }
 
-    /// Returns the time from `moment` until deliveries resumed. That is the first record appended at or after `moment` or, for a
-    /// lagging consumer, the first delivery after its longest gap.
+    /// Returns the time from `moment` until deliveries resumed. That is the first record appended at or after `moment`
+    /// or, for a lagging consumer, the first delivery after its longest gap.
     pub(super) fn first_after(&self, moment: Instant) -> Option<Duration> {
         let deliveries = lock(&self.deliveries);
         let first = deliveries.iter().find(|(_, appended)| *appended >= moment);
@@ -335,7 +335,8 @@ mod tests {
         let start = Instant::now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         let consuming = Consuming::new("rust", 0);
-        // The node is killed at 30, when the last delivered record is from 7. Deliveries resume at 34, and new records arrive at
+        // The node is killed at 30, when the last delivered record is from 7. Deliveries resume at 34, and new records
+        // arrive at
         // 50.
         let deliveries =
             [(29, 6), (30, 7), (34, 8), (36, 20), (50, 31)].map(|(came, appended)| (at(came), at(appended)));

@@ -80,8 +80,8 @@ pub struct Report {
 /// Runs the failover test.
 ///
 /// # Errors
-/// If the history has violations, a checkpoint moved backwards, two owners overlapped for longer than a lease, a call failed, or
-/// progress stopped.
+/// If the history has violations, a checkpoint moved backwards, two owners overlapped for longer than a lease, a call
+/// failed, or progress stopped.
 pub async fn run(settings: &Settings) -> Result<Report> {
     let cluster = TestCluster::builder().nodes(settings.nodes).seed(settings.seed).start().await?;
     let history = Arc::new(History::default());

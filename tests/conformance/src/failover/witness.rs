@@ -38,7 +38,8 @@ struct Served {
     node: String,
     first: Instant,
     last: Instant,
-    /// Earlier periods of delivery. Each ended with a gap longer than a lease, during which another node could take over.
+    /// Earlier periods of delivery. Each ended with a gap longer than a lease, during which another node could take
+    /// over.
     earlier: Vec<(Instant, Instant)>,
 }
 
@@ -47,7 +48,8 @@ impl Served {
         Served { node, first: now, last: now, earlier: Vec::new() }
     }
 
-    /// Records a delivery. A long gap starts a new period, because a frozen node may send buffered data when it resumes.
+    /// Records a delivery. A long gap starts a new period, because a frozen node may send buffered data when it
+    /// resumes.
     fn note(&mut self, now: Instant, lease: Duration) {
         if now.duration_since(self.last) > lease {
             self.earlier.push((self.first, self.last));
@@ -97,8 +99,8 @@ impl Witness {
         Ok(Witness { client, lease, served, ended, tasks })
     }
 
-    /// Returns how often the subscription moved, and the longest time in which two nodes served it. That time must not exceed a
-    /// lease.
+    /// Returns how often the subscription moved, and the longest time in which two nodes served it. That time must not
+    /// exceed a lease.
     pub(super) async fn end(self) -> Result<(usize, Duration)> {
         self.ended.cancel();
         for task in self.tasks {

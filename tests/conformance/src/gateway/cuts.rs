@@ -1,4 +1,5 @@
-//! Checks that the client outlasts the cuts that nginx makes in long calls. The limits are small, so that they apply within seconds.
+//! Checks that the client outlasts the cuts that nginx makes in long calls. The limits are small, so that they apply
+//! within seconds.
 
 use super::Gateway;
 use anyhow::{Context as _, Result, ensure};

@@ -36,7 +36,8 @@ const BROKEN_RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Runs `scenario`. `broken` injects a server fault, to check that the scenario detects it. A single server runs behind `gateway`.
+/// Runs `scenario`. `broken` injects a server fault, to check that the scenario detects it. A single server runs behind
+/// `gateway`.
 ///
 /// # Errors
 /// Describes the expectation that failed.
@@ -247,8 +248,8 @@ impl Run {
         Ok(answers.clone())
     }
 
-    /// Runs an action while appending records in groups of the given size, then appends one more group. A size of 0 appends
-    /// nothing.
+    /// Runs an action while appending records in groups of the given size, then appends one more group. A size of 0
+    /// appends nothing.
     async fn append_while(
         &mut self,
         records: usize,

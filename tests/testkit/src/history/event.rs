@@ -53,7 +53,8 @@ pub enum Outcome {
     Unknown,
 }
 
-/// An event in a history. The test assigns the numbers of records, lanes, producers, consumers, subscriptions and readers.
+/// An event in a history. The test assigns the numbers of records, lanes, producers, consumers, subscriptions and
+/// readers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "event")]
 #[allow(missing_docs, reason = "the fields say what they are")]
@@ -82,8 +83,8 @@ pub enum Event {
     Leaving { consumer: u32 },
     /// The consumer has closed gracefully: the server has read all its acknowledgements.
     Confirmed { consumer: u32 },
-    /// The server loses state that was not durable, including acknowledgements after an unacknowledged record. Record this event
-    /// both before and after a restart.
+    /// The server loses state that was not durable, including acknowledgements after an unacknowledged record. Record
+    /// this event both before and after a restart.
     Restarted,
     /// The test claims that every stored record was delivered and acknowledged.
     Drained { subscription: u32 },

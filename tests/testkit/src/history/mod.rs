@@ -1,8 +1,8 @@
 //! Records the events of a test run and checks them against the delivery contract.
 //!
-//! A test records every append with its outcome, every delivery, acknowledgement and read, and finally the stored records
-//! ([`History::keep`]). [`History::check`] then reports all violations. Events are plain data, so a history can also be built by
-//! hand or read from another process as JSON lines.
+//! A test records every append with its outcome, every delivery, acknowledgement and read, and finally the stored
+//! records ([`History::keep`]). [`History::check`] then reports all violations. Events are plain data, so a history can
+//! also be built by hand or read from another process as JSON lines.
 //!
 //! ```
 //! use hstream_testkit::history::{History, Id, Outcome, Promise};

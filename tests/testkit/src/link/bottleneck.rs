@@ -16,7 +16,8 @@ pub(super) struct Bottlenecks {
 }
 
 impl Bottlenecks {
-    /// Waits for the caller's turn, and returns how many of `length` bytes it may write. `rate` returns the current limit.
+    /// Waits for the caller's turn, and returns how many of `length` bytes it may write. `rate` returns the current
+    /// limit.
     pub(super) async fn pass(&self, way: Way, length: usize, rate: impl Fn() -> Option<u64>) -> usize {
         let mut free_at = match way {
             Way::ToServer => self.to_server.lock().await,

@@ -36,8 +36,8 @@ pub struct Flow {
     pub jitter: Duration,
     /// Bandwidth of all connections together. `None` means unlimited.
     pub bytes_per_second: Option<u64>,
-    /// Half-open: data and FIN are accepted but never arrive. A connection that lost data this way is reset when the setting is
-    /// turned off.
+    /// Half-open: data and FIN are accepted but never arrive. A connection that lost data this way is reset when the
+    /// setting is turned off.
     pub swallow: bool,
     /// Ends each connection in the given way after it has carried this many more bytes.
     pub ends_after: Option<(u64, Ending)>,

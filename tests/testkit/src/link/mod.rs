@@ -1,7 +1,7 @@
 //! A proxy that injects network faults, on TCP or on the [simulated network](crate::net).
 //!
-//! It works on bytes and does not parse the protocol. Put an [`RpcProxy`](crate::RpcProxy) behind it to inject faults into calls
-//! as well:
+//! It works on bytes and does not parse the protocol. Put an [`RpcProxy`](crate::RpcProxy) behind it to inject faults
+//! into calls as well:
 //!
 //! ```no_run
 //! # async fn example() -> anyhow::Result<()> {

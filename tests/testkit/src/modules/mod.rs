@@ -12,8 +12,8 @@ fn documented_order(text: &str) -> Vec<&str> {
 
 /// Checks the children of the module `parent`, which is empty for the crate root. Returns one line per violation.
 ///
-/// The first column of the table in the parent's documentation must list each child. Within the parent, a child may use only the
-/// names that are listed before it, so a re-export cannot hide a dependency.
+/// The first column of the table in the parent's documentation must list each child. Within the parent, a child may use
+/// only the names that are listed before it, so a re-export cannot hide a dependency.
 pub fn order_violations(sources: &[Source], parent: &[&str]) -> Vec<String> {
     let parent: Vec<String> = parent.iter().map(|name| (*name).to_owned()).collect();
     let Some(table) = sources.iter().find(|source| source.module == parent) else {

@@ -1,4 +1,5 @@
-//! Collects the identifiers and paths in the files of a crate. It reads tokens, so it also sees the arguments of macros.
+//! Collects the identifiers and paths in the files of a crate. It reads tokens, so it also sees the arguments of
+//! macros.
 
 use proc_macro2::TokenTree::{self, Group, Ident, Punct};
 use proc_macro2::{Delimiter, TokenStream};
@@ -87,7 +88,8 @@ impl Source {
         }
     }
 
-    /// Records the path or the import tree at the start of `tokens`, which continues `path`. Returns the tokens after it.
+    /// Records the path or the import tree at the start of `tokens`, which continues `path`. Returns the tokens after
+    /// it.
     fn path<'a>(&mut self, tokens: &'a [TokenTree], mut path: Vec<String>) -> &'a [TokenTree] {
         let rest = match tokens {
             [Group(group), rest @ ..] => {

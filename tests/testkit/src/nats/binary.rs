@@ -9,7 +9,8 @@ use std::{
 /// The environment variable that overrides the path of the executable.
 const VARIABLE: &str = "HSTREAM_NATS_SERVER";
 
-/// Returns the path of `nats-server`: from `HSTREAM_NATS_SERVER`, from `make setup` in this workspace, or from the `PATH`.
+/// Returns the path of `nats-server`: from `HSTREAM_NATS_SERVER`, from `make setup` in this workspace, or from the
+/// `PATH`.
 ///
 /// # Errors
 /// If none is found. The message says how to install it.

@@ -1,7 +1,7 @@
 //! Runs real NATS servers with JetStream for tests.
 //!
-//! A single server or a cluster runs on free loopback ports and in a temporary folder. The servers are killed on drop, and when
-//! the test process exits for any reason.
+//! A single server or a cluster runs on free loopback ports and in a temporary folder. The servers are killed on drop,
+//! and when the test process exits for any reason.
 //!
 //! ```no_run
 //! # fn main() -> anyhow::Result<()> {

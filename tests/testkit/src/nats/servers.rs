@@ -26,8 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Running NATS servers. Peers are numbered from 0.
 ///
-/// The methods can be called from many tasks. `start`, `kill`, `stop` and `wait_until_ready` block the thread while they wait; use
-/// [`Nats::ready`] in async code.
+/// The methods can be called from many tasks. `start`, `kill`, `stop` and `wait_until_ready` block the thread while
+/// they wait; use [`Nats::ready`] in async code.
 pub struct Nats {
     shared: Arc<Shared>,
 }
@@ -142,8 +142,9 @@ impl Nats {
         self.shared.folder.path()
     }
 
-    /// Sends SIGKILL to a running or paused peer. If all peers of a cluster run, first waits until all replicas are current:
-    /// NATS does not count the vote of a replica that has not received anything yet, so an earlier kill can prevent an election.
+    /// Sends SIGKILL to a running or paused peer. If all peers of a cluster run, first waits until all replicas are
+    /// current: NATS does not count the vote of a replica that has not received anything yet, so an earlier kill can
+    /// prevent an election.
     ///
     /// # Errors
     /// If the peer is not running, or the wait times out.
@@ -191,7 +192,8 @@ impl Nats {
         Ok(backup)
     }
 
-    /// Replaces a peer's data with a copy. This simulates a power failure between two syncs, or a restore from a backup.
+    /// Replaces a peer's data with a copy. This simulates a power failure between two syncs, or a restore from a
+    /// backup.
     ///
     /// # Errors
     /// As [`Nats::back_up`].
@@ -220,8 +222,8 @@ impl Nats {
         self.shared.peer(peer)?.resume()
     }
 
-    /// Waits until all running, unpaused peers agree on the meta leader, every stream has a leader among them, and their replicas
-    /// are up to date.
+    /// Waits until all running, unpaused peers agree on the meta leader, every stream has a leader among them, and
+    /// their replicas are up to date.
     ///
     /// # Errors
     /// If a peer exits or the wait times out. The message names the unmet condition.
@@ -261,8 +263,8 @@ impl Nats {
         bail!("no peer that runs holds {stream}")
     }
 
-    /// Waits until only one peer holds a stream, and returns that peer. A new single-replica lane starts with more replicas, and
-    /// on a busy machine drops them only after its first records.
+    /// Waits until only one peer holds a stream, and returns that peer. A new single-replica lane starts with more
+    /// replicas, and on a busy machine drops them only after its first records.
     ///
     /// # Errors
     /// If the wait times out.
@@ -336,7 +338,8 @@ impl Shared {
         }
     }
 
-    /// Waits until each replica has been current once. Under constant writes, they may never all be current at the same time.
+    /// Waits until each replica has been current once. Under constant writes, they may never all be current at the same
+    /// time.
     fn wait_for_replicas(&self) -> Result<()> {
         let end = Instant::now() + HANG_TIMEOUT;
         for monitor in self.running() {

@@ -37,8 +37,8 @@ impl ProducerContext for Stored {
 pub fn run(address: &str, rate: u64, seconds: u64, size: usize) -> Result<()> {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", address).set("acks", "all");
-    // Match HStreamDB: send at once if no request is in flight, and batch otherwise. By default the client lingers for 5 ms, and
-    // with only `linger.ms=0` it sends each record separately.
+    // Match HStreamDB: send at once if no request is in flight, and batch otherwise. By default the client lingers for
+    // 5 ms, and with only `linger.ms=0` it sends each record separately.
     config.set("linger.ms", "0").set("max.in.flight.requests.per.connection", "1");
     let topic = format!("latency-{}", std::process::id());
     let stored = Stored(Arc::new(Mutex::new((None, None))));

@@ -1,8 +1,8 @@
 //! Benchmark clients for other systems.
 //!
-//! `peers SYSTEM ADDRESS RECORDS SIZE` appends, consumes and acknowledges RECORDS records of SIZE bytes. SYSTEM is `kafka`,
-//! `nats` or `redis`. For both phases it prints records per second and this process's CPU microseconds per record, as JSON. It
-//! fails unless every record comes back unchanged.
+//! `peers SYSTEM ADDRESS RECORDS SIZE` appends, consumes and acknowledges RECORDS records of SIZE bytes. SYSTEM is
+//! `kafka`, `nats` or `redis`. For both phases it prints records per second and this process's CPU microseconds per
+//! record, as JSON. It fails unless every record comes back unchanged.
 //!
 //! `peers limits FOLDER RECORDS SIZE` prints the machine's upper limits for the same bytes.
 //!

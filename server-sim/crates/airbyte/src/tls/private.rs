@@ -1,7 +1,7 @@
 //! Verifies the certificates of private servers that OpenSSL accepts and the rules of the web PKI refuse.
 //!
-//! These are certificates of version 1, self-signed ones with the CA flag, and those whose only name is the common name.
-//! They are trusted only through `ca_certificate`, and never through the machine's CAs.
+//! These are certificates of version 1, self-signed ones with the CA flag, and those whose only name is the common
+//! name. They are trusted only through `ca_certificate`, and never through the machine's CAs.
 
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, Error,

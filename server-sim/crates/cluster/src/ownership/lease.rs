@@ -287,7 +287,8 @@ impl Leases {
         Some((record.address.clone(), record.call_key))
     }
 
-    /// Whether a node's newest process has a feature. A node whose lease has not been seen yet passes, like one that joins later.
+    /// Whether a node's newest process has a feature. A node whose lease has not been seen yet passes, like one that
+    /// joins later.
     pub(super) fn has_feature(&self, node: NodeId, feature: &str) -> bool {
         let seen = self.seen.lock();
         seen.get(&node).and_then(|seen| seen.record.as_ref()).is_none_or(|record| record.has_feature(feature))

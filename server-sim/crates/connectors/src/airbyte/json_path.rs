@@ -1,6 +1,7 @@
 //! Finds a nested value in JSON text without parsing the rest.
 //!
-//! It runs for every record of a source, on text that is already validated. Invalid text gives any result, but no panic.
+//! It runs for every record of a source, on text that is already validated. Invalid text gives any result, but no
+//! panic.
 
 use super::object::Text;
 use memchr::memchr2;

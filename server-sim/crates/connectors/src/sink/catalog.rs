@@ -45,7 +45,8 @@ pub(super) fn with_options(mut catalog: String, settings: &Settings) -> String {
     catalog
 }
 
-/// Returns the catalog for `check`. It has the columns that SQL, a source or the settings declare, and reads no records.
+/// Returns the catalog for `check`. It has the columns that SQL, a source or the settings declare, and reads no
+/// records.
 ///
 /// # Errors
 /// The settings are invalid, or the store fails.

@@ -100,7 +100,8 @@ pub(super) struct WrappedColumns {
 }
 
 impl WrappedColumns {
-    /// Takes the columns from the `properties` of a source's schema. Returns `false` unless they describe wrapped records.
+    /// Takes the columns from the `properties` of a source's schema. Returns `false` unless they describe wrapped
+    /// records.
     pub fn declare(&mut self, properties: &Map<String, Value>) -> bool {
         let Some([key, value]) = declared_parts(properties) else { return false };
         let is_same_key = key.len() == self.key.declared.len()

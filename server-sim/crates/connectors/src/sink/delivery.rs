@@ -127,7 +127,8 @@ impl StreamContext {
         }
     }
 
-    /// Returns `failure` if the stream has records after `start`. Otherwise warns, and waits up to `pause` for a record.
+    /// Returns `failure` if the stream has records after `start`. Otherwise warns, and waits up to `pause` for a
+    /// record.
     async fn tolerate_while_idle(
         &self,
         failure: Failure,
@@ -182,7 +183,8 @@ impl StreamContext {
         Ok(current != *used)
     }
 
-    /// Updates the hint about the source's key. The status shows its last note, so the hint comes first and hides no other.
+    /// Updates the hint about the source's key. The status shows its last note, so the hint comes first and hides no
+    /// other.
     async fn suggest_key(&self) {
         let Some(sources) = self.sources() else { return };
         let (hint, subject) = (sources.key_hint(&self.stream.name).await, hint_subject(&self.stream.name));
@@ -301,8 +303,8 @@ impl StreamContext {
         self.settle(schema).await
     }
 
-    /// Infers the schema from the `repeated` records that the last process has rolled back, and up to `sample` later ones. Waits
-    /// only briefly for new records.
+    /// Infers the schema from the `repeated` records that the last process has rolled back, and up to `sample` later
+    /// ones. Waits only briefly for new records.
     async fn learn(&self, schema: &mut Schema, sample: usize, repeated: usize) -> Result<(), Failure> {
         let sample = sample.saturating_add(repeated);
         if schema.learned().is_some() {

@@ -118,7 +118,8 @@ pub(super) async fn due_resets(meta: &dyn MetaStore, task: &str) -> Result<Vec<S
     Ok(stored.iter().filter_map(|(key, _)| key.strip_prefix(PREFIX).map(str::to_owned)).collect())
 }
 
-/// Warns if the sink of a view, whose key prefix is `task`, has missed changes or was restored. Returns `None` if the store fails.
+/// Warns if the sink of a view, whose key prefix is `task`, has missed changes or was restored. Returns `None` if the
+/// store fails.
 pub(crate) async fn gap_warning(meta: &dyn MetaStore, task: &str, view: &str) -> Option<String> {
     let (_, stored) = checkpoint::list(meta, task, PREFIX).await.ok()?.pop()?;
     let generation: Generation = serde_json::from_slice(&stored).ok()?;

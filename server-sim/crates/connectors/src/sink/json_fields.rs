@@ -36,7 +36,8 @@ pub(super) fn is_portable(json: &str) -> bool {
     UnpairedSurrogates.find(json).is_none() && (json.len() < 2 * MAX_DEPTH || depth(json) <= MAX_DEPTH)
 }
 
-/// Sets `out` to the text with U+FFFD for each unpaired surrogate. Returns `false` if there is none, or if the text is not JSON.
+/// Sets `out` to the text with U+FFFD for each unpaired surrogate. Returns `false` if there is none, or if the text is
+/// not JSON.
 pub(super) fn replace_unpaired_surrogates(json: &str, out: &mut String) -> bool {
     if UnpairedSurrogates.find(json).is_none() || serde_json::from_str::<IgnoredAny>(json).is_err() {
         return false;

@@ -180,8 +180,8 @@ impl Lines {
         Ok(())
     }
 
-    /// Appends a record that removes all rows, or with `is_deferred` begins a snapshot. Its id and its time precede those of the
-    /// stream's records.
+    /// Appends a record that removes all rows, or with `is_deferred` begins a snapshot. Its id and its time precede
+    /// those of the stream's records.
     pub fn truncation(&mut self, shard: ShardId, time_ms: u64, is_deferred: bool, out: &mut Vec<u8>) {
         self.batch(shard, 0, time_ms, time_ms);
         if is_deferred {

@@ -7,8 +7,8 @@ use hstream_store::{MetaStore, StoreError};
 use hstream_streams::stream::holds::Positions;
 use hstream_task::checkpoint;
 
-/// Returns the stored positions of the sink whose key prefix is `task`. A stream that will be delivered from its earliest
-/// record has none.
+/// Returns the stored positions of the sink whose key prefix is `task`. A stream that will be delivered from its
+/// earliest record has none.
 ///
 /// # Errors
 /// An error of the store.

@@ -59,7 +59,8 @@ impl SinkReader {
         matches!(self.shards, Shards::ByTime(_))
     }
 
-    /// Returns the next event, or `None` if all shards are at their tail. The caller must have dropped the previous batch.
+    /// Returns the next event, or `None` if all shards are at their tail. The caller must have dropped the previous
+    /// batch.
     pub async fn try_next(&mut self) -> Result<Option<TailEvent>> {
         if shards!(self.has_found()) {
             return shards!(self.try_next().await);

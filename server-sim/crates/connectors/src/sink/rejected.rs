@@ -50,8 +50,8 @@ impl StreamContext {
         Ok(())
     }
 
-    /// Like [`StreamContext::leave_out`], for records that do not fit the declared columns. The status names only the record,
-    /// because the reason quotes a value.
+    /// Like [`StreamContext::leave_out`], for records that do not fit the declared columns. The status names only the
+    /// record, because the reason quotes a value.
     ///
     /// # Errors
     /// The error stream is not configured or cannot be written.

@@ -1,7 +1,7 @@
 //! Keeps the table of a view's sink equal to the view: replaces its rows, and notices when that is necessary again.
 //!
-//! A feed begins with the view's rows. The destination gets no state before the last of them, so it commits them together
-//! with the removal of the old rows.
+//! A feed begins with the view's rows. The destination gets no state before the last of them, so it commits them
+//! together with the removal of the old rows.
 
 use super::generations::Generation;
 use super::stream_context::StreamContext;
@@ -33,8 +33,8 @@ impl StreamContext {
         self.run.settings.view.is_some() && self.keeps_table() && !self.run.settings.primary_key.is_empty()
     }
 
-    /// Returns the replacement that the next process must make, once the feed has written the view's rows. Returns `None` if
-    /// there is none, or if the run stops.
+    /// Returns the replacement that the next process must make, once the feed has written the view's rows. Returns
+    /// `None` if there is none, or if the run stops.
     ///
     /// # Errors
     /// The first records of the feed have expired, or the store fails.

@@ -165,8 +165,8 @@ impl Schema {
             && !self.is_of_declared_stream()
     }
 
-    /// Returns a schema without a key if no column is known, so that the destination does not guess the key's types. Such a
-    /// schema covers only truncations. Returns `None` otherwise.
+    /// Returns a schema without a key if no column is known, so that the destination does not guess the key's types.
+    /// Such a schema covers only truncations. Returns `None` otherwise.
     pub fn blank(&self) -> Option<Schema> {
         let is_blank = self.wrapped.is_some() && self.is_unknown() && self.declared.is_none();
         is_blank.then(|| Schema { primary_key: Vec::new(), has_changes: false, ..self.clone() })
@@ -402,8 +402,8 @@ impl Schema {
         Value::Object(schema)
     }
 
-    /// Like [`Schema::json`], as text in which the columns of a view or a declaration come first and keep their order. For a
-    /// destination that applies changes, all other columns keep their order too.
+    /// Like [`Schema::json`], as text in which the columns of a view or a declaration come first and keep their order.
+    /// For a destination that applies changes, all other columns keep their order too.
     pub fn json_text(&self) -> serde_json::Result<Box<RawValue>> {
         let declared = self.declared.iter().flat_map(|declared| &declared.properties).map(|(name, _)| name);
         let first = self.view_columns.iter().chain(declared).map(String::as_str).collect();

@@ -1,7 +1,7 @@
 //! Reads the shards of a stream in the order of their append times.
 //!
-//! A capture source appends truncations and the ends of snapshots strictly between its earlier and its later records, so this
-//! order applies them correctly to a table.
+//! A capture source appends truncations and the ends of snapshots strictly between its earlier and its later records,
+//! so this order applies them correctly to a table.
 
 use futures::future::select_all;
 use hstream_records::tailer::{TailEvent, Tailer};

@@ -79,7 +79,8 @@ impl<'r> Appender<'r> {
         Ok(())
     }
 
-    /// Waits until the stream's later records get a later append time than all so far. Tables order shards by that time.
+    /// Waits until the stream's later records get a later append time than all so far. Tables order shards by that
+    /// time.
     pub async fn barrier(&mut self, stream: &Stream) -> Result<(), Failure> {
         if stream.shards.len() > 1 {
             self.flush().await?;
@@ -91,7 +92,8 @@ impl<'r> Appender<'r> {
     }
 }
 
-/// Appends a batch and returns once it is durable. Retries reuse the producer stamp, so the log stores the batch only once.
+/// Appends a batch and returns once it is durable. Retries reuse the producer stamp, so the log stores the batch only
+/// once.
 ///
 /// # Errors
 /// The batch was not stored, or the outcome is unknown.

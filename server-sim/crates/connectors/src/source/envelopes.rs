@@ -1,6 +1,7 @@
 //! Recognises RECORD messages that differ from an earlier one only in their data.
 //!
-//! A fast source repeats the stream and the time in thousands of records. Comparing those bytes is cheaper than parsing them.
+//! A fast source repeats the stream and the time in thousands of records. Comparing those bytes is cheaper than parsing
+//! them.
 
 use crate::airbyte::Record;
 use serde::de::IgnoredAny;

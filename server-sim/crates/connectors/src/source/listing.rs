@@ -35,7 +35,8 @@ pub(crate) fn check_selection(catalog: &Catalog, settings: &Settings) -> Result<
     cursors::set(&mut selected, &settings.cursor).map(drop)
 }
 
-/// Lists all streams of a catalog. Unknown names in the settings are ignored, because the list is how users find the right ones.
+/// Lists all streams of a catalog. Unknown names in the settings are ignored, because the list is how users find the
+/// right ones.
 pub(crate) fn list_streams(
     catalog: &Catalog,
     settings: &Settings,

@@ -80,8 +80,8 @@ pub async fn run(run: Run) -> Result<End, Failure> {
     run_extended(run, &Extension::default(), None).await
 }
 
-/// Like [`run`], with the parts of the extension that the program supports. TRUNCATE and CATALOG messages count only with
-/// `context`.
+/// Like [`run`], with the parts of the extension that the program supports. TRUNCATE and CATALOG messages count only
+/// with `context`.
 pub(crate) async fn run_extended(
     mut run: Run,
     extension: &Extension,

@@ -1,4 +1,5 @@
-//! Keeps the last lost event of a webhook in the store, so that the owner can warn of one that another node has refused.
+//! Keeps the last lost event of a webhook in the store, so that the owner can warn of one that another node has
+//! refused.
 
 use super::target::counter;
 use crate::context::ConnectorContext;
@@ -22,7 +23,8 @@ fn key(definition: &Definition) -> String {
 
 /// Counts a request whose body cannot be stored, however often it is repeated.
 ///
-/// The sender may be unauthenticated, so the writes are throttled, and the time of the response does not depend on them.
+/// The sender may be unauthenticated, so the writes are throttled, and the time of the response does not depend on
+/// them.
 pub(super) fn report(context: &ConnectorContext, definition: &Definition, why: String) {
     let counter = counter(context, definition);
     counter.refused(&definition.name, why.clone());

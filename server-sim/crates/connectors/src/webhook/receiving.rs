@@ -27,7 +27,8 @@ pub struct Request<'a> {
     pub headers: &'a HeaderMap,
     /// Its body, exactly as it was sent.
     pub body: &'a [u8],
-    /// Whether a web page may have sent it, it names an unknown host, or it lacks a required client certificate. It then needs a signature.
+    /// Whether a web page may have sent it, it names an unknown host, or it lacks a required client certificate. It
+    /// then needs a signature.
     pub is_foreign: bool,
 }
 
@@ -138,8 +139,8 @@ impl Connectors {
         Err(Refusal::Unauthenticated)
     }
 
-    /// Reads the definition from the store. The mirror can lag, and many senders never repeat a request that was refused
-    /// because of an outdated secret.
+    /// Reads the definition from the store. The mirror can lag, and many senders never repeat a request that was
+    /// refused because of an outdated secret.
     async fn find_webhook(&self, name: &str) -> Result<Arc<Definition>, Refusal> {
         check_name(Class::InvalidConnectorName, name).map_err(|_| Refusal::Unauthenticated)?;
         let fetched = self.context.catalog.fetch(&Definition::key(name)).await;

@@ -16,7 +16,8 @@ use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use std::collections::HashMap;
 
-/// Each element of an array repeats the attributes, so the records may have this many times the size of the largest body.
+/// Each element of an array repeats the attributes, so the records may have this many times the size of the largest
+/// body.
 const MAX_GROWTH: usize = 2;
 
 /// One request to the webhook `name`.
@@ -38,7 +39,8 @@ struct Append {
 }
 
 impl Delivery<'_> {
-    /// Stores a body of `size` bytes. Returns the id of its first record, and whether all its records were stored before.
+    /// Stores a body of `size` bytes. Returns the id of its first record, and whether all its records were stored
+    /// before.
     pub async fn store(
         &self,
         body: Payload<'_>,

@@ -37,7 +37,8 @@ impl Verdict {
     }
 }
 
-/// Returns the delay after `attempts` failures: from half to all of the exponential delay, as `jitter` goes from 0 to 1.
+/// Returns the delay after `attempts` failures: from half to all of the exponential delay, as `jitter` goes from 0
+/// to 1.
 pub fn backoff(first: Duration, longest: Duration, attempts: u32, jitter: f64) -> Duration {
     first
         .saturating_mul(2_u32.saturating_pow(attempts.saturating_sub(1)))

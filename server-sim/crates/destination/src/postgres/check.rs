@@ -19,7 +19,8 @@ const DOING: &str = "ask for the rights of the user";
 const MISSING_RIGHTS: &str = "SELECT string_agg(name, ', ' ORDER BY n) FROM unnest(string_to_array($2, ' ')) WITH ORDINALITY AS needed (name, n)
     WHERE NOT CASE name WHEN 'DELETE' THEN has_table_privilege($1::oid, name) ELSE has_any_column_privilege($1::oid, name) END";
 
-/// The sequences in column defaults that the user may not advance, each with its column. Identity columns need no right.
+/// The sequences in column defaults that the user may not advance, each with its column. Identity columns need no
+/// right.
 const DENIED_SEQUENCES: &str = "SELECT attname::text, s.oid::regclass::text FROM pg_attrdef d
         JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum
         JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid AND refclassid = 'pg_class'::regclass

@@ -131,7 +131,8 @@ impl Layout {
             layout.create(connection, origin)?;
         }
         layout.grow(&fields)?;
-        // A published table needs a replica identity for upserts. An index of record ids may hold NULL, so it does not qualify.
+        // A published table needs a replica identity for upserts. An index of record ids may hold NULL, so it does not
+        // qualify.
         if policy.may_alter
             && layout.plan.constraints.primary.is_empty()
             && (is_new || layout.relation.lacks_replica_identity)

@@ -31,7 +31,8 @@ use std::collections::HashMap;
 pub struct Mirror<'a> {
     connection: Connection,
     options: &'a Options,
-    /// For each member, those that it refers to. Tables of one cycle are left out, so that they never wait for each other.
+    /// For each member, those that it refers to. Tables of one cycle are left out, so that they never wait for each
+    /// other.
     parents: Vec<Vec<usize>>,
     order: Vec<usize>,
     /// The triggers that the status warns of.

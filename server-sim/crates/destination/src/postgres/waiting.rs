@@ -61,8 +61,8 @@ impl Sender<'_> {
             .map(drop)
     }
 
-    /// For a mirrored table with enforced foreign keys: applies the deletions of rows that no mirrored row refers to, so
-    /// that no cascade reaches one. Another deletion waits, unless a later row replaces it.
+    /// For a mirrored table with enforced foreign keys: applies the deletions of rows that no mirrored row refers to,
+    /// so that no cascade reaches one. Another deletion waits, unless a later row replaces it.
     pub fn send_deletions(&mut self) -> Result<()> {
         let rows: Vec<usize> = (0..self.batch.len()).collect();
         if !self.layout.is_linked || !rows.iter().any(|row| self.batch.is_deletion(*row)) {

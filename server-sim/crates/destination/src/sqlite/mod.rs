@@ -45,7 +45,8 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
 use std::path::Path;
 use table::Table;
 
-/// Limit for the records that wait in memory for their state, so that the database is not locked while input is awaited.
+/// Limit for the records that wait in memory for their state, so that the database is not locked while input is
+/// awaited.
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
 
 /// The table that records each table's generation. It is created only if a runtime asks to replace

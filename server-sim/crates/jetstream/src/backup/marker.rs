@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-/// A restore without a heartbeat for this long counts as killed. If it was only paused, it finds another owner and stops.
+/// A restore without a heartbeat for this long counts as killed. If it was only paused, it finds another owner and
+/// stops.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Key of the stream's metadata that holds a random id of the restore.
 const OWNER: &str = "hstream.restore";

@@ -1,7 +1,8 @@
 //! Spreads restored lanes with one replica over the peers.
 //!
-//! NATS puts all of them on the peer with the most free storage. A lane is moved as in `log::placement`: it gets more replicas, the chosen
-//! peer becomes its leader, and the other replicas are dropped. Here the lane has data, so the replicas are verified first.
+//! NATS puts all of them on the peer with the most free storage. A lane is moved as in `log::placement`: it gets more
+//! replicas, the chosen peer becomes its leader, and the other replicas are dropped. Here the lane has data, so the
+//! replicas are verified first.
 
 use super::error::BackupError;
 use super::replicas;

@@ -81,7 +81,8 @@ pub(super) async fn verify(
     }
 }
 
-/// A random peer of the stream, and the last sequence of its replica. `None` if that peer does not answer or has no replica yet.
+/// A random peer of the stream, and the last sequence of its replica. `None` if that peer does not answer or has no
+/// replica yet.
 async fn sample(target: &Target, stream: &str) -> Option<(String, u64)> {
     let name = format!("restore-{:016x}", rand::random::<u64>());
     let config = json!({

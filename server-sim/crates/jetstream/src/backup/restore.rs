@@ -117,8 +117,8 @@ impl Restore {
     /// Restores a backup of an embedded store into a new data directory. This blocks the calling thread.
     ///
     /// # Errors
-    /// [`BackupError`] for a backup of a NATS store, or if the directory has data or cannot be written. No server starts on
-    /// a partly written directory, and the next restore replaces its files.
+    /// [`BackupError`] for a backup of a NATS store, or if the directory has data or cannot be written. No server
+    /// starts on a partly written directory, and the next restore replaces its files.
     pub fn put_into_directory(&self, directory: &Path) -> Result<(), BackupError> {
         let Verified::Embedded(export) = &self.verified else {
             let reason =
@@ -163,8 +163,9 @@ impl Restore {
         restored
     }
 
-    /// The streams in the order of restoring. The metadata come last, so a node never finds them without their records. Replicated
-    /// streams come first and large ones before small ones, because the later ones can go to whichever peer has storage left.
+    /// The streams in the order of restoring. The metadata come last, so a node never finds them without their records.
+    /// Replicated streams come first and large ones before small ones, because the later ones can go to whichever peer
+    /// has storage left.
     fn transfers(&self, target: &Target, replicas: u32) -> Result<Vec<Transfer<'_>>, BackupError> {
         let mut transfers = match &self.verified {
             Verified::Nats(backup) => {
@@ -276,7 +277,8 @@ impl Restoration<'_> {
         }
     }
 
-    /// Stores all streams. Returns the content of the metadata, the peers with incomplete replicas, and a warning about the placement.
+    /// Stores all streams. Returns the content of the metadata, the peers with incomplete replicas, and a warning about
+    /// the placement.
     async fn store(
         &self,
         marker: &Marker,

@@ -56,7 +56,8 @@ impl Target {
         self.unless_stopped(sleep(time)).await
     }
 
-    /// Drops `work` if the restore is stopped. Not for requests that create a stream: it could appear after the clean-up.
+    /// Drops `work` if the restore is stopped. Not for requests that create a stream: it could appear after the
+    /// clean-up.
     pub async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Result<T, BackupError> {
         self.stop.run_until_cancelled(work).await.ok_or(BackupError::Interrupted)
     }

@@ -57,7 +57,8 @@ impl Upload {
             Err(error) if error.kind() == RequestErrorKind::TimedOut => return Ok(None),
             Err(error) => return Err(error.to_string()),
         };
-        // If the chosen peer is dead, NATS 2.12 may elect another one, which creates an empty stream and answers with its info.
+        // If the chosen peer is dead, NATS 2.12 may elect another one, which creates an empty stream and answers with
+        // its info.
         let Some(subject) = answer.get("deliver_subject").and_then(Value::as_str).map(str::to_owned) else {
             return Ok(None);
         };
@@ -104,8 +105,8 @@ impl Upload {
 
     /// Ends an incomplete upload and waits until the server has processed it. The caller must delete the stream.
     ///
-    /// NATS 2.15 creates the stream in the background after the first chunk, and keeps it if the upload fails. Without the
-    /// wait, the stream could appear after the clean-up.
+    /// NATS 2.15 creates the stream in the background after the first chunk, and keeps it if the upload fails. Without
+    /// the wait, the stream could appear after the clean-up.
     pub async fn abort(self) {
         let end = self.client.send_request(self.subject, Request::new().timeout(None));
         // The answer is usually an error about the truncated snapshot.

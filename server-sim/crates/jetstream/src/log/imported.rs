@@ -1,11 +1,11 @@
 //! Keeps the record ids of shards that were imported from an embedded store.
 //!
-//! An embedded store numbers a shard's batches consecutively, while an LSN of this log contains a lane sequence. An import
-//! stores one batch per frame, in consecutive sequences, so an offset per shard converts between the two. Later batches
-//! have LSNs above both ranges and need no conversion. Decision 0059 in `docs/decisions/` gives the reasons.
+//! An embedded store numbers a shard's batches consecutively, while an LSN of this log contains a lane sequence. An
+//! import stores one batch per frame, in consecutive sequences, so an offset per shard converts between the two. Later
+//! batches have LSNs above both ranges and need no conversion. Decision 0059 in `docs/decisions/` gives the reasons.
 //!
-//! Callers of the log see *public* LSNs, and the engine sees *stored* ones. Producer tables are the exception: their LSNs
-//! are only returned to producers, and stay public.
+//! Callers of the log see *public* LSNs, and the engine sees *stored* ones. Producer tables are the exception: their
+//! LSNs are only returned to producers, and stay public.
 
 use super::lsn::{self, EMPTY_TAIL};
 use bytes::Bytes;

@@ -20,7 +20,8 @@ use tokio::time::{Instant, timeout};
 const MAX_REPLICAS: u32 = 5;
 /// Maximum wait for a new lane's placement. After that the lane is used while placement continues.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for the round-robin server to become the leader. After a failed transfer NATS takes up to 9 s to elect a leader.
+/// Time for the round-robin server to become the leader. After a failed transfer NATS takes up to 9 s to elect a
+/// leader.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout of a leader change, and the maximum number of step-down requests.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);

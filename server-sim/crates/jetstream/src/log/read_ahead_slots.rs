@@ -8,7 +8,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Cache capacity per shard with read-ahead, which holds four fetches. More shards would evict each other's unread frames.
+/// Cache capacity per shard with read-ahead, which holds four fetches. More shards would evict each other's unread
+/// frames.
 const CACHE_BYTES_PER_SHARD: usize = 16 << 20;
 /// A shard without a fetch for this long can lose its slot to another shard.
 const SLOT_IDLE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,7 +1,8 @@
 //! Chooses how long a direct read waits for its first response. It performs no I/O.
 //!
-//! NATS sends each direct read to a random replica, including a frozen one. The sign of such a replica is a request that
-//! gets no response while its retry gets one at once. Slow servers do not show this sign, so they get no extra requests.
+//! NATS sends each direct read to a random replica, including a frozen one. The sign of such a replica is a request
+//! that gets no response while its retry gets one at once. Slow servers do not show this sign, so they get no extra
+//! requests.
 
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -45,8 +46,8 @@ impl ReadTimeout {
         if is_short { SHORT_TIMEOUT } else { RESPONSE_TIMEOUT }
     }
 
-    /// Records that the retry of a lost request, sent at `sent`, has succeeded. Returns true, once per suspicion, if NATS
-    /// should have disconnected the replica by now.
+    /// Records that the retry of a lost request, sent at `sent`, has succeeded. Returns true, once per suspicion, if
+    /// NATS should have disconnected the replica by now.
     pub fn observe_retry(&self, sent: Instant, now: Instant) -> bool {
         if now >= sent + SHORT_TIMEOUT {
             return false;

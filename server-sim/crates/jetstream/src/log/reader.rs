@@ -255,8 +255,8 @@ impl Engine {
         self.fetch_widened(shard, from, limits).await.map(|_| ())
     }
 
-    /// Like [`Engine::fetch`], with raised limits. They stay as they are if the cache has evicted the frames of the last such
-    /// fetch, which would probably happen again.
+    /// Like [`Engine::fetch`], with raised limits. They stay as they are if the cache has evicted the frames of the
+    /// last such fetch, which would probably happen again.
     async fn fetch_widened(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<Vec<Found>> {
         let seq = lsn::seq(from);
         if shard.state().widened.contains(&seq) {

@@ -103,8 +103,8 @@ impl Reads {
         self.gather(stream, &request, known.unwrap_or(bytes + self.largest)).await
     }
 
-    /// Fetches the last message of up to `max_messages` matching subjects from any replica. The result is cut off at a quarter
-    /// of the read budget. No message is larger than `message_bytes`.
+    /// Fetches the last message of up to `max_messages` matching subjects from any replica. The result is cut off at a
+    /// quarter of the read budget. No message is larger than `message_bytes`.
     pub async fn last_of_each(
         &self,
         stream: &str,

@@ -193,7 +193,8 @@ impl Engine {
         }
     }
 
-    /// Returns the last LSN that a retention of `secs` would remove, by the slower of this node's and the servers' clocks.
+    /// Returns the last LSN that a retention of `secs` would remove, by the slower of this node's and the servers'
+    /// clocks.
     pub async fn find_expired(self: &Arc<Self>, shard: &Arc<Shard>, secs: u32) -> Result<Option<Lsn>> {
         let (retention, ours) = (Retention { secs, change: None }, (self.settings.clock)());
         let all = self.measure(shard, 0).await?;

@@ -84,7 +84,8 @@ impl Engine {
     /// Raises the replica count of the lanes of these shards. If one lane fails, the others are still raised.
     ///
     /// # Errors
-    /// [`StoreError::DiskFull`] if the replicas do not fit; no lane is changed then. Other errors name the changed lanes.
+    /// [`StoreError::DiskFull`] if the replicas do not fit; no lane is changed then. Other errors name the changed
+    /// lanes.
     pub async fn raise_replicas(&self, shards: &[ShardId], wanted: u32) -> Result<()> {
         let wanted = wanted.min(self.settings.replicas);
         let _scaling = self.scaling.lock().await;

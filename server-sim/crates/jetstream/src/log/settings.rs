@@ -76,7 +76,8 @@ impl LogSettings {
         }
     }
 
-    /// Shrinks the buffers under a small memory limit. They keep room for the largest batch and for one shard's read-ahead.
+    /// Shrinks the buffers under a small memory limit. They keep room for the largest batch and for one shard's
+    /// read-ahead.
     pub(crate) fn scaled(self) -> Self {
         let shrunk = |bytes: usize| scaled(bytes).max(16 << 20).min(bytes);
         LogSettings {

@@ -47,8 +47,8 @@ pub struct State {
     pub recent_keys: RecentKeys,
     /// The index of observed records, for computing lag.
     pub lag_index: LagIndex,
-    /// The number of records that were appended since this node first saw the shard. Unlike the totals, it does not start
-    /// again at a mark. It omits missed frames that the totals do not cover.
+    /// The number of records that were appended since this node first saw the shard. Unlike the totals, it does not
+    /// start again at a mark. It omits missed frames that the totals do not cover.
     pub observed_records: i64,
     /// The positions that are being looked up. Each token is cancelled when its lookup ends.
     pub lookups: Vec<(Lsn, CancellationToken)>,

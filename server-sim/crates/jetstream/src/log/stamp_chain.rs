@@ -1,8 +1,8 @@
 //! Reads the chain of a shard's stamped frames in bulk.
 //!
-//! Each frame names the last earlier frame with stamps. Following these links alone would take one round trip per frame,
-//! and a plain scan could read any amount of unstamped data between them. The walk therefore follows the links, and scans
-//! a window before each frame that it had to request.
+//! Each frame names the last earlier frame with stamps. Following these links alone would take one round trip per
+//! frame, and a plain scan could read any amount of unstamped data between them. The walk therefore follows the links,
+//! and scans a window before each frame that it had to request.
 
 use super::chunk::LoadedFrame;
 use super::engine::Engine;

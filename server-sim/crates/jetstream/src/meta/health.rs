@@ -12,7 +12,8 @@ use serde_json::{Map, Value};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A bucket counts as deleted after this long. Servers do not find one for a moment while it is created, or while they start.
+/// A bucket counts as deleted after this long. Servers do not find one for a moment while it is created, or while they
+/// start.
 const DELETED_AFTER: Duration = Duration::from_secs(2);
 
 impl MetaState {

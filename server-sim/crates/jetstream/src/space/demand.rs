@@ -70,7 +70,8 @@ pub(super) fn check_charges(
             ));
         }
         let Some(limit) = limit else { continue };
-        // A store that had filled its account must fit into an empty one of the same size. Nodes then start, and can trim.
+        // A store that had filled its account must fit into an empty one of the same size. Nodes then start, and can
+        // trim.
         let kept = if used < SLACK { reserve(limit) / 2 } else { reserve(limit) };
         let free = limit.saturating_sub(used).saturating_sub(kept);
         if bytes > free {

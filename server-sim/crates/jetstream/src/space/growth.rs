@@ -48,8 +48,8 @@ impl Growth<'_> {
 
 /// Checks that the account and the peers can take the additional replicas.
 ///
-/// `streams` should include the store's unchanged streams. NATS does not report the bytes of replicas that it has yet to
-/// copy, so they are counted from there.
+/// `streams` should include the store's unchanged streams. NATS does not report the bytes of replicas that it has yet
+/// to copy, so they are counted from there.
 pub(crate) async fn check_growth(probe: &Probe, streams: &[Growth<'_>]) -> Result<(), SpaceError> {
     let growing = || streams.iter().filter(|stream| stream.is_growing());
     let Some(wanted) = growing().map(|stream| stream.wanted).max() else { return Ok(()) };
@@ -120,8 +120,8 @@ async fn check_peers(probe: &Probe, streams: &[Growth<'_>], wanted: u32) -> Resu
     Ok(())
 }
 
-/// The bytes that each peer can gain. NATS ignores free storage when it chooses the peers of additional replicas, so each
-/// peer must have space for all streams that it does not hold yet.
+/// The bytes that each peer can gain. NATS ignores free storage when it chooses the peers of additional replicas, so
+/// each peer must have space for all streams that it does not hold yet.
 fn gains<'a>(peers: &'a [String], streams: &[Growth<'_>]) -> BTreeMap<&'a String, u64> {
     let gain = |peer: &String| {
         let gained =

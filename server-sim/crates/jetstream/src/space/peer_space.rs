@@ -43,7 +43,8 @@ impl<'a> PeerSpace<'a> {
 
     /// Checks that the peers which NATS may choose can take one more stream.
     pub async fn check_stream(&self, demand: Demand) -> Result<(), SpaceError> {
-        // NATS puts a single replica on the peer with the most free storage, and several on those with the fewest Raft groups.
+        // NATS puts a single replica on the peer with the most free storage, and several on those with the fewest Raft
+        // groups.
         self.require(if demand.replicas == 1 { 1 } else { self.peers.count() }, demand.bytes).await
     }
 

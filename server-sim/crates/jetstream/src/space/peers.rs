@@ -39,7 +39,8 @@ impl Peers {
         }
     }
 
-    /// Returns the peers of the largest probe that NATS places, and whether it refused a larger one because of an offline peer.
+    /// Returns the peers of the largest probe that NATS places, and whether it refused a larger one because of an
+    /// offline peer.
     async fn of_largest_probe(probe: &Probe, replicas: u32) -> Result<(Peers, bool), SpaceError> {
         let mut has_offline = false;
         for count in (replicas.max(2)..=MAX_REPLICAS).rev() {

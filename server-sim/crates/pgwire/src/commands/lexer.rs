@@ -1,4 +1,5 @@
-//! Splits text into tokens and statements. It adds PostgreSQL's nested comments and `$tag$` strings to the shared tokens.
+//! Splits text into tokens and statements. It adds PostgreSQL's nested comments and `$tag$` strings to the shared
+//! tokens.
 
 use crate::error::{Error, Result, code};
 use hstreamdb_proto::parse::sql::TokenKind;

@@ -1,6 +1,7 @@
 //! Tracks a session's transaction block.
 //!
-//! Settings are transactional, as in PostgreSQL. Writes are not: wherever PostgreSQL would undo one, an error says that it stays.
+//! Settings are transactional, as in PostgreSQL. Writes are not: wherever PostgreSQL would undo one, an error says that
+//! it stays.
 
 use super::definitions::DEFINITIONS;
 use super::settings::{self, Settings};
@@ -60,7 +61,8 @@ pub(crate) struct SessionState {
     reported: Option<Settings>,
     notices: Vec<Error>,
     has_warned_of_write: bool,
-    /// The writes since a refused rollback, until the next `BEGIN`, `COMMIT` or `ROLLBACK`. psycopg2 takes its block for open then.
+    /// The writes since a refused rollback, until the next `BEGIN`, `COMMIT` or `ROLLBACK`. psycopg2 takes its block
+    /// for open then.
     writes_since_refusal: Option<u64>,
     /// Grows with each transaction and savepoint.
     epoch: u64,
@@ -149,7 +151,8 @@ impl SessionState {
             .collect()
     }
 
-    /// Refuses a statement in a failed transaction, unless it ends the failure. `None` stands for a statement of the engine.
+    /// Refuses a statement in a failed transaction, unless it ends the failure. `None` stands for a statement of the
+    /// engine.
     pub(crate) fn admit(&self, command: Option<&Command>) -> Result<()> {
         use StateCommand::{Commit, Rollback, RollbackTo};
         if self.block != Block::Failed
@@ -319,7 +322,8 @@ impl SessionState {
         Ok(())
     }
 
-    /// Runs `COMMIT` or `ROLLBACK`. The block ends even if writes cannot be undone, so that a pool can reuse the connection.
+    /// Runs `COMMIT` or `ROLLBACK`. The block ends even if writes cannot be undone, so that a pool can reuse the
+    /// connection.
     fn end_block(&mut self, command: &str, chain: bool) -> Result<&'static str> {
         if chain {
             self.require_explicit(&format!("{command} AND CHAIN"))?;

@@ -1,7 +1,8 @@
 //! Gathers the pipelined runs of one write, so that they share an append.
 //!
-//! An Execute only adds its parameters to the batch. The messages between the runs are answered as usual, but the output is held
-//! back. When the batch has run, each result is inserted at its place, and all output after an error is dropped.
+//! An Execute only adds its parameters to the batch. The messages between the runs are answered as usual, but the
+//! output is held back. When the batch has run, each result is inserted at its place, and all output after an error is
+//! dropped.
 
 use super::Connection;
 use super::portal::{self, Portal, Progress};

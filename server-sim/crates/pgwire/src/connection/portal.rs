@@ -1,4 +1,5 @@
-//! Portals: statements with their parameters and their position in the result. A cursor is a portal that `DECLARE` creates.
+//! Portals: statements with their parameters and their position in the result. A cursor is a portal that `DECLARE`
+//! creates.
 
 use super::Connection;
 use super::prepared::Prepared;

@@ -60,7 +60,8 @@ pub(super) fn parse(base: Base, text: &str) -> Result<Value<'static>, Refusal> {
     of_count(base, count.ok_or(Refusal::Malformed)?)
 }
 
-/// The offset of a wall-clock time in seconds: the later if the time occurs twice, and the earlier if the clocks skip it.
+/// The offset of a wall-clock time in seconds: the later if the time occurs twice, and the earlier if the clocks skip
+/// it.
 fn offset_at(zone: Tz, local: i64) -> Option<i64> {
     let at = |local| {
         let time = DateTime::from_timestamp_micros(local + EPOCH_MICROS)?.naive_utc();

@@ -38,8 +38,8 @@ impl RowEncoder {
         })
     }
 
-    /// Writes each value between calls of `begin` and `end`. The latter gets the column's index, and the result of `begin`
-    /// unless the value is NULL.
+    /// Writes each value between calls of `begin` and `end`. The latter gets the column's index, and the result of
+    /// `begin` unless the value is NULL.
     #[inline]
     pub(crate) fn values(
         &mut self,

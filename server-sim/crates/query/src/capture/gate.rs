@@ -1,7 +1,7 @@
 //! Stands between the shards of a table and its input, and lets a source's batches pass only with their entry.
 //!
-//! Between two entries, the oldest unread batch decides. A batch of another writer passes at once. A batch of the source needs the
-//! next entry, unless a batch of another writer waits behind it.
+//! Between two entries, the oldest unread batch decides. A batch of another writer passes at once. A batch of the
+//! source needs the next entry, unless a batch of another writer waits behind it.
 
 use super::entries::{Entries, SourceBatch, Target};
 use super::uncommitted::Lookahead;
@@ -183,7 +183,8 @@ impl Gate {
         Ok(self.begin(merge, resumed.unwrap_or(Target { mark: unplaced, ends: Vec::new() })))
     }
 
-    /// Returns the last batch of each shard that the rows may reflect. Release 0.7 and a full table do not wait for entries.
+    /// Returns the last batch of each shard that the rows may reflect. Release 0.7 and a full table do not wait for
+    /// entries.
     async fn last_applied(&self, positions: &[(ShardId, Lsn)]) -> Result<Vec<SourceBatch>> {
         let mut batches = Vec::new();
         for (shard, next) in positions {

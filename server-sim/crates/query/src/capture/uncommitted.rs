@@ -1,7 +1,7 @@
 //! The batches that wait for an entry of the commit log.
 //!
-//! Reads and followers wait until a table has reached the tails of its input. If the entry is late, the table reports that it has
-//! seen those batches, and that none is committed. The report holds for one position in the commit log.
+//! Reads and followers wait until a table has reached the tails of its input. If the entry is late, the table reports
+//! that it has seen those batches, and that none is committed. The report holds for one position in the commit log.
 
 use super::entries::{Entries, SourceBatch};
 use crate::change_log::InputPosition;

@@ -1,7 +1,7 @@
 //! The batches of a change log.
 //!
-//! A batch is an uncompressed `BatchedRecord` with its [`Header`] as a further field. A batch that exceeds the size limit, because
-//! of a large row or many input shards, is stored as several pieces.
+//! A batch is an uncompressed `BatchedRecord` with its [`Header`] as a further field. A batch that exceeds the size
+//! limit, because of a large row or many input shards, is stored as several pieces.
 
 use super::change::ChangeBuffer;
 use crate::capture::Uncommitted;
@@ -94,8 +94,8 @@ fn extension(batch: &StoredBatch) -> Result<(Header, Bytes), SqlError> {
     Ok((header.ok_or_else(malformed)?, content))
 }
 
-/// Encodes changes as one or more batches of at most `max_bytes`. `time_ms` is the time of the log's last batch, before and after
-/// the call. `last` is the header of the last batch, whose time can rise.
+/// Encodes changes as one or more batches of at most `max_bytes`. `time_ms` is the time of the log's last batch, before
+/// and after the call. `last` is the header of the last batch, whose time can rise.
 pub fn encode_batches(
     changes: &ChangeBuffer,
     time_ms: &mut u64,

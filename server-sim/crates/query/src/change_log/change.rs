@@ -1,10 +1,11 @@
 //! The records of a change log.
 //!
-//! A record has the key, the old row and the new row. Each follows a varint with its length plus one, which is 0 for a missing row.
+//! A record has the key, the old row and the new row. Each follows a varint with its length plus one, which is 0 for a
+//! missing row.
 //!
-//! The id of the input record can follow: its shard, LSN and index, in 8, 8 and 4 big-endian bytes. For a record that the table has
-//! dropped, the key is empty, both rows are missing, and the reason and the record follow the id as two further fields.
-//! Readers ignore further bytes.
+//! The id of the input record can follow: its shard, LSN and index, in 8, 8 and 4 big-endian bytes. For a record that
+//! the table has dropped, the key is empty, both rows are missing, and the reason and the record follow the id as two
+//! further fields. Readers ignore further bytes.
 
 use crate::engine::{RowError, Rows};
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -91,7 +92,8 @@ pub struct ChangeBuffer {
 }
 
 impl ChangeBuffer {
-    /// Adds a change, with the append time of its input or the time of its statement. The log raises a time that would go back.
+    /// Adds a change, with the append time of its input or the time of its statement. The log raises a time that would
+    /// go back.
     pub fn push(&mut self, time_ms: u64, change: RowChange<'_>) {
         self.push_from(time_ms, change, None);
     }

@@ -19,8 +19,8 @@ pub struct Commit {
     pub next: Lsn,
 }
 
-/// Returns the last complete commit up to this node's tail of the log, or a later one. There is one once the table has run with
-/// the log, because a trim keeps it.
+/// Returns the last complete commit up to this node's tail of the log, or a later one. There is one once the table has
+/// run with the log, because a trim keeps it.
 ///
 /// # Errors
 /// The store failed, or the log is malformed.

@@ -22,8 +22,8 @@ impl ColumnSet {
     }
 }
 
-/// The effect that a change record can have. The numbers are hashes of the primary key, and the sets have the columns that
-/// its expressions may name.
+/// The effect that a change record can have. The numbers are hashes of the primary key, and the sets have the columns
+/// that its expressions may name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChangeClass {
     /// It sets a row.

@@ -29,17 +29,19 @@ impl Dialect {
 pub struct Context {
     /// The dialect of the statement.
     pub dialect: Dialect,
-    /// The parameter values as JSON: an array for `$1` and `?`, or an object for `$name` and `:name`. Values may have type
-    /// labels such as `$timestamp`. Empty if there are none.
+    /// The parameter values as JSON: an array for `$1` and `?`, or an object for `$name` and `:name`. Values may have
+    /// type labels such as `$timestamp`. Empty if there are none.
     pub parameters: String,
-    /// The meaning of each name in [`Query::sources`]. If this is empty, each is a stream with the same index. Parsing ignores it.
+    /// The meaning of each name in [`Query::sources`]. If this is empty, each is a stream with the same index. Parsing
+    /// ignores it.
     pub sources: Vec<Source>,
     /// Counts the replacements that discarded the query's state. It is part of the [state keys](crate::state_prefix).
     pub generation: u16,
     /// Internal. Whether a flag or an option has asked for [`Dialect::FIRST`]. Read it through [`Context::rules`].
     #[doc(hidden)]
     pub chose_first_dialect: bool,
-    /// Internal. The known columns of the streams, tables and views that the statement names, by their name in its text.
+    /// Internal. The known columns of the streams, tables and views that the statement names, by their name in its
+    /// text.
     #[doc(hidden)]
     pub schemas: BTreeMap<String, Arc<Schema>>,
     /// Internal. The `CREATE TABLE` statement of each table that the statement names. Only parsing uses it.
@@ -61,7 +63,8 @@ pub struct Context {
     /// [`FiniteQuery::add_view`](super::FiniteQuery::add_view).
     #[doc(hidden)]
     pub streams_rows: bool,
-    /// Internal. A strict query does not stop for rows that were appended before this time, in milliseconds since the Unix epoch.
+    /// Internal. A strict query does not stop for rows that were appended before this time, in milliseconds since the
+    /// Unix epoch.
     #[doc(hidden)]
     pub skips_errors_before_ms: u64,
     /// Internal. It applies to a table over a captured stream.
@@ -70,7 +73,8 @@ pub struct Context {
     /// Internal. The work that the engine has already done for this statement.
     #[doc(hidden)]
     pub attachment: Attachment,
-    /// Internal. It is set for the run of a `SELECT` that reads PostgreSQL's catalog or its session, and does not leave the node.
+    /// Internal. It is set for the run of a `SELECT` that reads PostgreSQL's catalog or its session, and does not leave
+    /// the node.
     #[doc(hidden)]
     pub session: Option<Arc<Session>>,
     /// Internal. Read them through [`Context::rules`].
@@ -87,15 +91,17 @@ pub struct Context {
 pub enum Source {
     /// A stream.
     Stream {
-        /// The value of [`Rows::source`](super::Rows::source) for its records. A query and its views use the same value for the same stream.
+        /// The value of [`Rows::source`](super::Rows::source) for its records. A query and its views use the same value
+        /// for the same stream.
         index: usize,
-        /// For each shard, the LSN and the batch index of the first record to process. The operator skips earlier records.
+        /// For each shard, the LSN and the batch index of the first record to process. The operator skips earlier
+        /// records.
         start: Vec<(ShardId, Lsn, u32)>,
     },
     /// A view that a continuous query maintains its own copy of.
     ///
-    /// The copy begins with the view's state entries. Their keys get the [prefix](crate::state_prefix) whose slot is the index
-    /// of this source.
+    /// The copy begins with the view's state entries. Their keys get the [prefix](crate::state_prefix) whose slot is
+    /// the index of this source.
     View {
         /// The query of the view.
         query: Query,
@@ -112,12 +118,13 @@ pub enum Source {
     /// Internal. A table whose change log a continuous query follows. Each record is one whole change of a row.
     #[doc(hidden)]
     TableLog {
-        /// The value of [`Rows::source`](super::Rows::source) for the log. A query and its views use the same value for the same log.
+        /// The value of [`Rows::source`](super::Rows::source) for the log. A query and its views use the same value for
+        /// the same log.
         index: usize,
         /// The first change to process, as for a stream.
         start: Vec<(ShardId, Lsn, u32)>,
-        /// The value of [`Rows::source`](super::Rows::source) for the rows that the table had at `start`. No other source has it.
-        /// These rows arrive before any change, as insertions with shard 0 and LSN 0.
+        /// The value of [`Rows::source`](super::Rows::source) for the rows that the table had at `start`. No other
+        /// source has it. These rows arrive before any change, as insertions with shard 0 and LSN 0.
         initial: usize,
         /// The `CREATE TABLE` with which the query was created.
         query: Query,

@@ -19,7 +19,8 @@ pub struct Description {
     pub parameters: Vec<Option<PgType>>,
     /// The columns of a `SELECT` or of `RETURNING`.
     pub columns: Vec<ResultColumn>,
-    /// For [`Context::attachment`]. It spares a view read or a change from being bound again, while its view or table stays the same.
+    /// For [`Context::attachment`]. It spares a view read or a change from being bound again, while its view or table
+    /// stays the same.
     pub plan: Attachment,
     /// The part of [`Context::session`] that a run needs.
     pub session_use: SessionUse,

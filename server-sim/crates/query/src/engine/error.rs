@@ -4,7 +4,8 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{class} exception{}: {text}", self.place())]
 pub struct SqlError {
-    /// The stage that refused the statement, such as `Parse`, `Bind` or `Plan`, or the cause of a failure, such as `Memory`.
+    /// The stage that refused the statement, such as `Parse`, `Bind` or `Plan`, or the cause of a failure, such as
+    /// `Memory`.
     pub class: &'static str,
     /// Line and column, starting at 1.
     pub at: Option<(usize, usize)>,

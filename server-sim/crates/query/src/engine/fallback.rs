@@ -5,7 +5,8 @@ use super::error::SqlError;
 use std::any::TypeId;
 use std::cell::RefCell;
 
-/// The type and the address of an engine, and the name of a method. An engine can have the address of one that it wraps.
+/// The type and the address of an engine, and the name of a method. An engine can have the address of one that it
+/// wraps.
 type Call = (TypeId, usize, &'static str);
 
 thread_local! {

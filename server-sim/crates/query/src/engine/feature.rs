@@ -1,7 +1,7 @@
 //! The features of the planner: the steps that change the operators or the stored state of a continuous query.
 //!
-//! To add one, add a line to the list `STORED_BY_NAME`, and call `try_use` before the step. The server then announces the feature,
-//! stores it with each query that uses it, and keeps these queries from the nodes that lack it.
+//! To add one, add a line to the list `STORED_BY_NAME`, and call `try_use` before the step. The server then announces
+//! the feature, stores it with each query that uses it, and keeps these queries from the nodes that lack it.
 
 use std::collections::BTreeSet;
 

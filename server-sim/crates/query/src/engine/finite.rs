@@ -15,16 +15,18 @@ pub trait FiniteQuery: Send {
     /// Returns the records of a source that can affect the result. The caller may skip all others.
     fn range(&self, source: usize) -> ScanRange;
 
-    /// Returns the sources that the caller should read together, in order of append time, if the query needs that to bound its
-    /// memory. The caller first reads all other sources, one after the other: views, then streams in ascending order of size.
+    /// Returns the sources that the caller should read together, in order of append time, if the query needs that to
+    /// bound its memory. The caller first reads all other sources, one after the other: views, then streams in
+    /// ascending order of size.
     fn ordered_sources(&self) -> Vec<usize>;
 
-    /// Internal. With [`Context::streams_rows`](super::Context::streams_rows), describes each view before the first page.
-    /// The query then reads the views in its own order: itself, or through [`FiniteQuery::wanted_view`].
+    /// Internal. With [`Context::streams_rows`](super::Context::streams_rows), describes each view before the first
+    /// page. The query then reads the views in its own order: itself, or through [`FiniteQuery::wanted_view`].
     #[doc(hidden)]
     fn add_view(&mut self, _view: ViewInput) {}
 
-    /// Internal. While the query needs input, returns the view whose rows the caller must push, and the part that it needs.
+    /// Internal. While the query needs input, returns the view whose rows the caller must push, and the part that it
+    /// needs.
     #[doc(hidden)]
     fn wanted_view(&self) -> Option<(usize, &ViewFetch)> {
         None
@@ -43,7 +45,8 @@ pub trait FiniteQuery: Send {
 
     /// Takes the next rows, up to about `max_bytes`. Each is an encoded `google.protobuf.Struct`.
     ///
-    /// A call does a bounded amount of work, so the page may be empty. `None` means that the query needs more input, or is finished.
+    /// A call does a bounded amount of work, so the page may be empty. `None` means that the query needs more input, or
+    /// is finished.
     ///
     /// # Errors
     /// As [`FiniteQuery::push`].

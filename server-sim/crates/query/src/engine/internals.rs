@@ -55,7 +55,8 @@ pub trait Internals: Send + Sync {
     /// An option for the server is invalid, or the statement does not accept it.
     fn outline(&self, text: &str) -> Result<Arc<Outline>, SqlError>;
 
-    /// Fills the values of a context into the plan of its described change. Returns `None` if the text must be parsed instead.
+    /// Fills the values of a context into the plan of its described change. Returns `None` if the text must be parsed
+    /// instead.
     fn prepared_change(&self, context: &Context) -> Option<Command>;
 
     /// Returns the features that a node needs in order to parse a statement, also outside of its query.

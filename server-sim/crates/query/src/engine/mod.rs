@@ -51,8 +51,8 @@ use std::fmt;
 
 /// A query language implementation.
 ///
-/// An engine implements [`Engine::parse`], [`Engine::plan`] and [`Engine::describe_plan`], or their deprecated counterparts. The
-/// default of each calls its counterpart, and returns an error if the engine has neither.
+/// An engine implements [`Engine::parse`], [`Engine::plan`] and [`Engine::describe_plan`], or their deprecated
+/// counterparts. The default of each calls its counterpart, and returns an error if the engine has neither.
 pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// Returns the engine's name and version for `--version` and logging.
     fn version(&self) -> String;
@@ -98,8 +98,8 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// Parses one statement. This must be cheap for any input.
     ///
     /// # Errors
-    /// The statement is invalid. The error includes the position. Its class is [`SqlError::DIALECT`] if the statement needs a
-    /// later dialect.
+    /// The statement is invalid. The error includes the position. Its class is [`SqlError::DIALECT`] if the statement
+    /// needs a later dialect.
     #[expect(deprecated, reason = "engines may implement only the deprecated method")]
     fn parse(&self, text: &str, _context: &Context) -> Result<Command, SqlError> {
         self.read(text).map(Command::Statement)
@@ -131,8 +131,8 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         Ok(Vec::new())
     }
 
-    /// Returns the result columns that identify a row of a view, or `None` if its columns do not determine them. The list is
-    /// empty if the view has at most one row.
+    /// Returns the result columns that identify a row of a view, or `None` if its columns do not determine them. The
+    /// list is empty if the view has at most one row.
     ///
     /// # Errors
     /// As [`Engine::plan`].
@@ -174,8 +174,8 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         Err(Cause::Plan.error(text))
     }
 
-    /// Returns whether [`Operator::snapshot`] of the only source can answer this `SELECT`, given that the source is a view.
-    /// Otherwise it needs [`Engine::plan_finite`].
+    /// Returns whether [`Operator::snapshot`] of the only source can answer this `SELECT`, given that the source is a
+    /// view. Otherwise it needs [`Engine::plan_finite`].
     fn is_view_read(&self, select: &Query, _context: &Context) -> bool {
         select.sources.len() == 1
     }

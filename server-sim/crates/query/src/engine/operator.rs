@@ -16,7 +16,8 @@ use std::time::Duration;
 
 /// A running query.
 ///
-/// An operator is deterministic: it has no access to storage or wall time, so the same rows and watermarks give the same results.
+/// An operator is deterministic: it has no access to storage or wall time, so the same rows and watermarks give the
+/// same results.
 pub trait Operator: Send {
     /// Restores a state entry from an earlier [`Step`] of this query, or of a statement that it replaced.
     ///
@@ -32,8 +33,8 @@ pub trait Operator: Send {
         None
     }
 
-    /// Internal. Like [`Operator::restore`], for changes in the order of the journal. `None` deletes the entry. Returns whether the
-    /// key existed.
+    /// Internal. Like [`Operator::restore`], for changes in the order of the journal. `None` deletes the entry. Returns
+    /// whether the key existed.
     ///
     /// # Errors
     /// The entry cannot be decoded.
@@ -42,10 +43,11 @@ pub trait Operator: Send {
         self.table().map_or(Ok(false), |table| table.replay(key, state))
     }
 
-    /// Processes rows and returns the results and state changes. A failing row is reported and does not affect other rows.
+    /// Processes rows and returns the results and state changes. A failing row is reported and does not affect other
+    /// rows.
     ///
-    /// `watermark_ms` is in milliseconds since the Unix epoch and never decreases, even across runs. The operator has received
-    /// all rows appended before it, counting those in this call, apart from occasional late rows.
+    /// `watermark_ms` is in milliseconds since the Unix epoch and never decreases, even across runs. The operator has
+    /// received all rows appended before it, counting those in this call, apart from occasional late rows.
     ///
     /// # Errors
     /// The query cannot continue.
@@ -56,8 +58,9 @@ pub trait Operator: Send {
         None
     }
 
-    /// Internal. Returns the wall-clock time, in milliseconds since the Unix epoch, at which a condition on `NOW()` next changes for
-    /// a row. The runtime then runs a step, and runs one before a view read. Such an operator reads the clock, and is not deterministic.
+    /// Internal. Returns the wall-clock time, in milliseconds since the Unix epoch, at which a condition on `NOW()`
+    /// next changes for a row. The runtime then runs a step, and runs one before a view read. Such an operator reads
+    /// the clock, and is not deterministic.
     #[doc(hidden)]
     fn clock_due_ms(&self) -> Option<u64> {
         None
@@ -98,8 +101,8 @@ pub trait Operator: Send {
     /// Tells the operator about its source shards. The runtime calls this before each step.
     fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
 
-    /// Internal. Tells the operator whether a commit of a table, or the table's initial rows, will be incomplete after the next
-    /// step. The runtime calls this before each step.
+    /// Internal. Tells the operator whether a commit of a table, or the table's initial rows, will be incomplete after
+    /// the next step. The runtime calls this before each step.
     #[doc(hidden)]
     fn observe_commit(&mut self, _is_open: bool) {}
 
@@ -110,8 +113,8 @@ pub trait Operator: Send {
         usize::MAX
     }
 
-    /// Returns whether a step over a backlog should take more bytes than usual, because the operator writes each changed group
-    /// once per step.
+    /// Returns whether a step over a backlog should take more bytes than usual, because the operator writes each
+    /// changed group once per step.
     fn prefers_large_steps(&self) -> bool {
         false
     }
@@ -124,8 +127,9 @@ pub trait Operator: Send {
 
     /// Returns whether the operator needs the batches of all its shards in order of append time.
     ///
-    /// A shard without unread records delays no other. All stored batches of the same millisecond belong to one step, unless
-    /// that exceeds the size of a step. Among those, the sources that [`Operator::leading_sources`] names come first.
+    /// A shard without unread records delays no other. All stored batches of the same millisecond belong to one step,
+    /// unless that exceeds the size of a step. Among those, the sources that [`Operator::leading_sources`] names come
+    /// first.
     fn needs_time_order(&self) -> bool {
         false
     }
@@ -140,7 +144,8 @@ pub trait Operator: Send {
         false
     }
 
-    /// Visits every state entry whose key [belongs](crate::part_of) to the given one of the [`PARTS`](crate::PARTS) parts.
+    /// Visits every state entry whose key [belongs](crate::part_of) to the given one of the [`PARTS`](crate::PARTS)
+    /// parts.
     ///
     /// A large part is read in several calls, so the order must stay the same until the next step.
     fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
@@ -163,8 +168,8 @@ pub trait Operator: Send {
         None
     }
 
-    /// Internal. Returns the failures that affect the current rows of a view: each reason, its number of rows, and one message.
-    /// Returns `None` if the operator does not track them.
+    /// Internal. Returns the failures that affect the current rows of a view: each reason, its number of rows, and one
+    /// message. Returns `None` if the operator does not track them.
     #[doc(hidden)]
     fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {
         None

@@ -169,8 +169,8 @@ impl Session {
         Session { facts, ..Session::default() }
     }
 
-    /// Adds the visible relations. `all` has the creation time and the name of the others too, so that no OID depends on the
-    /// caller. An entry hides earlier ones of its name.
+    /// Adds the visible relations. `all` has the creation time and the name of the others too, so that no OID depends
+    /// on the caller. An entry hides earlier ones of its name.
     ///
     /// # Errors
     /// As [`Session::charge`].

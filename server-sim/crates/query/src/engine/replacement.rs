@@ -11,6 +11,7 @@ pub struct Replacement {
     pub new_columns: Vec<String>,
     /// Whether one of them also depends on an aggregate that continues, so that its value would be false.
     pub mixes_ages: bool,
-    /// Whether a pipeline, or an aggregate, a key or the condition of the same groups, has the same text and another meaning, as after a change of mode.
+    /// Whether a pipeline, or an aggregate, a key or the condition of the same groups, has the same text and another
+    /// meaning, as after a change of mode.
     pub changes_meaning: bool,
 }

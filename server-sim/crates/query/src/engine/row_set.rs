@@ -17,8 +17,9 @@ pub trait RowSet: Send + fmt::Debug {
     /// Returns the column names in order.
     fn columns(&self) -> &[String];
 
-    /// Internal. Evaluates about `work_bytes` of the source. Returns whether the result is complete, or has `page_bytes` of rows.
-    /// With [`Context::streams_rows`](super::Context::streams_rows), that must hold before each page is taken.
+    /// Internal. Evaluates about `work_bytes` of the source. Returns whether the result is complete, or has
+    /// `page_bytes` of rows. With [`Context::streams_rows`](super::Context::streams_rows), that must hold before each
+    /// page is taken.
     ///
     /// # Errors
     /// The statement cannot continue, for example at its memory limit.
@@ -33,11 +34,12 @@ pub trait RowSet: Send + fmt::Debug {
         None
     }
 
-    /// Takes the next rows, up to about `max_bytes` and at least one. Each is an encoded `google.protobuf.Struct`. The vector is
-    /// empty at the end.
+    /// Takes the next rows, up to about `max_bytes` and at least one. Each is an encoded `google.protobuf.Struct`. The
+    /// vector is empty at the end.
     fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes>;
 
-    /// Returns the rows for which an expression of this `SELECT` failed, as the reason, their number and the last message.
+    /// Returns the rows for which an expression of this `SELECT` failed, as the reason, their number and the last
+    /// message.
     fn failures(&self) -> Vec<(&'static str, u64, String)>;
 
     /// Internal. Returns the [current failures](super::Operator::current_failures) of the view at the time of the read.

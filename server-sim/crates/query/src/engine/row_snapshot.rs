@@ -31,7 +31,8 @@ pub struct ViewInput {
     pub rows: Option<Arc<dyn RowSnapshot>>,
 }
 
-/// Immutable rows. They share their memory with the operator until it changes them, so taking a snapshot copies nothing.
+/// Immutable rows. They share their memory with the operator until it changes them, so taking a snapshot copies
+/// nothing.
 pub trait RowSnapshot: Any + Send + Sync + fmt::Debug {
     /// Returns the memory of all rows, in bytes.
     fn held_bytes(&self) -> usize;

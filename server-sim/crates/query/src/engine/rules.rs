@@ -54,7 +54,8 @@ pub struct Rules {
     pub large_steps: bool,
     /// The stored form of groups.
     pub state_format: StateFormat,
-    /// Event time runs on with the wall clock, and closes the windows of views too. Otherwise it is a watermark per shard.
+    /// Event time runs on with the wall clock, and closes the windows of views too. Otherwise it is a watermark per
+    /// shard.
     pub lag_clock: bool,
     /// An event time that is a number counts as milliseconds, even if it looks like a date.
     pub any_number_is_time: bool,

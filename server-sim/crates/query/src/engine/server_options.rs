@@ -24,7 +24,8 @@ pub enum StatePolicy {
     Keep,
     /// The same, or else the view is computed again from all records that it has counted.
     Rebuild,
-    /// The query starts again with the current plan, from the current rows of its tables and views and its position in its streams.
+    /// The query starts again with the current plan, from the current rows of its tables and views and its position in
+    /// its streams.
     Discard,
 }
 

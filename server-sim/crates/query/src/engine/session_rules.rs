@@ -18,8 +18,8 @@ macro_rules! session_rules {
 }
 
 session_rules! {
-    /// PostgreSQL's further forms are accepted, such as `VALUES` as a query and `OPERATOR(…)`. Forms that would have another
-    /// meaning than there are refused.
+    /// PostgreSQL's further forms are accepted, such as `VALUES` as a query and `OPERATOR(…)`. Forms that would have
+    /// another meaning than there are refused.
     syntax,
     /// The relations, functions and types of `pg_catalog` exist.
     catalog,

@@ -17,7 +17,8 @@ pub struct Query {
     pub sources: Vec<String>,
     /// Whether the query groups its rows. Views require this.
     pub is_grouped: bool,
-    /// Whether the query maintains a view. It then emits no results and keeps its groups for [`Operator::select`](super::Operator::select).
+    /// Whether the query maintains a view. It then emits no results and keeps its groups for
+    /// [`Operator::select`](super::Operator::select).
     pub is_view: bool,
 }
 
@@ -171,7 +172,8 @@ pub enum Command {
     /// Internal. A change of a table whose caller waits for the outcome.
     #[doc(hidden)]
     ChangeTable(TableStatement),
-    /// Internal. An `INSERT … SELECT` that appends the results of its one read to a stream, which stands in for the table.
+    /// Internal. An `INSERT … SELECT` that appends the results of its one read to a stream, which stands in for the
+    /// table.
     #[doc(hidden)]
     AppendSelected(TableStatement),
     /// Internal. A further statement that changes or reads only the catalog.

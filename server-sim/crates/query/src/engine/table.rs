@@ -7,7 +7,8 @@ use hstream_store::ShardId;
 use hstreamdb_proto::change::Position;
 use std::sync::Arc;
 
-/// Gives change records the partition keys of their rows in a table. Returns the indexes of those that change all rows, in order.
+/// Gives change records the partition keys of their rows in a table. Returns the indexes of those that change all rows,
+/// in order.
 pub type Partitioner = Arc<dyn Fn(&mut [Output]) -> Vec<usize> + Send + Sync>;
 
 /// The definition of a table.

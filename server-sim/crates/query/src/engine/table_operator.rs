@@ -18,8 +18,8 @@ pub trait TableOperator {
 
     /// Applies a statement in memory, whole or not at all. The operator is not busy before the call.
     ///
-    /// After one or more statements, the run calls [`Operator::step`](super::Operator::step) without rows. That step must yield
-    /// all their echoes, and enough state changes for a restored operator to complete them.
+    /// After one or more statements, the run calls [`Operator::step`](super::Operator::step) without rows. That step
+    /// must yield all their echoes, and enough state changes for a restored operator to complete them.
     ///
     /// # Errors
     /// The statement has failed and has changed nothing. The table continues.
@@ -31,20 +31,22 @@ pub trait TableOperator {
         false
     }
 
-    /// Tells the operator whether the table is full. It then keeps no rows that an unfinished snapshot has yet to replace.
+    /// Tells the operator whether the table is full. It then keeps no rows that an unfinished snapshot has yet to
+    /// replace.
     fn observe_fullness(&mut self, _is_full: bool) {}
 
     /// Returns the size of the old and new rows that statements have changed since the last step.
     fn uncommitted_bytes(&self) -> usize;
 
-    /// Returns the record for the table's own stream that sets the new row of a recorded change, or deletes its old row.
+    /// Returns the record for the table's own stream that sets the new row of a recorded change, or deletes its old
+    /// row.
     ///
     /// # Errors
     /// The row cannot be decoded.
     fn echo(&self, change: RowChange<'_>) -> Result<Output, SqlError>;
 
-    /// Like [`Operator::restore`](super::Operator::restore), for changes in the order of the journal. `None` deletes the entry.
-    /// Returns whether the key existed.
+    /// Like [`Operator::restore`](super::Operator::restore), for changes in the order of the journal. `None` deletes
+    /// the entry. Returns whether the key existed.
     ///
     /// # Errors
     /// The entry cannot be decoded.
@@ -73,7 +75,8 @@ pub struct Execution<'a> {
 /// The effects of steps and statements, apart from the state changes.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// The recorded changes, also each row that a truncation removes. The old row of each is the previous new row of its key.
+    /// The recorded changes, also each row that a truncation removes. The old row of each is the previous new row of
+    /// its key.
     pub changes: ChangeBuffer,
     /// The records that repeat the effects of statements in the table's own stream, in order.
     pub echoes: Vec<Output>,

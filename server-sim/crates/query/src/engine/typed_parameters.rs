@@ -1,8 +1,8 @@
 //! The parameters of a statement in a PostgreSQL session. They become text only on their way to another node.
 //!
-//! That text is the one of release 0.8. One set is `{"@session":[23,0],"@values":[7,"a"]}`, with the OID of each type or 0.
-//! Several sets are lines: `{"@session":[]}`, the [`Repetition`], and then the values of each set. Whenever the types
-//! change, a line with `=` and the text before the first value comes first.
+//! That text is the one of release 0.8. One set is `{"@session":[23,0],"@values":[7,"a"]}`, with the OID of each type
+//! or 0. Several sets are lines: `{"@session":[]}`, the [`Repetition`], and then the values of each set. Whenever the
+//! types change, a line with `=` and the text before the first value comes first.
 
 use hstreamdb_proto::sql_value::Value;
 use hstreamdb_proto::sql_value::pg_type::PgType;
@@ -14,7 +14,8 @@ const START: &str = r#"{"@session":["#;
 /// The meaning of several sets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Repetition {
-    /// Each set is a statement of its own. The engine may stop before any set but the first, and does so before one that fails.
+    /// Each set is a statement of its own. The engine may stop before any set but the first, and does so before one
+    /// that fails.
     #[default]
     Statements,
     /// Each set adds rows to one `INSERT`.

@@ -1,7 +1,8 @@
 //! Keeps the tables of one capture source at the same entry of its commit log.
 //!
-//! The changes of an entry have its time in every log. A change therefore waits until the other tables of its source, its
-//! *siblings*, are read through that time. The query's view of them is whole once all have released the changes of that time.
+//! The changes of an entry have its time in every log. A change therefore waits until the other tables of its source,
+//! its *siblings*, are read through that time. The query's view of them is whole once all have released the changes of
+//! that time.
 
 use super::log_reader::LogReader;
 use super::progress::Progress;

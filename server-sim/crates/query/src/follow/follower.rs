@@ -100,7 +100,8 @@ impl Follower {
         Some((source, records))
     }
 
-    /// Returns the number of queued batches that complete the open commits. A step ends there, so that its results are emitted.
+    /// Returns the number of queued batches that complete the open commits. A step ends there, so that its results are
+    /// emitted.
     pub fn batches_to_boundary(&self, queue: &VecDeque<Arc<Fetched>>) -> Option<usize> {
         let mut open = Some(&self.progress.open).filter(|open| !open.is_empty())?.clone();
         let closes = |fetched: &Arc<Fetched>| {

@@ -251,7 +251,8 @@ impl LogReader {
         self.batches.iter().rfind(|(batch, _)| batch.lsn <= up_to).map(|(batch, _)| batch.time_ms)
     }
 
-    /// Returns the lowest time of a change that is not released, or `None` if all changes up to the awaited tails are released.
+    /// Returns the lowest time of a change that is not released, or `None` if all changes up to the awaited tails are
+    /// released.
     pub fn next_ms(&self) -> Option<u64> {
         self.first().map(|batch| batch.time_ms).or((!self.has_reached_tails()).then_some(self.last_ms))
     }
@@ -334,8 +335,8 @@ impl LogReader {
         self.probe.is_none() && !self.inputs.is_empty()
     }
 
-    /// Finds out whether the table has changes up to an entry, which was stored before the last catch-up. An idle table then needs
-    /// no commit of its own.
+    /// Finds out whether the table has changes up to an entry, which was stored before the last catch-up. An idle table
+    /// then needs no commit of its own.
     pub fn probe(&mut self, log: &dyn LogStore, entry_ms: u64) -> Result<(), Failure> {
         self.probe = Some((entry_ms, self.tails(log)?));
         Ok(())

@@ -1,9 +1,9 @@
 //! Merges the changes of tables with each other, and with the records of streams, by time.
 //!
-//! A change reaches a log later than its time says. The merge therefore works in rounds. A round takes the batches that are stored,
-//! and then notes the tails of each table's input. A batch waits until every other table has either published a later change, or
-//! applied its input up to those tails. Within one millisecond, changes precede records. Among themselves, the tables of one
-//! capture source follow the rules of [`alignment`] instead.
+//! A change reaches a log later than its time says. The merge therefore works in rounds. A round takes the batches that
+//! are stored, and then notes the tails of each table's input. A batch waits until every other table has either
+//! published a later change, or applied its input up to those tails. Within one millisecond, changes precede records.
+//! Among themselves, the tables of one capture source follow the rules of [`alignment`] instead.
 
 use super::alignment::{self, Alignment};
 use super::log_reader::LogReader;
@@ -18,7 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// The longest time for which the changes of one table wait for another table. The records of streams wait without a limit.
+/// The longest time for which the changes of one table wait for another table. The records of streams wait without a
+/// limit.
 const MAX_TABLE_WAIT: Duration = Duration::from_secs(1);
 
 /// The inputs of a follower that wait for their turn.
@@ -136,7 +137,8 @@ impl Merge {
         Ok(())
     }
 
-    /// Reads the logs for a new round, and returns the time of their last change. The streams then have all earlier records.
+    /// Reads the logs for a new round, and returns the time of their last change. The streams then have all earlier
+    /// records.
     pub async fn read_changes(&mut self) -> Result<Option<u64>, Failure> {
         self.fill().await?;
         let newest = |table: &LogReader| table.newest_ms(self.hold.allowance(table.shard).last());
@@ -203,7 +205,8 @@ impl Merge {
         ))
     }
 
-    /// Another input can stop a commit between two milliseconds. The table has had that state, and no statement spans it.
+    /// Another input can stop a commit between two milliseconds. The table has had that state, and no statement spans
+    /// it.
     fn mark_cuts(&self, released: &mut VecDeque<Arc<Fetched>>) {
         for table in self.tables.iter().filter(|table| table.source == 0) {
             let last =

@@ -1,7 +1,7 @@
 //! Queries that follow the change logs of tables. `docs/decisions/0087-following-tables.md` gives the reasons.
 //!
-//! Such a query first gets the rows that each table had at its start in the log. It then gets the later changes, merged with the
-//! records of its streams by time.
+//! Such a query first gets the rows that each table had at its start in the log. It then gets the later changes, merged
+//! with the records of its streams by time.
 
 mod alignment;
 mod build;

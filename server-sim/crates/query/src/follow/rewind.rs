@@ -79,7 +79,8 @@ impl Rewind {
         self.last.is_some() && self.old.is_empty()
     }
 
-    /// Takes the next key, with the row that it had. `rows` are the next rows of the snapshot, and are empty only at its end.
+    /// Takes the next key, with the row that it had. `rows` are the next rows of the snapshot, and are empty only at
+    /// its end.
     pub fn take(&mut self, rows: &mut VecDeque<KeyedRow>) -> Option<(Bytes, Option<Bytes>)> {
         let changed =
             self.old.first_entry().filter(|first| rows.front().is_none_or(|row| *first.key() <= row.key));

@@ -16,7 +16,8 @@ pub struct SnapshotPages {
     pub pages: BoxStream<'static, Result<Vec<KeyedRow>, String>>,
 }
 
-/// Opens a snapshot with the rows after a key. The empty key precedes all rows. An error is a clause for the query's status.
+/// Opens a snapshot with the rows after a key. The empty key precedes all rows. An error is a clause for the query's
+/// status.
 pub type OpenSnapshot = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Result<SnapshotPages, String>> + Send + Sync>;
 
 /// One use of a table in a query, or in its copy of a view. See [`Source::TableLog`](crate::engine::Source::TableLog).
@@ -32,7 +33,8 @@ pub struct FollowedTable {
     pub initial: usize,
     /// Reads the table from its owner.
     pub open: OpenSnapshot,
-    /// Returns whether the table applies no changes until a user acts. The other tables of its source then go on without it.
+    /// Returns whether the table applies no changes until a user acts. The other tables of its source then go on
+    /// without it.
     pub is_stopped: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 

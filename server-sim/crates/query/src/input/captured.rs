@@ -1,4 +1,5 @@
-//! The input of a table whose stream a source may capture. Its queue has a [`Mark`] before and after the batches of each entry.
+//! The input of a table whose stream a source may capture. Its queue has a [`Mark`] before and after the batches of
+//! each entry.
 
 use super::{Content, Input, Slice};
 use crate::capture::{Captured, Gate, Mark, SourceLookup};

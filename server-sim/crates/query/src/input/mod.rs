@@ -26,8 +26,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Row and byte limits of one fetch, and so of a step. A fetch may exceed them by one batch. In time order, it may take twice as
-/// much to complete a millisecond. See also [`Operator::prefers_large_steps`].
+/// Row and byte limits of one fetch, and so of a step. A fetch may exceed them by one batch. In time order, it may take
+/// twice as much to complete a millisecond. See also [`Operator::prefers_large_steps`].
 const MAX_FETCH_ROWS: u32 = 64 << 10;
 const MAX_FETCH_BYTES: usize = 4 << 20;
 const MAX_LARGE_FETCH_BYTES: usize = 16 << 20;
@@ -221,9 +221,11 @@ impl Input {
         self.queue.push_back(Arc::new(Fetched::new(shard, batch, Content::Records)));
     }
 
-    /// Queues the available batches up to the next gap, unless earlier input is left. Returns whether more input is waiting.
+    /// Queues the available batches up to the next gap, unless earlier input is left. Returns whether more input is
+    /// waiting.
     ///
-    /// It never waits for memory. Without a turn it queues nothing, and [`Input::ready`] resolves when the turn has come.
+    /// It never waits for memory. Without a turn it queues nothing, and [`Input::ready`] resolves when the turn has
+    /// come.
     pub async fn fetch(&mut self, feed: &mut Feed) -> Result<bool, Failure> {
         if !self.is_empty() {
             return Ok(true);
@@ -366,7 +368,8 @@ impl Input {
         };
         if self.queue.is_empty() && !self.has_waiting_records() {
             self.queue.shrink_to(IDLE_QUEUE_CAPACITY);
-            // Otherwise a shard whose next batch is much later would hold back the watermark until the merge reaches that batch.
+            // Otherwise a shard whose next batch is much later would hold back the watermark until the merge reaches
+            // that batch.
             self.next_times.drain(..).for_each(|(shard, time_ms)| self.watermark.note(shard, time_ms));
         }
         let progress =
@@ -384,8 +387,8 @@ impl Input {
         }
     }
 
-    /// Splits a batch only if that batch alone has more than `max_rows` records. In time order, the same holds for the batches of
-    /// one millisecond.
+    /// Splits a batch only if that batch alone has more than `max_rows` records. In time order, the same holds for the
+    /// batches of one millisecond.
     fn take_slices(&mut self, max_rows: usize, max_batches: usize) -> Vec<Slice> {
         let (mut slices, mut room) = (Vec::new(), u32::try_from(max_rows).unwrap_or(u32::MAX).max(1));
         while slices.len() < max_batches
@@ -454,7 +457,8 @@ impl Input {
             || self.follower.as_ref().is_some_and(|follower| follower.is_behind(shard))
     }
 
-    /// Returns the error that ends a query whose source stream was deleted, once all records of its `shards` are processed.
+    /// Returns the error that ends a query whose source stream was deleted, once all records of its `shards` are
+    /// processed.
     pub fn end_of(&self, shards: &[ShardId]) -> Option<Failure> {
         let is_drained = self.is_empty() && !shards.iter().any(|shard| self.has_backlog(*shard));
         shards.first().filter(|_| is_drained).map(|shard| Failure::NoSource(*shard))

@@ -1,6 +1,7 @@
 //! Marks the ends of commits in the results of a view's feed, so that its sink can commit there.
 //!
-//! The last step of a commit may have no result to carry the end. The earlier steps therefore keep one result back, in the journal.
+//! The last step of a commit may have no result to carry the end. The earlier steps therefore keep one result back, in
+//! the journal.
 
 use super::Run;
 use crate::engine::Output;

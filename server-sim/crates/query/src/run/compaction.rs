@@ -15,7 +15,8 @@ use tokio::time::Instant;
 const SLACK_BYTES: usize = if cfg!(test) { 512 } else { 1 << 20 };
 /// The same allowance for the number of changes, relative to the number of state entries.
 const SLACK_CHANGES: usize = if cfg!(test) { 64 } else { 1 << 18 };
-/// Bytes that one compaction round rewrites. It rewrites more if the preceding step changed more entries than that covers.
+/// Bytes that one compaction round rewrites. It rewrites more if the preceding step changed more entries than that
+/// covers.
 const REWRITE_BYTES: usize = 256 << 10;
 /// A round that has rewritten this much begins no further part.
 const MAX_REWRITE_BYTES: usize = 64 << 20;
@@ -25,8 +26,8 @@ const CHANGE_OVERHEAD_BYTES: usize = size_of::<Change>() + 32;
 const TRIM_INTERVAL: Duration = if cfg!(test) { Duration::from_millis(3) } else { Duration::from_secs(10) };
 
 impl Run {
-    /// Compacts the journal: rewrites the oldest table parts and trims the entries before them. The amount of work scales with
-    /// `changed`, the number of entries that the last step changed.
+    /// Compacts the journal: rewrites the oldest table parts and trims the entries before them. The amount of work
+    /// scales with `changed`, the number of entries that the last step changed.
     pub(super) async fn make_room(&mut self, changed: usize) -> Result<(), Failure> {
         let Some(operator) = &self.operator else { return Ok(()) };
         let known = self.table.bytes() + operator.held_bytes();
@@ -75,8 +76,8 @@ impl Run {
         Ok(())
     }
 
-    /// Copies the entries of a part from the index `first` on, as many as one journal entry should hold. Also returns the number
-    /// of all its entries.
+    /// Copies the entries of a part from the index `first` on, as many as one journal entry should hold. Also returns
+    /// the number of all its entries.
     fn copy_part(&self, part: u32, first: usize) -> (Vec<Change>, usize) {
         // It is a fraction of the memory limit, so a part has few pieces.
         let max_bytes = if cfg!(test) { 256 } else { step_limit(2 << 30) / 4 };
@@ -98,8 +99,8 @@ impl Run {
         (changes, count)
     }
 
-    /// Rewrites a large part as ordinary changes, which repeat the current values. A crash in between therefore loses nothing.
-    /// A later run does not recognise the rewrite, and repeats it before it trims.
+    /// Rewrites a large part as ordinary changes, which repeat the current values. A crash in between therefore loses
+    /// nothing. A later run does not recognise the rewrite, and repeats it before it trims.
     async fn rewrite_in_pieces(&mut self, part: u32, mut changes: Vec<Change>) -> Result<(), Failure> {
         let (mut first_lsn, mut written) = (None, 0);
         while !changes.is_empty() {

@@ -1,6 +1,7 @@
 //! The run of a table that cannot grow. Decision 0090 has the reasons.
 //!
-//! Its positions stop at the first change that could enlarge it. A second input reads on from there, and finds the deletions.
+//! Its positions stop at the first change that could enlarge it. A second input reads on from there, and finds the
+//! deletions.
 
 use super::Run;
 use crate::capacity::Capacity;
@@ -133,7 +134,8 @@ impl Run {
         self.add_computed(computed, BTreeSet::new(), watermark_ms, entry).await
     }
 
-    /// Moves the positions of a full table past all records that it has read. None of them waits, or a truncation has voided them.
+    /// Moves the positions of a full table past all records that it has read. None of them waits, or a truncation has
+    /// voided them.
     pub(super) fn pass_backlog(&mut self) {
         let Some(Growth { ahead: Some(ahead), backlog, .. }) = &mut self.growth else { return };
         *backlog = Backlog::default();

@@ -44,7 +44,8 @@ use tokio::time::Instant;
 const POSITION_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// Maximum pause between the steps of a captured table. Its source has grouped the transactions already.
 const CAPTURED_PACE: Duration = Duration::from_millis(5);
-/// The steps of one stored batch share a journal entry up to this size. Beyond it, the journal records a position within the batch.
+/// The steps of one stored batch share a journal entry up to this size. Beyond it, the journal records a position
+/// within the batch.
 const MAX_SHARED_ENTRY_BYTES: usize = if cfg!(test) { 128 } else { 32 << 20 };
 
 /// The parameters of a run.
@@ -368,7 +369,8 @@ impl Run {
         self.add_computed(computed, shards, watermark_ms, entry).await
     }
 
-    /// Takes the operator back after a step that has read these shards. Returns the number of bytes that it adds to `entry`.
+    /// Takes the operator back after a step that has read these shards. Returns the number of bytes that it adds to
+    /// `entry`.
     async fn add_computed(
         &mut self,
         computed: Computed,

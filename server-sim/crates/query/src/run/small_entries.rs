@@ -52,7 +52,8 @@ fn small_entry_bytes(input: &Input) -> Option<usize> {
         .map(|(_, bytes)| bytes)
 }
 
-/// Stops after a step that changes the notices or leaves work. Also returns the changes for the log, and the last watermark.
+/// Stops after a step that changes the notices or leaves work. Also returns the changes for the log, and the last
+/// watermark.
 fn apply(
     operator: Box<dyn Operator>,
     input: &mut Input,

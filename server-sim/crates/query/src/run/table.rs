@@ -1,7 +1,8 @@
 //! The further work of a run that maintains a table. The methods do nothing in other runs.
 //!
-//! Input records and statements change the rows in one order. A journal entry has their state changes, and as its results the
-//! echoes and the batches of the change log. Once those are stored, the run publishes the rows and answers the statements.
+//! Input records and statements change the rows in one order. A journal entry has their state changes, and as its
+//! results the echoes and the batches of the change log. Once those are stored, the run publishes the rows and answers
+//! the statements.
 
 use super::{Run, too_large_result};
 use crate::capture::Mark;
@@ -26,7 +27,8 @@ use std::sync::Arc;
 const UNREAD_ECHOES: Bytes = Bytes::from_static(&[KeyKind::Table as u8, b'e']);
 /// The key of the time of the change log's last batch.
 const LOG_TIME: Bytes = Bytes::from_static(&[KeyKind::Table as u8, b't']);
-/// From this many records on, a step should not share the rows with a snapshot: it would copy every leaf that it changes.
+/// From this many records on, a step should not share the rows with a snapshot: it would copy every leaf that it
+/// changes.
 pub(super) const LARGE_STEP_ROWS: usize = 256;
 
 /// The state that only the run of a table has.
@@ -159,7 +161,8 @@ impl Run {
         Header { time_ms, source, notices: run.notices.clone(), uncommitted, ..Header::commit(inputs) }
     }
 
-    /// Removes the table's own echoes from the input of a step, and prepares the operator. Returns whether it needs the step.
+    /// Removes the table's own echoes from the input of a step, and prepares the operator. Returns whether it needs the
+    /// step.
     pub(super) async fn prepare_table_step(
         &mut self,
         input: &mut StepInput,
@@ -200,7 +203,8 @@ impl Run {
         }
     }
 
-    /// Returns the table's positions, if it has applied the changes that were stored before the first waiting statement.
+    /// Returns the table's positions, if it has applied the changes that were stored before the first waiting
+    /// statement.
     fn ready_positions(&self) -> Option<BTreeMap<ShardId, Lsn>> {
         let queue = &self.table_run.as_ref().filter(|run| !run.active.queue.is_empty())?.active.queue;
         let mut positions: BTreeMap<ShardId, Lsn> = self.reader().next_batches().collect();

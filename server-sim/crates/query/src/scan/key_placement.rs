@@ -1,8 +1,8 @@
 //! Remembers which batches hold only keys of their own shard.
 //!
-//! Clients choose the shard of a record, and the server stores batches without decoding them. A caller of the `Append` RPC can
-//! therefore put any key into any shard. A scan for some keys skips the batches of another shard only after an earlier scan has
-//! checked their keys.
+//! Clients choose the shard of a record, and the server stores batches without decoding them. A caller of the `Append`
+//! RPC can therefore put any key into any shard. A scan for some keys skips the batches of another shard only after an
+//! earlier scan has checked their keys.
 
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
@@ -26,7 +26,8 @@ impl KeyPlacement {
         shards.get(&shard).filter(|checked| checked.contains(&from)).map_or(from, |checked| checked.end() + 1)
     }
 
-    /// Notes that the batches from `first` to `last` hold only keys of their shard. Of two separate ranges, the longer one is kept.
+    /// Notes that the batches from `first` to `last` hold only keys of their shard. Of two separate ranges, the longer
+    /// one is kept.
     pub(super) fn confirm(&self, shard: ShardId, first: Lsn, last: Lsn) {
         let mut shards = self.0.lock();
         if shards.len() >= MAX_SHARDS && !shards.contains_key(&shard) {

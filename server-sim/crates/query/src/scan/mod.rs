@@ -1,7 +1,7 @@
 //! Scans, which feed stored records to a [`FiniteQuery`].
 //!
-//! Three stages overlap: a task reads batches from the store, a second one decompresses them, and the query computes. Short
-//! queues connect the stages, so a scan stops reading when its rows are not taken.
+//! Three stages overlap: a task reads batches from the store, a second one decompresses them, and the query computes.
+//! Short queues connect the stages, so a scan stops reading when its rows are not taken.
 //!
 //! | Module | Purpose |
 //! | --- | --- |
@@ -72,13 +72,14 @@ impl Scan {
         self.needs_input
     }
 
-    /// Returns the records that were unreadable or gone, as the reason, their number and the last message. The number of
-    /// records that were gone is unknown, and given as 0.
+    /// Returns the records that were unreadable or gone, as the reason, their number and the last message. The number
+    /// of records that were gone is unknown, and given as 0.
     pub fn skipped(&self) -> impl Iterator<Item = (&'static str, u64, &str)> {
         self.skipped.iter().map(|(reason, (records, why))| (*reason, *records, why.as_str()))
     }
 
-    /// Internal. Whether trimmed records follow some that were read. A store may notice an earlier expiry only when it is read.
+    /// Internal. Whether trimmed records follow some that were read. A store may notice an earlier expiry only when it
+    /// is read.
     #[doc(hidden)]
     pub fn has_late_trim(&self) -> bool {
         self.has_late_trim

@@ -111,8 +111,8 @@ impl ReadAhead {
 
     /// Starts to read `sources`, each given as its index and its spans.
     ///
-    /// The `ordered` sources come last, merged by append time. The others come one after the other, the smallest first. The
-    /// read fails if its buffers exceed `max_bytes`.
+    /// The `ordered` sources come last, merged by append time. The others come one after the other, the smallest first.
+    /// The read fails if its buffers exceed `max_bytes`.
     pub fn start(
         log: Arc<dyn LogStore>,
         placement: Arc<KeyPlacement>,

@@ -1,7 +1,7 @@
 //! The threads of all scans of a node.
 //!
-//! Steps run on at most half of the CPUs. A pool with as many threads decompresses batches, and helps steps that can divide their
-//! work. Continuous queries have permits of their own, so they never queue behind a scan.
+//! Steps run on at most half of the CPUs. A pool with as many threads decompresses batches, and helps steps that can
+//! divide their work. Continuous queries have permits of their own, so they never queue behind a scan.
 
 use crate::failure::{Failure, engine_failure};
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
@@ -46,7 +46,8 @@ pub(super) async fn run_in_pool<T: Send + 'static>(
     result.await.ok().flatten().ok_or_else(failed)
 }
 
-/// Calls `work` on this thread, and on further threads of the pool, up to `max_threads` in all. Returns when all calls have ended.
+/// Calls `work` on this thread, and on further threads of the pool, up to `max_threads` in all. Returns when all calls
+/// have ended.
 ///
 /// A call in the pool may start late, so the calls should take their tasks from a shared list.
 pub fn in_parallel(max_threads: usize, work: impl Fn() + Sync) {

@@ -1,7 +1,7 @@
 //! Chooses the records that a full table applies, of those that it reads beyond its durable positions.
 //!
-//! Nothing here is journalled. A deletion that has passed waiting changes applies again at its own position, where it also removes
-//! any row that those changes have written. The final rows are therefore those of the stream's order.
+//! Nothing here is journalled. A deletion that has passed waiting changes applies again at its own position, where it
+//! also removes any row that those changes have written. The final rows are therefore those of the stream's order.
 
 use crate::engine::change_class::{ChangeClass, Classifier, ColumnSet};
 use crate::input::{Content, Fetched, Slice};
@@ -38,7 +38,8 @@ impl Backlog {
         self.named_columns
     }
 
-    /// Takes in the next records, and returns those to apply. If the backlog is empty then, the table has passed all. It blocks.
+    /// Takes in the next records, and returns those to apply. If the backlog is empty then, the table has passed all.
+    /// It blocks.
     pub fn admit(&mut self, mut slices: Vec<Slice>, classifier: &Classifier) -> Vec<Slice> {
         let classes = slices.iter().flat_map(|slice| {
             let mut classes = classifier(records_of(slice), slice.fetched.batch.time_ms);

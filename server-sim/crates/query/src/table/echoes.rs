@@ -1,7 +1,7 @@
 //! Tracks the echoes that a table has not read back from its own stream.
 //!
-//! A record that precedes such an echo in the stream is applied after the echo's statement. A replay of the stream would end with
-//! the echo's row instead. The table therefore echoes that row again. A needless echo is harmless.
+//! A record that precedes such an echo in the stream is applied after the echo's statement. A replay of the stream
+//! would end with the echo's row instead. The table therefore echoes that row again. A needless echo is harmless.
 
 use crate::change_log::ChangeBuffer;
 use crate::engine::table_operator::TableOperator;

@@ -1,7 +1,7 @@
 //! Connects the run of a table to its callers: statements go in, and snapshots come out.
 //!
-//! A caller first fetches the tails of the table's input and of its journal. The former say which changes precede the call. The
-//! latter shows a later run, so an owner that was deposed before the call cannot answer it.
+//! A caller first fetches the tails of the table's input and of its journal. The former say which changes precede the
+//! call. The latter shows a later run, so an owner that was deposed before the call cannot answer it.
 
 use crate::capture::{AwaitedInput, Uncommitted};
 use crate::engine::SqlError;
@@ -186,8 +186,8 @@ impl TableLink {
         }
     }
 
-    /// Applies a statement after all changes that were stored before the call, and waits for its commit. It does not begin after
-    /// the deadline, or after the future was dropped.
+    /// Applies a statement after all changes that were stored before the call, and waits for its commit. It does not
+    /// begin after the deadline, or after the future was dropped.
     ///
     /// # Errors
     /// See [`Rejection`].
@@ -222,8 +222,8 @@ impl TableLink {
         last.is_some_and(|last| last.elapsed() < RECENT_STATEMENT)
     }
 
-    /// Sets the shard of the change log, for the active run and for later ones. A shard must never return once it was replaced.
-    /// Calls of `choose` do not overlap, so an earlier choice cannot replace a later one.
+    /// Sets the shard of the change log, for the active run and for later ones. A shard must never return once it was
+    /// replaced. Calls of `choose` do not overlap, so an earlier choice cannot replace a later one.
     pub fn choose_log(&self, choose: impl FnOnce() -> Option<ShardId>) {
         let mut wanted = self.0.wanted_log.lock();
         if std::mem::replace(&mut *wanted, choose()) != *wanted {

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 /// A group takes no further statement once its changed and returned rows have this size, or after this time.
 const GROUP_BYTES: usize = 4 << 20;
 const GROUP_TIME: Duration = Duration::from_millis(10);
-/// Maximum size of the old and new rows of one statement. Its journal entry has up to three times as much, and at most 1 GiB.
+/// Maximum size of the old and new rows of one statement. Its journal entry has up to three times as much, and at most
+/// 1 GiB.
 const MAX_CHANGED_BYTES: usize = 256 << 20;
 /// The memory of a commit, as a multiple of that size.
 const COMMIT_COPIES: usize = 4;

@@ -302,7 +302,8 @@ async fn windows_close_over_several_steps_without_further_rows() {
     }
 }
 
-/// Changes a tenth of its states in each step. Like groups, the states take far more space in memory than in the journal.
+/// Changes a tenth of its states in each step. Like groups, the states take far more space in memory than in the
+/// journal.
 #[derive(Clone, Default)]
 struct Groups {
     states: Arc<Mutex<BTreeMap<u32, Part>>>,

@@ -101,7 +101,8 @@ impl Link {
         self.schemas.last()
     }
 
-    /// Returns the schema with this version, or the oldest one if that is no longer kept. `None` means that the link is outdated.
+    /// Returns the schema with this version, or the oldest one if that is no longer kept. `None` means that the link is
+    /// outdated.
     pub fn schema(&self, version: u32) -> Option<&TableSchema> {
         self.schemas.iter().find(|schema| schema.version >= version)
     }

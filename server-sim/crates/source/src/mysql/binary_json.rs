@@ -1,6 +1,7 @@
 //! Converts MySQL's binary JSON to the text that the server prints for it, without white space.
 //!
-//! The client library's conversion builds a tree, and loses decimals and times. `json_binary.h` of MySQL describes the format.
+//! The client library's conversion builds a tree, and loses decimals and times. `json_binary.h` of MySQL describes the
+//! format.
 
 use super::{decimal, moment::Moment, wire::Input};
 use crate::json;

@@ -23,8 +23,8 @@ pub const SIGNALS: [u8; 3] = [HEARTBEAT, 41, 164];
 /// The flag of an event that is in no file.
 const ARTIFICIAL: u16 = 0x20;
 
-/// Heartbeats come twice a second, and the server waits a day for a reader that is under backpressure. MariaDB sends GTIDs
-/// only to a replica with capability 4.
+/// Heartbeats come twice a second, and the server waits a day for a reader that is under backpressure. MariaDB sends
+/// GTIDs only to a replica with capability 4.
 const READER_SETTINGS: &str = "SET @master_heartbeat_period = 500000000, @source_heartbeat_period = 500000000, \
     @mariadb_slave_capability = 4, SESSION net_write_timeout = 86400";
 

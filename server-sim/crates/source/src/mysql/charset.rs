@@ -1,7 +1,7 @@
 //! Converts text to UTF-8 as the server does.
 //!
-//! The server's legacy character sets differ from the standards of the same names, and between servers. So the source asks
-//! the server to convert every character once.
+//! The server's legacy character sets differ from the standards of the same names, and between servers. So the source
+//! asks the server to convert every character once.
 
 use super::session::{Session, field};
 use crate::json;
@@ -52,7 +52,8 @@ impl Charset {
 
     /// Appends a JSON string. Returns `None` if the bytes are malformed.
     ///
-    /// The server replaces a character that Unicode lacks. In a key, that would merge rows, so it counts as malformed there.
+    /// The server replaces a character that Unicode lacks. In a key, that would merge rows, so it counts as malformed
+    /// there.
     pub fn write(&self, bytes: &[u8], is_key: bool, text: &mut Vec<u8>) -> Option<()> {
         match self {
             Charset::Unicode(encoding) => {

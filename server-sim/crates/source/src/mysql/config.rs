@@ -135,7 +135,8 @@ impl Config {
         self.selection.omits(&table.database, &table.table, column)
     }
 
-    /// Notes a table's columns, in the order of the log. `knows_renames` tells that no statement since the last call was missed.
+    /// Notes a table's columns, in the order of the log. `knows_renames` tells that no statement since the last call
+    /// was missed.
     pub fn track_omissions(&self, table: &TableName, definition: &Definition, knows_renames: bool) {
         let names = definition
             .columns

@@ -1,7 +1,7 @@
 //! Converts the binary form of `DECIMAL` to a JSON number.
 //!
-//! The form has big-endian groups of nine digits, with a shorter group at each end. Its first bit is set unless the number
-//! is negative, and all bits of a negative number are inverted.
+//! The form has big-endian groups of nine digits, with a shorter group at each end. Its first bit is set unless the
+//! number is negative, and all bits of a negative number are inverted.
 
 use super::wire::Input;
 use std::io::Write as _;

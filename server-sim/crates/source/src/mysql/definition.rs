@@ -62,7 +62,8 @@ impl Definition {
         self.columns.iter().position(|column| same(&column.name, name, true))
     }
 
-    /// Takes a missing default character set from the table's current definition, unless a column has changed its own since.
+    /// Takes a missing default character set from the table's current definition, unless a column has changed its own
+    /// since.
     pub fn complete(&mut self, current: &Definition) {
         let is_converted = |column: &Column| {
             let now = current.place(&column.name).map(|place| &current.columns[place].charset);

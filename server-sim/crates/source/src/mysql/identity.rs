@@ -1,4 +1,5 @@
-//! Numbers the columns of a table, so that readers can tell a renamed column from a new one. The server has no such ids.
+//! Numbers the columns of a table, so that readers can tell a renamed column from a new one. The server has no such
+//! ids.
 
 use super::{clause::Clause, definition::Definition, derivation::successor, name::same};
 use serde::{Deserialize, Serialize};

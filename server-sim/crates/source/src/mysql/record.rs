@@ -106,7 +106,8 @@ impl RecordWriter {
         declaration.entry()
     }
 
-    /// Emits the new state or the deletion of a row, or rejects it if a value is invalid. `cell` returns the value of a column.
+    /// Emits the new state or the deletion of a row, or rejects it if a value is invalid. `cell` returns the value of a
+    /// column.
     pub fn write<'a>(
         &self,
         emitter: &mut Emitter,

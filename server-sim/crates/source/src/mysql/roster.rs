@@ -95,7 +95,8 @@ impl Entry {
         Ok(())
     }
 
-    /// Returns whether the runtime can take records with this key. Without the extension, it reads keys only at the start.
+    /// Returns whether the runtime can take records with this key. Without the extension, it reads keys only at the
+    /// start.
     pub fn allows_key(&self, key: &[String]) -> bool {
         emitter::has_transactions() || self.catalog_key == key
     }

@@ -1,7 +1,7 @@
 //! Copies the rows of a table, and finds the binlog position from which its changes follow.
 //!
-//! Every transaction before that position is in the snapshot. On MySQL the snapshot can also have the first transactions
-//! after it. Their events have whole rows, so applying them again ends on the same rows.
+//! Every transaction before that position is in the snapshot. On MySQL the snapshot can also have the first
+//! transactions after it. Their events have whole rows, so applying them again ends on the same rows.
 
 use super::{
     cell::Cell,
@@ -49,7 +49,8 @@ pub enum Obstacle {
     Busy(String),
 }
 
-/// Opens a read view of the table that has all transactions before `reader`. Its position has GTIDs only if that one does.
+/// Opens a read view of the table that has all transactions before `reader`. Its position has GTIDs only if that one
+/// does.
 pub async fn begin(
     session: &mut Session,
     table: &TableName,

@@ -172,7 +172,8 @@ impl TableState {
         entry
     }
 
-    /// Returns an entry from which no release continues, but which tells a table that was set aside from one that was reset.
+    /// Returns an entry from which no release continues, but which tells a table that was set aside from one that was
+    /// reset.
     pub fn unfollowed_entry() -> Value {
         json!({"database": "", "definition": {"columns": [], "key": []}})
     }

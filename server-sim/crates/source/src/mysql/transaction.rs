@@ -22,8 +22,8 @@ const TRANSACTION_PAYLOAD: u8 = 40;
 const TAGGED_GTID: u8 = 42;
 const MARIADB_GTID: u8 = 162;
 const COMPRESSED_QUERY: u8 = 165;
-/// Events that change no rows: the server's stop, the variables and files of a statement, the text of a statement in row
-/// format, lists of GTIDs, the messages of group replication, and checkpoints.
+/// Events that change no rows: the server's stop, the variables and files of a statement, the text of a statement in
+/// row format, lists of GTIDs, the messages of group replication, and checkpoints.
 const WITHOUT_ROWS: [u8; 14] = [3, 5, 9, 11, 13, 14, 17, 29, 35, 36, 37, 160, 161, 163];
 /// The flag by which a server allows readers to skip an event that they do not know.
 const IGNORABLE: u16 = 0x80;

@@ -1,7 +1,7 @@
 //! One captured table: its newest description, its condition, and whether it needs a snapshot.
 //!
-//! The catalog is ahead of the log. A migration is therefore reported as soon as it is seen, but its columns are declared
-//! with their first record, or when the log has passed it. The table is then *settled*.
+//! The catalog is ahead of the log. A migration is therefore reported as soon as it is seen, but its columns are
+//! declared with their first record, or when the log has passed it. The table is then *settled*.
 
 use super::{
     context::Context,

@@ -38,7 +38,8 @@ struct Change<'a> {
 
 #[derive(Default)]
 pub struct Changes {
-    /// PostgreSQL describes a table before its first change, and again after each migration. The table may be captured later.
+    /// PostgreSQL describes a table before its first change, and again after each migration. The table may be captured
+    /// later.
     relations: BTreeMap<u32, Vec<ColumnInfo>>,
     transaction: Option<Transaction>,
     /// Every row of the transaction takes two ordinals, whether or not it is captured.

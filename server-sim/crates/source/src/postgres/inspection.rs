@@ -141,7 +141,8 @@ impl Inspection {
         })
     }
 
-    /// Returns why the log would not identify the table's rows, or why publishing it would stop the application's writes.
+    /// Returns why the log would not identify the table's rows, or why publishing it would stop the application's
+    /// writes.
     pub fn identity_problems(&self, table: &Table, config: &Config) -> Vec<String> {
         let mut problems = table.identity_problems();
         let is_published = self.publication.as_ref().is_some_and(|publication| publication.includes(table));

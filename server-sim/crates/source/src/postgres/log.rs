@@ -35,7 +35,8 @@ const TICK: Duration = Duration::from_millis(250);
 const ROUND_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest interval between status updates.
 const FEEDBACK_INTERVAL: Duration = Duration::from_secs(5);
-/// The connection counts as dead after this long without an answer. A server that decodes a large transaction is slow to answer.
+/// The connection counts as dead after this long without an answer. A server that decodes a large transaction is slow
+/// to answer.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The positions and the time before the payload of an XLogData message.
 const DATA_HEADER_BYTES: usize = 24;
@@ -242,7 +243,8 @@ impl Follower<'_> {
         match preparation.take(self.position) {
             None => return Ok(()),
             Some(Ok((mut connection, snapshot))) => {
-                // A transaction holds its lock for an instant after its end, so the log can have passed the slot after all.
+                // A transaction holds its lock for an instant after its end, so the log can have passed the slot after
+                // all.
                 if self.last_commit < snapshot.position {
                     self.stated.lsn = LsnText(self.position);
                     snapshot.emit(&mut connection, &mut self.roster, &self.stated, &mut self.context)?;

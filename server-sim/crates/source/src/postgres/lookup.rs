@@ -121,7 +121,8 @@ impl<'a> Lookup<'a> {
         Ok(Some(values))
     }
 
-    /// Waits a moment for a transaction to become visible. It may itself wait for the source, as its synchronous standby.
+    /// Waits a moment for a transaction to become visible. It may itself wait for the source, as its synchronous
+    /// standby.
     pub fn await_briefly(&mut self, transaction: u32) -> Result<()> {
         self.becomes_visible(transaction, BRIEF_TIMEOUT).map(drop)
     }

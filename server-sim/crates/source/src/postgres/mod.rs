@@ -1,8 +1,8 @@
 //! Captures the changes of PostgreSQL tables: a snapshot, then logical replication with `pgoutput`.
 //!
 //! `start` checks the database, sets up the publication and the slot, and takes the first snapshots. `log` then follows
-//! the slot, while `feedback`, `watch` and the `preparation` of a later snapshot run on their own threads. `roster` has the
-//! tables, and `drift` finds the migrations that leave their copies wrong.
+//! the slot, while `feedback`, `watch` and the `preparation` of a later snapshot run on their own threads. `roster` has
+//! the tables, and `drift` finds the migrations that leave their copies wrong.
 
 mod captured;
 mod changes;
@@ -60,7 +60,8 @@ use slot::Slot;
 pub struct Postgres(Config);
 
 impl Postgres {
-    /// Applies the state. Without a connector id, the derived name changes with the list of tables, so the saved one wins.
+    /// Applies the state. Without a connector id, the derived name changes with the list of tables, so the saved one
+    /// wins.
     fn config(&self, state: &State) -> Config {
         self.0.selection.omitted.restore(state);
         let saved = state.shared["own_name"].as_str().filter(|_| crate::source::connector_id().is_none());

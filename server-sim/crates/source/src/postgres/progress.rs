@@ -43,7 +43,8 @@ pub struct TableProgress {
     /// The migrations since the snapshot that have left copies wrong.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
-    /// Whether release 0.7 has run since the snapshot. It drops `changes`, so only the runtime knows the table's condition.
+    /// Whether release 0.7 has run since the snapshot. It drops `changes`, so only the runtime knows the table's
+    /// condition.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_inherited: bool,
     /// The ids and names of renamed and dropped columns, until the log has passed their migration.

@@ -6,8 +6,8 @@ use super::{
 use hstream_airbyte::{failure::Result, output, postgres::error::ErrorContext as _};
 use postgres::Client;
 
-/// Publishes generated columns, and withdraws each table that PostgreSQL cannot update while it is published. Returns the
-/// tables as they are afterwards.
+/// Publishes generated columns, and withdraws each table that PostgreSQL cannot update while it is published. Returns
+/// the tables as they are afterwards.
 pub fn protect(client: &mut Client, config: &Config) -> Result<Inspection> {
     let found = Inspection::of(client, config)?;
     let Some(own) = found.publication.as_ref().filter(|own| config.publication.is_none() && own.is_owned)

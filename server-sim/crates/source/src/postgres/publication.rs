@@ -9,7 +9,8 @@ use postgres::Client;
 use postgres_protocol::escape::escape_identifier;
 use serde::Deserialize;
 
-/// Column lists and row filters exist since PostgreSQL 15, and generated columns since 18, so the query reads them from JSON.
+/// Column lists and row filters exist since PostgreSQL 15, and generated columns since 18, so the query reads them from
+/// JSON.
 const DESCRIPTION: &str = "
     SELECT json_build_object(
         'oid', p.oid::int8, 'sql_name', quote_ident(p.pubname), 'is_via_root', p.pubviaroot,
@@ -87,7 +88,8 @@ impl Publication {
         self.published(table).is_some()
     }
 
-    /// Returns the id of the table's entry. It changes if the table is added again, or gets another filter or column list.
+    /// Returns the id of the table's entry. It changes if the table is added again, or gets another filter or column
+    /// list.
     pub fn entry(&self, table: &Table) -> Option<u32> {
         self.entries.iter().find(|entry| entry.table == table.oid).map(|entry| entry.oid)
     }
@@ -149,7 +151,8 @@ impl Publication {
     }
 }
 
-/// Returns the statement that creates a suitable publication. `ONLY` keeps out inheriting tables, which may have no key.
+/// Returns the statement that creates a suitable publication. `ONLY` keeps out inheriting tables, which may have no
+/// key.
 pub fn creation(name: &str, tables: &[&Table]) -> String {
     let has_generated = tables.iter().any(|table| table.can_publish_generated);
     let generated = if has_generated { format!(", {GENERATED_OPTION}") } else { String::new() };

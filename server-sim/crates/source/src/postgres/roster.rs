@@ -94,7 +94,8 @@ impl Roster {
         output::warn(SUBJECT, &message)
     }
 
-    /// Adds, reviews and removes tables. Returns false, and does nothing, if a table was described after the survey began.
+    /// Adds, reviews and removes tables. Returns false, and does nothing, if a table was described after the survey
+    /// began.
     pub fn review(&mut self, survey: Survey, context: &mut Context<'_>) -> Result<bool> {
         let is_overtaken = |captured: &Captured| {
             let agrees = |(table, _): &(Table, _)| table.signature == captured.table.signature;
@@ -212,7 +213,8 @@ impl Roster {
         Ok(())
     }
 
-    /// A renamed table is listed twice until its old name has left. That one is later in the list, and gets the changes.
+    /// A renamed table is listed twice until its old name has left. That one is later in the list, and gets the
+    /// changes.
     fn index(&mut self) {
         self.places = self.tables.iter().map(|captured| captured.table.oid).zip(0..).collect();
     }

@@ -93,7 +93,8 @@ impl Snapshot {
             let Some(captured) = roster.get(table.oid) else { continue };
             match copied {
                 Ok((rows, layout)) => {
-                    // The changes since the interruption can have large values that were read after the slot's position.
+                    // The changes since the interruption can have large values that were read after the slot's
+                    // position.
                     let (end, further) =
                         if bookmark.is_some() { (table.position, " further") } else { (0, "") };
                     context.emitter.end_snapshot(&captured.stream, self.position.0.max(end))?;

@@ -34,8 +34,8 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// The inner failure is a problem that stops the source. It is transient: a migration may be under way, and the next
-    /// start decides. The outer one is that of a query.
+    /// The inner failure is a problem that stops the source. It is transient: a migration may be under way, and the
+    /// next start decides. The outer one is that of a query.
     pub fn take(client: &mut Client, config: &Config) -> Result<Result<Survey>> {
         let began = Instant::now();
         let mut found = protection::protect(client, config)?;

@@ -57,7 +57,8 @@ struct Poller {
 impl Watch {
     /// Starts the thread. It closes `transport` at a problem that stops the source.
     ///
-    /// That also happens when PostgreSQL shuts down, which would otherwise wait for a source that is under backpressure.
+    /// That also happens when PostgreSQL shuts down, which would otherwise wait for a source that is under
+    /// backpressure.
     pub fn spawn(client: Client, config: Config, transport: Arc<Transport>) -> Arc<Watch> {
         let watch = Arc::new(Watch::default());
         let (results, next_survey) = (watch.clone(), Instant::now());

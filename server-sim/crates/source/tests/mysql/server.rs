@@ -218,7 +218,8 @@ impl Server {
     }
 }
 
-/// Starts a shell that kills the server when its stdin closes: in `Child::wait`, or when this process exits for any reason.
+/// Starts a shell that kills the server when its stdin closes: in `Child::wait`, or when this process exits for any
+/// reason.
 fn spawn(flavour: Flavour, port: u16, options: &[String], folder: &Path) -> Child {
     let server = program(flavour, &folder.join("data"));
     Command::new("/bin/sh")

@@ -55,7 +55,8 @@ impl Store {
         }
     }
 
-    /// Returns the data of all records. A TRUNCATE message is `{"truncate": "snapshot"}` or `{"truncate": "statement"}`.
+    /// Returns the data of all records. A TRUNCATE message is `{"truncate": "snapshot"}` or
+    /// `{"truncate": "statement"}`.
     pub fn records(&self, stream: &str) -> &[Value] {
         self.streams.get(stream).map_or(&[], |stream| &stream.records)
     }

@@ -1,4 +1,5 @@
-//! Binds the changes of a PostgreSQL session that come in parts: several sets of parameters, or the portions of a long `INSERT`.
+//! Binds the changes of a PostgreSQL session that come in parts: several sets of parameters, or the portions of a long
+//! `INSERT`.
 //!
 //! The parts become one command, and so share their appends or their commit.
 

@@ -249,7 +249,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Checks the operations that a function has built around its arguments. `index` is the argument that is probably this one.
+    /// Checks the operations that a function has built around its arguments. `index` is the argument that is probably
+    /// this one.
     fn checked(
         &self,
         at: usize,

@@ -1,7 +1,8 @@
 //! Corrects two wrong results of release 0.6 Joins in statements without declared columns.
 //!
-//! Arithmetic on number literals is exact, and a string that is a timestamp compares with a timestamp literal as a time. Both
-//! corrections are calls around the released expression, so the identities of stored aggregates and keys stay the same.
+//! Arithmetic on number literals is exact, and a string that is a timestamp compares with a timestamp literal as a
+//! time. Both corrections are calls around the released expression, so the identities of stored aggregates and keys
+//! stay the same.
 
 use super::bound::Bound;
 use super::scope::Binder;

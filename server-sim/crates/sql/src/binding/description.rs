@@ -97,7 +97,8 @@ pub(super) fn column_types(view: &Query, context: &Context) -> BTreeMap<String, 
     bind(&informed).or_else(|_| bind(context)).unwrap_or_default()
 }
 
-/// Whether values of these types are computed as numbers. Over undeclared fields, the same operations also apply to times.
+/// Whether values of these types are computed as numbers. Over undeclared fields, the same operations also apply to
+/// times.
 pub(super) fn is_number(types: Types) -> bool {
     Types::NUMBER.iter().any(|kind| types.may_be(kind))
         && ![Type::Text, Type::Json, Type::Boolean, Type::Bytes].iter().any(|kind| types.may_be(*kind))
@@ -114,7 +115,8 @@ pub(super) fn announced(types: Types) -> PgType {
 }
 
 impl Binder<'_> {
-    /// Gives the columns of a view without declared columns the types of its definition, if the statement is being described.
+    /// Gives the columns of a view without declared columns the types of its definition, if the statement is being
+    /// described.
     pub(super) fn with_view_types(&self, source: usize, mut columns: Vec<Known>) -> Vec<Known> {
         if let Some(findings) = self.findings()
             && let Some(view) = self.sources.get(source).and_then(|name| findings.views.get(name))

@@ -1,4 +1,5 @@
-//! The values that `GROUP BY` determines without storing them in its key. An aggregate takes each from one row of the group.
+//! The values that `GROUP BY` determines without storing them in its key. An aggregate takes each from one row of the
+//! group.
 //!
 //! These are the other columns of a table whose primary key is grouped, and an interval, whose key has only its length.
 
@@ -38,7 +39,8 @@ pub(super) fn represent(
 }
 
 impl Binder<'_> {
-    /// Notes that values of these types become keys. Returns whether they are intervals, and are compared by their length.
+    /// Notes that values of these types become keys. Returns whether they are intervals, and are compared by their
+    /// length.
     pub(super) fn note_key(&self, types: Types) -> bool {
         types.only() == Some(Type::Interval) && self.features.try_use(feature::EQUAL_INTERVALS)
     }

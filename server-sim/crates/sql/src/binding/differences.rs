@@ -1,4 +1,5 @@
-//! Warns where a documented difference from PostgreSQL changes a result although the statement follows PostgreSQL's rules.
+//! Warns where a documented difference from PostgreSQL changes a result although the statement follows PostgreSQL's
+//! rules.
 //!
 //! Each warning names a spelling that has none. `surprises` has the warnings for statements without declared columns.
 

@@ -140,7 +140,8 @@ impl Binder<'_> {
             ));
         }
         let mut qualifiers: Vec<String> = qualifiers_of(table).take(1).cloned().collect();
-        // The name of an undeclared stream with an alias still qualifies its columns, unless another table has that name.
+        // The name of an undeclared stream with an alias still qualifies its columns, unless another table has that
+        // name.
         if let Some(own) = qualifiers_of(table).nth(1).filter(|own| *own != name) {
             let is_declared = self.is_postgres
                 || (self.has_declarations

@@ -130,8 +130,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Moves `FROM` and `WHERE` to a subquery that selects the keys and the inputs of the aggregates, and makes the grouping read
-    /// those. Returns the subquery and its columns.
+    /// Moves `FROM` and `WHERE` to a subquery that selects the keys and the inputs of the aggregates, and makes the
+    /// grouping read those. Returns the subquery and its columns.
     fn add_ungrouped_rows(
         &mut self,
         block: &mut Block,

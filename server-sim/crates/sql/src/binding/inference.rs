@@ -1,4 +1,5 @@
-//! Infers the types of parameters while a statement is described. Each parameter is then a placeholder instead of a constant.
+//! Infers the types of parameters while a statement is described. Each parameter is then a placeholder instead of a
+//! constant.
 //!
 //! As in PostgreSQL, the first use that implies a type decides.
 
@@ -122,7 +123,8 @@ impl Binder<'_> {
         bound.with_type(parameter.pg_type.get_or_insert(PgType { modifier: -1, ..pg_type }).static_type())
     }
 
-    /// Like [`Binder::expecting`], where only a constant is allowed. A stand-in replaces one that depends on parameters.
+    /// Like [`Binder::expecting`], where only a constant is allowed. A stand-in replaces one that depends on
+    /// parameters.
     pub(super) fn expecting_constant(&self, bound: Bound, base: Base) -> Bound {
         let Bound { expression, types } = self.expecting(bound, base.into());
         match is_unbound(&expression) && expression.columns().is_empty() {

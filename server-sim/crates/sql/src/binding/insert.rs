@@ -31,7 +31,8 @@ impl Binder<'_> {
         })
     }
 
-    /// Converts a row for a stream or a table. Without a column list, the values fill the first columns. The others are NULL.
+    /// Converts a row for a stream or a table. Without a column list, the values fill the first columns. The others are
+    /// NULL.
     pub(super) fn declared_row(
         &mut self,
         at: usize,

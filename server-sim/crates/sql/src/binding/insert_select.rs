@@ -10,7 +10,8 @@ use hstream_query::internal::{Schema, SchemaKind};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 impl Binder<'_> {
-    /// Matches the results of the query that was just bound to the columns of `target`, as a reader will match the fields.
+    /// Matches the results of the query that was just bound to the columns of `target`, as a reader will match the
+    /// fields.
     ///
     /// # Errors
     /// A column is unknown, can never fit, or is required and missing.

@@ -137,7 +137,8 @@ impl Binder<'_> {
         Ok(items)
     }
 
-    /// The table, name and value of each column of some tables. With `merges`, the two columns of a `USING` have one value.
+    /// The table, name and value of each column of some tables. With `merges`, the two columns of a `USING` have one
+    /// value.
     fn starred_columns(
         &mut self,
         at: usize,
@@ -195,7 +196,8 @@ impl Binder<'_> {
         Ok(Selected { item: item(expression), types, tokens: value.tokens.clone(), label: None })
     }
 
-    /// Checks an item against the earlier ones. A repeated item stays in the list until the end, since positions count it.
+    /// Checks an item against the earlier ones. A repeated item stays in the list until the end, since positions count
+    /// it.
     fn add_item(&self, items: &mut Vec<Selected>, selected: Selected) -> Result<(), SqlError> {
         let clash = items.iter().find_map(|earlier| match (&earlier.item, &selected.item) {
             (earlier, item) if !has_same_target(earlier, item) || earlier == item => None,

@@ -1,6 +1,7 @@
 //! Reads a string literal as JSON beside a JSON operand, as PostgreSQL does.
 //!
-//! A literal that is not valid JSON stays a string, so `doc->'name' || '!'` is text. Stored identities keep the literal as written.
+//! A literal that is not valid JSON stays a string, so `doc->'name' || '!'` is text. Stored identities keep the literal
+//! as written.
 
 use super::bound::Bound;
 use super::coercion::{array_of, is_untyped};
@@ -103,7 +104,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Reads the strings that are objects or arrays, among values that have no common type because one is part of a document.
+    /// Reads the strings that are objects or arrays, among values that have no common type because one is part of a
+    /// document.
     pub(super) fn read_documents(&self, values: &mut [Bound]) {
         if values.iter().any(|value| self.may_be_document(value)) {
             for value in values {

@@ -93,7 +93,8 @@ impl Binder<'_> {
         Ok(if self.follows_postgres() { typed(Bound::constant(value)) } else { Bound::constant(value) })
     }
 
-    /// `7.0` is a FLOAT, unless the statement follows PostgreSQL. A whole number beyond 64 bits is a DECIMAL if that can hold it, so that it equals such an id in a record.
+    /// `7.0` is a FLOAT, unless the statement follows PostgreSQL. A whole number beyond 64 bits is a DECIMAL if that
+    /// can hold it, so that it equals such an id in a record.
     fn number(&self, digits: &str) -> Option<Value<'static>> {
         let large = || digits.parse::<i128>().ok().filter(|_| self.rules.exact_literals);
         let exact = || Decimal::parse(digits).filter(|_| self.follows_postgres());

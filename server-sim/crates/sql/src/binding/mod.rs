@@ -219,7 +219,8 @@ pub(crate) fn emits(query: &Query, context: &Context) -> bool {
         .unwrap_or(false)
 }
 
-/// Returns the parts of a query's text that its state depends on: all tokens but the options that can change with the state kept.
+/// Returns the parts of a query's text that its state depends on: all tokens but the options that can change with the
+/// state kept.
 pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String, SqlError> {
     if table::is_table(query) {
         return Ok(query.text.clone());

@@ -1,4 +1,5 @@
-//! Binds an operation by the rules that apply to its operands: PostgreSQL's for declared columns, and otherwise the dynamic ones.
+//! Binds an operation by the rules that apply to its operands: PostgreSQL's for declared columns, and otherwise the
+//! dynamic ones.
 
 use super::bound::Bound;
 use super::coercion::{common, common_types, is_untyped, number_type, scalar_of, typed};

@@ -22,7 +22,8 @@ const MAX_CALLS: usize = 32;
 /// Maximum distance in `LAG`, `LEAD` and `ROWS`.
 const MAX_OFFSET_ROWS: i64 = 1_000_000;
 
-/// The bucket of a row, from its number, the number of rows and the number of buckets. The first buckets get the remainder.
+/// The bucket of a row, from its number, the number of rows and the number of buckets. The first buckets get the
+/// remainder.
 static BUCKET: Function = Function::new("NTILE", &[Types::ANY; 3], Types::of(Type::Integer), |of| {
     let [number, rows, buckets] = [0, 1, 2].map(|index| of[index].as_integer().unwrap_or(1).max(1));
     let (size, larger) = (rows / buckets, rows % buckets);

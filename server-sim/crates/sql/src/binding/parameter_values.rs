@@ -36,7 +36,8 @@ pub(super) struct ParameterValues {
     used_bytes: usize,
     /// The number of uses of the parameters in `wall_clock`.
     pub(super) wall_clock_uses: usize,
-    /// Whether [`ParameterValues::take`] returns a time without a zone as that time in UTC, as SQL reads it in a record.
+    /// Whether [`ParameterValues::take`] returns a time without a zone as that time in UTC, as SQL reads it in a
+    /// record.
     pub(super) gives_wall_clock: bool,
     /// The types of a session's parameters.
     pub(super) types: Vec<Option<PgType>>,
@@ -201,8 +202,8 @@ fn decoded(given: BTreeMap<String, &RawValue>) -> Result<ByName, Fault> {
     values.collect()
 }
 
-/// Whether an object that SQL cannot decode has only a label's field. A number that SQL cannot compute with, such as NaN, is valid:
-/// it equals the same object in a record.
+/// Whether an object that SQL cannot decode has only a label's field. A number that SQL cannot compute with, such as
+/// NaN, is valid: it equals the same object in a record.
 fn is_invalid_label(object: &str) -> bool {
     let mut fields = json::fields(object);
     let Some((name, value)) = fields.next().filter(|_| fields.next().is_none()) else { return false };

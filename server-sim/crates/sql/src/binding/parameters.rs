@@ -1,8 +1,8 @@
 //! Binds parameters, and the comparisons in which they take part.
 //!
-//! Clients return some values as strings, and store some as strings. A parameter therefore adapts to the value that it is
-//! compared with, so that `field = $1` finds whatever a client has read or written. Literals do not adapt.
-//! In a PostgreSQL session, a parameter instead has a type, or is read like a literal.
+//! Clients return some values as strings, and store some as strings. A parameter therefore adapts to the value that it
+//! is compared with, so that `field = $1` finds whatever a client has read or written. Literals do not adapt. In a
+//! PostgreSQL session, a parameter instead has a type, or is read like a literal.
 
 use super::bound::Bound;
 use super::coercion::{scalar_of, structured};
@@ -67,7 +67,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Whether a parameter of a session has the type JSON. If its value is a string, that is not the text of a document.
+    /// Whether a parameter of a session has the type JSON. If its value is a string, that is not the text of a
+    /// document.
     pub(super) fn is_json_parameter(&self, mut expr: &Expr) -> bool {
         while let Expr::Cast { expr: inner, data_type: DataType::JSON | DataType::JSONB, .. } = expr {
             expr = inner;
@@ -182,7 +183,8 @@ impl Binder<'_> {
         self.call(self.at, Operation::Function(&functions::EQUALS_ANY), arguments)
     }
 
-    /// Adapts the first operand and the others to each other. With `is_list`, the second is an array of values to compare with.
+    /// Adapts the first operand and the others to each other. With `is_list`, the second is an array of values to
+    /// compare with.
     pub(super) fn adapted(
         &mut self,
         mut operands: Vec<Operand<'_>>,

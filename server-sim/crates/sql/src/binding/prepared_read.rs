@@ -21,7 +21,8 @@ pub(super) struct PreparedRead {
 impl PreparedRead {
     pub(super) fn of(blocks: &Blocks, is_reusable: bool) -> Option<PreparedRead> {
         let select = &blocks.root.select;
-        // Computed constants and compiled patterns could take far more memory than the text, for which a session is charged.
+        // Computed constants and compiled patterns could take far more memory than the text, for which a session is
+        // charged.
         let is_small = |expression: &Expression| super::table::size(expression) <= select.query.text.len();
         let template = ungrouped_copy(select)
             .filter(|_| is_reusable && blocks.surprises.is_empty())

@@ -192,7 +192,8 @@ impl Binder<'_> {
         Ok((Rows::Blocks(blocks), Some(columns)))
     }
 
-    /// Gives a column of a `UNION` one type in all members if it is declared in all of them, and otherwise no known type.
+    /// Gives a column of a `UNION` one type in all members if it is declared in all of them, and otherwise no known
+    /// type.
     fn unify_column(&mut self, at: usize, members: &[usize], column: usize) -> Result<(), SqlError> {
         let value = |member: &usize| {
             let known = self.results.get(member)?.get(column).filter(|known| known.is_declared)?;

@@ -1,7 +1,8 @@
 //! Corrects expressions to which release 0.8 gave another value than PostgreSQL.
 //!
-//! A stored query keeps the released values, so each correction is the feature [`CORRECTIONS`], and changes the identity of its
-//! expression. It applies only where it can change a result, because the nodes of 0.8 cannot run a query with it.
+//! A stored query keeps the released values, so each correction is the feature [`CORRECTIONS`], and changes the
+//! identity of its expression. It applies only where it can change a result, because the nodes of 0.8 cannot run a
+//! query with it.
 
 use super::bound::Bound;
 use super::coercion::{array_of, is_untyped};
@@ -135,8 +136,8 @@ impl Binder<'_> {
         (is_json && !self.has_undeclared_sources).then_some(value)
     }
 
-    /// Binds `=`, `<>` or `IN` of a part of a document in strict mode, where JSON's `null` is a value. Returns `None` for other
-    /// operations, and for an equality that can be the key of a join.
+    /// Binds `=`, `<>` or `IN` of a part of a document in strict mode, where JSON's `null` is a value. Returns `None`
+    /// for other operations, and for an equality that can be the key of a join.
     pub(super) fn jsonb_equality(&self, at: usize, operation: &Operation, of: &[Bound]) -> Option<Outcome> {
         let is_negated = *operation == Operation::Compare(Comparison::NotEqual);
         let is_equality = || {
@@ -202,7 +203,8 @@ impl Binder<'_> {
         Ok((function, inputs, array.map_or(types, ColumnType::types)))
     }
 
-    /// Refuses `DISTINCT ON` beside a set function in the select list, if `ORDER BY` does not name it. PostgreSQL then adds its rows last.
+    /// Refuses `DISTINCT ON` beside a set function in the select list, if `ORDER BY` does not name it. PostgreSQL then
+    /// adds its rows last.
     pub(super) fn check_distinct_sets(&self, at: usize, order: &[(usize, SortKey)]) -> Result<(), SqlError> {
         let Scope { tables, owners, series_call, set_calls, is_joined, .. } = &self.scope;
         let is_element = |column| {

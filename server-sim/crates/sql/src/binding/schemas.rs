@@ -163,7 +163,8 @@ impl Binder<'_> {
                 }
                 return Ok(self.with_view_types(*source, columns));
             }
-            // Other columns keep an unknown type, so that a type check cannot refuse a statement that an earlier release accepts.
+            // Other columns keep an unknown type, so that a type check cannot refuse a statement that an earlier
+            // release accepts.
             Rows::Blocks(members) => {
                 let results =
                     members.first().and_then(|member| self.results.get(member)).into_iter().flatten();

@@ -25,7 +25,8 @@ use std::sync::Arc;
 
 /// Maximum number of operations in a statement, after aliases are replaced with their expressions.
 const MAX_OPERATIONS: usize = 200_000;
-/// Maximum total size of the constants that a statement computes, as with `REPEAT`. It bounds the time and memory for binding.
+/// Maximum total size of the constants that a statement computes, as with `REPEAT`. It bounds the time and memory for
+/// binding.
 const MAX_COMPUTED_BYTES: usize = 64 << 20;
 /// Maximum number of regular expressions in a statement. Each can take megabytes once it is compiled.
 const MAX_PATTERNS: usize = 64;

@@ -231,7 +231,8 @@ impl Binder<'_> {
             .any(|item| contains(item, &|part| self.field_name(part) == Some(name)))
     }
 
-    /// Uses a clause that withdraws results, if a continuous `SELECT` may. Those of a view or of a subquery can be withdrawn.
+    /// Uses a clause that withdraws results, if a continuous `SELECT` may. Those of a view or of a subquery can be
+    /// withdrawn.
     fn try_rank(&self, purpose: Purpose, is_root: bool, feature: Feature) -> bool {
         (purpose == Purpose::View || !is_root)
             && !self.rules.view_is_one_grouping

@@ -1,6 +1,7 @@
 //! Binds the functions that give rows in a PostgreSQL session as arrays for `UNNEST`.
 //!
-//! The calls of one select list advance together, so they share an array. Each of its elements has a value for every call.
+//! The calls of one select list advance together, so they share an array. Each of its elements has a value for every
+//! call.
 
 use super::bound::Bound;
 use super::call::{name_of, plain_arguments};
@@ -59,7 +60,8 @@ pub(super) fn is_element_position(root: &Expr, path: &[AccessExpr]) -> bool {
 }
 
 impl Binder<'_> {
-    /// Binds a call in `FROM`, or the tuple of the calls in a select list. The types of the result are those of the elements.
+    /// Binds a call in `FROM`, or the tuple of the calls in a select list. The types of the result are those of the
+    /// elements.
     pub(super) fn function_rows(&mut self, calls: &Located) -> Outcome {
         let at = calls.tokens.start;
         match (&calls.expr, SetFunction::named(self.source.token(at))) {
@@ -150,7 +152,8 @@ impl Binder<'_> {
         Ok(array)
     }
 
-    /// Binds a call in an expression as its value in the current row. `GROUP BY` and `ORDER BY` can repeat a selected call.
+    /// Binds a call in an expression as its value in the current row. `GROUP BY` and `ORDER BY` can repeat a selected
+    /// call.
     pub(super) fn selected_element(&mut self, at: usize) -> Outcome {
         let calls = &self.scope.set_calls;
         let text = |at: usize| self.source.compact(at..self.source.after_parentheses(at));

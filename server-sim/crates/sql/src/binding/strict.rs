@@ -82,7 +82,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Binds arithmetic whose operands may both be integers, or returns `None` if the rules for declared columns suffice.
+    /// Binds arithmetic whose operands may both be integers, or returns `None` if the rules for declared columns
+    /// suffice.
     pub(super) fn strict_arithmetic(
         &self,
         at: usize,

@@ -1,6 +1,7 @@
 //! Warns about expressions without declared columns that PostgreSQL reads differently.
 //!
-//! Only forms that are almost never meant in this server's sense get a warning, and each names a spelling that has none.
+//! Only forms that are almost never meant in this server's sense get a warning, and each names a spelling that has
+//! none.
 
 use super::bound::Bound;
 use super::call::name_of;

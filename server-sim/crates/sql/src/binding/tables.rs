@@ -118,7 +118,8 @@ impl Binder<'_> {
         self.call(at, Operation::Case, vec![has_field, field, alias])
     }
 
-    /// Binds a name that no table has. It may still turn out to be a window bound, or in an undeclared statement an alias.
+    /// Binds a name that no table has. It may still turn out to be a window bound, or in an undeclared statement an
+    /// alias.
     fn unknown(&mut self, at: usize, column: Column) -> Result<Bound, SqlError> {
         let column = match window_bound(column.name()).filter(|_| self.scope.may_have_window) {
             _ if !self.is_postgres => column,

@@ -1,7 +1,7 @@
 //! Binds the name `record`, under which a PostgreSQL session shows `*` of an undeclared stream.
 //!
-//! A field of that name wins in the rows that have it. The name means only that field wherever a whole row would be of no use, so
-//! `record IS NULL` and `SUM(record)` keep their meaning.
+//! A field of that name wins in the rows that have it. The name means only that field wherever a whole row would be of
+//! no use, so `record IS NULL` and `SUM(record)` keep their meaning.
 
 use super::call::name_of;
 use super::json_operands::without_parentheses;

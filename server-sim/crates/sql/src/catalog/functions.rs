@@ -83,7 +83,8 @@ impl CatalogFunction {
     }
 }
 
-/// The result for comments, sequences, rules and other objects that do not exist here, and for sizes, which are unknown.
+/// The result for comments, sequences, rules and other objects that do not exist here, and for sizes, which are
+/// unknown.
 const ABSENT: Run = |_, _| Ok(Value::Null);
 
 static FUNCTIONS: &[CatalogFunction] = &[

@@ -103,7 +103,8 @@ fn range(uses: &[&SourceFilter], name: &String, schema: Option<&Schema>) -> Opti
     Some(bounds(&condition.clone().folded(), column, types).map(|bound| parameter(&bound?, types)))
 }
 
-/// A constant as JSON. `None` for a string that the column cannot have, and that the fetch would therefore refuse or change.
+/// A constant as JSON. `None` for a string that the column cannot have, and that the fetch would therefore refuse or
+/// change.
 fn parameter(constant: &Value<'static>, types: Types) -> Option<String> {
     let declared = types.declared().filter(|_| types.only() == Some(Type::Text));
     let fits = declared.is_none_or(|declared| declared.convert(constant.clone()).as_ref() == Ok(constant));

@@ -47,8 +47,8 @@ impl Arithmetic {
 
     /// Applies the operator to non-NULL values.
     ///
-    /// Whole numbers are exact within 64 bits regardless of their type, because one source may send both `7` and `7.5`. So `7 /
-    /// 2` is 3.5, and a sum that overflows an INTEGER is a FLOAT.
+    /// Whole numbers are exact within 64 bits regardless of their type, because one source may send both `7` and `7.5`.
+    /// So `7 / 2` is 3.5, and a sum that overflows an INTEGER is a FLOAT.
     #[inline]
     pub(crate) fn apply<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
         if matches!(left, Value::Decimal(_)) || matches!(right, Value::Decimal(_)) {
@@ -66,7 +66,8 @@ impl Arithmetic {
         }
     }
 
-    /// Applies the operator to declared integers. As in PostgreSQL, a quotient is truncated, and an overflow is an error.
+    /// Applies the operator to declared integers. As in PostgreSQL, a quotient is truncated, and an overflow is an
+    /// error.
     #[inline]
     pub(crate) fn apply_to_integers<'a>(
         self,

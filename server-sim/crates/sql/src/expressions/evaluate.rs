@@ -191,8 +191,8 @@ impl Expression {
         operation.apply(&values)
     }
 
-    /// Folds constant subexpressions and compiles constant patterns. A subexpression that fails is kept, and fails for each row
-    /// that evaluates it.
+    /// Folds constant subexpressions and compiles constant patterns. A subexpression that fails is kept, and fails for
+    /// each row that evaluates it.
     pub(crate) fn folded(self) -> Expression {
         self.fold(None)
     }

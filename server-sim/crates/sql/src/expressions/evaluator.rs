@@ -8,7 +8,8 @@ use hstreamdb_proto::sql_error::Fault;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// Limits of one chunk. They bound the memory of a step, whatever the width of the query, and keep the values in the CPU cache.
+/// Limits of one chunk. They bound the memory of a step, whatever the width of the query, and keep the values in the
+/// CPU cache.
 const MAX_CHUNK_VALUES: usize = 1 << 11;
 pub(crate) const MAX_CHUNK_ROWS: usize = 8192;
 /// A chunk ends once its rows have about this many bytes.
@@ -58,7 +59,8 @@ impl<'v> Chunk<'v> {
         Chunk { values, columns, rows: 0 }
     }
 
-    /// Adds a row of NULLs to a prefilled chunk, which `fill` replaces with values. If that fails, the row is removed again.
+    /// Adds a row of NULLs to a prefilled chunk, which `fill` replaces with values. If that fails, the row is removed
+    /// again.
     #[inline]
     pub(crate) fn push_with<E>(
         &mut self,

@@ -14,7 +14,8 @@ pub(crate) use crate::values::Types;
 
 const BOOLEAN: Types = Types::of(Type::Boolean);
 
-/// The result types of a binary operator for each pair of operand types. [`Types::NULL`] marks a pair that always fails.
+/// The result types of a binary operator for each pair of operand types. [`Types::NULL`] marks a pair that always
+/// fails.
 struct Table([[Types; Types::LIST.len() + 1]; Types::LIST.len() + 1]);
 
 /// The tables come from running the operators on samples, so they cannot disagree with them.

@@ -18,7 +18,8 @@ fn needs_cast(from: Type, to: ColumnType) -> bool {
 
 /// Returns the type to which an assigned expression is cast. It has no limits, because a cast would cut a long string.
 ///
-/// The conversion to the column gives other results than PostgreSQL for a few types, so the strict mode casts those too.
+/// The conversion to the column gives other results than PostgreSQL for a few types, so the strict mode casts those
+/// too.
 pub(crate) fn assignment_cast(types: Types, column: &DeclaredColumn, is_strict: bool) -> Option<ColumnType> {
     let elements =
         types.declared().and_then(ColumnType::element).zip(column.data_type.and_then(ColumnType::element));

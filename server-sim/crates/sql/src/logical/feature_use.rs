@@ -1,7 +1,7 @@
 //! Records the [features](hstream_query::internal::feature) that the plan of a query uses.
 //!
-//! The operators of a continuous query and their order are part of its stored state. A stored query may therefore use only the
-//! features with which it was created.
+//! The operators of a continuous query and their order are part of its stored state. A stored query may therefore use
+//! only the features with which it was created.
 
 use crate::expressions::functions::INTERVAL_KEY;
 use crate::expressions::{Expression, Operation};
@@ -40,7 +40,8 @@ impl FeatureUse {
         is_allowed
     }
 
-    /// Returns the key for a value of unknown type. It has only the length of an interval, if the query compares intervals.
+    /// Returns the key for a value of unknown type. It has only the length of an interval, if the query compares
+    /// intervals.
     pub(crate) fn key_of(&self, value: Expression) -> Expression {
         if !self.used.borrow().contains(&EQUAL_INTERVALS) {
             return value;

@@ -87,7 +87,8 @@ pub(crate) fn bounds(condition: &Expression, column: usize, types: Types) -> [Op
     [lows.into_iter().max_by(Value::total_order), highs.into_iter().min_by(Value::total_order)]
 }
 
-/// The constant `limit` in the form of the column's values, if `subject` is the column and they compare as their keys do.
+/// The constant `limit` in the form of the column's values, if `subject` is the column and they compare as their keys
+/// do.
 fn bound(subject: &Expression, limit: &Expression, column: usize, types: Types) -> Option<Value<'static>> {
     let Expression::Constant(constant) = as_written(limit) else { return None };
     if *as_written(subject) != Expression::Column(column) || !is_ordered(types) {

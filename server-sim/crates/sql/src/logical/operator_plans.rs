@@ -44,7 +44,8 @@ pub(crate) struct Star {
     pub(crate) reserved: HashSet<String>,
     /// Before a join: the prefix to add.
     pub(crate) qualifier: String,
-    /// Whether it copies fields whose names look hidden. Only a query with a single operator does, because it adds none.
+    /// Whether it copies fields whose names look hidden. Only a query with a single operator does, because it adds
+    /// none.
     pub(crate) copies_hidden: bool,
 }
 
@@ -71,8 +72,8 @@ pub(crate) struct JoinPlan {
     pub(crate) sides: [JoinSide; 2],
     /// The part of the condition that the keys and the interval do not cover.
     pub(crate) condition: Option<Expression>,
-    /// A pair matches if the right time minus the left time is within these bounds, inclusive. Each side then is append-only.
-    /// Without bounds, the query is finite or at least one side is updating.
+    /// A pair matches if the right time minus the left time is within these bounds, inclusive. Each side then is
+    /// append-only. Without bounds, the query is finite or at least one side is updating.
     pub(crate) interval_ms: Option<(i64, i64)>,
     pub(crate) options: TimeOptions,
     /// The source text of the condition.
@@ -106,18 +107,20 @@ pub(crate) enum Role {
 /// How a grouped `SELECT` runs in a pipeline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct GroupSettings {
-    /// In a continuous subquery, a window emits only final results. They are append-only, and their time is the window's end.
+    /// In a continuous subquery, a window emits only final results. They are append-only, and their time is the
+    /// window's end.
     pub(crate) role: Role,
     pub(crate) has_updating_input: bool,
     /// Whether the input has the previous version of each changed row.
     pub(crate) has_old_rows: bool,
-    /// Whether the input is windowed results, and `GROUP BY` has their window. All rows of a group then have the same time.
-    /// The group is complete once the watermark passes that time: it emits one append-only row with that time, and is removed.
-    /// A view instead keeps it for `KEEP`.
+    /// Whether the input is windowed results, and `GROUP BY` has their window. All rows of a group then have the same
+    /// time. The group is complete once the watermark passes that time: it emits one append-only row with that time,
+    /// and is removed. A view instead keeps it for `KEEP`.
     pub(crate) is_per_window: bool,
 }
 
-/// The window functions of a `SELECT` that have the same `PARTITION BY` and `ORDER BY`. A result is a row with added fields.
+/// The window functions of a `SELECT` that have the same `PARTITION BY` and `ORDER BY`. A result is a row with added
+/// fields.
 #[derive(Debug)]
 pub(crate) struct OverPlan {
     pub(crate) columns: Vec<Column>,
@@ -130,7 +133,8 @@ pub(crate) struct OverPlan {
     pub(crate) functions: Vec<(String, OverFunction)>,
     /// For a Top-N: the index of a ranking function, and its largest value that a later filter accepts.
     pub(crate) top: Option<(usize, u64)>,
-    /// Whether a later operator uses the rank for more than `top`. If not, a row whose rank changes is not emitted again.
+    /// Whether a later operator uses the rank for more than `top`. If not, a row whose rank changes is not emitted
+    /// again.
     pub(crate) is_rank_used: bool,
     pub(crate) has_updating_input: bool,
     /// As [`GroupSettings::is_per_window`], for `PARTITION BY`.
@@ -164,8 +168,8 @@ pub(crate) enum OverFunction {
 pub(crate) enum Frame {
     /// The offsets of the first and the last row from the current one. `None` is unbounded.
     Rows(Option<i64>, Option<i64>),
-    /// The rows up to the last peer of the current one, which is the default with `ORDER BY`. With a value, only rows whose time is
-    /// at most this many milliseconds earlier.
+    /// The rows up to the last peer of the current one, which is the default with `ORDER BY`. With a value, only rows
+    /// whose time is at most this many milliseconds earlier.
     Range(Option<i64>),
 }
 

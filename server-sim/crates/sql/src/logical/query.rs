@@ -61,7 +61,8 @@ impl Blocks {
 pub(crate) struct Block {
     pub(crate) select: Select,
     pub(crate) tables: Vec<Table>,
-    /// In a join, for each column of `select`: its table, and the column there. `None` is a name that several streams may have.
+    /// In a join, for each column of `select`: its table, and the column there. `None` is a name that several streams
+    /// may have.
     pub(crate) owners: Vec<Option<(usize, Column)>>,
     /// The tables whose fields [`Item::All`] stands for.
     pub(crate) starred: Vec<usize>,

@@ -23,10 +23,12 @@ pub(crate) struct Select {
     pub(crate) filter: Option<(Expression, String)>,
     /// The grouping, if any. The select list and the sort keys then refer to the columns of groups.
     pub(crate) grouping: Option<Grouping>,
-    /// Whether the result omits duplicate rows. A continuous query without groups or `OVER` uses [`Grouping::is_distinct`] instead.
+    /// Whether the result omits duplicate rows. A continuous query without groups or `OVER` uses
+    /// [`Grouping::is_distinct`] instead.
     pub(crate) is_distinct: bool,
     pub(crate) order: Vec<SortKey>,
-    /// For `DISTINCT ON`: of the rows that agree in this many leading sort keys, only the first is kept. 0 keeps all rows.
+    /// For `DISTINCT ON`: of the rows that agree in this many leading sort keys, only the first is kept. 0 keeps all
+    /// rows.
     pub(crate) distinct_keys: usize,
     /// The number of leading rows to skip.
     pub(crate) offset: u64,
@@ -95,8 +97,8 @@ impl GroupKey {
 /// The columns of a windowed group that follow the `GROUP BY` values.
 pub(crate) const WINDOW: [&str; 2] = ["window_start", "window_end"];
 
-/// The grouping of a query. The columns of a group are the `GROUP BY` values, the [window](WINDOW) bounds if any, and the
-/// aggregates.
+/// The grouping of a query. The columns of a group are the `GROUP BY` values, the [window](WINDOW) bounds if any, and
+/// the aggregates.
 #[derive(Debug, Default)]
 pub(crate) struct Grouping {
     pub(crate) by: Vec<GroupKey>,

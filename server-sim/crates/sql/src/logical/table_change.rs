@@ -10,7 +10,8 @@ use hstream_query::engine::{Context, Query};
 /// Columns of the table, each with its new value.
 pub(crate) type Assignments = Vec<(usize, Expression)>;
 
-/// A bound `INSERT`, `UPDATE`, `DELETE` or `TRUNCATE`. Its expressions number the table's columns first, and have no `NOW()`.
+/// A bound `INSERT`, `UPDATE`, `DELETE` or `TRUNCATE`. Its expressions number the table's columns first, and have no
+/// `NOW()`.
 #[derive(Debug, Clone)]
 pub(crate) struct ChangePlan {
     pub(crate) action: ChangeAction,
@@ -97,7 +98,8 @@ impl ChangePlan {
         assignments.iter_mut().map(|(_, value)| value).chain(condition).chain(returned)
     }
 
-    /// Whether it computes with rows whose keys it does not give. Its success or failure could then reveal any key and value.
+    /// Whether it computes with rows whose keys it does not give. Its success or failure could then reveal any key and
+    /// value.
     pub(crate) fn searches(&self, table: &TablePlan) -> bool {
         let (condition, assignments) = match &self.action {
             ChangeAction::Update(Matches::Where(condition), assignments) => (condition, &assignments[..]),

@@ -10,8 +10,8 @@ pub(crate) struct Upkeep {
     pub(crate) follows_clock: bool,
     /// Whether the planner reports where this `SELECT` differs from one that runs once. It does not for a copied view.
     pub(crate) warns: bool,
-    /// Whether such conditions may also withdraw the append-only rows of its tables before a join, the rows of its `FROM`, and its
-    /// groups. An operator that needs append-only input forbids that.
+    /// Whether such conditions may also withdraw the append-only rows of its tables before a join, the rows of its
+    /// `FROM`, and its groups. An operator that needs append-only input forbids that.
     pub(crate) may_withdraw_tables: bool,
     pub(crate) may_withdraw_rows: bool,
     pub(crate) may_withdraw_groups: bool,
@@ -28,7 +28,8 @@ pub(crate) struct ViewPlan {
     pub(crate) marks: Vec<Mark>,
 }
 
-/// A condition on `NOW()` over a table whose rows an outer join keeps either way. The join reads its result from a hidden column.
+/// A condition on `NOW()` over a table whose rows an outer join keeps either way. The join reads its result from a
+/// hidden column.
 #[derive(Debug)]
 pub(crate) struct Mark {
     /// The name of that column in the table.

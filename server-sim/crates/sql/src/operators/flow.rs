@@ -1,10 +1,10 @@
 //! The rows that one operator of a pipeline passes to the next.
 //!
-//! A flow is append-only or updating. An updating flow gives each row an id: a later row with the same id replaces it, and a
-//! deletion withdraws it. An id appears at most once in a step, so the order of its changes does not matter.
+//! A flow is append-only or updating. An updating flow gives each row an id: a later row with the same id replaces it,
+//! and a deletion withdraws it. An id appears at most once in a step, so the order of its changes does not matter.
 //!
-//! In a query that follows a table, an updating flow can also have old rows: the previous version of each row that a step replaces
-//! or withdraws, exactly as it was emitted. The receiver then need not keep the rows.
+//! In a query that follows a table, an updating flow can also have old rows: the previous version of each row that a
+//! step replaces or withdraws, exactly as it was emitted. The receiver then need not keep the rows.
 
 use crate::values::record::{self, RecordPosition};
 use bytes::Bytes;
@@ -39,7 +39,8 @@ impl Origin {
 /// The input of an operator in one step.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Input<'a> {
-    /// The new or replaced rows. Unless they come directly from a stream, each is a valid object in the Struct encoding.
+    /// The new or replaced rows. Unless they come directly from a stream, each is a valid object in the Struct
+    /// encoding.
     pub(crate) batches: &'a [Rows<'a>],
     /// The id of each row. Empty if the flow is append-only.
     pub(crate) ids: &'a [Bytes],
@@ -217,8 +218,8 @@ impl Flow {
         Input { batches, ids: &self.ids, deleted: &self.deleted, settled: &self.settled, watermark, old }
     }
 
-    /// In a flow with old rows, drops the deletions of rows that were never emitted. With `skips_repeats`, it also drops the rows
-    /// that equal their previous versions.
+    /// In a flow with old rows, drops the deletions of rows that were never emitted. With `skips_repeats`, it also
+    /// drops the rows that equal their previous versions.
     pub(crate) fn drop_needless(&mut self, skips_repeats: bool) {
         let Some(old) = &mut self.old else { return };
         let indexes: HashMap<&Bytes, usize> = old.ids.iter().zip(0..).collect();

@@ -58,8 +58,8 @@ pub(crate) struct Outcome {
 pub(crate) trait Node: Send {
     /// Processes a step, and returns the watermark of the output.
     ///
-    /// The pipeline calls this in every step, also without rows and also while the operator is busy. After the output has the
-    /// watermark [`END`](crate::operators::flow::END), it has no more rows.
+    /// The pipeline calls this in every step, also without rows and also while the operator is busy. After the output
+    /// has the watermark [`END`](crate::operators::flow::END), it has no more rows.
     ///
     /// # Errors
     /// The query cannot continue.
@@ -76,7 +76,8 @@ pub(crate) trait Node: Send {
         Ok(false)
     }
 
-    /// See [`Operator::replayed_prefix`](hstream_query::engine::Operator::replayed_prefix). Only the last operator is asked.
+    /// See [`Operator::replayed_prefix`](hstream_query::engine::Operator::replayed_prefix). Only the last operator is
+    /// asked.
     fn replayed_prefix(&self) -> Option<Vec<u8>> {
         None
     }
@@ -92,8 +93,9 @@ pub(crate) trait Node: Send {
     /// See [`Operator::part`](hstream_query::engine::Operator::part).
     fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
 
-    /// Whether the last step left work, such as rows beyond [`MAX_OUTPUT_BYTES`]. That work must be part of the stored state.
-    /// The pipeline takes no new records from its sources meanwhile, and always runs one step without rows after a restore.
+    /// Whether the last step left work, such as rows beyond [`MAX_OUTPUT_BYTES`]. That work must be part of the stored
+    /// state. The pipeline takes no new records from its sources meanwhile, and always runs one step without rows after
+    /// a restore.
     fn is_busy(&self) -> bool {
         false
     }
@@ -124,8 +126,8 @@ pub(crate) trait Node: Send {
         false
     }
 
-    /// Whether a step over updating inputs changes no state, and always gives the same result for the same key and fields. A step
-    /// over the old rows of the inputs then gives those of the output.
+    /// Whether a step over updating inputs changes no state, and always gives the same result for the same key and
+    /// fields. A step over the old rows of the inputs then gives those of the output.
     fn is_repeatable(&self) -> bool {
         false
     }
@@ -145,8 +147,8 @@ pub(crate) trait Node: Send {
         None
     }
 
-    /// A lower bound for the event times of the stored rows that the operator may still emit without a match. The pipeline
-    /// [holds](Watermark::hold) the watermarks of later operators there.
+    /// A lower bound for the event times of the stored rows that the operator may still emit without a match. The
+    /// pipeline [holds](Watermark::hold) the watermarks of later operators there.
     fn withheld_event_time(&self) -> Option<i64> {
         None
     }
@@ -185,7 +187,8 @@ pub(crate) trait Node: Send {
         None
     }
 
-    /// Emits the current rows of a view whose state keys belong to one [part](hstream_query::part_of), as an updating flow.
+    /// Emits the current rows of a view whose state keys belong to one [part](hstream_query::part_of), as an updating
+    /// flow.
     ///
     /// # Errors
     /// The rows cannot be read.

@@ -40,7 +40,8 @@ pub(crate) trait Source {
 
     /// Visits the rows, each with one value per column. A value may be NULL if its column is not `needed`.
     ///
-    /// `equal` has either no constants, or one for each column of the [key](Source::key). Only the rows with that key are then visited.
+    /// `equal` has either no constants, or one for each column of the [key](Source::key). Only the rows with that key
+    /// are then visited.
     ///
     /// # Errors
     /// The rows cannot be read.

@@ -191,7 +191,8 @@ impl Builder<'_> {
         }
     }
 
-    /// The options of a `SELECT`, completed with those of the outermost one. The grace period also covers the input's disorder.
+    /// The options of a `SELECT`, completed with those of the outermost one. The grace period also covers the input's
+    /// disorder.
     pub(super) fn options_for(&self, own: TimeOptions, disorder_ms: i64) -> TimeOptions {
         let grace = own.grace.or(self.options.grace);
         TimeOptions {

@@ -1,7 +1,7 @@
 //! Finds the columns that a query reads from its sources, and removes the others from its copies of views.
 //!
-//! A copy begins with the view's state, so it must keep the view's stages. It only selects fewer items. Stored rows lack the
-//! removed columns for good: a later release must not keep more columns in the same plan version.
+//! A copy begins with the view's state, so it must keep the view's stages. It only selects fewer items. Stored rows
+//! lack the removed columns for good: a later release must not keep more columns in the same plan version.
 
 use super::builder::{Builder, ReadColumns};
 use super::edge::Edge;
@@ -166,7 +166,8 @@ fn narrow(view: &mut Blocks, read: &BTreeSet<String>) {
     }
 }
 
-/// Removes the items that are not read. If the block has one subquery and no join, returns it with the columns that are still read.
+/// Removes the items that are not read. If the block has one subquery and no join, returns it with the columns that are
+/// still read.
 fn narrow_block(
     block: &mut Block,
     read: &BTreeSet<String>,

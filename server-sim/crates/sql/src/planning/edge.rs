@@ -9,7 +9,8 @@ use crate::values::record::Column;
 #[derive(Debug, Clone)]
 pub(super) struct WindowField {
     pub(super) name: String,
-    /// For `window_start`, a description of the windows. Equal starts imply equal ends only if the windows are the same.
+    /// For `window_start`, a description of the windows. Equal starts imply equal ends only if the windows are the
+    /// same.
     pub(super) start_of: Option<String>,
 }
 

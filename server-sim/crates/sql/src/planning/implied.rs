@@ -146,7 +146,8 @@ fn with_table_filters(conditions: Vec<Expression>, owners: &Owners) -> Vec<Expre
     conditions
 }
 
-/// Whether all values that equal each other compare with a constant in the same way. Two different strings can equal one time.
+/// Whether all values that equal each other compare with a constant in the same way. Two different strings can equal
+/// one time.
 fn is_unambiguous(constant: &Value<'_>) -> bool {
     match constant {
         Value::Text(text) => {

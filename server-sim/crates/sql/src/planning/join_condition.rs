@@ -129,7 +129,8 @@ impl Sides<'_> {
     }
 }
 
-/// Splits `time + INTERVAL …` into the time and the microseconds. Months have no fixed length, and stay part of the time.
+/// Splits `time + INTERVAL …` into the time and the microseconds. Months have no fixed length, and stay part of the
+/// time.
 fn shifted(expression: &Expression) -> (&Expression, i128) {
     let length = |operand: &Expression| match operand {
         Expression::Constant(Value::Interval(interval)) if interval.months == 0 => {

@@ -1,7 +1,7 @@
 //! Orders the tables of a `SELECT` so that an equality connects each with the earlier ones.
 //!
-//! The order depends only on the statement and its declarations, because it is part of the stored state of a continuous query.
-//! A change to these rules needs a new [feature](crate::logical::feature_use).
+//! The order depends only on the statement and its declarations, because it is part of the stored state of a continuous
+//! query. A change to these rules needs a new [feature](crate::logical::feature_use).
 
 use super::builder::Builder;
 use super::implied::{
@@ -223,12 +223,13 @@ impl Builder<'_> {
         })
     }
 
-    /// Adds the implied conditions, and puts the tables into a good order. Returns the written position of each table, or `None`
-    /// if the joins have the first plan.
+    /// Adds the implied conditions, and puts the tables into a good order. Returns the written position of each table,
+    /// or `None` if the joins have the first plan.
     pub(super) fn order_joins(&mut self, block: &mut Block) -> Option<Vec<usize>> {
         let written: Vec<usize> = (0..block.tables.len()).collect();
         let mut streams = written.iter().copied().filter(|table| self.is_stream(&block.tables[*table].rows));
-        // A single stream comes first, and looks up the other tables. Several are joined within intervals, which have an order.
+        // A single stream comes first, and looks up the other tables. Several are joined within intervals, which have
+        // an order.
         let (start, None) = (streams.next(), streams.next()) else { return None };
         if !self.is_optimised {
             let conditions = inner_conditions(block);

@@ -48,8 +48,8 @@ pub(super) fn is_padded(tables: &[Table], part: Range<usize>, within: Range<usiz
     })
 }
 
-/// The number of leading tables whose joins must stay as they are written. All later joins are inner, left, semi or anti joins
-/// with one table and without `WITHIN`.
+/// The number of leading tables whose joins must stay as they are written. All later joins are inner, left, semi or
+/// anti joins with one table and without `WITHIN`.
 pub(super) fn fixed_tables(tables: &[Table]) -> usize {
     let ends = tables.iter().enumerate().map(|(index, table)| match &table.join {
         Some(join) if join.within_ms.is_some() => tables.len(),

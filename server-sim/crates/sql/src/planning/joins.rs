@@ -124,7 +124,8 @@ pub(super) fn qualifying(block: &mut Block, table: usize, filter: Vec<Expression
     plan
 }
 
-/// The projection that drops the columns which only the joins of the tables before `next` need. `None` if there are none.
+/// The projection that drops the columns which only the joins of the tables before `next` need. `None` if there are
+/// none.
 pub(super) fn pruning(block: &mut Block, next: usize) -> Option<ProjectionPlan> {
     let mut needed: Vec<usize> = block.row_expressions().into_iter().flat_map(|one| one.columns()).collect();
     let read = |table: &Table| {

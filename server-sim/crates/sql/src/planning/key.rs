@@ -97,8 +97,8 @@ pub(super) fn index_columns(blocks: &Blocks, context: &Context) -> Option<Vec<St
     key_columns(blocks, context).or_else(|| of_join((blocks, context), &blocks.root))
 }
 
-/// The selected key of one table of a join. It prefers a table whose rows the join does not find by their key, because the rows
-/// of such a table repeat least.
+/// The selected key of one table of a join. It prefers a table whose rows the join does not find by their key, because
+/// the rows of such a table repeat least.
 fn of_join(query: (&Blocks, &Context), block: &Block) -> Option<Vec<String>> {
     if !block.is_joined() || block.select.grouping.is_some() {
         return None;

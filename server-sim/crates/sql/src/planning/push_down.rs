@@ -69,7 +69,8 @@ pub(super) fn push_down(block: &mut Block) -> Vec<Vec<Expression>> {
     filters
 }
 
-/// The column of a subquery's input that a result column copies, if filtering by it before the subquery keeps the other results.
+/// The column of a subquery's input that a result column copies, if filtering by it before the subquery keeps the other
+/// results.
 fn input_column(subquery: &mut Block, name: &str) -> Option<usize> {
     let (is_joined, select) = (subquery.is_joined(), &mut subquery.select);
     let item = select.items.iter().find_map(|item| match item {

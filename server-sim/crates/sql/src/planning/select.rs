@@ -150,8 +150,8 @@ impl Builder<'_> {
         Ok(Edge { is_updating: true, ..self.add(for_role(node, role), &[&edge], Clocks::default())? })
     }
 
-    /// Takes the part of `HAVING` that follows the clock. Also returns whether the groups are the last operator of a view, whose
-    /// reads then evaluate `HAVING` and the select list.
+    /// Takes the part of `HAVING` that follows the clock. Also returns whether the groups are the last operator of a
+    /// view, whose reads then evaluate `HAVING` and the select list.
     fn take_timed_having(&mut self, block: &mut Block, may_end_view: bool) -> (Option<Condition>, bool) {
         let (upkeep, may_end_view) = (block.select.view.upkeep, may_end_view && !block.select.is_ranked());
         let Some(Grouping { having, .. }) = &mut block.select.grouping else { return (None, false) };
@@ -255,7 +255,8 @@ impl Builder<'_> {
         })
     }
 
-    /// Plans the clauses before the calls with `OVER`. Returns their rows, the columns that the calls read, and the final projection.
+    /// Plans the clauses before the calls with `OVER`. Returns their rows, the columns that the calls read, and the
+    /// final projection.
     fn before_calls(
         &mut self,
         Block { mut select, mut qualify, options, .. }: Block,

@@ -14,7 +14,8 @@ pub(super) struct ColumnLimit {
     pub(super) is_used: bool,
 }
 
-/// Returns the column that a condition limits, its largest accepted value, and whether some smaller ranks are refused too.
+/// Returns the column that a condition limits, its largest accepted value, and whether some smaller ranks are refused
+/// too.
 pub(super) fn limit(condition: &Expression) -> Option<(usize, u64, bool)> {
     use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
     use Expression::{Column, Constant};

@@ -1,7 +1,7 @@
 //! Decides where a view follows the clock, and where its windows stay open.
 //!
-//! Both turn append-only rows into rows that change, which windows and joins of two streams cannot read. The rows below such an
-//! operator are therefore *pinned*: they stay append-only, and `CREATE` warns.
+//! Both turn append-only rows into rows that change, which windows and joins of two streams cannot read. The rows below
+//! such an operator are therefore *pinned*: they stay append-only, and `CREATE` warns.
 
 use super::join_tree::{Owners, is_padded, is_unnest, kind_of, sides_of, tables_of};
 use super::windowing::find_top;

@@ -105,7 +105,8 @@ impl ViewUses {
 }
 
 impl Builder<'_> {
-    /// Lets the keys of each side of a join select the rows of the other, unless the join keeps those without a partner.
+    /// Lets the keys of each side of a join select the rows of the other, unless the join keeps those without a
+    /// partner.
     pub(super) fn add_lookups(
         &mut self,
         block: &Block,

@@ -143,7 +143,8 @@ impl Builder<'_> {
         }
     }
 
-    /// Warns about `NOW()` and random values outside of conditions. `is_read_late` says that each read evaluates the groups.
+    /// Warns about `NOW()` and random values outside of conditions. `is_read_late` says that each read evaluates the
+    /// groups.
     pub(super) fn check_values(&mut self, block: &mut Block, is_read_late: bool) {
         let upkeep = block.select.view.upkeep;
         let conditions = (block.select.filter.take(), block.qualify.take());

@@ -64,7 +64,8 @@ pub(super) fn find_top(
 }
 
 impl Builder<'_> {
-    /// Adds one operator for each combination of `PARTITION BY` and `ORDER BY`. With `upkeep`, it warns about the calls.
+    /// Adds one operator for each combination of `PARTITION BY` and `ORDER BY`. With `upkeep`, it warns about the
+    /// calls.
     pub(super) fn window_calls(
         &mut self,
         mut edge: Edge,

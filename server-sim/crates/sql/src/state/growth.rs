@@ -1,7 +1,7 @@
 //! Grows large buffers without doubling them.
 //!
-//! The allocator may have to copy a buffer, and then needs all of the new capacity in addition to the old. The node keeps only
-//! about as much memory free as the state holds.
+//! The allocator may have to copy a buffer, and then needs all of the new capacity in addition to the old. The node
+//! keeps only about as much memory free as the state holds.
 
 /// A smaller buffer doubles.
 const MIN_GRADUAL_BYTES: usize = 1 << 20;

@@ -21,7 +21,8 @@ pub(super) struct Jump {
 }
 
 impl Jump {
-    /// Returns the jump after a row at `time`, if that is far from the shard's time `from`. A row from the future always is.
+    /// Returns the jump after a row at `time`, if that is far from the shard's time `from`. A row from the future
+    /// always is.
     pub(super) fn open(
         earlier: Option<Jump>,
         from: i64,

@@ -1,7 +1,8 @@
 //! Encodes keys so that their bytes sort as their values do, among numbers and within each other type of a primary key.
 //!
-//! Two keys are equal exactly if their ids in [`state_codec`] are, and no value's encoding is a prefix of another. Unlike the sort
-//! keys of window functions, these keys can be decoded, and small integers are short. Change logs and journals store the format.
+//! Two keys are equal exactly if their ids in [`state_codec`] are, and no value's encoding is a prefix of another.
+//! Unlike the sort keys of window functions, these keys can be decoded, and small integers are short. Change logs and
+//! journals store the format.
 
 use super::state_codec;
 use crate::values::Value;

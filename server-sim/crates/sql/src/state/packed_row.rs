@@ -1,7 +1,8 @@
 //! Shortens the fields of a row for memory, where their names and type labels would take most of the space.
 //!
-//! A field has the number of its name, the length of its value together with the number of its label, and the value without the
-//! label. Unpacking gives the same bytes again, and neither direction parses a value. The format is not stored.
+//! A field has the number of its name, the length of its value together with the number of its label, and the value
+//! without the label. Unpacking gives the same bytes again, and neither direction parses a value. The format is not
+//! stored.
 
 use super::state_codec::{sized, write_sized};
 use crate::values::Value;

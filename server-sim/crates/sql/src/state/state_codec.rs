@@ -1,6 +1,7 @@
 //! Binary encoding of values for group keys and stored state.
 //!
-//! Equal values have equal encodings, intervals only after [`equal_form`], so group keys can be compared as bytes. The format is stored and must never change.
+//! Equal values have equal encodings, intervals only after [`equal_form`], so group keys can be compared as bytes. The
+//! format is stored and must never change.
 
 use crate::values::Value;
 use crate::values::decimal::Decimal;

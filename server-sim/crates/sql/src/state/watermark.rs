@@ -25,8 +25,8 @@ const PAUSES_PER_TIMEOUT: i64 = 4;
 const MAX_TIME_MS: i64 = 1 << 60;
 /// Stands for the shards without rows, until the runtime lists all shards.
 const UNKNOWN_SHARD: u64 = u64::MAX;
-/// In the stored state, this value of [`Shard::is_settled`] marks an entry that holds a [`Jump`]. The entry of its shard follows,
-/// and overwrites it in release 0.6 Joins.
+/// In the stored state, this value of [`Shard::is_settled`] marks an entry that holds a [`Jump`]. The entry of its
+/// shard follows, and overwrites it in release 0.6 Joins.
 const JUMP_MARK: i64 = 2;
 /// A shard counts as a holdup once the newest row of another shard is this much later than its own.
 const MIN_REPORTED_SILENCE_MS: i64 = 2000;
@@ -108,8 +108,8 @@ impl Shard {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Level {
     pub(crate) time: i64,
-    /// Whether all shards have exceeded an explicit idle timeout. Then only the windows that have rows close, so that a later
-    /// import can continue after them.
+    /// Whether all shards have exceeded an explicit idle timeout. Then only the windows that have rows close, so that a
+    /// later import can continue after them.
     pub(crate) is_flush: bool,
 }
 
@@ -178,12 +178,14 @@ impl Watermark {
         Watermark { lag_clock: Some(LagClock::default()), ..Watermark::new(grace, None) }
     }
 
-    /// Keeps rows from this event time on from being late, until the next call. An earlier operator has yet to emit them.
+    /// Keeps rows from this event time on from being late, until the next call. An earlier operator has yet to emit
+    /// them.
     pub(crate) fn hold(&mut self, time: i64) {
         self.ceiling = time.saturating_add(self.grace).saturating_sub(1);
     }
 
-    /// Notes that a join waits until the watermark reaches this time. A flush then also closes the empty windows up to it.
+    /// Notes that a join waits until the watermark reaches this time. A flush then also closes the empty windows up to
+    /// it.
     pub(crate) fn set_awaited(&mut self, time: i64) {
         self.awaited = time;
     }
@@ -275,7 +277,8 @@ impl Watermark {
             && self.advanced.saturating_sub(row.appended) > self.timeout
     }
 
-    /// Returns the watermark, given that all rows appended up to `now` have been read. It does not decrease as `now` grows.
+    /// Returns the watermark, given that all rows appended up to `now` have been read. It does not decrease as `now`
+    /// grows.
     pub(crate) fn at(&self, now: i64) -> Option<Level> {
         if let Some(clock) = &self.lag_clock {
             return Some(Level { time: now.saturating_sub(clock.lag?).min(self.ceiling), is_flush: false });
@@ -349,7 +352,8 @@ impl Watermark {
 
 /// Explanations for the status of a query.
 impl Watermark {
-    /// Explains why results wait. `has_waiting_rows` says that some do, even if not all results depend on the watermark.
+    /// Explains why results wait. `has_waiting_rows` says that some do, even if not all results depend on the
+    /// watermark.
     pub(crate) fn holdup(&self, has_waiting_rows: bool) -> Option<Holdup> {
         if !(self.delays_results || has_waiting_rows) || self.lag_clock.is_some() || self.newest == NEVER {
             return None;
@@ -417,7 +421,8 @@ impl Watermark {
         lag.or(self.fallback.map(|(_, lag)| lag))
     }
 
-    /// Continues from a stored [`Watermark::lag`]. [`Watermark::restore`] follows, unless release 0.6 Views has stored it.
+    /// Continues from a stored [`Watermark::lag`]. [`Watermark::restore`] follows, unless release 0.6 Views has stored
+    /// it.
     pub(crate) fn restore_lag(&mut self, lag: i64) {
         if let Some(clock) = &mut self.lag_clock {
             clock.lag = Some(lag);

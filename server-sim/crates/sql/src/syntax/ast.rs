@@ -47,7 +47,8 @@ pub(crate) struct Select {
     pub(crate) group_by: Vec<Located>,
     /// With `ROLLUP`, `CUBE` or `GROUPING SETS`: each set, as indexes into `group_by`.
     pub(crate) grouping_sets: Vec<Vec<usize>>,
-    /// Set if this is `SELECT * FROM (SELECT * FROM (members))`, and stands for `INTERSECT` or `EXCEPT` of the two members.
+    /// Set if this is `SELECT * FROM (SELECT * FROM (members))`, and stands for `INTERSECT` or `EXCEPT` of the two
+    /// members.
     pub(crate) set_operator: Option<SetOperator>,
     /// The position of `HAVING`, and its condition.
     pub(crate) having: Option<(usize, Located)>,
@@ -160,7 +161,8 @@ pub(crate) struct Join {
     pub(crate) using: Vec<String>,
     pub(crate) within: Option<Located>,
     pub(crate) is_natural: bool,
-    /// How many of the following tables also belong to the right side: 1 for the first join of `a JOIN (b JOIN c ON …) ON …`.
+    /// How many of the following tables also belong to the right side: 1 for the first join of
+    /// `a JOIN (b JOIN c ON …) ON …`.
     pub(crate) nested: usize,
 }
 

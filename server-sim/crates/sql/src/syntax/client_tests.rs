@@ -67,7 +67,8 @@ fn parsed_kind(text: &str, dialect: Dialect) -> Option<StatementKind> {
     with_cursor(text, engine::Context::new(dialect).rules(), |cursor, _| cursor.statement().map(kind_of)).ok()
 }
 
-/// Checks that both tokenisers find the same code, strings and quoted names. They split operators and numbers differently.
+/// Checks that both tokenisers find the same code, strings and quoted names. They split operators and numbers
+/// differently.
 fn compare_tokens(text: &str) {
     let Ok((_, source)) = lexer::tokens(text, true) else { return };
     let range_of = |token: sql::Token<'_>| token.start..token.start + token.text.len();

@@ -206,7 +206,8 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Parses an optional alias. Without `AS`, the clause must end after it, so that a misspelt keyword is reported as such.
+    /// Parses an optional alias. Without `AS`, the clause must end after it, so that a misspelt keyword is reported as
+    /// such.
     pub(super) fn alias(&mut self) -> Result<Option<String>, SqlError> {
         let next = self.peek(1);
         let is_last = matches!(next, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF)

@@ -17,7 +17,8 @@ use std::collections::BTreeSet;
 
 type Parsed<T = Expr> = Result<T, ParserError>;
 
-/// Precedence from lowest to highest, as in PostgreSQL. The postfix operators `::`, `[…]`, `.` and `->` bind tighter than all.
+/// Precedence from lowest to highest, as in PostgreSQL. The postfix operators `::`, `[…]`, `.` and `->` bind tighter
+/// than all.
 const OR: u8 = 5;
 const AND: u8 = 10;
 const NOT: u8 = 15;

@@ -1,4 +1,5 @@
-//! Decides which words are keywords. Apart from a few reserved words, a keyword is a name wherever it cannot be a keyword.
+//! Decides which words are keywords. Apart from a few reserved words, a keyword is a name wherever it cannot be a
+//! keyword.
 
 use hstream_query::internal::Rules;
 use sqlparser::keywords::Keyword;
@@ -68,7 +69,8 @@ pub(super) fn begins_operand(token: &Token) -> bool {
     }
 }
 
-/// Whether a symbol starts the operand of `DISTINCT`, although it could continue an expression about a column of that name.
+/// Whether a symbol starts the operand of `DISTINCT`, although it could continue an expression about a column of that
+/// name.
 pub(super) fn is_prefix(token: &Token) -> bool {
     matches!(token, Token::Minus | Token::LBracket)
 }

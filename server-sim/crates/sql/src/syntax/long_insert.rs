@@ -40,7 +40,8 @@ pub(crate) fn portions(text: &str) -> Option<Vec<Portion>> {
     (text.len() - all.len() <= MAX_STORED_BYTES).then(|| portions.collect())
 }
 
-/// The portion in which the names and the options of a long `INSERT` can be found. No omitted rows precede its options directly.
+/// The portion in which the names and the options of a long `INSERT` can be found. No omitted rows precede its options
+/// directly.
 pub(crate) fn last_portion(text: &str) -> Option<Portion> {
     portions(text)?.pop()
 }

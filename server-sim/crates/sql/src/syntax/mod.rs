@@ -59,7 +59,8 @@ const STACK_BYTES_PER_LEVEL: usize = if cfg!(debug_assertions) { 256 << 10 } els
 /// Stack space for each token. A chain of operators is a deep tree, which is dropped recursively.
 const STACK_BYTES_PER_TOKEN: usize = 1 << 10;
 
-/// Calls `read` with a cursor at the start of a text, on a stack that is large enough. Syntax trees must not outlive the call.
+/// Calls `read` with a cursor at the start of a text, on a stack that is large enough. Syntax trees must not outlive
+/// the call.
 pub(crate) fn with_cursor<T>(
     text: &str,
     rules: Rules,
@@ -86,7 +87,8 @@ pub(crate) fn with_portion<T>(
     stacker::maybe_grow(stack, stack, || read(&mut Cursor::new(&hooks, tokens, &source, rules), &source))
 }
 
-/// Like [`with_cursor`]. If `read` fails with `ALL` in `ALL -x` as a column, it is called again with the word as a quantifier.
+/// Like [`with_cursor`]. If `read` fails with `ALL` in `ALL -x` as a column, it is called again with the word as a
+/// quantifier.
 pub(crate) fn with_either_quantifier<T>(
     text: &str,
     rules: Rules,

@@ -1,4 +1,5 @@
-//! The operators that only a PostgreSQL session has: `OPERATOR(pg_catalog.+)`, `~~` for `LIKE`, and `?` before any operand.
+//! The operators that only a PostgreSQL session has: `OPERATOR(pg_catalog.+)`, `~~` for `LIKE`, and `?` before any
+//! operand.
 
 use super::keywords::is_word;
 use super::source::{Source, span};

@@ -1,6 +1,7 @@
 //! Finds and removes the options that the server applies: `DIALECT`, and those of [`ServerOptions`].
 //!
-//! The rest of the statement is valid in every release that has its dialect, so any node can take over a query that stores it.
+//! The rest of the statement is valid in every release that has its dialect, so any node can take over a query that
+//! stores it.
 
 use super::lexer;
 use super::long_insert::last_portion;
@@ -79,8 +80,8 @@ impl ServerOption {
     }
 }
 
-/// Returns the dialect that a statement chooses, and the statement without the option. Later tokens keep their line and column,
-/// unless they only end the statement.
+/// Returns the dialect that a statement chooses, and the statement without the option. Later tokens keep their line and
+/// column, unless they only end the statement.
 ///
 /// # Errors
 /// The option names no dialect, or occurs twice.

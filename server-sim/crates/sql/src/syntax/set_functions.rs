@@ -1,4 +1,5 @@
-//! Parses the functions that give rows in a PostgreSQL session, in `FROM` and in the select list. Each becomes an `UNNEST`.
+//! Parses the functions that give rows in a PostgreSQL session, in `FROM` and in the select list. Each becomes an
+//! `UNNEST`.
 
 use super::ast::{Item, Join, JoinKind, Located, Rows, Select, Table};
 use super::cursor::Cursor;
@@ -57,7 +58,8 @@ fn add_table(select: &mut Select, calls: Vec<Located>) {
 }
 
 impl Cursor<'_> {
-    /// Parses `UNNEST(a, b)` in `FROM` as `(SELECT UNNEST(a), UNNEST(b))`. Consumes nothing unless it has several arrays.
+    /// Parses `UNNEST(a, b)` in `FROM` as `(SELECT UNNEST(a), UNNEST(b))`. Consumes nothing unless it has several
+    /// arrays.
     pub(super) fn zipped_arrays(&mut self) -> Result<Option<Rows>, SqlError> {
         let start = self.at();
         if !self.rules.session.set_functions
@@ -107,7 +109,8 @@ impl Cursor<'_> {
         Ok(rows_of(call, self.take_words(&["WITH", "ORDINALITY"]), false))
     }
 
-    /// Adds one table for all set functions of a select list. The binder reads each call as a part of that table's column.
+    /// Adds one table for all set functions of a select list. The binder reads each call as a part of that table's
+    /// column.
     pub(super) fn move_set_functions(&mut self, select: &mut Select) -> Result<(), SqlError> {
         let (source, end) = (self.source, self.at());
         let is = |token: usize, word: &str| source.token(token).eq_ignore_ascii_case(word);

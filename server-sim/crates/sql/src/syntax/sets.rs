@@ -7,7 +7,8 @@ use sqlparser::tokenizer::Token;
 
 /// Maximum number of members in a chain of set operations.
 const MAX_MEMBERS: usize = 256;
-/// Maximum number of operations in a chain that take the result of an earlier one. Consecutive unions of one kind count once.
+/// Maximum number of operations in a chain that take the result of an earlier one. Consecutive unions of one kind count
+/// once.
 const MAX_LEVELS: usize = 32;
 
 /// `SELECT * FROM table`

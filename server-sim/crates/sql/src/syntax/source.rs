@@ -13,7 +13,8 @@ pub(crate) struct Source<'a> {
     pub(super) ranges: Vec<Range<usize>>,
 }
 
-/// The span of the token with this index. Spans carry indexes, not lines and columns, so that a syntax tree leads back to its tokens.
+/// The span of the token with this index. Spans carry indexes, not lines and columns, so that a syntax tree leads back
+/// to its tokens.
 pub(super) fn span(token: usize) -> Span {
     let location = Location::new(1, token as u64 + 1);
     Span::new(location, location)
@@ -47,7 +48,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The text of some tokens, with spaces only between words. It names result columns and stored aggregates, and must not change.
+    /// The text of some tokens, with spaces only between words. It names result columns and stored aggregates, and must
+    /// not change.
     pub(crate) fn compact(&self, tokens: Range<usize>) -> String {
         let is_of_word = |c: char| c.is_alphanumeric() || matches!(c, '_' | '@' | '"' | '\'');
         let mut text = String::new();

@@ -1,4 +1,5 @@
-//! Rewrites the spellings of PostgreSQL to ours, so that a definition from a PostgreSQL session is stored as ordinary SQL.
+//! Rewrites the spellings of PostgreSQL to ours, so that a definition from a PostgreSQL session is stored as ordinary
+//! SQL.
 //!
 //! Removed text becomes spaces, which keeps the lines and columns of errors.
 
@@ -174,8 +175,8 @@ fn narrow_floats(text: &str) -> Edits {
     types.collect()
 }
 
-/// Removes the cast of `a -> 'b'::text`, as PostgreSQL prints it in views. A stored definition would apply it to the result, so
-/// other casts of keys get parentheses there.
+/// Removes the cast of `a -> 'b'::text`, as PostgreSQL prints it in views. A stored definition would apply it to the
+/// result, so other casts of keys get parentheses there.
 fn key_casts(text: &str) -> Edits {
     if !text.contains("->") {
         return Edits::new();
@@ -231,7 +232,8 @@ fn short_forms(text: &str) -> Edits {
     edits
 }
 
-/// Puts the unquoted names of relations and of new columns in lower case. Other names stay, because the fields of records are case-sensitive.
+/// Puts the unquoted names of relations and of new columns in lower case. Other names stay, because the fields of
+/// records are case-sensitive.
 fn unquoted_names(text: &str) -> Edits {
     // Only `INSERT … VALUES` may exceed the limit, and it names its target before the first parenthesis.
     let cut = portions(text).and_then(|_| code(text).find(|token| token.is("(")));

@@ -1,4 +1,5 @@
-//! Placeholders for subqueries within expressions. [`Select::subqueries`](super::ast::Select::subqueries) has the queries.
+//! Placeholders for subqueries within expressions. [`Select::subqueries`](super::ast::Select::subqueries) has the
+//! queries.
 
 use super::source::position;
 use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value, ValueWithSpan};

@@ -76,7 +76,8 @@ pub(crate) enum Piece {
     Text(String),
     /// The name or the alias of the table, with the dot after it.
     Qualifier(String),
-    /// A qualifier that begins with `public.`. If the table has a column of that name, it is a path into that column instead.
+    /// A qualifier that begins with `public.`. If the table has a column of that name, it is a path into that column
+    /// instead.
     SchemaQualifier(String),
     /// What may be a parameter, such as `$1` or `:name`. A `?` has its number.
     Parameter(String),
@@ -117,7 +118,8 @@ impl Cursor<'_> {
         matches!(self.peek(0), Token::Word(name) if is_table(&name.value))
     }
 
-    /// Whether a target and a query are next in a PostgreSQL session, which inserts results into a stream as into a table.
+    /// Whether a target and a query are next in a PostgreSQL session, which inserts results into a stream as into a
+    /// table.
     fn is_at_session_select(&self) -> bool {
         let after_columns = || self.source.after_parentheses(self.at()) - self.at();
         self.rules.session.copies_once

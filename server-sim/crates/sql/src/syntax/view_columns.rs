@@ -1,4 +1,5 @@
-//! Turns the column list of `CREATE VIEW v (a, b) AS …` into aliases, because a query is stored as the text of its `SELECT`.
+//! Turns the column list of `CREATE VIEW v (a, b) AS …` into aliases, because a query is stored as the text of its
+//! `SELECT`.
 
 use super::ast::{Item, Select};
 use super::columns::ColumnName;

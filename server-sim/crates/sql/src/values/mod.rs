@@ -1,4 +1,5 @@
-//! SQL values, and their encoding in records. The values themselves are in the protocol crate, because clients convert them too.
+//! SQL values, and their encoding in records. The values themselves are in the protocol crate, because clients convert
+//! them too.
 
 pub(crate) mod decimal;
 pub(crate) mod record;

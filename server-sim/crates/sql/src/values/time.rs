@@ -85,7 +85,8 @@ impl Zone {
         time.naive_utc().checked_add_offset(self.offset_at(time)).unwrap_or(time.naive_utc())
     }
 
-    /// The instant of a wall-clock time: the earlier one if the time occurs twice, and the end of the gap if it is skipped.
+    /// The instant of a wall-clock time: the earlier one if the time occurs twice, and the end of the gap if it is
+    /// skipped.
     pub(crate) fn to_utc(self, local: NaiveDateTime) -> DateTime<Utc> {
         let instant = match self {
             Zone::Named(zone) => {
@@ -97,7 +98,8 @@ impl Zone {
         instant.unwrap_or(local).and_utc()
     }
 
-    /// PostgreSQL's instant of a wall-clock time: the later one if the time occurs twice. A skipped time has the earlier offset.
+    /// PostgreSQL's instant of a wall-clock time: the later one if the time occurs twice. A skipped time has the
+    /// earlier offset.
     pub(crate) fn to_later_utc(self, local: NaiveDateTime) -> DateTime<Utc> {
         let Zone::Named(zone) = self else { return self.to_utc(local) };
         let in_gap = || {

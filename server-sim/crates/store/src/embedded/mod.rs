@@ -131,7 +131,8 @@ impl EmbeddedStore {
         Ok(())
     }
 
-    /// Makes the record ids of a directory that was copied back jump, as those of a restored backup do. Closes the store.
+    /// Makes the record ids of a directory that was copied back jump, as those of a restored backup do. Closes the
+    /// store.
     ///
     /// # Errors
     /// Any error of the store. Some shards may then have their jump, and the call can be repeated.

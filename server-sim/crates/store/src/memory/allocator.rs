@@ -1,4 +1,5 @@
-//! Controls the allocator of glibc, which otherwise keeps freed memory. Those of musl and macOS return it by themselves.
+//! Controls the allocator of glibc, which otherwise keeps freed memory. Those of musl and macOS return it by
+//! themselves.
 
 use super::limit::MemoryLimit;
 
@@ -10,7 +11,8 @@ pub fn configure_allocator(limit: MemoryLimit) {
     let _ = limit;
 }
 
-/// Returns the allocator's free pages to the system. It blocks for milliseconds, and longer after a large state was freed.
+/// Returns the allocator's free pages to the system. It blocks for milliseconds, and longer after a large state was
+/// freed.
 pub fn release_free_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     glibc::malloc_trim(0);
@@ -34,8 +36,8 @@ mod glibc {
     /// The limit that pays for one arena.
     const BYTES_PER_ARENA: usize = 128 << 20;
 
-    // SAFETY: these are the signatures in `malloc.h`. Both functions take only numbers, accept every value, and lock the arenas
-    // that they change.
+    // SAFETY: these are the signatures in `malloc.h`. Both functions take only numbers, accept every value, and lock
+    // the arenas that they change.
     unsafe extern "C" {
         pub(super) safe fn malloc_trim(pad: usize) -> c_int;
         safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
@@ -43,7 +45,8 @@ mod glibc {
 
     pub(super) fn configure(limit: MemoryLimit) {
         if limit.bytes >= AMPLE_LIMIT {
-            // These are the largest values that glibc would choose. With smaller ones, each step faults its pages in again.
+            // These are the largest values that glibc would choose. With smaller ones, each step faults its pages in
+            // again.
             mallopt(M_MMAP_THRESHOLD, 32 << 20);
             mallopt(M_TRIM_THRESHOLD, 64 << 20);
         }

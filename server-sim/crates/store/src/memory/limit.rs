@@ -123,8 +123,8 @@ pub fn set_limit(setting: Option<usize>) -> MemoryLimit {
     *CONFIGURED.get_or_init(|| DETECTED.lowest(setting))
 }
 
-/// Returns the size of a buffer or cache under the limit: `full_bytes` from 2 GiB on, and in proportion below, down to an
-/// eighth at 256 MiB.
+/// Returns the size of a buffer or cache under the limit: `full_bytes` from 2 GiB on, and in proportion below, down to
+/// an eighth at 256 MiB.
 pub fn scaled(full_bytes: usize) -> usize {
     limit().scale(full_bytes)
 }

@@ -6,8 +6,8 @@ const STATUS: &str = "/proc/self/status";
 /// The stack of a thread, which an rlimit counts in full.
 const STACK_BYTES: usize = 2 << 20;
 
-/// Returns the memory that the process has written and not returned to the system. With `counts_mappings`, it includes the
-/// whole stacks of the threads.
+/// Returns the memory that the process has written and not returned to the system. With `counts_mappings`, it includes
+/// the whole stacks of the threads.
 pub fn used_bytes(counts_mappings: bool) -> Option<usize> {
     let status = read_to_string(STATUS).ok()?;
     let stacks = if counts_mappings { field(&status, "Threads:")? * STACK_BYTES } else { 0 };

@@ -65,7 +65,8 @@ impl Grant {
     fn word(self) -> &'static str {
         match self {
             Grant::Whole(right) => right.word(),
-            // Earlier releases refuse a word that starts like a right. They could take any other as a part of the token.
+            // Earlier releases refuse a word that starts like a right. They could take any other as a part of the
+            // token.
             Grant::ReadOnly => "read-only",
         }
     }
@@ -202,7 +203,8 @@ impl Rights {
         self.any(|granted, _| granted.includes(right))
     }
 
-    /// Returns whether the subscriptions and polled readers of every stream that matches `names` may be used and changed.
+    /// Returns whether the subscriptions and polled readers of every stream that matches `names` may be used and
+    /// changed.
     #[doc(hidden)]
     pub fn allow_consuming(&self, names: &StreamPattern) -> bool {
         self.any(|granted, of| granted == Grant::Whole(Right::Read) && of.hold(names))
@@ -223,7 +225,8 @@ impl Rights {
         }
     }
 
-    /// Whether a word is a right, or a list that starts with one, in any letter case: `describe`, `READ:orders`, `read,write`.
+    /// Whether a word is a right, or a list that starts with one, in any letter case: `describe`, `READ:orders`,
+    /// `read,write`.
     pub(super) fn is_right(word: &str) -> bool {
         let right = word.split([':', ',', '=']).next().unwrap_or(word);
         let mut known = Right::ALL.iter().map(|right| right.word()).chain(["all"]);

@@ -104,7 +104,8 @@ impl Entry {
             _ => line,
         };
         let mut words: Vec<&str> = line.split_whitespace().collect();
-        // A wrapped line or an empty variable leaves rights without their token. They must not become a token with all rights.
+        // A wrapped line or an empty variable leaves rights without their token. They must not become a token with all
+        // rights.
         let Some((_, rest)) = words
             .split_first()
             .filter(|(first, _)| !first.starts_with(NAME_PREFIX) && !Rights::is_right(first))

@@ -1,6 +1,7 @@
 //! The node's memory for idempotency keys, and each stream's share of it.
 //!
-//! A stream may use a multiple of the memory that is still free. One stream can therefore use most of it, but never all.
+//! A stream may use a multiple of the memory that is still free. One stream can therefore use most of it, but never
+//! all.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -80,7 +80,8 @@ impl Budget {
 
     /// Returns the byte limit of a call's next read, or `None` if its client must first receive earlier messages.
     ///
-    /// The second half of the budget is given out in small shares, so that clients that have stopped reading hold little of it.
+    /// The second half of the budget is given out in small shares, so that clients that have stopped reading hold
+    /// little of it.
     pub(crate) fn allowance(&self, call: &Unsent) -> Option<usize> {
         if self.pool.free() >= self.pool.total() / 2 {
             return Some(usize::MAX);

@@ -106,7 +106,8 @@ impl SubscriptionStats {
         self.traffic.rates(series, intervals)
     }
 
-    /// Resets all counters except the number of batches in flight, of dead letters and of records that were removed unread.
+    /// Resets all counters except the number of batches in flight, of dead letters and of records that were removed
+    /// unread.
     pub fn reset(&self) {
         self.traffic.reset();
         for counter in [&self.failed_records, &self.resent_records, &self.resend_failed_records] {

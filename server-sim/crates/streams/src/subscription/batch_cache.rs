@@ -1,4 +1,5 @@
-//! Caches decompressed batches while they are delivered in parts, and the few records of a batch that remain for retries.
+//! Caches decompressed batches while they are delivered in parts, and the few records of a batch that remain for
+//! retries.
 
 use super::part::count;
 use hstream_records::decoder::Unpacked;

@@ -82,7 +82,8 @@ impl Subscriptions {
         self.create_holding(caller, new, settings, false).await
     }
 
-    /// Like [`Subscriptions::create_as`]. With `hold_records`, the stream keeps its records until they are acknowledged.
+    /// Like [`Subscriptions::create_as`]. With `hold_records`, the stream keeps its records until they are
+    /// acknowledged.
     ///
     /// # Errors
     /// Those of [`Subscriptions::create_queue`].

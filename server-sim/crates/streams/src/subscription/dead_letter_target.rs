@@ -24,7 +24,8 @@ use tonic::Code;
 pub(super) struct Makers(BTreeMap<String, String>);
 
 impl Makers {
-    /// Returns the entries after `caller` has changed the dead-letter stream from `old` to `new`, which may be the same.
+    /// Returns the entries after `caller` has changed the dead-letter stream from `old` to `new`, which may be the
+    /// same.
     pub(super) fn changed(&self, old: Option<&DeadLetter>, new: &DeadLetter, caller: &Principal) -> Makers {
         let mut makers = self.0.clone();
         makers.retain(|stream, _| *stream != new.name && old.is_some_and(|old| old.name == *stream));

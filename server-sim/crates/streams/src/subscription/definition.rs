@@ -17,7 +17,8 @@ use tonic::Code;
 pub(super) const DEFINITIONS: &str = "subscription/";
 /// Prefix of all checkpoints.
 pub(super) const CHECKPOINTS: &str = "checkpoint/";
-/// Prefix of the records that a seek skips in the first batch. Releases up to 0.6 Joins also store acknowledgements there.
+/// Prefix of the records that a seek skips in the first batch. Releases up to 0.6 Joins also store acknowledgements
+/// there.
 pub(super) const ACKNOWLEDGED: &str = "acknowledged/";
 /// Prefix of the snapshots of ack windows. Releases before 0.6 Joins neither read nor remove them.
 pub(super) const SNAPSHOTS: &str = "retries/";

@@ -23,7 +23,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Interval between two checks of the clock and for trimmed records, while consumers are attached and records are unsettled.
+/// Interval between two checks of the clock and for trimmed records, while consumers are attached and records are
+/// unsettled.
 const TRIM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Byte limit of one read of several batches that are in the ack window.
 pub(super) const MAX_REREAD_BYTES: usize = 512 << 10;

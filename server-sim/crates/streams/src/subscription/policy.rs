@@ -35,7 +35,8 @@ pub struct DeadLetter {
 pub struct PolicyChange {
     /// See [`Policy::redeliver_on_disconnect`].
     pub redeliver_on_disconnect: Option<bool>,
-    /// See [`Policy::max_deliveries`]. 0 removes the limit, and also the dead-letter stream unless the change names one.
+    /// See [`Policy::max_deliveries`]. 0 removes the limit, and also the dead-letter stream unless the change names
+    /// one.
     pub max_deliveries: Option<u32>,
     /// Name of the dead-letter stream.
     pub dead_letter_stream: Option<String>,

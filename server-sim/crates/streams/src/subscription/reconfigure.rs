@@ -109,7 +109,8 @@ impl Subscriptions {
         Ok(self.alter_as(&Principal::anonymous(), id, change).await?.1)
     }
 
-    /// Changes settings of a subscription, and returns all of them. Nothing is written unless the whole change is valid.
+    /// Changes settings of a subscription, and returns all of them. Nothing is written unless the whole change is
+    /// valid.
     ///
     /// # Errors
     /// Those of [`Subscriptions::set_policy_as`].

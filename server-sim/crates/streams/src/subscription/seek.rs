@@ -79,11 +79,12 @@ impl Subscriptions {
         in_task(async move { this.seek_now(&entry, &claim, position, force).await }).await
     }
 
-    /// Returns the lag that each shard would have after a seek, for the shards that the seek moves. Changes nothing, and works
-    /// on any node.
+    /// Returns the lag that each shard would have after a seek, for the shards that the seek moves. Changes nothing,
+    /// and works on any node.
     ///
     /// # Errors
-    /// Returns [`Class::SubscriptionNotFound`], [`Class::ShardNotExists`] for a record of another stream, or any store error.
+    /// Returns [`Class::SubscriptionNotFound`], [`Class::ShardNotExists`] for a record of another stream, or any store
+    /// error.
     pub async fn lag_after_seek(&self, id: &str, position: Position) -> Result<Vec<(ShardId, Measured)>> {
         let mut positions = self.positions(&*self.get(id)?, position).await?;
         positions.retain(|shard, _| match position {

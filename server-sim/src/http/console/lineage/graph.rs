@@ -90,8 +90,8 @@ impl Graph {
         }
     }
 
-    /// Returns the resources that match, with everything that feeds them and that they feed, the nearest first. Streams without
-    /// a reader or writer are left out.
+    /// Returns the resources that match, with everything that feeds them and that they feed, the nearest first. Streams
+    /// without a reader or writer are left out.
     pub fn around(&self, matches: impl Fn(&Id) -> bool) -> Vec<Id> {
         let directions = [&self.inputs, &self.outputs];
         let is_connected =

@@ -12,7 +12,8 @@ use utoipa::ToSchema;
 pub(super) struct Stored {
     /// Number of records that this request has stored.
     pub(super) stored: u64,
-    /// Number of records that were skipped, because their idempotency key was already stored. Omitted if there are none.
+    /// Number of records that were skipped, because their idempotency key was already stored. Omitted if there are
+    /// none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) duplicates: Option<u64>,
     /// For each of `ids`, whether the record was skipped. Its id is then that of the original. Omitted if none was.

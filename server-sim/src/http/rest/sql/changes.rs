@@ -26,8 +26,8 @@ const YIELD_AFTER_BYTES: usize = 64 * 1024;
 /// Minimum interval between lines with warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Streams the results until the query reaches its `LIMIT` or the client disconnects. With `with_warnings`, there are lines with
-/// warnings between the rows.
+/// Streams the results until the query reaches its `LIMIT` or the client disconnects. With `with_warnings`, there are
+/// lines with warnings between the rows.
 pub(super) fn follow(changes: Changes, with_warnings: bool, memory: ResponseMemory) -> Body {
     let Changes { query: watch, warnings: current, ended } = changes;
     let warnings = with_warnings.then(|| Warnings { current, written: Vec::new() });

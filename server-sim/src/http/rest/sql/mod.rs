@@ -44,8 +44,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 struct Sql {
     /// Any SQL statement.
     sql: String,
-    /// Values for the placeholders of a `SELECT`, `INSERT … VALUES`, `UPDATE` or `DELETE`: an array for `$1` and `?`, or an object for
-    /// `$name` and `:name`.
+    /// Values for the placeholders of a `SELECT`, `INSERT … VALUES`, `UPDATE` or `DELETE`: an array for `$1` and `?`,
+    /// or an object for `$name` and `:name`.
     #[schema(value_type = Option<serde_json::Value>)]
     params: Option<Box<RawValue>>,
     /// For `SELECT … EMIT CHANGES`: add a line `{"warnings": […]}` when its warnings change. For other
@@ -59,18 +59,19 @@ struct Sql {
     /// Run the statement in strict mode, unless it has `WITH (STRICT = …)`.
     #[serde(default)]
     strict: bool,
-    /// Fail with 504 if the response has not begun after this many milliseconds. A change may still be applied. Default: 150,000,
-    /// and no limit for a `SELECT` or with `params`.
+    /// Fail with 504 if the response has not begun after this many milliseconds. A change may still be applied.
+    /// Default: 150,000, and no limit for a `SELECT` or with `params`.
     #[schema(value_type = Option<u32>, minimum = 1)]
     timeout_ms: Option<NonZeroU32>,
 }
 
 /// Runs a SQL statement and returns its rows. The body is JSON or the plain statement.
 ///
-/// A `SELECT` without `EMIT` reads the records that its streams hold when it starts, or the rows of its views, and returns an
-/// array. Closing the connection cancels it.
+/// A `SELECT` without `EMIT` reads the records that its streams hold when it starts, or the rows of its views, and
+/// returns an array. Closing the connection cancels it.
 ///
-/// `SELECT … EMIT CHANGES` streams one result per line until it reaches its `LIMIT` or the client closes the connection.
+/// `SELECT … EMIT CHANGES` streams one result per line until it reaches its `LIMIT` or the client closes the
+/// connection.
 #[utoipa::path(post, path = "/v1/sql", tag = "Queries",
     request_body(content((Sql = "application/json"), (String = "text/plain"), (String = "application/sql"))),
     responses((status = OK, content((Vec<serde_json::Value> = "application/json"), (serde_json::Value = "application/x-ndjson")))))]

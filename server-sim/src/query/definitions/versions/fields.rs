@@ -17,8 +17,8 @@ pub(super) const DIALECT_FORMAT: u32 = 3;
 pub(super) const SECOND_PLAN_FORMAT: u32 = 4;
 /// The highest format that this release reads. Earlier releases would delete the journal of a query with a higher one.
 pub(super) const NEWEST_FORMAT: u32 = SECOND_PLAN_FORMAT;
-/// Stored in place of dialect 2 if a query needs features by name. Release 0.7 ignores those, but it neither runs, replaces nor
-/// copies a query whose dialect it lacks.
+/// Stored in place of dialect 2 if a query needs features by name. Release 0.7 ignores those, but it neither runs,
+/// replaces nor copies a query whose dialect it lacks.
 pub(super) const NEEDS_FEATURES: u32 = u32::MAX;
 
 /// Name prefix of the journals of queries in [`FORMAT`].
@@ -27,7 +27,8 @@ pub(super) const JOURNALS: &str = ".journal-";
 pub(super) const PROTECTED_JOURNALS: &str = ".state-";
 /// The same in [`SECOND_PLAN_FORMAT`].
 pub(super) const SECOND_PLAN_JOURNALS: &str = ".state4-";
-/// All name prefixes of journals. They differ because a release deletes a journal with a known prefix and an unknown format.
+/// All name prefixes of journals. They differ because a release deletes a journal with a known prefix and an unknown
+/// format.
 pub(crate) const JOURNAL_PREFIXES: [&str; 3] = [JOURNALS, PROTECTED_JOURNALS, SECOND_PLAN_JOURNALS];
 /// Prefix of the hidden streams that hold the rows of push queries.
 pub(super) const PUSH_RESULTS: &str = ".results-";

@@ -1,5 +1,5 @@
-//! Reads and writes the version fields of stored queries. They give a statement its [`Rules`], name its hidden streams, and
-//! decide which nodes can run it. `docs/decisions/0085-query-rules-and-features.md` gives the reasons.
+//! Reads and writes the version fields of stored queries. They give a statement its [`Rules`], name its hidden streams,
+//! and decide which nodes can run it. `docs/decisions/0085-query-rules-and-features.md` gives the reasons.
 
 pub(crate) mod fields;
 

@@ -101,11 +101,12 @@ fn a_node_needs_the_features_of_a_query_and_of_its_views() {
     assert!(query.check_engine(&hstream_sql::Sql).unwrap_err().text.ends_with("it uses a and b"));
 }
 
-/// `released.jsonl` has one definition for each row of the table. Its name begins with the release that wrote it. The first
-/// one is rebuilt from the fields of 0.6 Views.
+/// `released.jsonl` has one definition for each row of the table. Its name begins with the release that wrote it. The
+/// first one is rebuilt from the fields of 0.6 Views.
 #[test]
 fn released_definitions_keep_their_bytes_and_their_rules() {
-    // The name, the state format, the lag clock without and with `--sql-dialect 1`, planner features, and the journal's prefix.
+    // The name, the state format, the lag clock without and with `--sql-dialect 1`, planner features, and the journal's
+    // prefix.
     let expected = [
         ("v06_views", Basic, [false, true], false, ".journal-"),
         ("v06_joins_view", Exact, [false, false], false, ".state-"),

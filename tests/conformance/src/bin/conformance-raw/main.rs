@@ -1,7 +1,7 @@
 //! The raw adapter: exposes the gRPC protocol as JSON lines, to test the server without our client.
 //!
-//! It does only what the protocol requires of clients, such as hashing keys and packing batches. It has no retries, reconnects or
-//! producer stamps.
+//! It does only what the protocol requires of clients, such as hashing keys and packing batches. It has no retries,
+//! reconnects or producer stamps.
 #![forbid(unsafe_code)]
 
 mod command;
@@ -411,7 +411,8 @@ impl Adapter {
 }
 
 impl Adapter {
-    /// The server returns the first and last batch in full, so filter their records. The scenario checks the batches themselves.
+    /// The server returns the first and last batch in full, so filter their records. The scenario checks the batches
+    /// themselves.
     fn is_wanted(&self, id: &str) -> bool {
         let Ok(id) = id.parse::<api::RecordId>() else { return true };
         let in_batch = |end: &Option<api::RecordId>| end.filter(|end| end.batch_id == id.batch_id);

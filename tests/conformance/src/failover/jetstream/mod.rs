@@ -73,8 +73,8 @@ pub struct JetStreamReport {
 /// Runs the failover test on JetStream.
 ///
 /// # Errors
-/// If the history has violations, a checkpoint or shard tail moved backwards, two owners overlapped for longer than a lease, a
-/// call failed, or progress stopped.
+/// If the history has violations, a checkpoint or shard tail moved backwards, two owners overlapped for longer than a
+/// lease, a call failed, or progress stopped.
 pub async fn run_on_jetstream(settings: &JetStreamSettings) -> Result<JetStreamReport> {
     let machines =
         Machines::start(settings.sync_interval.clone(), settings.server.clone(), settings.store_round_trip)

@@ -22,7 +22,8 @@ fn unversioned(session: u64, change: impl FnOnce(&mut LeaseRecord)) -> LeaseReco
     record
 }
 
-/// Returns the version of the older node and whether the check has waited, if node 7 writes `next` a second after `first`.
+/// Returns the version of the older node and whether the check has waited, if node 7 writes `next` a second after
+/// `first`.
 async fn check(entry: &Value, first: LeaseRecord, next: LeaseRecord) -> (Option<String>, bool) {
     let store = SimStore::new(0, 1, 2);
     let meta = store.link(0);

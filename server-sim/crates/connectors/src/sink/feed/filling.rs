@@ -46,7 +46,8 @@ impl Feed<'_> {
                 None if follows_commits || self.bounds.is_inside() => u64::MAX,
                 None => self.limits.room(self.since_state.amount, self.all.amount),
             };
-            // Each shard has its own truncate record, and a table would lose the later rows of the shards that are ahead.
+            // Each shard has its own truncate record, and a table would lose the later rows of the shards that are
+            // ahead.
             let refuses_truncation =
                 context.keeps_table() && context.stream.shards.len() > 1 && !self.shards.is_by_time();
             let finds_truncation = refuses_truncation

@@ -45,8 +45,8 @@ pub(super) enum FeedEnd {
     Stopped,
     /// The process reached its rotation limit, and a new one takes over.
     Rotated,
-    /// The next record has a field or type that the schema does not declare, or the stream's declaration has changed. Has the
-    /// number of records before it that are rolled back.
+    /// The next record has a field or type that the schema does not declare, or the stream's declaration has changed.
+    /// Has the number of records before it that are rolled back.
     Undeclared(usize),
     /// The stream ends at these offsets, inside a snapshot or a commit, which is rolled back.
     Unfinished(Offsets),

@@ -108,7 +108,8 @@ impl Mirror<'_> {
         Ok(true)
     }
 
-    /// Closes the input, which rolls back what follows the last state. Returns the failure that the destination has reported.
+    /// Closes the input, which rolls back what follows the last state. Returns the failure that the destination has
+    /// reported.
     pub async fn drain(&mut self) -> Result<Option<Failure>, Failure> {
         self.lanes.release();
         self.process.input.close().await;

@@ -222,7 +222,8 @@ impl Mirror<'_> {
         has_resumed
     }
 
-    /// Extends each shard whose last batch has no position, and so may never get a commit. Returns whether there is one.
+    /// Extends each shard whose last batch has no position, and so may never get a commit. Returns whether there is
+    /// one.
     async fn admit_other_writers(&mut self) -> Result<bool, Failure> {
         let mut has_more = false;
         for table in self.tables.iter_mut().filter(|table| table.is_active() && !table.is_behind()) {

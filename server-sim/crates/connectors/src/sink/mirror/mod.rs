@@ -1,4 +1,5 @@
-//! Runs a mirror: a sink that applies all tables of a capture source in one process, in the source's order (decision 0096).
+//! Runs a mirror: a sink that applies all tables of a capture source in one process, in the source's order (decision
+//! 0096).
 //!
 //! | module | job |
 //! | --- | --- |

@@ -74,7 +74,8 @@ async fn remove(meta: &dyn MetaStore, streams: &Streams, log: &Stream) -> Result
     }
 }
 
-/// Returns an epoch above `previous` that no other source has, so that a source recognises its records in a shared stream.
+/// Returns an epoch above `previous` that no other source has, so that a source recognises its records in a shared
+/// stream.
 ///
 /// It is at least the Unix time in seconds, and so also exceeds the epochs that a restored backup does not know.
 pub(super) async fn allocate_epoch(meta: &dyn MetaStore, previous: u32) -> Result<u32, Failure> {

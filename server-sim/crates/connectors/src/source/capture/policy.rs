@@ -14,7 +14,8 @@ pub(super) const PART_ROWS: &str = "snapshot_part_rows";
 #[derive(Debug, Clone, Copy)]
 pub(in crate::source) struct Policy {
     pub on_table_error: OnTableError,
-    /// Whether a table whose stream was replaced is copied again. That would replay an outbox, so it is not the default.
+    /// Whether a table whose stream was replaced is copied again. That would replay an outbox, so it is not the
+    /// default.
     pub repairs_gaps: bool,
     /// Whether an included source is set to continue interrupted snapshots.
     pub resumes_snapshots: bool,
@@ -39,7 +40,8 @@ impl Policy {
     }
 }
 
-/// Refuses a second selection beside a pattern. The source would count a table as copied although the server discards its rows.
+/// Refuses a second selection beside a pattern. The source would count a table as copied although the server discards
+/// its rows.
 pub(crate) fn check_pattern(source: &Definition) -> Result<(), String> {
     let has_pattern =
         source.is_included() && source.config.own.get(TABLE_PATTERN).is_some_and(|value| !value.is_null());

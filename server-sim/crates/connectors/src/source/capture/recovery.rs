@@ -92,7 +92,8 @@ impl Recovered {
         self.tables.iter().map(Table::newest).fold(self.last.position, Position::max)
     }
 
-    /// Names the newest stored transaction and its timeline. It can be later than the saved state, and a failover can lose it.
+    /// Names the newest stored transaction and its timeline. It can be later than the saved state, and a failover can
+    /// lose it.
     pub fn written(&self) -> Option<String> {
         let (transaction, timeline) = (self.newest().transaction, self.state.timeline.as_ref()?);
         (transaction > 0).then(|| format!("{transaction} {timeline}"))

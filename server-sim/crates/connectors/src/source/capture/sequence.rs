@@ -145,7 +145,8 @@ impl Sequence {
         self.reached >= position
     }
 
-    /// Returns whether the output has only whole transactions. After a crash, the replay must first pass all stored records.
+    /// Returns whether the output has only whole transactions. After a crash, the replay must first pass all stored
+    /// records.
     pub fn is_whole(&self) -> bool {
         self.has_reached(self.newest.transaction)
     }

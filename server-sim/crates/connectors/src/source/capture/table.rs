@@ -75,7 +75,8 @@ impl Table {
         }
     }
 
-    /// Returns the table's line in the status of the source. A dropped table has none, because only its copies are wrong.
+    /// Returns the table's line in the status of the source. A dropped table has none, because only its copies are
+    /// wrong.
     pub fn health(&self, run: &Run) -> Option<TableHealth> {
         let TableCommit { table, stream, state, reason, is_dropped, .. } = self.entry(run);
         (!is_dropped).then_some(TableHealth { table, stream, state, reason })

@@ -23,8 +23,8 @@ const MAX_FRAME_HEADER_BYTES: u64 = 240;
 /// Maximum number of shards per metadata entry.
 const MAX_ENTRY_SHARDS: usize = 256;
 
-/// Adapts a metadata value of an embedded store to a NATS store, or returns `None` to omit it. The arguments are the key,
-/// the value and the number of replicas that all shards get.
+/// Adapts a metadata value of an embedded store to a NATS store, or returns `None` to omit it. The arguments are the
+/// key, the value and the number of replicas that all shards get.
 pub type AdaptValue = fn(&str, Bytes, u32) -> Option<Bytes>;
 
 /// Returns the streams of a store in which everything has `replicas` replicas.

@@ -1,10 +1,10 @@
 //! Turns the batches of one backup file into the messages of a lane.
 //!
-//! Each shard has its own range of sequences: a trim record if it was trimmed, and then one frame per batch, or a mark if
-//! all were trimmed. The frames have no stamps, because a snapshot holds the producers.
+//! Each shard has its own range of sequences: a trim record if it was trimmed, and then one frame per batch, or a mark
+//! if all were trimmed. The frames have no stamps, because a snapshot holds the producers.
 //!
-//! A lost batch leaves its sequence unused, and the next frame reveals the gap. A lost last batch has no such frame, so it
-//! becomes an empty one with a wrong checksum. That keeps the tail, and readers report the loss.
+//! A lost batch leaves its sequence unused, and the next frame reveals the gap. A lost last batch has no such frame, so
+//! it becomes an empty one with a wrong checksum. That keeps the tail, and readers report the loss.
 
 use super::files::Batches;
 use super::verified::ShardSize;

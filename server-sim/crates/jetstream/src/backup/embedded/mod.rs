@@ -1,7 +1,8 @@
 //! Backups of an embedded store, which restore into a data directory or into NATS.
 //!
-//! Each message of a file holds one [`Item`](hstream_store::embedded::transfer::Item). `state.zst` has the metadata and the
-//! shards. `records-N.zst` has the batches of the shards whose id modulo 8 is N, so that each file becomes one lane.
+//! Each message of a file holds one [`Item`](hstream_store::embedded::transfer::Item). `state.zst` has the metadata and
+//! the shards. `records-N.zst` has the batches of the shards whose id modulo 8 is N, so that each file becomes one
+//! lane.
 //!
 //! | file | job |
 //! | --- | --- |

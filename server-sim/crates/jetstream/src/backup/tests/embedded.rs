@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Shards 1, 9 and 17 share a lane.
 const SHARDS: [ShardId; 5] = [1, 2, 3, 9, 17];
 
-/// Returns a store with a trimmed shard (1), an expiring one (2), an unused one (3), an emptied one (9) and a whole one (17).
+/// Returns a store with a trimmed shard (1), an expiring one (2), an unused one (3), an emptied one (9) and a whole one
+/// (17).
 async fn filled(began_ms: u64) -> EmbeddedStore {
     let time = AtomicU64::new(began_ms);
     let clock = Arc::new(move || time.fetch_add(10, Ordering::Relaxed));

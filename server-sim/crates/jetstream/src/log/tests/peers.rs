@@ -141,7 +141,8 @@ async fn lagging_replica_causes_no_gap() {
     }
 }
 
-/// Some requests go to the frozen replica. With the usual timeout, each of those reads would take longer than that timeout.
+/// Some requests go to the frozen replica. With the usual timeout, each of those reads would take longer than that
+/// timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_replica_delays_reads_only_briefly() {
     let nats = three();

@@ -161,8 +161,8 @@ async fn replicas_recover_after_a_dead_server_is_replaced() {
             .then_some(())
     })
     .await;
-    // NATS reports the replica as current before it has fetched the messages. It fetches them from the leader and retries every five
-    // seconds, so repeated step-down requests can keep it from ever finding one.
+    // NATS reports the replica as current before it has fetched the messages. It fetches them from the leader and
+    // retries every five seconds, so repeated step-down requests can keep it from ever finding one.
     nats.ready().await.unwrap();
     eventually("the new copy leads", HANG_TIMEOUT, || async { lane.lead("peer-2").await.then_some(()) })
         .await;

@@ -14,7 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 pub const MAX_MESSAGE_BYTES: usize = 200_000;
 
-/// Knows `select`, whose rows never end, `follow`, which waits for rows, `insert`, which refuses 0, and `write SECONDS`.
+/// Knows `select`, whose rows never end, `follow`, which waits for rows, `insert`, which refuses 0, and
+/// `write SECONDS`.
 #[derive(Clone, Default)]
 pub struct Server {
     /// The size of each batch.

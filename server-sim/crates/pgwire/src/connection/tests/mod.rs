@@ -1,4 +1,5 @@
-//! The behaviour that has no counterpart in PostgreSQL, or depends on time. `tests/postgresql/test_protocol.py` has the rest.
+//! The behaviour that has no counterpart in PostgreSQL, or depends on time. `tests/postgresql/test_protocol.py` has the
+//! rest.
 
 mod fixture;
 

@@ -1,7 +1,7 @@
 //! Places the snapshot of a table among the transactions.
 //!
-//! The rows are sent once the log has been followed up to their read view, so that they agree with the other tables. Each
-//! table has its own view, so that the server keeps old row versions only for the time of one table.
+//! The rows are sent once the log has been followed up to their read view, so that they agree with the other tables.
+//! Each table has its own view, so that the server keeps old row versions only for the time of one table.
 
 use super::Capture;
 use crate::{
@@ -20,7 +20,8 @@ use crate::{
 use hstream_airbyte::failure::Failure;
 use std::time::{Duration, Instant};
 
-/// The pause after a failed attempt doubles from the first to the second. Writers that have queued behind it run meanwhile.
+/// The pause after a failed attempt doubles from the first to the second. Writers that have queued behind it run
+/// meanwhile.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// A run that ends with the log fails after this many attempts.

@@ -146,8 +146,8 @@ impl<'a> Capture<'a> {
         self.save_without_tables().await
     }
 
-    /// A gap can close again, for example when a replica catches up, and the old state must not be used once a snapshot has
-    /// emptied a stream.
+    /// A gap can close again, for example when a replica catches up, and the old state must not be used once a snapshot
+    /// has emptied a stream.
     async fn save_without_tables(&mut self) -> Result<()> {
         self.confirmed.iter_mut().for_each(watch::Receiver::mark_unchanged);
         self.save()?;

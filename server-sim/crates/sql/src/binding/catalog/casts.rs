@@ -1,6 +1,7 @@
 //! Binds casts to and from the types of the catalog.
 //!
-//! Within a statement, a `regclass` and the like is its OID. It becomes a name when it is cast to text, and in the result.
+//! Within a statement, a `regclass` and the like is its OID. It becomes a name when it is cast to text, and in the
+//! result.
 
 use crate::binding::bound::Bound;
 use crate::binding::coercion::array_of;

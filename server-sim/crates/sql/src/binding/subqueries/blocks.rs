@@ -210,7 +210,8 @@ pub(super) fn group_by(block: &mut Block, value: Expression, number_type: Option
 
 /// Moves the tables and the grouping of a block into a new block, which will have the index `index`, and returns that.
 ///
-/// The block then reads the groups as rows. If `adds_empty_group` is set, it has the group of no rows when the new block is empty.
+/// The block then reads the groups as rows. If `adds_empty_group` is set, it has the group of no rows when the new
+/// block is empty.
 pub(super) fn split(block: &mut Block, index: usize, adds_empty_group: bool) -> Block {
     let mut groups = subquery_of(block, Vec::new());
     let mut grouping = block.select.grouping.take().unwrap_or_default();

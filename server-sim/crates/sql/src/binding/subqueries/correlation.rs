@@ -1,7 +1,8 @@
-//! Removes the outer columns from a subquery. It then has the rows for all outer rows at once, and keys that tell them apart.
+//! Removes the outer columns from a subquery. It then has the rows for all outer rows at once, and keys that tell them
+//! apart.
 //!
-//! If the subquery only equates its own values with outer ones, its own values are the keys. Otherwise it is joined with its
-//! *domain*: the distinct combinations of the outer values that it reads.
+//! If the subquery only equates its own values with outer ones, its own values are the keys. Otherwise it is joined
+//! with its *domain*: the distinct combinations of the outer values that it reads.
 
 use super::blocks::{self, conditions, is_nested, kind_of, members, pads_left, set_conditions, tables_of};
 use super::expressions::{call, compare, is_volatile, over};
@@ -53,7 +54,8 @@ fn equality(condition: &Expression) -> Option<(Expression, Expression)> {
 }
 
 impl Rewriter<'_> {
-    /// Gives the members of a subquery their keys, and returns the values that the keys must equal in the block of the site.
+    /// Gives the members of a subquery their keys, and returns the values that the keys must equal in the block of the
+    /// site.
     pub(super) fn decorrelate(
         &mut self,
         site: &Site,
@@ -118,7 +120,8 @@ impl Rewriter<'_> {
         Ok(())
     }
 
-    /// Makes expressions over the rows of a block its last columns. Groups, partitions and limits then apply to each key.
+    /// Makes expressions over the rows of a block its last columns. Groups, partitions and limits then apply to each
+    /// key.
     fn add_keys(&mut self, site: &Site, index: usize, keys: Vec<Expression>) -> Result<(), SqlError> {
         let block = &mut self.blocks[index];
         let keys: Vec<Expression> =
@@ -217,7 +220,8 @@ impl Rewriter<'_> {
         block.tables[table].columns = Some(columns);
     }
 
-    /// Adds a block with the distinct values that some outer columns have at a site. It may have more than the site needs.
+    /// Adds a block with the distinct values that some outer columns have at a site. It may have more than the site
+    /// needs.
     fn domain(&mut self, site: &Site, outer_columns: &[usize]) -> usize {
         blocks::qualify_columns(&mut self.blocks[site.block]);
         let values: Vec<Expression> =
@@ -238,7 +242,8 @@ impl Rewriter<'_> {
         self.push(domain)
     }
 
-    /// Fails if a continuous query sees the rows of a block's `FROM` only once, when they arrive. A domain must be joined with all.
+    /// Fails if a continuous query sees the rows of a block's `FROM` only once, when they arrive. A domain must be
+    /// joined with all.
     fn check_not_stream(&self, site: &Site, block: usize) -> Result<(), SqlError> {
         let (mut seen, mut rest) = (HashSet::new(), vec![block]);
         while let Some(index) = rest.pop() {
@@ -265,7 +270,8 @@ impl Rewriter<'_> {
     }
 }
 
-/// Copies as much of a block's first tables and `WHERE` as an expression needs. Also returns each column of the block in the copy.
+/// Copies as much of a block's first tables and `WHERE` as an expression needs. Also returns each column of the block
+/// in the copy.
 fn rows_for(block: &Block, count: usize, value: &Expression) -> (Block, Vec<Expression>) {
     let tables = &block.tables[..count];
     let has_order = block.tables.iter().any(|table| pads_left(table) || is_nested(table));

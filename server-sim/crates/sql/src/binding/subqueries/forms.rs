@@ -155,7 +155,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Whether a subquery without outer columns gives a value that is joined to each row of `FROM`, as in the first plan.
+    /// Whether a subquery without outer columns gives a value that is joined to each row of `FROM`, as in the first
+    /// plan.
     fn joins_before_grouping(&self, at: usize, select: &ast::Select, rows: &Rows) -> bool {
         let before = self.source.token(at - 1);
         let is_value =
@@ -258,8 +259,8 @@ impl Binder<'_> {
         subquery::test(condition).is_some_and(|test| self.scope.joined_tests.contains(&test.at))
     }
 
-    /// Refuses `EXISTS (… WHERE u.id = customer)` over a stream. The plain name would be a field of that stream, although the
-    /// subquery then has no link to the outer row.
+    /// Refuses `EXISTS (… WHERE u.id = customer)` over a stream. The plain name would be a field of that stream,
+    /// although the subquery then has no link to the outer row.
     fn check_correlation(
         &self,
         filter: &Located,

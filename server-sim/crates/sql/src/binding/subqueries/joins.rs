@@ -167,7 +167,8 @@ impl Rewriter<'_> {
         self.decorrelate(site, &[block]).map(|keys| Keyed { block, keys })
     }
 
-    /// Joins a block that has the keys of a subquery, and returns its columns. `conditions` gives further ones from those.
+    /// Joins a block that has the keys of a subquery, and returns its columns. `conditions` gives further ones from
+    /// those.
     fn join(
         &mut self,
         site: &mut Site,
@@ -198,7 +199,8 @@ impl Rewriter<'_> {
         Ok(self.join(site, (kind, summary, &subquery.keys), conditions))
     }
 
-    /// Applies a condition that is just `[NOT] EXISTS` or `[NOT] IN` as semi-joins or anti-joins. Returns `false` for other forms.
+    /// Applies a condition that is just `[NOT] EXISTS` or `[NOT] IN` as semi-joins or anti-joins. Returns `false` for
+    /// other forms.
     fn filter(&mut self, site: &mut Site, is_negated: bool) -> Result<bool, SqlError> {
         let values = match &site.subquery.form {
             Form::Exists => Vec::new(),
@@ -284,7 +286,8 @@ impl Rewriter<'_> {
         Ok(call(Operation::Function(&ONLY_ROW), &facts[..2]))
     }
 
-    /// Splits a block that only computes a value from aggregates without `GROUP BY`, and returns the block with the aggregates.
+    /// Splits a block that only computes a value from aggregates without `GROUP BY`, and returns the block with the
+    /// aggregates.
     fn groups_of_total(&mut self, index: usize) -> Option<usize> {
         if self.keyed.contains_key(&index) {
             return None;
@@ -334,7 +337,8 @@ fn is_unknown(operand: &Expression, facts: &[Expression]) -> Expression {
     )
 }
 
-/// Moves the conditions of an inner join that have a placeholder to `WHERE`. Returns `false` if that would change the result.
+/// Moves the conditions of an inner join that have a placeholder to `WHERE`. Returns `false` if that would change the
+/// result.
 fn move_to_where(block: &mut Block, table: usize, placeholder: &Expression) -> bool {
     if kind_of(&block.tables[table]) != JoinKind::Inner || block.tables[table..].iter().any(pads_left) {
         return false;

@@ -1,8 +1,8 @@
 //! The expressions that stand for subqueries and for outer columns while a query is being bound.
 //!
-//! Both are calls whose first argument is a number. An outer column reads no column of its own `SELECT`, so it is a constant for
-//! `GROUP BY`. A subquery has its operands and the outer columns that it reads as further arguments, so aliases and `GROUP BY`
-//! treat it like a function of those.
+//! Both are calls whose first argument is a number. An outer column reads no column of its own `SELECT`, so it is a
+//! constant for `GROUP BY`. A subquery has its operands and the outer columns that it reads as further arguments, so
+//! aliases and `GROUP BY` treat it like a function of those.
 
 use super::expressions::{arguments, call, visit};
 use crate::expressions::function_entry::{Function, Outcome};

@@ -77,7 +77,8 @@ fn fact(block: &mut Block, fact: Fact, value: &Expression) -> Result<(&'static s
 }
 
 impl Rewriter<'_> {
-    /// Adds a block with these facts about `value`, an expression over the columns of a subquery, and then its `keys` keys.
+    /// Adds a block with these facts about `value`, an expression over the columns of a subquery, and then its `keys`
+    /// keys.
     pub(super) fn summary(
         &mut self,
         site: &Site,

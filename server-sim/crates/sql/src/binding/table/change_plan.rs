@@ -1,7 +1,7 @@
 //! Binds a statement with an outcome to the plan that the table's owner evaluates.
 //!
-//! An `UPDATE` or a `DELETE` that reads other rows becomes a `SELECT` of the keys and the new values, so it has all forms of
-//! subqueries and joins.
+//! An `UPDATE` or a `DELETE` that reads other rows becomes a `SELECT` of the keys and the new values, so it has all
+//! forms of subqueries and joins.
 
 use super::clauses::{Parameters, RowScope, excluded_name};
 use super::row_expression::{Clause, over_table, quoted, row_items};

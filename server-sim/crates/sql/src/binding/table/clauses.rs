@@ -59,7 +59,8 @@ pub(super) struct RowScope<'t> {
     /// That of the statement.
     pub(super) context: &'t Context,
     pub(super) now: DateTime<Utc>,
-    /// The row of an `INSERT`, whose values become parameters. Without it, they are the [further columns](excluded_name) of `table`.
+    /// The row of an `INSERT`, whose values become parameters. Without it, they are the [further
+    /// columns](excluded_name) of `table`.
     pub(super) excluded: Option<&'t [Value<'static>]>,
     /// Whether the clause is part of a `SELECT` with further tables, and so needs its qualifiers.
     pub(super) is_qualified: bool,
@@ -162,7 +163,8 @@ impl Binder<'_> {
         Err(self.bind_error(name.at, message))
     }
 
-    /// Converts a constant to the type of its column. Without one, and for the word `DEFAULT`, the column has its default.
+    /// Converts a constant to the type of its column. Without one, and for the word `DEFAULT`, the column has its
+    /// default.
     pub(super) fn column_value(
         &mut self,
         scope: RowScope<'_>,
@@ -198,7 +200,8 @@ impl Binder<'_> {
         self.source.text(&value.tokens).eq_ignore_ascii_case("DEFAULT")
     }
 
-    /// Returns the value of an assignment if it is `DEFAULT`, a literal or a parameter, which take the type of their column.
+    /// Returns the value of an assignment if it is `DEFAULT`, a literal or a parameter, which take the type of their
+    /// column.
     pub(super) fn assigned_literal(
         &mut self,
         scope: RowScope<'_>,

@@ -1,7 +1,7 @@
 //! Binds the statements about tables.
 //!
-//! A table is a view whose query is its `CREATE TABLE`. `INSERT`, `UPDATE` and `DELETE` become change records for its stream,
-//! or a plan for its owner if they have an outcome.
+//! A table is a view whose query is its `CREATE TABLE`. `INSERT`, `UPDATE` and `DELETE` become change records for its
+//! stream, or a plan for its owner if they have an outcome.
 
 mod alter;
 mod change_plan;

@@ -26,8 +26,8 @@ pub(crate) enum Clause {
     Where,
 }
 
-/// Begins the stored text of a clause that needs [`CORRECTIONS`]. Release 0.8 skips it as a comment, whereas it would drop a
-/// change with a further field.
+/// Begins the stored text of a clause that needs [`CORRECTIONS`]. Release 0.8 skips it as a comment, whereas it would
+/// drop a change with a further field.
 pub(super) const CORRECTED_MARK: &str = "/*0.9*/";
 
 /// The features of a clause that depend on the release.
@@ -87,7 +87,8 @@ pub(super) fn typed_row_expression(
     Ok((renumbered(table, &columns, expression)?, types.first().copied().unwrap_or(Types::ANY), needs))
 }
 
-/// Like [`typed_row_expression`], from a cache, for a text without parameters. Replays rely on the same result each time.
+/// Like [`typed_row_expression`], from a cache, for a text without parameters. Replays rely on the same result each
+/// time.
 pub(super) fn cached_row_expression(
     table: &TablePlan,
     clause: Clause,
@@ -102,7 +103,8 @@ pub(super) fn cached_row_expression(
     BOUND.get(&key, bind, |(bound, _)| bound.as_ref().is_ok_and(|bound| size(&bound.0) <= text.len())).0
 }
 
-/// The number of nodes and of bytes in constants. Binding can make both far larger than the text. A compiled call has an unknown size.
+/// The number of nodes and of bytes in constants. Binding can make both far larger than the text. A compiled call has
+/// an unknown size.
 pub(crate) fn size(expression: &Expression) -> usize {
     match expression {
         Expression::Constant(value) => 1 + value.text_bytes(),

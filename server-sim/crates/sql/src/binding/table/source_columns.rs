@@ -53,7 +53,8 @@ fn columns(source: &TableSchema) -> Vec<(&String, &Json)> {
     columns
 }
 
-/// The widest type for the form that a column's values have in records. An array is JSON, because its dimensions can vary.
+/// The widest type for the form that a column's values have in records. An array is JSON, because its dimensions can
+/// vary.
 fn type_of_values(column: &Json) -> Scalar {
     let has = |kind: &str| {
         column["type"] == kind
@@ -91,7 +92,8 @@ fn column_type(column: &Json, is_key: bool) -> ColumnType {
     }
 }
 
-/// Returns the columns for a source's table. Only the key is `NOT NULL`, because earlier records can lack any other column.
+/// Returns the columns for a source's table. Only the key is `NOT NULL`, because earlier records can lack any other
+/// column.
 pub(crate) fn source_schema(source: &TableSchema) -> Result<Schema, SqlError> {
     let mut schema = Schema { kind: SchemaKind::Table, columns: Vec::new(), primary_key: source.key.clone() };
     let columns = columns(source);
@@ -123,7 +125,8 @@ fn earlier_names<'s>(before: &'s TableSchema, after: &'s TableSchema) -> BTreeMa
     ids(after).filter_map(|(id, name)| Some((name, *known.get(&id)?))).collect()
 }
 
-/// Returns the definition of a table with the columns of `after`. `before` is the declaration that it has followed so far.
+/// Returns the definition of a table with the columns of `after`. `before` is the declaration that it has followed so
+/// far.
 pub(crate) fn migrated(
     stored: &str,
     before: Option<&TableSchema>,

@@ -1,5 +1,5 @@
-//! Tests of the types of declared columns, and of the corrected results without them. `tests/sql/declared.py` compares many more
-//! expressions with PostgreSQL.
+//! Tests of the types of declared columns, and of the corrected results without them. `tests/sql/declared.py` compares
+//! many more expressions with PostgreSQL.
 
 use crate::Sql;
 use crate::binding::{self, Purpose};

@@ -1,7 +1,7 @@
 //! Watches the records of a query for the fields that it names, because a misspelt name would silently be NULL.
 //!
-//! The watcher runs beside the operators. It stops reading a source once that has had all its fields. A declared column may be
-//! new or rare, so it counts as missing only if the leading records have a similar field without a column.
+//! The watcher runs beside the operators. It stops reading a source once that has had all its fields. A declared column
+//! may be new or rare, so it counts as missing only if the leading records have a similar field without a column.
 
 mod hints;
 mod needs;
@@ -159,8 +159,8 @@ impl FieldWatch {
             .for_each(|source| source.has_ended = true);
     }
 
-    /// Returns the warnings of a finished `SELECT`. Records that it has not read may have a field, so it then reports only a
-    /// name that resembles another.
+    /// Returns the warnings of a finished `SELECT`. Records that it has not read may have a field, so it then reports
+    /// only a name that resembles another.
     pub(crate) fn final_warnings(&self) -> Vec<Warning> {
         let warnings = self.describe(true, |need, hint| {
             match need.sources.iter().all(|source| self.sources[source].has_ended) {

@@ -195,7 +195,8 @@ fn declared(block: &Block, column: usize) -> Option<Need> {
 /// Follows a field through the subqueries that select `*`. `None` means that the statement itself supplies the field.
 struct Origins<'b> {
     blocks: &'b [Block],
-    /// By block and field. Without it, queries of `WITH` that each read the previous one twice would take exponential time.
+    /// By block and field. Without it, queries of `WITH` that each read the previous one twice would take exponential
+    /// time.
     known: BTreeMap<(usize, String), Option<BTreeSet<usize>>>,
 }
 

@@ -8,8 +8,8 @@ use std::ops::ControlFlow;
 
 /// Returns the warnings as failures that affect no row.
 ///
-/// The first `listed` of the `columns` are those of the view, and the others are the further names of the statement. `needed`
-/// marks the columns that it reads, and `aliases` are its result columns.
+/// The first `listed` of the `columns` are those of the view, and the others are the further names of the statement.
+/// `needed` marks the columns that it reads, and `aliases` are its result columns.
 pub(crate) fn missing_in_view(
     query: &Query,
     rows: &dyn Source,

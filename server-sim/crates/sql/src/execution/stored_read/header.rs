@@ -9,7 +9,8 @@ pub(super) struct Header {
     names: Vec<String>,
     /// Set for `*`. It has the same names.
     known: Option<KeySet>,
-    /// The position of `*`, until the first row has put its fields there. Later fields go to the end, so that no column moves.
+    /// The position of `*`, until the first row has put its fields there. Later fields go to the end, so that no column
+    /// moves.
     star: Option<usize>,
 }
 

@@ -39,8 +39,8 @@ const MAX_PARALLEL_STEP_ROWS: usize = 64 << 10;
 /// Once the results have this size, further records wait until the caller has taken them.
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 
-/// Plans a `SELECT` that reads the current contents of its sources. It fails once its state exceeds `max_bytes`, or the memory
-/// that the node has left.
+/// Plans a `SELECT` that reads the current contents of its sources. It fails once its state exceeds `max_bytes`, or the
+/// memory that the node has left.
 ///
 /// # Errors
 /// The statement is invalid.

@@ -10,7 +10,8 @@ use hstream_query::engine::ScanRange;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// The append times that an analysis distinguishes: 1970 to 9999, in milliseconds. A range that ends there is unbounded.
+/// The append times that an analysis distinguishes: 1970 to 9999, in milliseconds. A range that ends there is
+/// unbounded.
 const ALL_TIMES: Range<i64> = 0..253_402_300_800_000;
 
 /// A superset of the records that satisfy a condition.

@@ -1,4 +1,5 @@
-//! Collects the effects of one statement within its limits. The table gets them only once the whole statement has succeeded.
+//! Collects the effects of one statement within its limits. The table gets them only once the whole statement has
+//! succeeded.
 
 use super::echo::echo;
 use crate::expressions::Expression;

@@ -20,7 +20,8 @@ use std::time::{Duration, Instant};
 
 /// Minimum interval between steps that no caller waits for. Each step journals a changed row once.
 const MIN_STEP_INTERVAL: Duration = Duration::from_millis(50);
-/// After this time, a statement leaves its further sets of parameters to a later call, so that other callers get a turn.
+/// After this time, a statement leaves its further sets of parameters to a later call, so that other callers get a
+/// turn.
 const MAX_BATCH_DURATION: Duration = Duration::from_millis(20);
 
 pub(crate) struct OwnedTable {

@@ -1,7 +1,7 @@
 //! Runs the `SELECT` of a statement that changes a table.
 //!
-//! The server runs a `SELECT` that does not read that table. For any other, it fetches the other sources first, and the owner
-//! adds the table's rows, so that no change comes between reading and writing them.
+//! The server runs a `SELECT` that does not read that table. For any other, it fetches the other sources first, and the
+//! owner adds the table's rows, so that no change comes between reading and writing them.
 
 use super::draft::Limits;
 use crate::binding::table::quoted;

@@ -51,8 +51,8 @@ impl Lookups {
         })
     }
 
-    /// Whether the lookups have found no row because a constant has another type than its column. One row reveals that, and a
-    /// full scan then converts the values or counts the failures.
+    /// Whether the lookups have found no row because a constant has another type than its column. One row reveals that,
+    /// and a full scan then converts the values or counts the failures.
     ///
     /// # Errors
     /// The rows cannot be read.

@@ -68,7 +68,8 @@ pub(crate) fn read(
 /// Runs a `SELECT`. Without a source, it reads one row that has no columns.
 ///
 /// # Errors
-/// A column is unknown, or the result needs more than `max_bytes` of memory. Without a source, also if an expression fails.
+/// A column is unknown, or the result needs more than `max_bytes` of memory. Without a source, also if an expression
+/// fails.
 pub(crate) fn run(
     select: Select,
     source: Option<&dyn Source>,

@@ -50,7 +50,8 @@ pub(super) trait Stored: Accumulator {
     /// Frees state that is only needed to add more values.
     fn finish(&self, _state: &mut Self::State) {}
 
-    /// Encodes the state, or writes nothing if it is empty. The first byte identifies the form, and its meaning must never change.
+    /// Encodes the state, or writes nothing if it is empty. The first byte identifies the form, and its meaning must
+    /// never change.
     fn write(&self, state: &Self::State, out: &mut Vec<u8>);
 
     /// Decodes a stored state.

@@ -16,8 +16,8 @@ pub(crate) trait Column: Debug + Send {
     /// Initialises an empty state for this group number, replacing any previous state.
     fn begin(&mut self, group: usize);
 
-    /// Adds a range of rows to their groups. The aggregate's inputs are consecutive expressions from the given index. Reports
-    /// values that are left out to `failed`.
+    /// Adds a range of rows to their groups. The aggregate's inputs are consecutive expressions from the given index.
+    /// Reports values that are left out to `failed`.
     fn add(
         &mut self,
         values: (&Evaluated<'_>, usize),
@@ -32,8 +32,8 @@ pub(crate) trait Column: Debug + Send {
     /// A value is left out.
     fn add_row(&mut self, group: usize, inputs: &[Value<'_>]) -> Result<(), Fault>;
 
-    /// Takes the input values of one row out of a group, if the column is for [`Retraction::Subtract`](super::Retraction) or is
-    /// [reversible](super::Function::reversible_column).
+    /// Takes the input values of one row out of a group, if the column is for
+    /// [`Retraction::Subtract`](super::Retraction) or is [reversible](super::Function::reversible_column).
     fn remove_row(&mut self, _group: usize, _inputs: &[Value<'_>]) {}
 
     /// For a reversible column: why the result of a group omits values that it has accepted.
@@ -58,7 +58,8 @@ pub(crate) trait Column: Debug + Send {
     /// Frees state that is only needed to add more values. The group needs no pages afterwards.
     fn finish(&mut self, group: usize);
 
-    /// Encodes a group's state, apart from the pages that [`Column::take_pages`] has reported. An empty state writes nothing.
+    /// Encodes a group's state, apart from the pages that [`Column::take_pages`] has reported. An empty state writes
+    /// nothing.
     fn write(&self, group: usize, out: &mut Vec<u8>);
 
     /// Restores a group's state. Returns `None` if it cannot be decoded.

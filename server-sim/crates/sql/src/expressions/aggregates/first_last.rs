@@ -8,7 +8,8 @@ use crate::values::Value;
 use crate::values::struct_codec::{varint, write_varint};
 use std::cell::Cell;
 
-/// Picks the first or last row in the order of its sort keys, and then of arrival. A row is the value and the sort keys.
+/// Picks the first or last row in the order of its sort keys, and then of arrival. A row is the value and the sort
+/// keys.
 #[derive(Debug)]
 pub(super) struct Pick {
     is_last: bool,

@@ -8,7 +8,8 @@ const FRACTION_BITS: usize = 52;
 /// The number of digits that hold any sum of 2^63 terms, with its sign.
 const DIGITS: usize = 36;
 
-/// A fixed-point number in base 2^64, as the position and the value of each digit that is not 0. Carries are left in the digits.
+/// A fixed-point number in base 2^64, as the position and the value of each digit that is not 0. Carries are left in
+/// the digits.
 #[derive(Debug, Clone, Default)]
 pub(super) struct FloatSum(Vec<(u8, i128)>);
 

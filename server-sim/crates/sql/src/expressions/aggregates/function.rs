@@ -167,7 +167,8 @@ impl Function {
             && !self.is_determined
     }
 
-    /// Whether merging the states of consecutive rows gives their result, in a time that does not depend on their number.
+    /// Whether merging the states of consecutive rows gives their result, in a time that does not depend on their
+    /// number.
     pub(crate) fn merges_cheaply(&self) -> bool {
         use Kind::{ApproximateCount, Average, Bits, Bivariate, Count, Max, Min, Sum, Variance};
         let is_plain = matches!(

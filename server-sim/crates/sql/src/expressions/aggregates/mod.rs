@@ -1,10 +1,10 @@
 //! Aggregate functions and their per-group state.
 //!
-//! Most aggregates ignore NULLs. Without any other value, the counts are 0 and the others are NULL. Whole numbers are INTEGERs
-//! whether they arrive as `7` or `7.0`, so a result does not depend on how rows are divided into steps.
+//! Most aggregates ignore NULLs. Without any other value, the counts are 0 and the others are NULL. Whole numbers are
+//! INTEGERs whether they arrive as `7` or `7.0`, so a result does not depend on how rows are divided into steps.
 //!
-//! An aggregate is an [`Accumulator`](accumulator::Accumulator). If its state is bounded, `column` stores the state whole.
-//! Otherwise `paged` stores a log of its input rows, and rebuilds the state from that log.
+//! An aggregate is an [`Accumulator`](accumulator::Accumulator). If its state is bounded, `column` stores the state
+//! whole. Otherwise `paged` stores a log of its input rows, and rebuilds the state from that log.
 
 mod accumulator;
 mod binding;

@@ -1,7 +1,7 @@
 //! Variance, covariance and linear regression.
 //!
-//! The states hold means and sums of squared deviations, and merge by the pairwise formula of Chan, Golub and LeVeque. Unlike sums
-//! of squares, these stay accurate if the values are large and close together.
+//! The states hold means and sums of squared deviations, and merge by the pairwise formula of Chan, Golub and LeVeque.
+//! Unlike sums of squares, these stay accurate if the values are large and close together.
 
 use super::accumulator::{Accumulator, LeftOut, Stored, argument};
 use super::exact_codec::{float, write_float};

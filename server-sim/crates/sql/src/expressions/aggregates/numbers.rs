@@ -51,7 +51,8 @@ impl Stored for Count {
 
 /// `SUM`: exact until a FLOAT with a fraction is added.
 ///
-/// [`StateFormat::Basic`] has only INTEGER and FLOAT sums. It therefore stores a sum as a FLOAT while it exceeds 64 bits.
+/// [`StateFormat::Basic`] has only INTEGER and FLOAT sums. It therefore stores a sum as a FLOAT while it exceeds 64
+/// bits.
 #[derive(Debug)]
 pub(super) struct Sum(pub(super) StateFormat);
 

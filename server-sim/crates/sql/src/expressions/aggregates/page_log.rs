@@ -1,7 +1,7 @@
 //! Append-only byte logs that are stored in pages, so that a step stores little more than the bytes that it appends.
 //!
-//! The key of a page is the id of its log and its index, as varints. The state of a group holds a reference to its log: the id,
-//! the number of pages, and the bytes after the last page.
+//! The key of a page is the id of its log and its index, as varints. The state of a group holds a reference to its log:
+//! the id, the number of pages, and the bytes after the last page.
 
 use super::column::PageChanges;
 use crate::values::struct_codec::{varint, write_varint};

@@ -1,7 +1,7 @@
 //! The column for aggregates whose state grows with their input, which includes every `DISTINCT` aggregate.
 //!
-//! Each group logs the rows that its accumulator accepted. Restoring or merging a group replays its log. A log entry is two
-//! length-prefixed byte strings:
+//! Each group logs the rows that its accumulator accepted. Restoring or merging a group replays its log. A log entry is
+//! two length-prefixed byte strings:
 //!
 //! 1. The key: with `DISTINCT`, the argument in `state_codec`; otherwise empty.
 //! 2. The row in `exact_codec`. It is empty if it equals the key, or if the aggregate only counts.
@@ -131,8 +131,8 @@ impl<A: Accumulator> Logger<A> {
         }
     }
 
-    /// Rebuilds the index and the state of a group from its log. `check` receives their size as they grow. Returns `None` if the
-    /// log is corrupt, or if `check` does.
+    /// Rebuilds the index and the state of a group from its log. `check` receives their size as they grow. Returns
+    /// `None` if the log is corrupt, or if `check` does.
     fn rebuild(&self, open: &mut Open<A::State>, mut check: impl FnMut(usize) -> Option<()>) -> Option<()> {
         let (mut offset, mut checked_bytes) = (0, 0);
         while let Some(mut rest @ [_, ..]) = open.log.bytes.get(offset..) {

@@ -1,8 +1,8 @@
 //! The `APPROX_PERCENTILE` aggregate: a log-linear histogram that lowers its resolution to stay bounded.
 //!
-//! A number's bucket is its sign and the leading bits of its magnitude as a FLOAT. The histogram starts with all bits, so it is
-//! exact for few distinct values. It drops one bit whenever it has too many buckets. Its state therefore does not depend on the
-//! order of rows or merges, and its error is relative to the value.
+//! A number's bucket is its sign and the leading bits of its magnitude as a FLOAT. The histogram starts with all bits,
+//! so it is exact for few distinct values. It drops one bit whenever it has too many buckets. Its state therefore does
+//! not depend on the order of rows or merges, and its error is relative to the value.
 
 use super::accumulator::{Accumulator, LeftOut, Stored, argument};
 use super::exact_codec::{float, write_float};
@@ -21,7 +21,8 @@ pub(super) struct ApproximatePercentile(pub(super) Fractions);
 
 #[derive(Debug, Default)]
 pub(super) struct Histogram {
-    /// The key and count of each bucket, in order. The key of zero is 0. Other keys are the remaining bits plus 1, with the sign.
+    /// The key and count of each bucket, in order. The key of zero is 0. Other keys are the remaining bits plus 1, with
+    /// the sign.
     buckets: Vec<(i64, u64)>,
     dropped_bits: u8,
     has_fractions: bool,
@@ -119,7 +120,8 @@ impl Stored for ApproximatePercentile {
         other.buckets.iter().for_each(|(key, count)| histogram.insert(*key, other.dropped_bits, *count));
     }
 
-    /// Each bucket is the difference from the previous key, and the count. The differences omit their common trailing zero bits.
+    /// Each bucket is the difference from the previous key, and the count. The differences omit their common trailing
+    /// zero bits.
     fn write(&self, histogram: &Histogram, out: &mut Vec<u8>) {
         let Some((first, count)) = histogram.buckets.first() else { return };
         let steps = histogram.buckets.windows(2).map(|pair| (pair[1].0.abs_diff(pair[0].0), pair[1].1));

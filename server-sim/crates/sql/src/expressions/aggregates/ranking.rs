@@ -1,7 +1,7 @@
 //! The comparison of values for aggregates that rank them, such as `MAX` and `MEDIAN`.
 //!
-//! If a group has values of types that cannot be compared, the aggregate keeps the type with the highest precedence. The result
-//! then does not depend on the order of rows, and a stray string cannot take over a numeric column.
+//! If a group has values of types that cannot be compared, the aggregate keeps the type with the highest precedence.
+//! The result then does not depend on the order of rows, and a stray string cannot take over a numeric column.
 
 use super::accumulator::{LeftOut, check_size};
 use crate::values::Value;
@@ -38,7 +38,8 @@ pub(super) fn precedence(value: &Value<'_>) -> u8 {
     }
 }
 
-/// Checks a new value against one that the state holds. Returns the error to report if the new value displaces all held values.
+/// Checks a new value against one that the state holds. Returns the error to report if the new value displaces all held
+/// values.
 ///
 /// # Errors
 /// The type of the held values has precedence.

@@ -1,7 +1,7 @@
 //! `SUM` and `AVG` over rows that can be withdrawn.
 //!
-//! Each kind of term has its own exact sum and its own count. The value, the type and the scale of a result therefore depend only
-//! on the current rows.
+//! Each kind of term has its own exact sum and its own count. The value, the type and the scale of a result therefore
+//! depend only on the current rows.
 
 use super::accumulator::{Accumulator, LeftOut, Stored, argument};
 use super::exact_codec::{wide, write_wide};

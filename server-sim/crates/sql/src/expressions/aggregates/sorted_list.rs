@@ -1,6 +1,7 @@
 //! A sorted list with fast insertion and fast access by rank.
 
-/// Maximum number of items in a block. An insertion moves up to this many items, and an access by rank visits every block.
+/// Maximum number of items in a block. An insertion moves up to this many items, and an access by rank visits every
+/// block.
 const MAX_BLOCK_ITEMS: usize = 256;
 
 /// Items in order, divided into blocks that are not empty.

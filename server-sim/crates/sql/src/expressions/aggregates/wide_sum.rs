@@ -44,7 +44,8 @@ fn divide(number: i128, divisor: i128) -> i128 {
 }
 
 impl ExactSum {
-    /// The stored form of release 0.6 Joins: 0 or the scale plus 1, and a mantissa of 128 bits. A further byte marks wide terms.
+    /// The stored form of release 0.6 Joins: 0 or the scale plus 1, and a mantissa of 128 bits. A further byte marks
+    /// wide terms.
     pub(super) const SHORT_FORM: u8 = 3;
     /// The stored form of other sums: the scale, whether there are wide terms, and a mantissa of 256 bits.
     pub(super) const LONG_FORM: u8 = 5;
@@ -151,8 +152,8 @@ impl IntervalSum {
         IntervalSum(std::array::from_fn(|part| self.0[part].saturating_add(other.0[part])))
     }
 
-    /// Divides the sum by a positive count. As in PostgreSQL, a month that remains has 30 days. The result is NULL if it is too
-    /// large for an interval.
+    /// Divides the sum by a positive count. As in PostgreSQL, a month that remains has 30 days. The result is NULL if
+    /// it is too large for an interval.
     pub(super) fn divided(self, count: i64) -> Value<'static> {
         let ([months, days, micros], count) = (self.0, i128::from(count));
         let days = days.saturating_add(months % count * 30);

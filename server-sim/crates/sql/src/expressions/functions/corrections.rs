@@ -1,4 +1,5 @@
-//! Calls that correct a wrong result of an earlier release. The binder inserts them. Stored identities have only [`INTERVAL_KEY`].
+//! Calls that correct a wrong result of an earlier release. The binder inserts them. Stored identities have only
+//! [`INTERVAL_KEY`].
 
 use super::arguments::ANY;
 use crate::expressions::function_entry::{Function, Outcome};

@@ -1,4 +1,5 @@
-//! The calls that give JSON the meaning of `jsonb` in strict mode and in a PostgreSQL session. Statements cannot name them.
+//! The calls that give JSON the meaning of `jsonb` in strict mode and in a PostgreSQL session. Statements cannot name
+//! them.
 
 use super::arguments::{ANY, BOOLEAN, DOCUMENT, NUMBER, TEXT, array, values};
 use super::json::type_name;

@@ -5,8 +5,8 @@ use crate::expressions::function_entry::Function;
 use crate::values::{Type, Value, json};
 use hstreamdb_proto::label::{Label, name::DECIMAL};
 
-/// Chooses the form of a parameter. The arguments are the value that it is compared with, the parameter, and its forms for a
-/// DECIMAL, for a BYTEA and for a time without a zone. A form that the parameter lacks is NULL.
+/// Chooses the form of a parameter. The arguments are the value that it is compared with, the parameter, and its forms
+/// for a DECIMAL, for a BYTEA and for a time without a zone. A form that the parameter lacks is NULL.
 pub(crate) static PARAMETER_FOR: Function = Function::new("PARAMETER", &[ANY; 5], ANY, |of| {
     let form = match &of[0] {
         Value::Decimal(_) => &of[2],
@@ -21,7 +21,8 @@ pub(crate) static PARAMETER_FOR: Function = Function::new("PARAMETER", &[ANY; 5]
 })
 .accepting_null();
 
-/// Whether a parameter is a stored value as a client returns it. The depth of a parameter is limited, which bounds the recursion.
+/// Whether a parameter is a stored value as a client returns it. The depth of a parameter is limited, which bounds the
+/// recursion.
 fn stands_for(parameter: &Value<'_>, stored: &Value<'_>) -> bool {
     let inner = |parameter: &str, stored: &str| {
         parameter == stored

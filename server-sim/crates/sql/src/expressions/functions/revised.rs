@@ -1,4 +1,5 @@
-//! The functions that replace released ones with wrong results. The binder chooses them, and statements cannot name them.
+//! The functions that replace released ones with wrong results. The binder chooses them, and statements cannot name
+//! them.
 
 use super::arguments::{ANY, BINARY, DATE, DOCUMENT, INSTANT, INTEGER, JSON, NUMBER, TEXT, TIME, TIMESTAMP};
 use super::arguments::{array, integer, kernel, text, values, whole_number};
@@ -74,7 +75,8 @@ pub(crate) static AS_ROW: Function = Function::new("AS ROW", &[JSON], JSON, |of|
     if of[0].elements()?.is_empty() { Ok(of[0].clone()) } else { array([of[0].to_json()]) }
 });
 
-/// Whether a format has other results here than in the released functions. Those differ for any template before our era.
+/// Whether a format has other results here than in the released functions. Those differ for any template before our
+/// era.
 pub(crate) fn changes_format(format: &str, in_any_era: bool) -> bool {
     match NumberFormat::new(format) {
         Some(number) => number.may_end_with_point(),

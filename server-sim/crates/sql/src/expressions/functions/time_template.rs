@@ -220,7 +220,8 @@ impl Template {
         })
     }
 
-    /// Parses a time as [`Format::read`](super::time_format::Format::read) does. Returns its wall clock, and its offset if it has one.
+    /// Parses a time as [`Format::read`](super::time_format::Format::read) does. Returns its wall clock, and its offset
+    /// if it has one.
     pub(super) fn read(&self, mut text: &str) -> Option<(NaiveDateTime, Option<Zone>)> {
         let mut found = Found::default();
         for part in &self.parts {

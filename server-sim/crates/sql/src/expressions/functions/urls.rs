@@ -80,7 +80,8 @@ struct Parts<'a> {
     fragment: Option<&'a str>,
 }
 
-/// Splits a URL as appendix B of RFC 3986 does. Unlike a validating parser, it accepts relative URLs and changes nothing.
+/// Splits a URL as appendix B of RFC 3986 does. Unlike a validating parser, it accepts relative URLs and changes
+/// nothing.
 fn split(url: &str) -> Parts<'_> {
     let (rest, fragment) = url.split_once('#').map_or((url, None), |(rest, fragment)| (rest, Some(fragment)));
     let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));

@@ -34,7 +34,8 @@ impl Calendar {
     pub(crate) fn index(&self, time: i64) -> i64 {
         let time = time.clamp(-MAX_START_MS, MAX_START_MS);
         let mut index = self.local_index(time);
-        // Local time repeats after clocks go back, but a window starts only once. Search forward by doubling, then halving.
+        // Local time repeats after clocks go back, but a window starts only once. Search forward by doubling, then
+        // halving.
         let mut stride = 1;
         while self.start(index + stride) <= time {
             stride *= 2;

@@ -130,7 +130,8 @@ impl Window {
     }
 }
 
-/// Chooses the cheapest shape. `origin` is the start of one window in local time, as months and milliseconds after 1970.
+/// Chooses the cheapest shape. `origin` is the start of one window in local time, as months and milliseconds
+/// after 1970.
 fn shape(
     (unit, size, step): (Unit, i64, i64),
     (months, origin): (i64, i64),

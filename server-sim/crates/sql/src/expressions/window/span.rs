@@ -1,7 +1,7 @@
 //! The time span of a group.
 
-/// A time range in milliseconds since the Unix epoch: the bounds of a window, or the first and the last row of a session or of a
-/// group without a window.
+/// A time range in milliseconds since the Unix epoch: the bounds of a window, or the first and the last row of a
+/// session or of a group without a window.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) first: i64,

@@ -1,6 +1,7 @@
 //! A condition on `NOW()`, and the search for the next time at which its value can change for a row.
 //!
-//! A condition changes only when one of its comparisons does, or when a calendar field of `NOW()` does. Times are in microseconds.
+//! A condition changes only when one of its comparisons does, or when a calendar field of `NOW()` does. Times are in
+//! microseconds.
 
 use super::trend::{Setbacks, Trend, period_of};
 use crate::expressions::{Expression, Operation};

@@ -1,7 +1,7 @@
 //! Filters rows by a condition on `NOW()`, so that they enter and leave a view as time passes.
 //!
-//! The operator stores only the rows for which the condition can still change, each with a timer. Timers are not stored: after a
-//! restore, every row is due.
+//! The operator stores only the rows for which the condition can still change, each with a timer. Timers are not
+//! stored: after a restore, every row is due.
 //!
 //! | key | state |
 //! | --- | --- |

@@ -10,7 +10,8 @@ const HOUR: i64 = 60 * MINUTE;
 /// Time zones change their offset, and local days begin, at multiples of this.
 const QUARTER_HOUR: i64 = 15 * MINUTE;
 
-/// The backward steps of a value that otherwise moves one way. `NOW() - INTERVAL 1 MONTH` is 28 February on four days of March.
+/// The backward steps of a value that otherwise moves one way. `NOW() - INTERVAL 1 MONTH` is 28 February on four days
+/// of March.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Setbacks {
     /// They occur only at multiples of this many microseconds.

@@ -1,7 +1,7 @@
 //! The notion of time of a grouped query, and its stored time entry.
 //!
-//! The entry starts with the two numbers that release 0.6 Views reads: the time up to which windows are closed, and the lag of
-//! event time. [`EXTENSION`], the grace period, [`Clock::oldest`], the evicted windows and the watermark follow.
+//! The entry starts with the two numbers that release 0.6 Views reads: the time up to which windows are closed, and the
+//! lag of event time. [`EXTENSION`], the grace period, [`Clock::oldest`], the evicted windows and the watermark follow.
 
 use super::eviction::Evicted;
 use super::options::{GRACE_MS, accepts_any_order};
@@ -30,7 +30,8 @@ pub(super) enum Closing {
 pub(super) struct Clock {
     pub(super) closing: Closing,
     grace: i64,
-    /// The wall-clock time of the first step. It is the age limit for windows that release 0.6 Views stored without a time.
+    /// The wall-clock time of the first step. It is the age limit for windows that release 0.6 Views stored without a
+    /// time.
     oldest: Option<i64>,
 }
 

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 /// Approximate size of a part. A part expires as a whole.
 const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
 
-/// The groups of closed windows, by the time of closing. Times are on the wall clock, in milliseconds since the Unix epoch.
+/// The groups of closed windows, by the time of closing. Times are on the wall clock, in milliseconds since the Unix
+/// epoch.
 #[derive(Debug)]
 pub(super) struct ClosedWindows {
     /// How long a group is retained after its window closes.

@@ -12,7 +12,8 @@ const SCANS_PER_RETENTION: i64 = 64;
 /// The evicted windows.
 #[derive(Debug, Default)]
 pub(super) struct Evicted {
-    /// Sorted, disjoint and half-open. They cover the starts of windows, or the times of rows that would have joined a session.
+    /// Sorted, disjoint and half-open. They cover the starts of windows, or the times of rows that would have joined a
+    /// session.
     ranges: Vec<(i64, i64)>,
     /// The start of an evicted window whose groups are not all removed yet.
     partial: Option<i64>,

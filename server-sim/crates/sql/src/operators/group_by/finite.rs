@@ -57,7 +57,8 @@ impl FiniteGroups {
         }
     }
 
-    /// Lists the groups that wait for the end of the input: by the end of their window, and then in order of their first rows.
+    /// Lists the groups that wait for the end of the input: by the end of their window, and then in order of their
+    /// first rows.
     fn waiting_groups(&self) -> Vec<u32> {
         let mut groups: Vec<u32> = self.table.groups().filter(|_| !self.is_distinct).collect();
         if self.kind == FlowKind::Final {

@@ -117,8 +117,8 @@ impl Input {
 
     /// Like [`Input::add`] without a watermark, on several threads if there are many rows.
     ///
-    /// Each thread decodes and evaluates a chunk of its own. The chunks then enter the table in the order of their rows, so every
-    /// aggregate has the same result as with one thread.
+    /// Each thread decodes and evaluates a chunk of its own. The chunks then enter the table in the order of their
+    /// rows, so every aggregate has the same result as with one thread.
     ///
     /// # Errors
     /// The values of the rows take too much memory.

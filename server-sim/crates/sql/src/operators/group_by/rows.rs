@@ -52,8 +52,8 @@ impl Rows {
         &self.hasher
     }
 
-    /// Reads rows whose first expressions are the `GROUP BY` values. `time` returns the time of the row at an index. Dropped rows
-    /// are reported to `failed`.
+    /// Reads rows whose first expressions are the `GROUP BY` values. `time` returns the time of the row at an index.
+    /// Dropped rows are reported to `failed`.
     pub(super) fn read(
         &mut self,
         evaluated: &Evaluated<'_>,

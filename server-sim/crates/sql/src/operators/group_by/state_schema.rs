@@ -7,8 +7,9 @@
 //! | 1, generation, aggregate number, page key | a page of a large aggregate state; only in format 2 |
 //! | 2, generation, window start, `GROUP BY` values | numbered states: [`SPAN`], the aggregates, [`CHANGED_AT`] or [`CLOSED_AT`] |
 //!
-//! Numbers are varints. States are length-prefixed, and each aggregate's state starts with a format byte. A generation comprises
-//! all groups of one `GROUP BY` clause. Changing the clause starts a new, empty generation under different keys.
+//! Numbers are varints. States are length-prefixed, and each aggregate's state starts with a format byte. A generation
+//! comprises all groups of one `GROUP BY` clause. Changing the clause starts a new, empty generation under different
+//! keys.
 //!
 //! Format 1 identifies the grouping and the aggregates by their text, and format 2 by their identity.
 //! Release 0.6 Views ignores unknown state numbers and the end of the time entry, but fails on unknown keys.
@@ -30,7 +31,8 @@ pub(super) const GROUP_TIME: u8 = 4;
 
 /// The number of the state with the end of a span that rows can extend.
 pub(super) const SPAN: u64 = 0;
-/// The numbers of the states with the wall-clock time at which a view's group last changed, or at which its window closed.
+/// The numbers of the states with the wall-clock time at which a view's group last changed, or at which its window
+/// closed.
 pub(super) const CHANGED_AT: u64 = (1 << 28) - 1;
 pub(super) const CLOSED_AT: u64 = (1 << 28) - 2;
 
@@ -50,7 +52,8 @@ pub(super) struct StateSchema {
     generation: u64,
     grouping: GroupingIdentity,
     pub(super) aggregates: Vec<StoredAggregate>,
-    /// The next aggregate number. Numbers are never reused, because stored groups may still hold states of removed aggregates.
+    /// The next aggregate number. Numbers are never reused, because stored groups may still hold states of removed
+    /// aggregates.
     next: u64,
     identity_of: IdentityOf,
     /// Whether a schema is stored, possibly that of an earlier statement.
@@ -97,8 +100,8 @@ impl StateSchema {
         out.extend_from_slice(page_key);
     }
 
-    /// Splits a key into whether it belongs to this generation, its first byte, and the remainder. Returns `None` if the key is
-    /// corrupt or no schema has been restored.
+    /// Splits a key into whether it belongs to this generation, its first byte, and the remainder. Returns `None` if
+    /// the key is corrupt or no schema has been restored.
     pub(super) fn split<'k>(&self, key: &'k [u8]) -> Option<(bool, u8, &'k [u8])> {
         let (first, mut rest) = key.split_first()?;
         let generation = varint(&mut rest)?;

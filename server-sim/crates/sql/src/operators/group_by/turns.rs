@@ -16,7 +16,8 @@ pub(super) struct Turns<T> {
     changed: Condvar,
 }
 
-/// A started task. Dropping it waits for its turn and ends it, also during a panic, so later tasks cannot wait without end.
+/// A started task. Dropping it waits for its turn and ends it, also during a panic, so later tasks cannot wait without
+/// end.
 pub(super) struct Task<'a, T> {
     turns: &'a Turns<T>,
     pub(super) number: usize,

@@ -94,7 +94,8 @@ impl<'a> ViewRows<'a> {
         !self.view.is_final && !self.evicted.is_partial(self.table.span(group).first)
     }
 
-    /// Decodes the closed groups whose stored key is `wanted`, and passes them to `each` in small tables until it breaks.
+    /// Decodes the closed groups whose stored key is `wanted`, and passes them to `each` in small tables until it
+    /// breaks.
     fn closed_groups(
         &self,
         wanted: impl Fn(&'a [u8]) -> bool,

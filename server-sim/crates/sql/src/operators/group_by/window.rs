@@ -6,7 +6,8 @@ use super::table::{NO_GROUP, Table};
 use crate::expressions::window::{Calendar, Shape, Span};
 use hashbrown::HashSet;
 
-/// Groups without a window may expire late by this fraction of their TTL, which limits how often all groups are scanned.
+/// Groups without a window may expire late by this fraction of their TTL, which limits how often all groups are
+/// scanned.
 const SCANS_PER_TTL: i64 = 64;
 
 /// The reason why a row is late.
@@ -163,7 +164,8 @@ impl Windows {
         self.linger.map_or(1, |ttl| (ttl / SCANS_PER_TTL).max(1))
     }
 
-    /// Rounds a time down to a multiple of the interval between TTL scans. Scans at these times do not depend on restarts.
+    /// Rounds a time down to a multiple of the interval between TTL scans. Scans at these times do not depend on
+    /// restarts.
     pub(super) fn last_scan(&self, time: i64) -> i64 {
         time.saturating_sub(time.rem_euclid(self.scan_interval()))
     }

@@ -1,4 +1,5 @@
-//! The kinds of pending rows in a join with an updating side. Such a join has no interval, so a row stores its kind as its time.
+//! The kinds of pending rows in a join with an updating side. Such a join has no interval, so a row stores its kind as
+//! its time.
 
 /// Adds a row to the table, or replaces the row with its id.
 pub(super) const SET: i64 = 0;

@@ -1,4 +1,5 @@
-//! Restores the written order of the tables in the rows of reordered joins, because `*` names and lists fields in that order.
+//! Restores the written order of the tables in the rows of reordered joins, because `*` names and lists fields in that
+//! order.
 
 use crate::operators::flow::{Input, Origin};
 use crate::operators::node::{Node, Outcome};

@@ -1,4 +1,5 @@
-//! Narrows the columns of a query to those that some expressions read, because each row or pair has a value for every column.
+//! Narrows the columns of a query to those that some expressions read, because each row or pair has a value for every
+//! column.
 
 use crate::expressions::Expression;
 use crate::values::record::Column;

@@ -1,7 +1,7 @@
 //! Shortens rows by numbering the bytes that precede each value: the name of the field, its type label and the lengths.
 //!
-//! A packed field is the number of its head, from 1, and the rest of its bytes. Any other field is 0 and its length-prefixed
-//! bytes. The journal has this encoding, so it must never change.
+//! A packed field is the number of its head, from 1, and the rest of its bytes. Any other field is 0 and its
+//! length-prefixed bytes. The journal has this encoding, so it must never change.
 
 use crate::state::state_codec::{sized, write_sized};
 use crate::values::struct_codec::{self, varint, write_varint};

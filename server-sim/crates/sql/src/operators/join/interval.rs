@@ -1,7 +1,7 @@
 //! Joins two append-only inputs: within an interval, or in a finite query.
 //!
-//! A step appends its rows to the logs. Each pending row then probes the index of the other side, and enters its own index.
-//! Rows expire only when none is pending.
+//! A step appends its rows to the logs. Each pending row then probes the index of the other side, and enters its own
+//! index. Rows expire only when none is pending.
 
 use super::buffer::{Buffer, Expired};
 use super::clock::{Clock, Time};

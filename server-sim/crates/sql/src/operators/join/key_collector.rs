@@ -16,7 +16,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 const MAX_KEY_BYTES: usize = 1 << 20;
 
-/// Receives the distinct values other than NULL when the side ends, unless they are too many. Dropping it ends the collection.
+/// Receives the distinct values other than NULL when the side ends, unless they are too many. Dropping it ends the
+/// collection.
 pub(crate) type JoinKeys = Arc<OnceLock<Vec<Value<'static>>>>;
 
 /// Reads the same rows as the join, and has no output.

@@ -1,7 +1,7 @@
 //! Hashes and compares join keys.
 //!
-//! `=` converts between types, and is not transitive: two different strings can equal one timestamp. Values that can be equal
-//! therefore share a hash, and `=` itself decides. Hashes are not stored.
+//! `=` converts between types, and is not transitive: two different strings can equal one timestamp. Values that can be
+//! equal therefore share a hash, and `=` itself decides. Hashes are not stored.
 
 use crate::state::state_codec;
 use crate::values::{Type, Value, midnight};

@@ -95,7 +95,8 @@ pub(super) struct PagedTable {
     heads: FieldHeads,
     stored_heads: usize,
     pages: Vec<Page>,
-    /// The pages with rows and room for more, and those without rows. New rows take the lowest, as they would after a restore.
+    /// The pages with rows and room for more, and those without rows. New rows take the lowest, as they would after a
+    /// restore.
     open: BTreeSet<usize>,
     empty: BTreeSet<usize>,
     changed: Vec<usize>,

@@ -52,7 +52,8 @@ impl Probe {
         Probe { side, next: Probe::FIRST_ENTRY, matches: 0, is_second_pass: false, has_failed: false }
     }
 
-    /// Returns whether the row matches a partner, and counts the match. Reports only the first failure of the condition.
+    /// Returns whether the row matches a partner, and counts the match. Reports only the first failure of the
+    /// condition.
     #[inline]
     pub(super) fn test(
         &mut self,

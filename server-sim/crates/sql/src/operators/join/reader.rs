@@ -102,7 +102,8 @@ impl Reader {
         })
     }
 
-    /// Calls `each` with the changes of an updating input, and with the hashes of their keys. Deletions get the origin `now`.
+    /// Calls `each` with the changes of an updating input, and with the hashes of their keys. Deletions get the origin
+    /// `now`.
     ///
     /// A settled row needs no action: it can still gain partners, and a view can still evict it.
     ///

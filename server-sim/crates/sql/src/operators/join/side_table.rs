@@ -19,8 +19,8 @@ pub(super) trait SideTable: Debug + Send + 'static {
     /// Returns the hash of a row's key, or `None` if the row cannot match.
     fn key_hash(&self, slot: usize) -> Option<u64>;
 
-    /// Returns the slots of a hash, starting at `first`. Each comes with the value of `first` that starts at it. A restore keeps
-    /// their order.
+    /// Returns the slots of a hash, starting at `first`. Each comes with the value of `first` that starts at it. A
+    /// restore keeps their order.
     fn partners(&self, hash: u64, first: Entry) -> impl Iterator<Item = (Entry, usize)>;
 
     /// Sets or deletes a row.

@@ -1,6 +1,7 @@
 //! Joins two updating inputs, and keeps the results up to date.
 //!
-//! The changes of the inputs wait in logs. Each is compared with the table of the other side, and then enters its own table.
+//! The changes of the inputs wait in logs. Each is compared with the table of the other side, and then enters its own
+//! table.
 
 use super::action::{DELETE, SET};
 use super::condition::Condition;
@@ -64,7 +65,8 @@ impl<T: SideTable> UpdatingJoin<T> {
         Ok(())
     }
 
-    /// Compares the first pending change of a side with its partners. Returns `false` if the step ends before the last one.
+    /// Compares the first pending change of a side with its partners. Returns `false` if the step ends before the last
+    /// one.
     ///
     /// `counts` receives the partners whose number of matches changes.
     fn compare(&self, probe: &mut Probe, work: &mut Work<'_>, counts: &mut Vec<(usize, u64)>) -> bool {
@@ -75,7 +77,8 @@ impl<T: SideTable> UpdatingJoin<T> {
         let (old_row, old_matches) = old.map_or((Row::EMPTY, 0), |slot| own.row(slot, old_fields));
         let old_hash = old.and_then(|slot| own.key_hash(slot));
         let new_hash = (change.time == SET).then_some(hash);
-        // A subquery often emits its row again without a change. Comparing it with every left row would change no result.
+        // A subquery often emits its row again without a change. Comparing it with every left row would change no
+        // result.
         let is_repeat = old_hash.is_some()
             && old_hash == new_hash
             && (old_row.key, old_row.fields) == (change.key, change.fields);

@@ -37,8 +37,8 @@ pub(super) fn emit(column: &str, change: &str, row: Row<'_>, origin: Origin, out
     });
 }
 
-/// Names the change from `old` to `row`, or returns `None` if they are equal. Emits the deletion of a row whose key has changed,
-/// because the two versions may go to different shards.
+/// Names the change from `old` to `row`, or returns `None` if they are equal. Emits the deletion of a row whose key has
+/// changed, because the two versions may go to different shards.
 fn compare(
     column: &str,
     old: Option<Row<'_>>,

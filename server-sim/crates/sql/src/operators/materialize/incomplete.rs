@@ -1,7 +1,7 @@
 //! Delays the report of a change that keeps columns of a row which does not exist.
 //!
-//! A source that restarts sends its last changes again. If it had deleted the row later, that deletion follows again too, and
-//! the table is correct. The change is therefore reported only if no other change of its key arrives in time.
+//! A source that restarts sends its last changes again. If it had deleted the row later, that deletion follows again
+//! too, and the table is correct. The change is therefore reported only if no other change of its key arrives in time.
 //!
 //! | key | state |
 //! | --- | --- |

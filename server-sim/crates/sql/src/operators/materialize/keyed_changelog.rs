@@ -1,7 +1,7 @@
 //! A changelog for a reader that keeps one row for each value of `CHANGE_KEY`, such as a sink.
 //!
-//! An update of the key is a deletion and an insertion. Several rows can have keys with the same text. The reader then has the one
-//! that changed last, so a deletion is followed by the last one that remains.
+//! An update of the key is a deletion and an insertion. Several rows can have keys with the same text. The reader then
+//! has the one that changed last, so a deletion is followed by the last one that remains.
 //!
 //! | key | state |
 //! | --- | --- |

@@ -33,8 +33,9 @@ use crate::logical::table::TablePlan;
 use crate::operators::group_by::KEEP_MS;
 use crate::operators::node::Node;
 
-/// Creates the last operator of a view whose rows are not groups. `columns` are the names that the select list gives. With
-/// `has_all`, the view also has a column for every other field of its rows. The rows of an append-only input are never removed.
+/// Creates the last operator of a view whose rows are not groups. `columns` are the names that the select list gives.
+/// With `has_all`, the view also has a column for every other field of its rows. The rows of an append-only input are
+/// never removed.
 pub(crate) fn view(columns: Vec<String>, has_all: bool, role: Role) -> Box<dyn Node> {
     Box::new(view::View::new(columns, has_all, role == Role::ViewCopy, None))
 }
@@ -66,8 +67,8 @@ pub(crate) fn expiring_view(
     Box::new(view::View::new(columns, has_all, role == Role::ViewCopy, Some(keep_ms.unwrap_or(KEEP_MS))))
 }
 
-/// Creates the operator for `CHANGE_COLUMN`. It emits an append-only row for each change, with `insert`, `update` or `delete` in
-/// that column. A deletion has the last values and the key of the row.
+/// Creates the operator for `CHANGE_COLUMN`. It emits an append-only row for each change, with `insert`, `update` or
+/// `delete` in that column. A deletion has the last values and the key of the row.
 pub(crate) fn changelog(column: String, has_updating_input: bool) -> Box<dyn Node> {
     Box::new(changelog::Changelog::new(column, has_updating_input))
 }

@@ -10,7 +10,8 @@ use hstream_query::engine::{Output, Rows};
 use hstream_query::internal::Partitioner;
 use std::sync::Arc;
 
-/// A record that the table will drop keeps its key. `change_column` is that of the query, if the table does not know it.
+/// A record that the table will drop keeps its key. `change_column` is that of the query, if the table does not know
+/// it.
 pub(crate) fn partitioner(mut table: TablePlan, change_column: Option<String>) -> Partitioner {
     let writes_deletions = change_column.is_some();
     table.change_column = change_column.or(table.change_column);

@@ -32,7 +32,8 @@ pub(crate) const MAX_ROW_BYTES: usize = 8 << 20;
 const STEP_BYTES: usize = 64 << 20;
 /// A step that writes more than this fails, before it exhausts the memory.
 const MAX_STEP_GROWTH: usize = 2 << 30;
-/// The range of that bound for the table itself, whose run then repeats the step in smaller ones. It follows the memory limit.
+/// The range of that bound for the table itself, whose run then repeats the step in smaller ones. It follows the memory
+/// limit.
 const OWN_STEP_GROWTH: (usize, usize) = (2 * MAX_ROW_BYTES, 256 << 20);
 
 /// An attribute of all records of a source, also on a node of release 0.7.

@@ -88,7 +88,8 @@ impl TableRows {
         }
     }
 
-    /// Returns the record that the change log names. The early deletions of a full table have neither a time nor their index.
+    /// Returns the record that the change log names. The early deletions of a full table have neither a time nor their
+    /// index.
     fn logged_input(&self, Origin { position, time_ms }: Origin) -> Option<(u64, u64, u32)> {
         (self.keeps_old_rows && position.0 != 0 && time_ms > 0).then_some(position)
     }

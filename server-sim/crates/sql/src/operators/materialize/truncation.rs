@@ -1,7 +1,8 @@
 //! Removes the rows that precede a truncation or a snapshot, in bounded steps.
 //!
-//! Each of these begins a generation, and a row that a later change writes is marked as its survivor. After a truncation, the other
-//! rows count as deleted at once, so later changes need not wait. After the start of a snapshot, they stay until its end.
+//! Each of these begins a generation, and a row that a later change writes is marked as its survivor. After a
+//! truncation, the other rows count as deleted at once, so later changes need not wait. After the start of a snapshot,
+//! they stay until its end.
 //!
 //! | key | state |
 //! | --- | --- |
@@ -113,7 +114,8 @@ impl Truncation {
         self.hide_below(self.phase.generation.saturating_add(1), time_ms, changes);
     }
 
-    /// Makes all stored rows count as deleted from [`Truncation::end_deferral`] on, unless they are written before that.
+    /// Makes all stored rows count as deleted from [`Truncation::end_deferral`] on, unless they are written before
+    /// that.
     pub(super) fn defer(&mut self, changes: &mut Changes) {
         if self.phase.hidden_below == 0 {
             self.try_reset(changes);

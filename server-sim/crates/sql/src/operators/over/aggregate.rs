@@ -1,7 +1,8 @@
 //! Evaluates an aggregate over the frame of each row.
 //!
-//! A frame that starts with the partition has a running state. Any other frame is aggregated anew. A long frame merges the
-//! cached states of aligned blocks of rows. The blocks depend only on row numbers, so a FLOAT sum does not depend on restarts.
+//! A frame that starts with the partition has a running state. Any other frame is aggregated anew. A long frame merges
+//! the cached states of aligned blocks of rows. The blocks depend only on row numbers, so a FLOAT sum does not depend
+//! on restarts.
 
 use super::frame::Rows;
 use crate::expressions::aggregates::{Column, Function};

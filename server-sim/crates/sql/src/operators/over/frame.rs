@@ -67,7 +67,8 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// The end of the frame of the row before `number`, for a frame that starts with the partition and now ends at `end`.
+    /// The end of the frame of the row before `number`, for a frame that starts with the partition and now ends at
+    /// `end`.
     pub(super) fn previous_end(&self, frame: Frame, number: u64, has_peers: bool, end: u64) -> u64 {
         match frame {
             _ if number == 0 => 0,

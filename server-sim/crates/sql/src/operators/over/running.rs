@@ -1,7 +1,8 @@
 //! The operator for append-only rows in arrival order or in event-time order. It emits each row once.
 //!
 //! A row first waits in a buffer: for a watermark, or in arrival order only within its step. It then joins its
-//! partition, and is emitted once the following rows that it needs have joined too. Its inputs stay while later rows need them.
+//! partition, and is emitted once the following rows that it needs have joined too. Its inputs stay while later rows
+//! need them.
 
 use super::frame::Rows;
 use super::functions::{Functions, MAX_STEP_WORK};

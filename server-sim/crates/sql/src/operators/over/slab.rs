@@ -15,8 +15,8 @@ struct Entry<T> {
     is_changed: bool,
 }
 
-/// The stored key of a slot is a tag and the slot's number. A new item reuses the last free slot, so that replacing an item
-/// costs one journal entry.
+/// The stored key of a slot is a tag and the slot's number. A new item reuses the last free slot, so that replacing an
+/// item costs one journal entry.
 #[derive(Debug)]
 pub(super) struct Slab<T> {
     /// `None` if the items are not stored.

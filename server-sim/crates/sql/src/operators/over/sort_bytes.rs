@@ -1,7 +1,7 @@
 //! Encodes sort keys so that comparing their bytes orders them as [`Direction::compare`] does.
 //!
-//! Equal values have equal encodings, and no encoding is a prefix of another, except before [`MORE_DIGITS`]. The format is stored
-//! and must never change.
+//! Equal values have equal encodings, and no encoding is a prefix of another, except before [`MORE_DIGITS`]. The format
+//! is stored and must never change.
 
 use crate::expressions::sort_key::Direction;
 use crate::values::decimal::{Decimal, MAX_SCALE, NARROW_DIGITS, Rounding, Unrounded};
@@ -31,8 +31,8 @@ const BELOW: u8 = 0;
 const EXACT: u8 = 1;
 const ABOVE: u8 = 2;
 
-/// Precedes the digits beyond 28 places. The encodings of shorter numbers leave no gaps, so a longer number extends the encoding of the
-/// one before it. These bytes exceed whatever else can follow there, which is at worst a run of NULLs.
+/// Precedes the digits beyond 28 places. The encodings of shorter numbers leave no gaps, so a longer number extends the
+/// encoding of the one before it. These bytes exceed whatever else can follow there, which is at worst a run of NULLs.
 const MORE_DIGITS: [u8; 64] = [0xff; 64];
 
 pub(super) fn write(out: &mut Vec<u8>, value: &Value<'_>, direction: Direction) {

@@ -1,4 +1,5 @@
-//! The sorted partitions of the updating operator. The table applies changes of the input, and withdraws the rows that it removes.
+//! The sorted partitions of the updating operator. The table applies changes of the input, and withdraws the rows that
+//! it removes.
 
 use super::ranks::Top;
 use super::reader::Incoming;
@@ -114,7 +115,8 @@ impl SortedTable {
         state.shown -= u32::from(self.store.rows[slot].is_shown);
     }
 
-    /// Takes a row that no partition counts out of the output. With rank ids, another row replaces it or its rank is deleted later.
+    /// Takes a row that no partition counts out of the output. With rank ids, another row replaces it or its rank is
+    /// deleted later.
     fn withdraw(&mut self, slot: u32, output: &mut Output) {
         let row = &mut self.store.rows[slot];
         if std::mem::take(&mut row.is_shown) && !self.has_rank_ids {

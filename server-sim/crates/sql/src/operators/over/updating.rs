@@ -1,7 +1,8 @@
 //! The operator whose results change: a Top-N, and any function over updating input or in another order than time.
 //!
-//! A step first applies its changes to the sorted rows. It then evaluates the rows that these changes can affect, and emits those
-//! that differ from the output. Function values are not stored: the first step after a restore computes them again.
+//! A step first applies its changes to the sorted rows. It then evaluates the rows that these changes can affect, and
+//! emits those that differ from the output. Function values are not stored: the first step after a restore computes
+//! them again.
 
 use super::frame::Rows;
 use super::functions::Functions;
@@ -23,7 +24,8 @@ use std::collections::VecDeque;
 pub(super) const MAX_RECOMPUTED_ROWS: usize = if cfg!(test) { 1000 } else { 100_000 };
 /// A step aims to emit at most this many rows.
 const MAX_STEP_RESULTS: u64 = 256 << 10;
-/// Steps are not made smaller for rows that change more results than this, because each step evaluates those results again.
+/// Steps are not made smaller for rows that change more results than this, because each step evaluates those results
+/// again.
 const MAX_RESULTS_PER_ROW: u64 = 64;
 
 #[derive(Debug)]
@@ -112,7 +114,8 @@ impl Updating {
         Ok(())
     }
 
-    /// Evaluates the rows whose frames contain the position of a sort key. `done` has the rows that this step has evaluated.
+    /// Evaluates the rows whose frames contain the position of a sort key. `done` has the rows that this step has
+    /// evaluated.
     fn evaluate_around(
         &mut self,
         partition: u32,

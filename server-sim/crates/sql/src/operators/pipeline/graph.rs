@@ -182,7 +182,8 @@ impl Pipeline {
         Ok(pass)
     }
 
-    /// Asks the windowed subqueries before a stage for a watermark of `time`, so that an idle source does not block a join.
+    /// Asks the windowed subqueries before a stage for a watermark of `time`, so that an idle source does not block a
+    /// join.
     fn await_inputs(&mut self, stage: usize, time: i64) {
         let mut rest = self.stages[stage].operation().map(|join| join.inputs.clone()).unwrap_or_default();
         while let Some(index) = rest.pop() {

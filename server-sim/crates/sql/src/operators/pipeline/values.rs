@@ -10,8 +10,8 @@ use hstream_query::part_of;
 /// The state key that says that the rows were emitted.
 const KEY: &[u8] = &[0];
 
-/// In a continuous query the rows are an updating flow, so that a join looks them up like those of a view. The input only gives
-/// the time.
+/// In a continuous query the rows are an updating flow, so that a join looks them up like those of a view. The input
+/// only gives the time.
 #[derive(Debug)]
 pub(crate) struct Values {
     records: Vec<Bytes>,

@@ -46,7 +46,8 @@ impl Shape {
         star: Star,
         encoding: Encoding,
     ) -> (Shape, Vec<Expression>) {
-        // A field is read into one column, even if several have its name. A declared column is always decoded, which converts it.
+        // A field is read into one column, even if several have its name. A declared column is always decoded, which
+        // converts it.
         let mut first_columns = HashMap::new();
         for expression in items.iter_mut().filter_map(Item::expression) {
             if let Expression::Column(column) = expression

@@ -55,7 +55,8 @@ impl Expander {
         }
     }
 
-    /// Applies a change whose first elements have been emitted. If the step is full first, returns the new number of those.
+    /// Applies a change whose first elements have been emitted. If the step is full first, returns the new number of
+    /// those.
     pub(super) fn apply(&mut self, change: Change<'_>, emitted: u64, sink: &mut Sink<'_>) -> Option<u64> {
         self.key.clear();
         self.key.push(COUNT);

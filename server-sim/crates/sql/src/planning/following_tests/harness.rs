@@ -109,7 +109,8 @@ fn parsed(text: &str, context: &Context) -> Query {
 pub(super) struct Plan(pub(super) Query, pub(super) Context);
 
 impl Plan {
-    /// Plans a statement over `t`, `u`, the view `v` and any stream. Unless it `follows` the tables, it keeps copies of them.
+    /// Plans a statement over `t`, `u`, the view `v` and any stream. Unless it `follows` the tables, it keeps copies of
+    /// them.
     pub(super) fn new(text: &str, follows: bool, view: Option<&Plan>) -> Plan {
         let (plain, mut context) = (Context::latest(), Context::latest());
         context.features = feature::supported();

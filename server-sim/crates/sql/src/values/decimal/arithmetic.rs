@@ -1,7 +1,7 @@
 //! Arithmetic on decimals. A result is exact if it has up to 38 digits, and otherwise its fraction is rounded.
 //!
-//! Each operation returns `None` if the whole part of the result has more digits, or the divisor is zero. Narrow operands go
-//! through `rust_decimal` first, whose scales and quotients are the released results.
+//! Each operation returns `None` if the whole part of the result has more digits, or the divisor is zero. Narrow
+//! operands go through `rust_decimal` first, whose scales and quotients are the released results.
 
 use super::unrounded::{Unrounded, power};
 use super::{Decimal, MAX_DIGITS};

@@ -56,7 +56,8 @@ impl Unrounded {
         }
     }
 
-    /// Adds, and gives up digits after the point if a term would need more than 76. Returns `None` if that is not enough.
+    /// Adds, and gives up digits after the point if a term would need more than 76. Returns `None` if that is not
+    /// enough.
     pub(crate) fn plus(self, other: Unrounded) -> Option<Unrounded> {
         let room = |term: Unrounded| (term.scale + CAPACITY).checked_sub(digits(term.mantissa));
         let scale = self.scale.max(other.scale).min(room(self)?).min(room(other)?);

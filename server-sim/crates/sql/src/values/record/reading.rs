@@ -51,8 +51,8 @@ enum Fields<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// Extracts the rows from batches. Each row has at least the wanted fields, or all fields if none are specified. Records that
-    /// are not JSON objects are reported to `left_out`.
+    /// Extracts the rows from batches. Each row has at least the wanted fields, or all fields if none are specified.
+    /// Records that are not JSON objects are reported to `left_out`.
     pub(crate) fn read(
         batches: &'a [Rows<'a>],
         wanted: Option<&Columns>,
@@ -122,8 +122,8 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Like [`Records::fields`], with all digits of the numbers that these columns read from JSON text. The columns can also
-    /// be in `parts`, which name objects.
+    /// Like [`Records::fields`], with all digits of the numbers that these columns read from JSON text. The columns can
+    /// also be in `parts`, which name objects.
     pub(crate) fn exact_fields<'c>(
         &self,
         row: usize,

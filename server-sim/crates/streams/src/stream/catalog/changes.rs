@@ -261,7 +261,8 @@ impl Streams {
     ///
     /// # Errors
     /// [`Class::StreamNotFound`], [`Class::InvalidReplicaFactor`] if the store cannot keep that many,
-    /// [`Code::FailedPrecondition`] if the replicas do not fit, or any store error. A store error says what was changed.
+    /// [`Code::FailedPrecondition`] if the replicas do not fit, or any store error. A store error says what was
+    /// changed.
     pub async fn raise_replicas(
         &self,
         name: Option<&str>,

@@ -32,8 +32,8 @@ impl Streams {
     /// `change` runs again if another node changes the stream at the same time.
     ///
     /// # Errors
-    /// [`Class::StreamNotFound`](crate::error::Class::StreamNotFound), the error of `change`, or any store error. After a
-    /// store error, the change may have been applied.
+    /// [`Class::StreamNotFound`](crate::error::Class::StreamNotFound), the error of `change`, or any store error. After
+    /// a store error, the change may have been applied.
     #[doc(hidden)]
     pub async fn declare(
         &self,

@@ -90,7 +90,8 @@ impl Streams {
         Ok(StreamHolds { earlier_records_expire_ms, ..StreamHolds::default() }.notice())
     }
 
-    /// Prepares the held streams that are not prepared yet: after a store error, or if an earlier release stored their holders.
+    /// Prepares the held streams that are not prepared yet: after a store error, or if an earlier release stored their
+    /// holders.
     ///
     /// # Errors
     /// Returns any store error.

@@ -121,7 +121,8 @@ impl Streams {
         self.readers.known().into_iter().filter_map(counted).collect()
     }
 
-    /// Returns the time until the oldest unread record of each stream expires, for the readers that this node counts for.
+    /// Returns the time until the oldest unread record of each stream expires, for the readers that this node counts
+    /// for.
     #[doc(hidden)]
     pub async fn unread_expiries(&self) -> Vec<(ReaderId, Arc<Stream>, Duration)> {
         let mut expiries = Vec::new();

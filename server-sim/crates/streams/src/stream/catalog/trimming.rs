@@ -20,11 +20,12 @@ const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(20), Duratio
 impl Streams {
     /// Trims shards of a stream up to and including these LSNs. The trim is durable on return.
     ///
-    /// Without `force`, it waits a few seconds for holders that are behind. Its error names those that `is_seen` accepts.
+    /// Without `force`, it waits a few seconds for holders that are behind. Its error names those that `is_seen`
+    /// accepts.
     ///
     /// # Errors
-    /// [`Code::FailedPrecondition`] if a reader holds any of the records, in which case nothing was trimmed. After a store
-    /// error, some shards may have been trimmed.
+    /// [`Code::FailedPrecondition`] if a reader holds any of the records, in which case nothing was trimmed. After a
+    /// store error, some shards may have been trimmed.
     #[doc(hidden)]
     pub async fn trim(
         &self,

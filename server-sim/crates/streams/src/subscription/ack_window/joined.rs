@@ -109,7 +109,8 @@ impl AckWindow {
         self.parts_from(Part::start_of(first)).filter(|(.., state)| !state.was_scheduled).map(|(lsn, ..)| lsn)
     }
 
-    /// While the queues of the keys are rebuilt, adds the selected scheduled records that precede `next`, or all the rest.
+    /// While the queues of the keys are rebuilt, adds the selected scheduled records that precede `next`, or all the
+    /// rest.
     pub(in crate::subscription) fn enqueue_joined(
         &mut self,
         next: Option<Part>,

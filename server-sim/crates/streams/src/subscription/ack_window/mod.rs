@@ -195,8 +195,8 @@ impl AckWindow {
         if queue == Queue::Retries { &self.retries } else { &self.waiting }
     }
 
-    /// Returns the parts of a queue in record order, from the one that has the record `from`. [`Queue::Joined`] has its own
-    /// order, and always begins with its first record.
+    /// Returns the parts of a queue in record order, from the one that has the record `from`. [`Queue::Joined`] has its
+    /// own order, and always begins with its first record.
     pub(super) fn queued(
         &self,
         queue: Queue,
@@ -279,8 +279,8 @@ impl AckWindow {
         self.load_changes.drain(..)
     }
 
-    /// Adds records. Does nothing unless they follow all earlier ones. Call [`AckWindow::pass`] after the last part of a
-    /// batch.
+    /// Adds records. Does nothing unless they follow all earlier ones. Call [`AckWindow::pass`] after the last part of
+    /// a batch.
     pub(super) fn insert(&mut self, lsn: Lsn, indexes: Range<u32>, state: RecordState) {
         let last = self.slots.last_key_value().map(|(part, slot)| (part.lsn, slot.end));
         if lsn <= self.position || last.is_some_and(|last| last > (lsn, indexes.start)) || indexes.is_empty()
@@ -338,7 +338,8 @@ impl AckWindow {
         changed
     }
 
-    /// Applies `change` to all parts before the batch `end` that `selects` accepts. Returns the number of changed records.
+    /// Applies `change` to all parts before the batch `end` that `selects` accepts. Returns the number of changed
+    /// records.
     pub(super) fn change_all(
         &mut self,
         end: Lsn,

@@ -132,8 +132,8 @@ impl Selector {
         Ok(full)
     }
 
-    /// Restores the attributes of a dead letter. Returns `None` for any other record, and for a dead letter of an earlier
-    /// subscription of this name to another stream.
+    /// Restores the attributes of a dead letter. Returns `None` for any other record, and for a dead letter of an
+    /// earlier subscription of this name to another stream.
     fn copy_of(&self, mut record: HStreamRecord) -> Option<HStreamRecord> {
         let attributes = &mut record.header.as_mut()?.attributes;
         if *attributes.get(SUBSCRIPTION)? != self.subscription {

@@ -1,8 +1,9 @@
 //! Returns dead letters to their subscription.
 //!
-//! The owner copies them to a hidden stream with one shard, and adds that shard to the subscription. Other subscriptions, readers and
-//! queries of the stream do not see the copies. A cursor in the dead-letter stream keeps the next redrive from copying them again. It is
-//! written last, so a crash can duplicate a dead letter but cannot skip one.
+//! The owner copies them to a hidden stream with one shard, and adds that shard to the subscription. Other
+//! subscriptions, readers and queries of the stream do not see the copies. A cursor in the dead-letter stream keeps the
+//! next redrive from copying them again. It is written last, so a crash can duplicate a dead letter but cannot skip
+//! one.
 //!
 //! | module | purpose |
 //! | --- | --- |
@@ -53,9 +54,9 @@ impl Subscriptions {
     /// `authorise` receives the name of the dead-letter stream before the stream is read.
     ///
     /// # Errors
-    /// Returns [`Class::SubscriptionNotFound`], [`Class::SubscriptionIsDeleting`], [`Class::WrongServer`], FAILED_PRECONDITION if the
-    /// subscription has no dead-letter stream, [`Class::StreamNotFound`] if that stream was deleted, the error of `authorise`, or any
-    /// store error.
+    /// Returns [`Class::SubscriptionNotFound`], [`Class::SubscriptionIsDeleting`], [`Class::WrongServer`],
+    /// FAILED_PRECONDITION if the subscription has no dead-letter stream, [`Class::StreamNotFound`] if that stream was
+    /// deleted, the error of `authorise`, or any store error.
     pub async fn redrive(
         self: &Arc<Self>,
         id: &str,
@@ -129,7 +130,8 @@ impl Subscriptions {
         Ok(Redriven { records, is_complete })
     }
 
-    /// Adds the hidden shard to the subscription and stores the cursor. Returns false if a concurrent redrive came first.
+    /// Adds the hidden shard to the subscription and stores the cursor. Returns false if a concurrent redrive came
+    /// first.
     ///
     /// [`Subscriptions::retire_redrives`] removes a hidden stream that is left unused.
     async fn commit_redrive(

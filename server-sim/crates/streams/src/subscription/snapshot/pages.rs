@@ -25,7 +25,8 @@ const PAGE_WEIGHT: usize = 16_000;
 struct FirstPage {
     #[serde(skip_serializing_if = "Option::is_none")]
     end: Option<(Lsn, u32)>,
-    /// The end and the schedule. Without `end`, earlier releases reject the page, or they would lose the scheduled records.
+    /// The end and the schedule. Without `end`, earlier releases reject the page, or they would lose the scheduled
+    /// records.
     #[serde(skip_serializing_if = "Option::is_none")]
     scheduled: Option<(Part, ListHead)>,
     open: Vec<OpenRecords>,
@@ -38,7 +39,8 @@ struct FurtherPage {
     /// The batch and index of its start, and those of its end.
     #[prost(uint64, repeated, tag = "1")]
     bounds: Vec<u64>,
-    /// For each entry: the distance from the previous batch, the first index, the records, the attempts and the due time.
+    /// For each entry: the distance from the previous batch, the first index, the records, the attempts and the due
+    /// time.
     #[prost(uint64, repeated, tag = "2")]
     entries: Vec<u64>,
     /// The reasons of rejected entries, by the entry's number.

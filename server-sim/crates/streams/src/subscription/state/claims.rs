@@ -2,8 +2,8 @@
 //!
 //! Without strict order, a claimed record enters the window as started. Under strict order, the crash may have lost the
 //! acknowledgement of an earlier record of its key, so its outcome cannot count. The claim then occupies the key: no
-//! record of it is delivered until the call has ended. The calls of a [stopping](super::stops) consumer occupy their keys
-//! in the same way.
+//! record of it is delivered until the call has ended. The calls of a [stopping](super::stops) consumer occupy their
+//! keys in the same way.
 
 use super::admission::MAX_RESTORED_BATCHES;
 use super::{Job, State};
@@ -226,7 +226,8 @@ impl State {
         self.note(id);
     }
 
-    /// Without strict order, gives the claimed ones of the records that have just entered the window to their consumers.
+    /// Without strict order, gives the claimed ones of the records that have just entered the window to their
+    /// consumers.
     pub(super) fn adopt_claims(&mut self, id: ShardId, records: &NewRecords) {
         let Some(shard) = self.shards.get_mut(&id).filter(|_| !self.queue.strict_order) else { return };
         let end = Part { lsn: records.lsn, first: records.indexes.end };

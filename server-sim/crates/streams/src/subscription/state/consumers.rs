@@ -134,8 +134,8 @@ impl State {
 
     /// Removes a disconnected consumer.
     ///
-    /// With a lease, it keeps its records until the lease ends. Otherwise its unsent records are due immediately, and the
-    /// others after the ack timeout, or immediately with `redeliver_on_disconnect`.
+    /// With a lease, it keeps its records until the lease ends. Otherwise its unsent records are due immediately, and
+    /// the others after the ack timeout, or immediately with `redeliver_on_disconnect`.
     pub(in crate::subscription) fn detach(&mut self, id: ConsumerId, now: Instant) {
         let Some((settings, first_unsent)) = self.remove(id, now) else { return };
         let at_once = self.rules.redeliver_on_disconnect && settings.record_limit.is_none();

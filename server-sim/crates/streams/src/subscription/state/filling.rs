@@ -13,8 +13,8 @@ use tokio::time::Instant;
 const RECALL_DELAY: Duration = Duration::from_millis(100);
 
 impl State {
-    /// Sends a recall to the consumers whose batch cannot grow. Call this when there is nothing to send. Returns when to
-    /// call it again.
+    /// Sends a recall to the consumers whose batch cannot grow. Call this when there is nothing to send. Returns when
+    /// to call it again.
     pub(super) fn end_fill_waits(&mut self, now: Instant) -> Option<Instant> {
         let blocked = self.consumers.iter().filter(|(id, consumer)| self.cannot_fill(**id, consumer));
         let blocked: Vec<_> = blocked.map(|(id, _)| *id).collect();

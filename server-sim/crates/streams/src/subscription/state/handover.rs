@@ -69,7 +69,8 @@ impl State {
     }
 
     /// While a consumer of a shared subscription is idle, recalls the unstarted records of clients before 0.8, which
-    /// report no [waiting times](super::outlook). Call this when there is nothing to send. Returns when to call it again.
+    /// report no [waiting times](super::outlook). Call this when there is nothing to send. Returns when to call it
+    /// again.
     pub(super) fn recall_for_idle(&mut self, now: Instant) -> Option<Instant> {
         if !self.queue.shared || self.idle.is_empty() || self.shares.unacked() == 0 {
             return None;

@@ -18,8 +18,8 @@ const REDUCTION: u64 = 4;
 pub(super) const LIMIT_INTERVAL: Duration = Duration::from_millis(500);
 
 impl State {
-    /// Limits the lanes of the consumers that have an idle handler and no room. Call this when there is nothing to send.
-    /// Returns when to call it again.
+    /// Limits the lanes of the consumers that have an idle handler and no room. Call this when there is nothing to
+    /// send. Returns when to call it again.
     pub(super) fn limit_lanes(&mut self, now: Instant) -> Option<Instant> {
         self.ready_shards.with_data().next()?;
         let crowded =

@@ -178,8 +178,8 @@ impl State {
         }
     }
 
-    /// Adds records to the window, and applies their early acknowledgements. Without a delivery, because the consumer has
-    /// just left, they wait.
+    /// Adds records to the window, and applies their early acknowledgements. Without a delivery, because the consumer
+    /// has just left, they wait.
     fn deliver(&mut self, id: ShardId, records: &NewRecords, delivery: Option<Delivery>) {
         let Some(shard) = self.shards.get_mut(&id) else { return };
         let mut state = RecordState::new(Stage::Waiting, 0, None);

@@ -138,8 +138,8 @@ impl State {
         }
     }
 
-    /// Returns whether a report about running records must refer to an earlier delivery than the current one. A consumer
-    /// with a lease reports their start first.
+    /// Returns whether a report about running records must refer to an earlier delivery than the current one. A
+    /// consumer with a lease reports their start first.
     pub(super) fn is_later_delivery(&self, id: ConsumerId, state: RecordState) -> bool {
         (state.stage, state.holder) == (Stage::Sent, id) && self.kind_of(id).fences_outcomes()
     }

@@ -139,7 +139,8 @@ impl State {
         Some(job)
     }
 
-    /// Counts retries that were sent, up to the record before `end`. Those beyond the allowance delayed no other record.
+    /// Counts retries that were sent, up to the record before `end`. Those beyond the allowance delayed no other
+    /// record.
     pub(super) fn count_retries(
         &mut self,
         id: ShardId,

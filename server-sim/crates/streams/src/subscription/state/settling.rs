@@ -75,7 +75,8 @@ impl State {
             .is_some_and(|first| run.batch_id >= first || state.was_scheduled)
     }
 
-    /// Applies a consumer's statement about records, and returns the number that changed. Call [`State::note`] afterwards.
+    /// Applies a consumer's statement about records, and returns the number that changed. Call [`State::note`]
+    /// afterwards.
     pub(super) fn change_run(&mut self, run: Run, change: impl Fn(&State, RecordState) -> Change) -> u64 {
         let (id, lsn) = (run.shard_id, run.batch_id);
         let (mut rest, mut changed) = (run.first..run.last.saturating_add(1), 0);

@@ -1,7 +1,7 @@
 //! Keeps the order of a stopping consumer's application after its shards have moved.
 //!
-//! A shard waits while that consumer holds records of it. If the order is by key, it waits only until the unstarted ones
-//! have returned. The started ones then become [claims](super::claims), which occupy their keys.
+//! A shard waits while that consumer holds records of it. If the order is by key, it waits only until the unstarted
+//! ones have returned. The started ones then become [claims](super::claims), which occupy their keys.
 
 use super::State;
 use crate::subscription::ConsumerId;

@@ -58,7 +58,8 @@ impl Turns {
 }
 
 impl State {
-    /// Ends the turn before the dispatcher waits, and frees the batches that were read ahead if any reader needs memory.
+    /// Ends the turn before the dispatcher waits, and frees the batches that were read ahead if any reader needs
+    /// memory.
     pub(super) fn rest(&mut self, until: Option<Instant>, now: Instant) -> Job {
         let Some((budget, memory)) = &mut self.turns.memory else { return Job::Wait(until) };
         if self.ahead_bytes > 0 && memory.pool().is_contended() {

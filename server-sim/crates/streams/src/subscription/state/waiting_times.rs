@@ -54,7 +54,8 @@ impl Outlook {
         self.lead_time + self.settling_at(now).map_or(self.handler_wait, |(wait, _)| wait)
     }
 
-    /// Returns whether a record should rather go to a consumer with the start delay `elsewhere` than `wait` in this one.
+    /// Returns whether a record should rather go to a consumer with the start delay `elsewhere` than `wait` in this
+    /// one.
     pub(super) fn is_too_long(self, wait: Duration, elsewhere: Option<Duration>) -> bool {
         elsewhere.is_some_and(|delay| wait > MIN_GAIN + self.lead_time + 2 * delay)
     }

@@ -96,7 +96,8 @@ pub(super) struct Blocker {
     pub(super) consumer: Option<String>,
     pub(super) due_ms: Option<u64>,
     pub(super) held_back: u64,
-    /// If the keys are paced, the window lacks those of started records. The first of these with the same key is the cause.
+    /// If the keys are paced, the window lacks those of started records. The first of these with the same key is the
+    /// cause.
     pub(super) started_earlier: Vec<Blocker>,
 }
 

@@ -123,8 +123,8 @@ impl Subscriptions {
         Ok(status)
     }
 
-    /// Counts the held-back records of a shard, and returns the record that holds back the most. A snapshot has no keys,
-    /// so they are read. Beyond the budget, every record without an attempt counts as held back.
+    /// Counts the held-back records of a shard, and returns the record that holds back the most. A snapshot has no
+    /// keys, so they are read. Beyond the budget, every record without an attempt counts as held back.
     async fn examine_keys(
         &self,
         shard: ShardId,

@@ -10,7 +10,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Each line of the fixture has a call, its values, its identity, its stored state and its result. Lines must never change.
+/// Each line of the fixture has a call, its values, its identity, its stored state and its result. Lines must never
+/// change.
 #[test]
 fn stored_states_keep_their_bytes_and_identities() {
     let fixture = include_str!("format-2.txt");

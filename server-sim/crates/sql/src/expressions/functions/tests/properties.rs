@@ -51,7 +51,8 @@ fn functions() -> impl Iterator<Item = &'static Function> {
     named.chain(operators).filter(|function| !matches!(function.body, Body::Expands(_)))
 }
 
-/// Evaluates a call, which must not panic. If it gives a value, the type check must accept the call and predict the type.
+/// Evaluates a call, which must not panic. If it gives a value, the type check must accept the call and predict the
+/// type.
 fn verify(operation: Operation, values: Vec<Value<'static>>) {
     let types: Vec<_> = values.iter().map(|value| Types::of(value.kind())).collect();
     let has_null = values.contains(&Value::Null);

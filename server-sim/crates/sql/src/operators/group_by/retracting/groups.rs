@@ -91,7 +91,8 @@ impl Groups {
         part_of(&[&[GROUP], id].concat())
     }
 
-    /// Finds or creates the group of a row. Also returns whether the group existed before this step, and is still unchanged.
+    /// Finds or creates the group of a row. Also returns whether the group existed before this step, and is still
+    /// unchanged.
     pub(super) fn touch(&mut self, row: Row<'_>) -> (u32, bool) {
         let group = self.table.group(row, Span::default());
         self.counts.resize(self.counts.len().max(group as usize + 1), GroupCount::default());

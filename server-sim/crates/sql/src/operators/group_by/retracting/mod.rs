@@ -43,7 +43,8 @@ pub(super) struct RetractingGroups {
 }
 
 impl RetractingGroups {
-    /// Whether subtracting an old row undoes exactly what the row has added. That fails for a group that has expired meanwhile.
+    /// Whether subtracting an old row undoes exactly what the row has added. That fails for a group that has expired
+    /// meanwhile.
     pub(super) fn supports(select: &Select) -> bool {
         select.grouping.as_ref().is_some_and(|grouping| {
             grouping.window.is_none()

@@ -232,7 +232,8 @@ impl Table {
         self.index = index;
     }
 
-    /// Doubles the index while it has every number. Its built-in resize would read the keys in a cache-unfriendly order.
+    /// Doubles the index while it has every number. Its built-in resize would read the keys in a cache-unfriendly
+    /// order.
     fn grow_index(&mut self) {
         let mut index = HashTable::with_capacity(2 * self.keys.len());
         for group in 0..self.keys.len() as u32 {
@@ -320,8 +321,8 @@ impl Table {
         self.columns.iter_mut().for_each(|column| column.finish(group as usize));
     }
 
-    /// Adds rows to their groups. The expressions from `first` onwards are the aggregate inputs. Rows that an aggregate rejects
-    /// are reported to `failed`.
+    /// Adds rows to their groups. The expressions from `first` onwards are the aggregate inputs. Rows that an aggregate
+    /// rejects are reported to `failed`.
     pub(super) fn add(
         &mut self,
         evaluated: &Evaluated<'_>,

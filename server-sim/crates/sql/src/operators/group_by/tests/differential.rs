@@ -1,4 +1,5 @@
-//! Differential tests with generated queries and rows. For any division into steps, each group's last result must match SQLite.
+//! Differential tests with generated queries and rows. For any division into steps, each group's last result must match
+//! SQLite.
 
 use crate::testing::*;
 use crate::values::Value;
@@ -144,7 +145,8 @@ fn encoded((row, time): &Row) -> Bytes {
     object(&Value::object(members.chain([("t", time)])).to_text())
 }
 
-/// The last result for each key and window after steps of these sizes. The query restarts from stored state before some steps.
+/// The last result for each key and window after steps of these sizes. The query restarts from stored state before some
+/// steps.
 fn last_results(text: &str, rows: &[Row], cuts: &[usize]) -> Vec<String> {
     let (mut last, mut rest, mut watermark) = (BTreeMap::new(), rows, 0);
     let (mut operator, mut states) = (operator(text), BTreeMap::new());

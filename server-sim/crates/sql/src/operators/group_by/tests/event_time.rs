@@ -91,7 +91,8 @@ fn batch() -> impl Strategy<Value = Batch> {
         .prop_map(|(rows, read, restarts)| Batch { rows, read, restarts })
 }
 
-/// An import of old rows that are in order within each shard. Each round writes to all used shards, and ends with a pause.
+/// An import of old rows that are in order within each shard. Each round writes to all used shards, and ends with a
+/// pause.
 #[derive(Debug, Clone)]
 struct Import {
     shape: Shape,

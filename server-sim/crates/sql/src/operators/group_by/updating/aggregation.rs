@@ -113,7 +113,8 @@ impl Aggregation {
         self.trees.get_mut(group as usize).into_iter().for_each(|tree| tree.touch(hash(rows, row)));
     }
 
-    /// Adds a row's inputs to its group, and reports those that an aggregate leaves out. Returns `None` if they are malformed.
+    /// Adds a row's inputs to its group, and reports those that an aggregate leaves out. Returns `None` if they are
+    /// malformed.
     ///
     /// A refresh replaces all states but those that subtract, and cannot tell which errors are new.
     pub(super) fn add(

@@ -1,6 +1,7 @@
 //! The rows of one group, as a hash trie whose nodes hold partial aggregates.
 //!
-//! The shape depends only on the ids of the current rows. A sum of FLOATs is therefore the same after any history of changes.
+//! The shape depends only on the ids of the current rows. A sum of FLOATs is therefore the same after any history of
+//! changes.
 
 use std::mem::take;
 

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// The rows of both sides, each with its delay after the row before and the lag of its event time. Then whether the operator
-/// drains and restores after the step.
+/// The rows of both sides, each with its delay after the row before and the lag of its event time. Then whether the
+/// operator drains and restores after the step.
 type Step = (Vec<(bool, Row, i64, i64)>, bool, bool);
 
 const MAX_LAG: i64 = 300;

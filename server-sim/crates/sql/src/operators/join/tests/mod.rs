@@ -24,7 +24,8 @@ const KINDS: [JoinKind; 6] =
 /// The time that the times of the tests count from.
 const START: i64 = 1_700_000_000_000;
 
-/// The settings of a join. The sides `l` and `r` have the fields `n` (a name), `k` (the key), `t` (the event time) and `v`.
+/// The settings of a join. The sides `l` and `r` have the fields `n` (a name), `k` (the key), `t` (the event time) and
+/// `v`.
 #[derive(Debug, Clone, Copy)]
 struct Shape {
     kind: JoinKind,

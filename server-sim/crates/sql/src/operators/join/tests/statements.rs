@@ -193,7 +193,8 @@ fn three_streams_join_by_append_time_and_by_event_time() {
 
 #[test]
 fn a_row_without_a_match_is_not_late_in_the_next_join() {
-    // One record of `a` has two partners. Its results advance the second join, while the first waits for another record.
+    // One record of `a` has two partners. Its results advance the second join, while the first waits for another
+    // record.
     let records = [
         (0, 900, r#"{"k":1,"x":"a1","at":@1}"#),
         (2, 901, r#"{"k":1,"z":"c1","at":@1}"#),

@@ -1,7 +1,7 @@
 //! The stored format. `format-1.txt` must never change, because journals contain such entries.
 //!
-//! It has a section for each form of join: the entries after a step, and then the results that were still to come. All but the
-//! join by event time stopped within a search.
+//! It has a section for each form of join: the entries after a step, and then the results that were still to come. All
+//! but the join by event time stopped within a search.
 
 use super::*;
 use bytes::Bytes;

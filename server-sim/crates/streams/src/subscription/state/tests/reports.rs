@@ -95,8 +95,8 @@ fn a_batch_that_keeps_failing_is_divided_until_the_bad_record_is_alone() {
     assert_eq!((sim.state.parts, sim.state.unsaved()), (0, vec![(1, 1)]));
 }
 
-/// The process dies before a report leaves, unless the server has asked for the report in advance. Its acknowledgements since the last
-/// report are lost, too.
+/// The process dies before a report leaves, unless the server has asked for the report in advance. Its acknowledgements
+/// since the last report are lost, too.
 #[test]
 fn a_record_that_kills_its_consumer_goes_to_the_dead_letter_stream_alone() {
     for limit in 1..=4 {
@@ -313,7 +313,8 @@ fn extreme_ids_and_arguments_change_no_record() {
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(128))]
 
-    /// Whatever consumers report, the counters agree, only started records are moved, and every other record is delivered in the end.
+    /// Whatever consumers report, the counters agree, only started records are moved, and every other record is
+    /// delivered in the end.
     #[test]
     fn reports_of_any_kind_lose_no_record(
         limit in 0u32..4,
