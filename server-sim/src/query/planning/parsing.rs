@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// A statement with more tokens counts towards the node's memory while it is parsed.
 const MAX_UNCHARGED_TOKENS: usize = 64 << 10;
 /// The memory of a token, with its share of the syntax tree and of the plan.
-const BYTES_PER_TOKEN: usize = 512;
+const BYTES_PER_TOKEN: usize = 1 << 10;
 
 impl Queries {
     /// # Errors

@@ -12,6 +12,7 @@ use sqlparser::tokenizer::Token;
 use std::ops::Range;
 
 const GENERATED: &str = "generated columns are not supported: compute the value in a query or a view";
+const CHECK_WORDS: [&str; 4] = ["CHECK", "UNIQUE", "REFERENCES", "FOREIGN"];
 const CHECKS: &str =
     "CHECK, UNIQUE and foreign keys are not enforced, so they are not accepted: remove the constraint";
 
@@ -129,7 +130,7 @@ impl Cursor<'_> {
                 default = Some(self.default_value()?);
             } else {
                 self.refuse(&PROPERTIES)?;
-                if is_any_word(self.peek(0), &["CHECK", "UNIQUE", "REFERENCES", "FOREIGN"]) {
+                if is_any_word(self.peek(0), &CHECK_WORDS) {
                     return Err(self.refused(CHECKS));
                 }
                 self.expecting("NOT NULL");
@@ -160,6 +161,7 @@ impl Cursor<'_> {
         let ends_type = |token: &Token| {
             matches!(token, Token::Comma | Token::RParen)
                 || is_any_word(token, &["NOT", "NULL", "PRIMARY", "DEFAULT", "CONSTRAINT", "USING"])
+                || is_any_word(token, &CHECK_WORDS)
                 || PROPERTIES.iter().any(|(word, _)| is_word(token, word))
         };
         let (start, mut depth) = (self.at(), 0_usize);

@@ -53,11 +53,14 @@ use crate::expressions::MAX_LEVELS;
 use hooks::Hooks;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Rules;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Stack space for one level of nesting, in the parser and in the binder.
 const STACK_BYTES_PER_LEVEL: usize = if cfg!(debug_assertions) { 256 << 10 } else { 32 << 10 };
 /// Stack space for each token. A chain of operators is a deep tree, which is dropped recursively.
 const STACK_BYTES_PER_TOKEN: usize = 1 << 10;
+/// More consecutive brackets than any valid expression has.
+const MAX_BRACKETS: usize = 4 * MAX_LEVELS;
 
 /// Calls `read` with a cursor at the start of a text, on a stack that is large enough. Syntax trees must not outlive
 /// the call.
@@ -80,11 +83,29 @@ pub(crate) fn with_portion<T>(
     if rules.session.syntax {
         postgres_operators::merge(&mut tokens, &mut source);
     }
+    check_brackets(&tokens, &source)?;
     keywords::mark_names(&mut tokens, rules);
     let stack = tokens.len().min(MAX_LEVELS + query::MAX_DEPTH) * STACK_BYTES_PER_LEVEL
         + tokens.len() * STACK_BYTES_PER_TOKEN;
     let hooks = Hooks::new(&tokens, rules);
     stacker::maybe_grow(stack, stack, || read(&mut Cursor::new(&hooks, tokens, &source, rules), &source))
+}
+
+/// Refuses a long chain such as `INT[][]...`. The library does not limit the depth of a type, and prints it
+/// recursively.
+fn check_brackets(tokens: &[TokenWithSpan], source: &Source<'_>) -> Result<(), SqlError> {
+    let mut levels = 0;
+    for (at, token) in tokens.iter().enumerate() {
+        levels = match token.token {
+            Token::RBracket => levels + 1,
+            Token::LBracket | Token::Number(..) => levels,
+            _ => 0,
+        };
+        if levels > MAX_BRACKETS {
+            return Err(source.error(at, format!("this expression has more than {MAX_LEVELS} levels")));
+        }
+    }
+    Ok(())
 }
 
 /// Like [`with_cursor`]. If `read` fails with `ALL` in `ALL -x` as a column, it is called again with the word as a
