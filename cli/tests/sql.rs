@@ -40,7 +40,7 @@ fn a_failed_statement_ends_the_run_unless_told_to_keep_going() {
 async fn a_mistake_is_marked_in_its_line() {
     let cluster = Cluster::start(&[]);
     let proxy = RpcProxy::start(cluster.server.port()).await.unwrap();
-    let refusal = r#"{"error": 402, "message": "Parse exception at <line 2, column 4>: found FORM"}"#;
+    let refusal = r#"{"error": 402, "message": "InvalidQuerySql", "extra": "Parse exception at <line 2, column 4>: found FORM"}"#;
     proxy.answer("ExecuteQuery", 3, refusal);
     cluster.file("a.sql", "\nEXPLAIN SELECT a,\n b FORM s;");
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_hstream"));
@@ -48,6 +48,9 @@ async fn a_mistake_is_marked_in_its_line() {
     let (code, _, stderr) = parts(command.output().unwrap());
     let expected = "hstream: a.sql: Parse exception at <line 3, column 4>: found FORM\n b FORM s\n   ^\n";
     assert_eq!((code, stderr.as_str()), (Some(1), expected));
+    let (_, _, stderr) = parts(command.arg("--json").output().unwrap());
+    let error: Value = serde_json::from_str(&stderr).unwrap();
+    assert_eq!(error["error"]["position"], serde_json::json!({"line": 3, "column": 4}));
 }
 
 /// Starts a server with three records in `rides`, and a view in which one of them fails.

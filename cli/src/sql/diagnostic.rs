@@ -18,8 +18,11 @@ pub(super) fn report(error: &Error, statement: &Statement, show: Show) {
     let (text, location) = message(error, statement);
     if show.json {
         let mut json = crate::error::as_json(error);
-        if let Some(message) = json.pointer_mut("/error/message") {
-            *message = text.into();
+        if let Some(fields) = json.get_mut("error").and_then(serde_json::Value::as_object_mut) {
+            fields.insert("message".into(), text.into());
+            if let Some((line, column)) = location.map(|position| in_input(position, statement)) {
+                fields.insert("position".into(), serde_json::json!({"line": line, "column": column}));
+            }
         }
         eprintln!("{json}");
         return;
