@@ -284,9 +284,9 @@ export abstract class Calls extends Emitter<ClientEvents> {
 
   /**
    * Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter stream. It
-   * keeps each job until it is done, and its consumers need no options to retry failures for more than an hour. With
-   * `orderByKey`, a job waits for the earlier jobs of its key. If the stream already has records, `offset` must say
-   * whether they become jobs. An existing queue keeps its settings.
+   * keeps each job until it is done, and its consumers need no options to retry failures for more than an hour.
+   * With `orderByKey`, a job waits for the earlier jobs of its key. If the stream already has records,
+   * `offset` must say whether they become jobs. An existing queue keeps its settings.
    *
    * Rejects with `FailedPreconditionError` if an existing stream, subscription or queue of this name does not fit;
    * `InvalidArgumentError`; `UnimplementedError`.
@@ -310,8 +310,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
   }
 
   /**
-   * Deletes a job queue with its stream and its dead letters. With `force`, it is deleted even if it has unfinished
-   * jobs, dead letters, workers or other subscriptions.
+   * Deletes a job queue with its stream and its dead letters. With `force`, it is deleted even if it has
+   * unfinished jobs, dead letters, workers or other subscriptions.
    *
    * Rejects with `NotFoundError`; `FailedPreconditionError` if the subscription is not a queue, or is in use and
    * `force` is not set; `UnimplementedError`; `OutcomeUnknownError`.
@@ -331,8 +331,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
 
   /**
    * Changes the settings of a subscription, also while consumers run. The arguments are the options of
-   * `createSubscription`, and an omitted one stays unchanged. A `maxDeliveries` of 0 removes the limit, and also
-   * the dead-letter stream unless the call names one. A `backoffBaseMs` of 0 removes the back-off. If one
+   * `createSubscription`, and an omitted one stays unchanged. A `maxDeliveries` of 0 removes the limit, and
+   * also the dead-letter stream unless the call names one. A `backoffBaseMs` of 0 removes the back-off. If one
    * argument is invalid, nothing changes.
    *
    * Rejects with `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no setting is

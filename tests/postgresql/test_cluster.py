@@ -16,6 +16,7 @@ from cluster import NODES, started_cluster
 from harness import Endpoint
 from psycopg import errors
 from server import BINARY, TIMEOUT_SECONDS, free_port
+from test_writes import outcome
 
 CANCEL_REQUEST = 80877102
 
@@ -61,6 +62,27 @@ class Cluster(unittest.TestCase):
         before = self.nodes[0].execute(oid)
         self.nodes[0].execute("ALTER TABLE names ADD COLUMN more INT")
         self.assertEqual(self.nodes[1].execute(oid), before)
+
+    def test_a_failed_copy_of_up_to_4_mib_stores_nothing_through_any_node(self) -> None:
+        self.nodes[0].execute("CREATE TABLE whole (k INT PRIMARY KEY, v TEXT, price NUMERIC)")
+        rows = "".join(f"{key:04},{'x' * 1016},1\n" for key in range(4095))
+        for node in self.nodes:
+            with node.connect() as session:
+                for last, code in [("x,,\n", "22P02"), ("0,,\n", "23505")]:
+                    self.assertEqual(outcome(session, "COPY whole FROM STDIN CSV", rows + last)[1], code)
+                    self.assertEqual(node.execute("SELECT count(*) FROM whole"), [(0,)])
+
+    def test_the_cause_of_an_error_or_a_warning_reaches_every_node(self) -> None:
+        self.nodes[0].execute(
+            "CREATE TABLE causes (k INT PRIMARY KEY, v TEXT); INSERT INTO causes VALUES (1, 'division by zero');"
+            "CREATE VIEW dates AS SELECT k, v::date AS day FROM causes"
+        )
+        for node in self.nodes:
+            self.assertRaises(errors.InvalidDatetimeFormat, node.execute, "SELECT * FROM dates")
+            self.assertRaises(errors.DependentObjectsStillExist, node.execute, "DROP TABLE causes")
+        self.nodes[0].execute("PAUSE QUERY causes")
+        for node in self.nodes:
+            self.assertRaises(errors.ObjectNotInPrerequisiteState, node.execute, "SELECT * FROM causes")
 
     def test_results_and_errors_are_the_same_on_the_owner_and_elsewhere(self) -> None:
         self.nodes[0].execute("CREATE TABLE t (k INT PRIMARY KEY, v TEXT)")

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import json
+import re
 import unittest
 from typing import Any
+from urllib.error import HTTPError
+from urllib.request import urlopen
 
 import psycopg
-from harness import both
+from harness import both, ours
 from test_describe import SETUP, failure, outcome
 
 #: Those of class 42 are reported when the statement is prepared.
@@ -170,3 +174,15 @@ class Errors(unittest.TestCase):
             for text in ["division by zero", "there is no table x", "x is not supported", "x (STRING) is not a TIME"]:
                 with self.subTest(sql.format(text)):
                     self.assertEqual(code, simple(self.ours, sql.format(text)))
+
+    def test_rest_has_the_code_and_the_position(self) -> None:
+        server = ours().server
+        assert server
+        for sql, expected in [
+            ("SELECT id,\n  absent FROM errs", ["42703", {"line": 2, "column": 3}]),
+            ("INSERT INTO errs (id, name) VALUES (1, 'a')", ["23505", None]),
+        ]:
+            with self.assertRaises(HTTPError) as refusal:
+                urlopen(re.findall(r"http://\S+/", server.log)[0] + "v1/sql", sql.encode())
+            body = json.load(refusal.exception)
+            self.assertEqual([body["sqlstate"], body.get("position")], expected)

@@ -122,6 +122,72 @@ class Writes(Comparison):
 
         self.same(program)
 
+    def test_long_statements_of_orms_run_and_long_definitions_are_refused(self) -> None:
+        keys = ", ".join(f"{key}::integer" for key in range(0, 10_000, 2))
+        cases = " ".join(f"WHEN w_orm.k = {key} THEN '{key:060}'" for key in range(1000))
+        array = ",".join(f'"{key:03000}"' for key in range(30))
+        statements = [
+            f"INSERT INTO w_orm SELECT v::int, 'new' FROM UNNEST('{{{array}}}'::text[]) AS v",
+            f"UPDATE w_orm SET v = (CASE {cases} END)::text WHERE w_orm.k IN (3, 4, 5)",
+            f"SELECT k, v FROM W_ORM WHERE k IN ({keys})",
+            f"DELETE FROM w_orm WHERE k IN ({keys})",
+        ]
+
+        def program(endpoint: Endpoint) -> Any:
+            with endpoint.connect() as session:
+                session.execute("CREATE TABLE w_orm (k INT PRIMARY KEY, v TEXT)")
+                return [outcome(session, sql) for sql in statements]
+
+        self.assertEqual([one[1] for one in self.same(program)], ["INSERT 0 30", "UPDATE 3", "SELECT 15", "DELETE 15"])
+        long = f"'{'x' * 70_000}'"
+        for sql in [
+            f"CREATE VIEW w_orm_v AS SELECT k, {long} AS x FROM w_orm",
+            f"ALTER TABLE w_orm ADD COLUMN x TEXT DEFAULT {long}",
+            f"SELECT {long} AS x FROM w_orm EMIT CHANGES",
+            f"SELECT '{'x' * 2**20}'",
+        ]:
+            self.assertRaises(errors.ProgramLimitExceeded, ours().execute, sql)
+        self.assertRaisesRegex(errors.SyntaxError, "100 levels", ours().execute, "SELECT 1::int" + "[]" * 100_000)
+        server = ours().server
+        assert server
+        # No change record can hold this expression, so the owner applies it.
+        update = f"UPDATE w_orm SET v = v || {long} WHERE k = 1 WITH (STRICT = FALSE)"
+        self.assertEqual(server.execute(update), [{"row_count": 1}])
+
+    def test_a_prepared_change_follows_the_clock_and_its_table(self) -> None:
+        steps = [
+            "CREATE TABLE w_kept (a INT DEFAULT 1, k INT PRIMARY KEY, n INT, at TIMESTAMPTZ DEFAULT now())",
+            "SELECT 1",
+            "SELECT 1",
+            "ALTER TABLE w_kept DROP COLUMN a",
+            "ALTER TABLE w_kept ADD COLUMN b TEXT",
+            "ALTER TABLE w_kept ALTER COLUMN n TYPE NUMERIC(12, 1)",
+            "DROP TABLE w_kept; CREATE TABLE w_kept (at TIMESTAMPTZ DEFAULT now(), n BIGINT, k INT PRIMARY KEY)",
+        ]
+        insert, update = (
+            "INSERT INTO w_kept (k, n) VALUES (%s, %s)",
+            "UPDATE w_kept SET n = n + %s, at = now() WHERE k = %s",
+        )
+
+        def program(endpoint: Endpoint) -> Any:
+            seen = []
+            with endpoint.connect(prepare_threshold=0) as session:
+                for key, step in enumerate(steps, 1):
+                    endpoint.execute(step)
+                    for sql, values in [
+                        (insert, [key, 5]),
+                        (insert, [-key, 6]),
+                        (update, [2, key]),
+                        (update, [3, -key]),
+                    ]:
+                        session.execute(sql, values)
+                        seen.append(
+                            endpoint.execute("SELECT k, n::text, rank() OVER (ORDER BY at) FROM w_kept ORDER BY k")
+                        )
+            return seen
+
+        self.same(program)
+
     def test_copy_applies_defaults_and_constraints(self) -> None:
         copies = [
             ("w_copy_t (v, k)", "a,1\n,2\n"),
@@ -148,7 +214,7 @@ class Writes(Comparison):
     def test_a_failed_copy_names_the_stored_rows(self) -> None:
         with ours().connect() as session:
             session.execute("CREATE STREAM w_part (k INT, v TEXT); CREATE TABLE w_part_t (k INT PRIMARY KEY, v TEXT)")
-            for name, rows, last in [("w_part", 45, "x"), ("w_part_t", 23, "1")]:
+            for name, rows, last in [("w_part", 45, "x"), ("w_part_t", 45, "1")]:
                 data = "".join(f"{key}\t{'v' * 100_000}\n" for key in [*range(1, rows), last])
                 with self.assertRaises(psycopg.Error) as caught:
                     copy(session, f"COPY {name} FROM STDIN", data)

@@ -42,7 +42,10 @@ fn timestamps_parse_with_optional_zone_and_time() {
 fn values_of_different_types_are_not_compared() {
     let seven = Value::Integer(7);
     assert_eq!(seven.order(&Value::Float(7.5)), Ok(Ordering::Less));
-    assert_eq!(seven.is(&Value::text("7")).unwrap_err(), "7 (INTEGER) is not STRING, and cannot be compared");
+    assert_eq!(
+        &*seven.is(&Value::text("7")).unwrap_err(),
+        "7 (INTEGER) is not STRING, and cannot be compared"
+    );
     let day = Value::of_json(r#"{"$date":"2023-01-02"}"#).unwrap();
     assert_eq!(day.order(&Value::text("2023-01-03")), Ok(Ordering::Less));
     assert_eq!(day.is(&Value::text("2023-01-02")), Ok(true));

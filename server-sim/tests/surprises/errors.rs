@@ -9,7 +9,10 @@ use tonic::{Code, Status};
 
 fn assert_only_status_and_message(status: &Status) {
     assert!(status.details().is_empty(), "{status:?}");
-    let trailers: Vec<_> = status.metadata().keys().map(|key| format!("{key:?}")).collect();
+    // Upstream clients ignore this addition.
+    let mut metadata = status.metadata().clone();
+    metadata.remove("hstream-sqlstate");
+    let trailers: Vec<_> = metadata.keys().map(|key| format!("{key:?}")).collect();
     assert!(trailers.iter().all(|key| !key.contains("hstream") && !key.contains("-bin")), "{trailers:?}");
 }
 

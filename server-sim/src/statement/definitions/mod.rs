@@ -37,7 +37,8 @@ pub(super) async fn check(
         | Command::IfNotExists(Statement::CreateView { query, .. })
             if names_table =>
         {
-            if queries.context().engine()?.internals().table(query, &parsed.context).is_none() {
+            let table = queries.context().engine()?.internals().table(query, &parsed.context);
+            if table.is_none() {
                 let hint = "For a copy, create a table with a primary key and run INSERT INTO … SELECT. To follow changes, use CREATE VIEW.";
                 return Err(
                     refusal(SqlState::Unsupported, "CREATE TABLE … AS is not supported").with_hint(hint)

@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn the_header_is_ascii_json_of_bounded_size() {
-        let warning = |message: &str| Warning { reason: "late".into(), rows: 2, message: message.into() };
+        let warning = |message: &str| Warning { rows: 2, ..Warning::new("late", message.into()) };
         let written = header(&[warning("ü\n\u{7f}🙂"), warning(&"ü".repeat(1000))]).unwrap();
         let expected = [warning("ü\n\u{7f}🙂"), warning("late")].each_ref().map(warning_json);
         assert_eq!(serde_json::from_str::<Value>(written.to_str().unwrap()).unwrap(), json!(expected));
