@@ -8,10 +8,10 @@ export PIP_USER := 0
 demo lint test test-sql test-system test-all failover: export CARGO_TARGET_DIR := $(CURDIR)/target
 
 help:
-	@echo "make python           build the Python client, the server and the command line into dist/"
+	@echo "make python           build the Python client, the server and the command line into dist/, optimised"
 	@echo "make node             the same for Node.js"
 	@echo "make erlang           the same for Erlang and Elixir"
-	@echo "make demo             send real rows through every language and a view, with a SIGKILL of the server"
+	@echo "make demo             send real rows through every language and a view, with a SIGKILL of the server; also builds what the README uses"
 	@echo "make test             run the unit and simulated tests, and all clients and SQL against one node"
 	@echo "make test-system      run the tests with NATS, clusters, failover and databases, and the guides"
 	@echo "make test-sql         run only the SQL tests of make test"

@@ -54,6 +54,8 @@ class Guide:
     steps: list[Step] = field(default_factory=list)
     needs: set[str] = field(default_factory=set)
     only: str | None = None
+    #: The command that runs the `sql` blocks.
+    sql_shell: str = "hstream sql"
     #: Breaches of the conventions, each with its line. A guide that has any is not run.
     faults: list[tuple[int, str]] = field(default_factory=list)
 
@@ -92,7 +94,7 @@ def _steps(group: list[Block], marks: set[str]) -> Iterator[Step]:
     if first.file is not None and len(group) == 1:
         yield Step(first.line, "save", first.text, file=first.file)
         if first.command is not None:
-            yield Step(first.line, "sh", first.command.replace("env/bin/", ""), marks=marks)
+            yield Step(first.line, "sh", re.sub(r"(env|\.setup/python)/bin/", "", first.command), marks=marks)
     elif first.language in LANGUAGES:
         yield Step(first.line, "program", blocks={block.language: block for block in group}, marks=marks)
     elif first.language in _RUNNABLE:
@@ -120,6 +122,8 @@ def _take_comment(guide: Guide, comment: Comment, marks: set[str]) -> None:
 def parse(root: Path, page: str) -> Guide:
     text = (root / page).read_text(encoding="utf-8")
     guide = Guide(page)
+    if shell := re.search(r"hstream --edition \d+ sql(?=`)", text):
+        guide.sql_shell = shell[0]
     marks: set[str] = set()
     # The step that a `text` block would belong to.
     printing: Step | None = None

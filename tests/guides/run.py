@@ -82,7 +82,7 @@ class Run:
         if step.kind == "sh":
             return self._workspace.start_shell(text, terminal=terminal)
         if step.kind == "sql":
-            return self._workspace.start(["hstream", "sql", f"--execute={text}"], terminal=terminal)
+            return self._workspace.start([*self.guide.sql_shell.split(), f"--execute={text}"], terminal=terminal)
         name = f"{self.name}_{step.line}"
         if self.language != "rust":
             command = programs.command(self.language, self.sources()[name], self._workspace.folder)
