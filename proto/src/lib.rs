@@ -20,6 +20,8 @@ pub mod change;
 pub mod compression;
 mod deprecated;
 pub mod directives;
+#[doc(hidden)]
+pub mod edition;
 pub mod error_body;
 pub mod id_runs;
 pub mod label;
