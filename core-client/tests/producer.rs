@@ -2,6 +2,8 @@
 
 #![allow(deprecated, reason = "programs use the earlier ways to append")]
 
+mod declared;
+
 use crate::node_under_test::{TestNode, client_builder, connect_to, soon};
 use crate::wire_peer::{Reply, WirePeer};
 use hstream_server::node::{Node, NodeConfig};
@@ -415,4 +417,30 @@ async fn without_deduplication_only_refused_streams_are_retried() {
             assert_eq!(peer.seen(method).len(), calls, "{reason}: {method}");
         }
     }
+}
+
+#[simulated_test]
+async fn the_first_append_to_a_stream_outlasts_an_outage_within_its_limits() {
+    let mut node = TestNode::start().await;
+    node.stream("s", 1).await;
+    let client = node.client().await;
+    node.stop().await;
+    let options = AppendOptions::new();
+    for (options, seconds) in [
+        (options, 119..=120),
+        (options.set("delivery_timeout_ms", 10_000).unwrap(), 9..=10),
+        (options.retry_max_attempts(2), 0..=1),
+    ] {
+        let (started, batch) = (tokio::time::Instant::now(), RecordBatch::from_iter([Record::raw("lost")]));
+        let error = client.append_batch_with("s", batch, options).await.unwrap_err();
+        assert_eq!((error.kind(), error.may_have_been_applied()), (ErrorKind::Unavailable, false), "{error}");
+        assert!(seconds.contains(&started.elapsed().as_secs()), "{error}");
+    }
+    let restart = async {
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        node.start_again().await;
+    };
+    let (id, ()) = tokio::join!(client.append("s", Record::raw("kept")), restart);
+    let id = id.unwrap();
+    assert_eq!(stored(&client, "s").await[&id.shard_id], [(id, "kept".to_owned())]);
 }

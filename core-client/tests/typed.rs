@@ -176,3 +176,22 @@ async fn sql_computes_with_typed_values_and_its_results_decode() {
     let results = receive(&consumer::<Order>(&client, "results").await, 1).await;
     assert_eq!(results[0].value, Order { id: order(1).id, ..order(2) });
 }
+
+#[simulated_test]
+async fn each_side_needs_only_its_own_serde_trait() {
+    #[derive(Serialize)]
+    struct Sent {
+        price: Decimal,
+    }
+    #[derive(Deserialize)]
+    struct Received {
+        price: Decimal,
+    }
+    let ((_node, client, _), price) = (shop().await, Decimal::new(1250, 2));
+    let producer = client.producer("orders").serialize::<Sent>().await.unwrap();
+    producer.append("", &Sent { price }).await.unwrap().await.unwrap();
+    let consumer = client.consumer("billing").deserialize::<Received>().await.unwrap();
+    let record = receive(&consumer, 1).await.remove(0);
+    assert_eq!(record.value.price, price);
+    assert_eq!(record.to_json().unwrap(), r#"{"price":{"$numberDecimal":"12.50"}}"#);
+}

@@ -17,9 +17,10 @@ impl Client {
 
     /// Appends one record and waits until it is stored.
     ///
-    /// Prefer [`Producer::append`](crate::Producer::append), which is configurable and does not wait for one
-    /// record before it accepts the next. Use this call for an occasional record, where keeping a producer is
-    /// not worthwhile.
+    /// For many records, prefer [`Producer::append`](crate::Producer::append), which is configurable and does not wait
+    /// for one record before it accepts the next.
+    ///
+    /// While no server is available, the call retries for two minutes. Use `tokio::time::timeout` for a shorter wait.
     ///
     /// The client uses an internal producer that sends immediately, so the guarantees of a producer apply, and
     /// concurrent appends share batches. It caches the 64 most recently used producers, one per stream and set of

@@ -1,23 +1,23 @@
 //! [`TargetLookup`]: asks the server for the declaration that a writer needs.
 
-use super::{Target, describe, quoted, result_columns};
+use super::{Misfit, Target, columns_of, describe, quoted};
 use crate::{
     client::Client,
+    cluster::Cluster,
     error::{Error, ErrorKind, Result},
-    push_query::Parameters,
 };
 use parking_lot::Mutex;
 use std::{str::FromStr, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
-const OPERATION: &str = "look up the declared columns";
-/// Maximum delay of an append that needs the declaration only for warnings.
+pub(super) const OPERATION: &str = "look up the declared columns";
+/// Maximum delay of an append that can continue without the current declaration.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Maximum age of the declaration that such an append uses.
-const MAX_AGE: Duration = Duration::from_secs(10);
+pub(super) const MAX_AGE: Duration = Duration::from_secs(10);
 
-/// The treatment of a record that does not fit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The treatment of a record that does not fit the declared columns of its stream or table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum OnMisfit {
     /// Stores it with a warning.
     Warn,
@@ -47,13 +47,32 @@ pub struct FitOptions {
     pub converts: bool,
     /// The treatment of a record that does not fit.
     pub on_misfit: OnMisfit,
+    /// Whether a file or a frame has itself asked to convert or to refuse. Every field then needs a column.
+    is_strict: bool,
 }
 
 impl FitOptions {
+    /// The defaults of a producer.
+    pub(crate) const PRODUCER: Self =
+        FitOptions { converts: false, on_misfit: OnMisfit::Warn, is_strict: false };
+
     /// By default, a writer that converts refuses misfits, and any other warns.
     pub fn new(converts: bool, on_misfit: Option<OnMisfit>) -> Self {
-        let default = if converts { OnMisfit::Refuse } else { OnMisfit::Warn };
-        FitOptions { converts, on_misfit: on_misfit.unwrap_or(default) }
+        FitOptions::PRODUCER.for_input(converts, on_misfit)
+    }
+
+    /// Applies the arguments of a file or a frame to the options of its producer.
+    pub(crate) fn for_input(self, converts: bool, on_misfit: Option<OnMisfit>) -> Self {
+        FitOptions {
+            converts: converts || self.converts,
+            on_misfit: on_misfit.unwrap_or(if converts { OnMisfit::Refuse } else { self.on_misfit }),
+            is_strict: converts || on_misfit == Some(OnMisfit::Refuse),
+        }
+    }
+
+    /// Whether a record with this misfit is refused.
+    pub fn refuses(self, misfit: &Misfit) -> bool {
+        self.on_misfit == OnMisfit::Refuse && (self.is_strict || !misfit.is_extra_field)
     }
 
     /// Whether the stored records depend on the declaration.
@@ -65,15 +84,19 @@ impl FitOptions {
 /// Finds the declaration of one stream.
 #[derive(Debug)]
 pub struct TargetLookup {
-    client: Client,
-    stream: String,
+    pub(super) cluster: Cluster,
+    pub(super) stream: String,
     recent: Mutex<Option<(Instant, Option<Arc<Target>>)>>,
 }
 
 impl TargetLookup {
     /// Makes no call yet.
     pub fn new(client: &Client, stream: &str) -> Self {
-        TargetLookup { client: client.clone(), stream: stream.to_owned(), recent: Mutex::new(None) }
+        TargetLookup::in_cluster(&client.cluster, stream)
+    }
+
+    pub(crate) fn in_cluster(cluster: &Cluster, stream: &str) -> Self {
+        TargetLookup { cluster: cluster.clone(), stream: stream.to_owned(), recent: Mutex::new(None) }
     }
 
     /// Returns `None` if there is nothing to check.
@@ -82,7 +105,7 @@ impl TargetLookup {
     /// `FailedPrecondition` if the options need a declaration that the stream lacks; `Unavailable`, `Timeout`,
     /// `Closed`. A writer that does not [need](FitOptions::needs_declaration) one reports the error and continues.
     pub async fn find(&self, options: FitOptions) -> Result<Option<Arc<Target>>> {
-        if options.needs_declaration() {
+        if options.is_strict {
             let message =
                 "it has none to convert to or to check; declare them with ALTER STREAM, as DESCRIBE proposes";
             return self
@@ -91,6 +114,9 @@ impl TargetLookup {
                 .map(Some)
                 .ok_or_else(|| self.error(ErrorKind::FailedPrecondition, message));
         }
+        if options.needs_declaration() {
+            return self.current_if_declared().await;
+        }
         if options.on_misfit == OnMisfit::Ignore {
             return Ok(None);
         }
@@ -98,18 +124,25 @@ impl TargetLookup {
         if let Some((_, target)) = recent.filter(|(found_at, _)| found_at.elapsed() < MAX_AGE) {
             return Ok(target);
         }
-        let found = timeout(MAX_WAIT, self.current_if_declared()).await;
-        let found = found
-            .unwrap_or_else(|_| Err(self.error(ErrorKind::Timeout, "the server did not answer in time")));
+        let found = self.find_soon().await;
         *self.recent.lock() = Some((Instant::now(), found.clone().ok().flatten()));
         found
+    }
+
+    /// Returns the current declaration within [`MAX_WAIT`], for a writer with an open producer.
+    pub(super) async fn find_soon(&self) -> Result<Option<Arc<Target>>> {
+        if !self.cluster.has_seen(|node| node.select) {
+            return Ok(None);
+        }
+        let found = timeout(MAX_WAIT, self.current_if_declared()).await;
+        found.unwrap_or_else(|_| Err(self.error(ErrorKind::Timeout, "the server did not answer in time")))
     }
 
     /// Describing a stream makes the server read records, and describing a `SELECT` does not. Streams without a
     /// declaration thus cost one cheap call.
     async fn current_if_declared(&self) -> Result<Option<Arc<Target>>> {
-        let select = format!("SELECT * FROM {};", quoted(&self.stream));
-        if result_columns(&self.client, &select, &Parameters::default()).await?.is_empty() {
+        let sql = format!("DESCRIBE SELECT * FROM {};", quoted(&self.stream));
+        if columns_of(&describe(&self.cluster, sql).await?, "columns").is_empty() {
             return Ok(None);
         }
         self.current().await
@@ -118,7 +151,7 @@ impl TargetLookup {
     async fn current(&self) -> Result<Option<Arc<Target>>> {
         // Without a kind, the name of a table's stream means the table.
         let sql = format!("DESCRIBE {};", quoted(&self.stream));
-        Ok(Target::of(&describe(&self.client, &sql, &Parameters::default()).await?).map(Arc::new))
+        Ok(Target::of(&describe(&self.cluster, sql).await?).map(Arc::new))
     }
 
     fn error(&self, kind: ErrorKind, message: &'static str) -> Error {

@@ -15,16 +15,21 @@ pub struct Misfit {
     /// Names the column and quotes no value, so that a library can log it.
     pub reason: String,
     with_value: Option<String>,
+    pub(super) is_extra_field: bool,
 }
 
 impl Misfit {
     /// A reason that reads the same for every record.
     pub fn of_layout(name: &str, reason: String) -> Misfit {
-        Misfit { name: name.to_owned(), reason, with_value: None }
+        Misfit { name: name.to_owned(), reason, with_value: None, is_extra_field: false }
+    }
+
+    pub(super) fn of_extra_field(name: &str, reason: String) -> Misfit {
+        Misfit { is_extra_field: true, ..Misfit::of_layout(name, reason) }
     }
 
     pub(super) fn of_value(name: &str, reason: String, with_value: String) -> Misfit {
-        Misfit { name: name.to_owned(), reason, with_value: Some(with_value) }
+        Misfit { name: name.to_owned(), reason, with_value: Some(with_value), is_extra_field: false }
     }
 
     /// The reason, with the beginning of the value.

@@ -1,5 +1,6 @@
-//! The declared columns of streams, tables and query results, for readers and writers of files and frames.
+//! The declared columns of streams, tables and query results, for producers, files and frames.
 
+mod check;
 mod fitter;
 mod lookup;
 mod misfits;
@@ -7,6 +8,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use check::{ColumnCheck, Converted, Doubt};
 pub use fitter::{Fitter, InputKind};
 pub(crate) use hstreamdb_proto::sql_value::declared::DeclaredColumn;
 pub use lookup::{FitOptions, OnMisfit, TargetLookup};
@@ -14,10 +16,14 @@ pub use misfits::{Misfit, MisfitLog};
 pub use target::Target;
 
 use crate::{
+    admin::{Row, row_from_wire},
     client::Client,
+    cluster::{Cluster, unary},
     error::{ErrorKind, Result},
     push_query::Parameters,
+    retry::Operation,
 };
+use hstreamdb_proto::api::CommandQuery;
 use hstreamdb_proto::parse::sql::quote_name;
 use hstreamdb_proto::sql_value::declared::ColumnType;
 use serde_json::Value as Json;
@@ -28,7 +34,7 @@ use serde_json::Value as Json;
 /// `Unavailable`, `Timeout`, `Closed`.
 pub async fn stream_columns(client: &Client, stream: &str) -> Result<Vec<DeclaredColumn>> {
     let sql = format!("DESCRIBE STREAM {};", quoted(stream));
-    Ok(columns_of(&describe(client, &sql, &Parameters::default()).await?, "declaredColumns"))
+    Ok(columns_of(&describe(&client.cluster, sql).await?, "declaredColumns"))
 }
 
 /// Returns the result columns of a `SELECT` whose types follow from declarations.
@@ -37,7 +43,11 @@ pub(crate) async fn result_columns(
     select: &str,
     parameters: &Parameters,
 ) -> Result<Vec<DeclaredColumn>> {
-    Ok(columns_of(&describe(client, &format!("DESCRIBE {select}"), parameters).await?, "columns"))
+    let sql = format!("DESCRIBE {select}");
+    Ok(columns_of(
+        &description(&client.cluster, client.execute_query_with(&sql, parameters)).await?,
+        "columns",
+    ))
 }
 
 /// A quoted name is never a keyword.
@@ -59,13 +69,23 @@ fn columns_of(description: &Json, list: &str) -> Vec<DeclaredColumn> {
     description.get(list).and_then(Json::as_array).into_iter().flatten().filter_map(column).collect()
 }
 
+/// Runs a `DESCRIBE` of a stream's columns. They do not depend on the client's options for statements.
+async fn describe(cluster: &Cluster, stmt_text: String) -> Result<Json> {
+    let rows = async {
+        let (operation, request) = (Operation::sql_read(lookup::OPERATION), CommandQuery { stmt_text });
+        let response = unary!(cluster, execute_query(request), operation, None).await?;
+        Ok(response.result_set.into_iter().map(row_from_wire).collect())
+    };
+    description(cluster, rows).await
+}
+
 /// Returns null if the server gives no description.
-async fn describe(client: &Client, sql: &str, parameters: &Parameters) -> Result<Json> {
+async fn description(cluster: &Cluster, rows: impl Future<Output = Result<Vec<Row>>>) -> Result<Json> {
     use ErrorKind::{InvalidArgument, NotFound, PermissionDenied, Unimplemented};
-    if !client.cluster.any_node_has(|capabilities| capabilities.select).await? {
+    if !cluster.any_node_has(|capabilities| capabilities.select).await? {
         return Ok(Json::Null);
     }
-    let rows = match client.execute_query_with(sql, parameters).await {
+    let rows = match rows.await {
         // The node lacks the statement, or the read or the append itself reports the problem.
         Err(error)
             if matches!(error.kind(), InvalidArgument | Unimplemented | NotFound | PermissionDenied) =>

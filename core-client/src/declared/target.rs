@@ -57,7 +57,7 @@ impl Target {
         };
         let misfit = |field: &[u8]| {
             let field = String::from_utf8_lossy(field);
-            Misfit::of_layout(&field, format!("{field:?} is not a declared column{hint}"))
+            Misfit::of_extra_field(&field, format!("{field:?} is not a declared column{hint}"))
         };
         fields.clone().filter(|field| !is_read(field) && !marks_change(field)).map(misfit).collect()
     }

@@ -334,22 +334,24 @@ impl fmt::Display for Error {
     }
 }
 
+/// `unwrap` and `?` in `main` print this form, so it has the whole displayed line, with its advice.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let inner = &*self.0;
-        f.debug_struct("Error")
-            .field("kind", &inner.kind)
-            .field("operation", &inner.operation)
-            .field("resource", &inner.resource)
-            .field("node", &inner.node)
-            .field("status", &inner.status)
-            .field("code", &inner.code)
-            .field("message", &inner.message)
-            .field("extra", &inner.extra)
+        let mut fields = f.debug_struct("Error");
+        fields.field("kind", &inner.kind).field("message", &format_args!("{self}"));
+        for (name, number) in [("status", inner.status.map(i32::from)), ("code", inner.code)] {
+            if let Some(number) = number {
+                fields.field(name, &number);
+            }
+        }
+        fields
             .field("retryable", &inner.retryable)
-            .field("may_have_been_applied", &inner.may_have_been_applied)
-            .field("tries", &inner.tries)
-            .finish_non_exhaustive()
+            .field("may_have_been_applied", &inner.may_have_been_applied);
+        if let Some(source) = &inner.source {
+            fields.field("source", &format_args!("{source}"));
+        }
+        fields.finish_non_exhaustive()
     }
 }
 

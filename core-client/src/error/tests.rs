@@ -129,3 +129,10 @@ fn unsent_call_keeps_its_local_cause() {
     let source = std::error::Error::source(&error).and_then(|source| source.downcast_ref::<Error>());
     assert_eq!(source.map(Error::message), Some("the vault is closed"));
 }
+
+#[test]
+fn debug_shows_the_message_the_advice_and_the_source() {
+    let error = Error::new(ErrorKind::PermissionDenied, "append").with_message("no right");
+    let text = format!("{:?}", error.with_source(std::io::Error::other("the cause")));
+    assert!(text.contains("no right; use credentials") && text.contains("source: the cause"), "{text}");
+}

@@ -10,9 +10,11 @@ use super::{
 };
 use crate::{
     cluster::{BoundCall, Closable, Cluster},
+    declared::{ColumnCheck, OnMisfit, TargetLookup},
     error::Result,
     options::OptionValue,
 };
+use hstreamdb_proto::edition::Scope;
 use std::{
     sync::{Arc, Weak},
     time::Duration,
@@ -55,8 +57,12 @@ pub struct ProducerBuilder {
 
 impl ProducerBuilder {
     pub(crate) fn new(cluster: Cluster, stream: impl Into<String>) -> Self {
-        let settings =
+        let mut settings =
             ProducerSettings { tracing: cluster.settings().tracing, ..ProducerSettings::default() };
+        for (name, value) in cluster.settings().defaults(Scope::Producer) {
+            let set = settings.set(name, value.into());
+            debug_assert!(set.is_ok(), "an edition has only valid options: {set:?}");
+        }
         ProducerBuilder { cluster, stream: stream.into(), settings }
     }
 
@@ -77,6 +83,23 @@ impl ProducerBuilder {
     /// it fences the earlier instances. After a valid record fails, the producer refuses all further records.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.settings.name = Some(name.into());
+        self
+    }
+
+    /// Sets the treatment of a record with a value that does not fit its declared column. Default: `Refuse` with the
+    /// edition 2027, and otherwise `Warn`, which logs the first such record.
+    ///
+    /// A refusal is an `InvalidArgument` error, and nothing of its call is stored. Fields without a column, and the
+    /// records of a stream without declared columns, always pass.
+    pub fn on_misfit(mut self, on_misfit: OnMisfit) -> Self {
+        self.settings.fit.on_misfit = on_misfit;
+        self
+    }
+
+    /// Stores records with the names and types of the declared columns. JSON text then becomes a structured record.
+    /// Default: false.
+    pub fn convert(mut self, convert: bool) -> Self {
+        self.settings.fit.converts = convert;
         self
     }
 
@@ -209,21 +232,20 @@ impl ProducerBuilder {
     }
 
     async fn build_inner(self) -> Result<Producer> {
-        let (cluster, stream, settings) = self.into_parts()?;
+        let (cluster, stream, mut settings) = self.into_parts()?;
         let runtime = cluster.background().runtime().clone();
         let request_timeout = settings.request_timeout.unwrap_or(cluster.settings().request_timeout);
         let transport =
             ClusterTransport { cluster: cluster.clone(), stream: stream.clone(), request_timeout };
         let (node, map) = transport.list_shards().await?;
+        let stamps = cluster.capabilities(&node).await?.producer_sequence;
+        settings.check = ColumnCheck::open(TargetLookup::in_cluster(&cluster, &stream), settings.fit).await?;
         let identity = match &settings.name {
             Some(name) => {
                 let (producer_id, instance) = opening::open(&cluster, &stream, &map, name).await?;
                 Identity { producer_id, stamps: true, instance: Some(Arc::new(instance)) }
             }
-            None => {
-                let stamps = cluster.capabilities(&node).await?.producer_sequence;
-                Identity { producer_id: cluster.random_u128().max(1), stamps, instance: None }
-            }
+            None => Identity { producer_id: cluster.random_u128().max(1), stamps, instance: None },
         };
         let retry = cluster.settings().retry;
         let shared =

@@ -1,20 +1,24 @@
 //! Appends made directly on the client, backed by an LRU cache of producers.
 
-use super::{AppendOutcome, Compression, ManyReceipt, Producer, ProducerBuilder};
+use super::{
+    AppendOutcome, Compression, ManyReceipt, Producer, ProducerBuilder,
+    settings::{self, DELIVERY_TIMEOUT},
+};
 use crate::{
     cluster::Cluster,
+    declared::OnMisfit,
     error::{Error, ErrorKind, Result},
     lock::Mutex,
     options::{OptionScope, OptionValue, Setting},
     record::{Record, RecordBatch, RecordId, codec::MAX_BATCH_BYTES},
-    runtime::{CallLimit, SideEffects},
-    spelling::advice,
+    runtime::SideEffects,
+    spelling::{camel_case, typed},
     stall::sleep_excluding_stalls,
 };
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::OnceCell,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep, sleep_until, timeout_at},
 };
 
 /// Maximum number of cached producers. An evicted producer still sends the records that it accepted.
@@ -29,29 +33,53 @@ pub struct AppendOptions {
     compression: Compression,
     compression_level: Option<i32>,
     retry_max_attempts: Option<u32>,
+    delivery_timeout: Option<Duration>,
+    on_misfit: Option<OnMisfit>,
+    convert: Option<bool>,
 }
 
 impl AppendOptions {
+    /// Internal. The names that [`set`](Self::set) takes.
+    #[doc(hidden)]
+    pub const NAMES: &[&str] = &[
+        "compression",
+        "compression_level",
+        "retry_max_attempts",
+        "delivery_timeout_ms",
+        "on_misfit",
+        "convert",
+    ];
+
     /// Creates the default options, without compression.
     pub fn new() -> Self {
         AppendOptions::default()
     }
 
-    /// Sets a producer option by name: `compression`, `compression_level` or `retry_max_attempts`.
+    /// Sets a producer option by name: `compression`, `compression_level`, `retry_max_attempts`, `on_misfit`,
+    /// `convert`, or `delivery_timeout_ms`, which limits the whole call.
     ///
     /// # Errors
     /// `InvalidArgument` for any other name, or if the value is invalid.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
-        let setting = Setting::new(OptionScope::Producer, name, value)?;
+        let not_taken = || {
+            let names: Vec<_> = Self::NAMES.iter().map(|name| typed(name)).collect();
+            format!(
+                "unknown option: a single append does not take it; besides the options of a record, it takes {}",
+                names.join(", ")
+            )
+        };
+        let setting = Setting::new(OptionScope::Producer, name, value).map_err(|error| {
+            let is_taken = Self::NAMES.iter().any(|taken| camel_case(taken) == camel_case(name));
+            if is_taken { error } else { error.with_message(not_taken()) }
+        })?;
         match setting.name() {
             "compression" => self.compression = Compression::from_name(&setting.text()?),
             "compression_level" => self.compression_level = Some(setting.integer()?),
             "retry_max_attempts" => self.retry_max_attempts = Some(setting.integer()?),
-            _ => {
-                return Err(setting.refuse(advice(
-                    "a single append does not take it; it takes {compression}, {compression_level} and {retry_max_attempts}",
-                )));
-            }
+            "delivery_timeout_ms" => self.delivery_timeout = Some(setting.millis()?),
+            "on_misfit" => self.on_misfit = Some(settings::on_misfit(setting)?),
+            "convert" => self.convert = Some(setting.bool()?),
+            _ => return Err(setting.refuse(not_taken())),
         }
         Ok(self)
     }
@@ -81,14 +109,11 @@ impl AppendOptions {
             .batch_max_records(u32::MAX)
             .batch_max_bytes(MAX_BATCH_BYTES)
             .compression(self.compression);
-        let builder = match self.compression_level {
-            Some(level) => builder.compression_level(level),
-            None => builder,
-        };
-        match self.retry_max_attempts {
-            Some(attempts) => builder.retry_max_attempts(attempts),
-            None => builder,
-        }
+        let builder = self.compression_level.into_iter().fold(builder, ProducerBuilder::compression_level);
+        let builder = self.retry_max_attempts.into_iter().fold(builder, ProducerBuilder::retry_max_attempts);
+        let builder = self.delivery_timeout.into_iter().fold(builder, ProducerBuilder::delivery_timeout);
+        let builder = self.on_misfit.into_iter().fold(builder, ProducerBuilder::on_misfit);
+        self.convert.into_iter().fold(builder, ProducerBuilder::convert)
     }
 }
 
@@ -143,7 +168,7 @@ impl ProducerCache {
 
 impl DirectProducers {
     pub(crate) async fn append(&self, cluster: &Cluster, stream: &str, record: Record) -> Result<RecordId> {
-        let producer = self.producer(cluster, stream, AppendOptions::default()).await?;
+        let producer = self.producer(cluster, stream, AppendOptions::default(), None).await?;
         match producer.append_one(&record).await?.await {
             // The stream was recreated since the last use, and the producer now has the new shards.
             Err(error) if is_stale(&error) => producer.append_one(&record).await?.await,
@@ -158,12 +183,17 @@ impl DirectProducers {
         batch: RecordBatch,
         options: AppendOptions,
     ) -> Result<AppendOutcome> {
-        let end = cluster.end();
-        let unsent = || out_of_time(stream, "the caller's timeout expired before the records could be sent");
-        let producer = CallLimit::keep(self.producer(cluster, stream, options), unsent).await?;
-        let outcome =
-            settled(&producer, CallLimit::keep(producer.append_until(end, &batch, None), unsent).await?, end)
-                .await?;
+        let end = options
+            .delivery_timeout
+            .map(|limit| Instant::now() + limit)
+            .into_iter()
+            .chain(cluster.end())
+            .min();
+        // `end` enforces a shorter limit, so such calls share a producer.
+        let delivery_timeout = options.delivery_timeout.filter(|limit| *limit > DELIVERY_TIMEOUT);
+        let producer =
+            self.producer(cluster, stream, AppendOptions { delivery_timeout, ..options }, end).await?;
+        let outcome = settled(&producer, accepted(&producer, &batch, end).await?, end).await?;
         let stale: Vec<usize> = outcome
             .errors
             .iter()
@@ -173,17 +203,54 @@ impl DirectProducers {
         if stale.is_empty() {
             return Ok(outcome);
         }
-        match CallLimit::keep(producer.append_until(end, &batch.select(&stale), None), unsent).await {
+        match accepted(&producer, &batch.select(&stale), end).await {
             Ok(again) => match settled(&producer, again, end).await {
                 Ok(again) => Ok(merge(outcome, &stale, again)),
                 Err(error) if stale.len() < batch.len() => Err(error.with_may_have_been_applied(true)),
                 Err(error) => Err(error),
             },
+            // The records do not fit the columns of the new stream.
+            Err(error) if error.kind() == ErrorKind::InvalidArgument && stale.len() == batch.len() => {
+                Err(error)
+            }
             Err(_) => Ok(outcome),
         }
     }
 
-    async fn producer(&self, cluster: &Cluster, stream: &str, options: AppendOptions) -> Result<Producer> {
+    /// Returns the producer of a stream. Opening it outlasts an outage, as the delivery of a batch does.
+    async fn producer(
+        &self,
+        cluster: &Cluster,
+        stream: &str,
+        options: AppendOptions,
+        end: Option<Instant>,
+    ) -> Result<Producer> {
+        let started = Instant::now();
+        let end = end.unwrap_or(started + DELIVERY_TIMEOUT);
+        let mut delays = cluster.retry_policy().unlimited().backoff(|| cluster.random_unit());
+        let (mut tries, mut cause) = (0_u32, None);
+        while let Ok(opened) = timeout_at(end, self.open(cluster, stream, options)).await {
+            let error = match opened {
+                Err(error) if is_outage(&error) => error,
+                opened => return opened,
+            };
+            tries = tries.saturating_add(error.tries());
+            // An attempt that the deadline has cut short does not show the cause.
+            cause = cause.filter(|_| error.kind() == ErrorKind::Timeout).or(Some(error));
+            let has_attempts = options.retry_max_attempts.is_none_or(|most| tries < most);
+            let Some(delay) = delays.next().filter(|delay| has_attempts && Instant::now() + *delay < end)
+            else {
+                break;
+            };
+            tokio::select! {
+                () = cluster.closed() => return Err(cluster.closed_error("append")),
+                () = sleep(delay) => {}
+            }
+        }
+        Err(cause.map_or_else(|| out_of_time(stream), |error| error.with_tries(tries, started.elapsed())))
+    }
+
+    async fn open(&self, cluster: &Cluster, stream: &str, options: AppendOptions) -> Result<Producer> {
         let target = (stream.to_owned(), options);
         let slot = {
             let mut kept = self.0.lock();
@@ -238,6 +305,13 @@ impl Drop for CancelGuard<'_> {
     }
 }
 
+/// Waits until the producer has accepted the records.
+async fn accepted(producer: &Producer, batch: &RecordBatch, end: Option<Instant>) -> Result<ManyReceipt> {
+    let append = producer.append_until(end, batch, None);
+    let Some(end) = end else { return append.await };
+    timeout_at(end, append).await.unwrap_or_else(|_| Err(out_of_time(producer.stream())))
+}
+
 /// Waits for the outcome of the records. A batch normally ends at its callers' deadline, but not if it is
 /// queued behind others or holds records with a later deadline.
 async fn settled(producer: &Producer, receipt: ManyReceipt, end: Option<Instant>) -> Result<AppendOutcome> {
@@ -258,11 +332,15 @@ async fn settled(producer: &Producer, receipt: ManyReceipt, end: Option<Instant>
     }
 }
 
-fn out_of_time(stream: &str, message: impl Into<String>) -> Error {
+fn out_of_time(stream: &str) -> Error {
     Error::new(ErrorKind::Timeout, "append")
         .with_resource(format!("stream {stream:?}"))
-        .with_message(message)
+        .with_message("the caller's timeout expired before the records could be sent")
         .with_retryable(true)
+}
+
+fn is_outage(error: &Error) -> bool {
+    error.kind() == ErrorKind::Timeout || error.kind() == ErrorKind::Unavailable && error.is_retryable()
 }
 
 fn is_stale(error: &Error) -> bool {

@@ -11,6 +11,7 @@ mod delivery;
 mod deprecated;
 mod direct;
 mod failure_class;
+mod fitting;
 mod flow;
 mod lookup;
 mod null_transport;
@@ -29,6 +30,7 @@ mod report;
 mod sequencing;
 mod settings;
 mod shared;
+mod sink;
 mod transport;
 mod unseen;
 mod waiters;
@@ -67,6 +69,7 @@ use shared::ProducerShared;
 use std::{
     fmt,
     pin::pin,
+    slice,
     sync::{Arc, Weak},
     task::Poll,
     time::Duration,
@@ -120,7 +123,11 @@ pub struct Pending {
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct Producer(Arc<Handle>);
+pub struct Producer {
+    handle: Arc<Handle>,
+    /// Whether appends through this clone apply the declared columns.
+    checks: bool,
+}
 
 struct Handle(Arc<ProducerShared>);
 
@@ -132,11 +139,11 @@ impl Drop for Handle {
 
 impl Producer {
     fn new(shared: Arc<ProducerShared>) -> Self {
-        Producer(Arc::new(Handle(shared)))
+        Producer { handle: Arc::new(Handle(shared)), checks: true }
     }
 
     fn shared(&self) -> &Arc<ProducerShared> {
-        &self.0.0
+        &self.handle.0
     }
 
     fn tracing(&self) -> Tracing {
@@ -151,7 +158,8 @@ impl Producer {
     /// # Errors
     /// `InvalidArgument` (code 207) if the record exceeds the server's size limit or the flow-control limit.
     /// `Overloaded` if no capacity is available and `when_full` does not wait. `Routing` if no shard covers
-    /// the key. `Closed` if the producer is closed.
+    /// the key. `Closed` if the producer is closed. `InvalidArgument` if [`on_misfit`](ProducerBuilder::on_misfit)
+    /// refuses the record.
     pub async fn append(&self, mut record: Record) -> Result<Receipt> {
         let span = self.tracing().send(self.stream(), &mut record);
         receipt::ending(span, self.append_one(&record).await)
@@ -164,7 +172,12 @@ impl Producer {
     async fn append_numbered(&self, record: &Record, sequence: Option<u64>) -> Result<Receipt> {
         let view = record.view();
         let layout = self.measure(&view)?;
-        let (slot, mut permit) = self.enter(1, view.flow_bytes()).await?;
+        let (mut slot, mut permit) = self.enter(1, view.flow_bytes()).await?;
+        let converted = self.fit(slice::from_ref(&view), &mut slot).await?;
+        let (view, layout) = match fitting::only_view(&converted) {
+            Some(view) => (view, self.measure(&view)?),
+            None => (view, layout),
+        };
         match self.hand_over_one(&view, layout, sequence, &mut permit) {
             Err(error) if error.kind() == ErrorKind::Routing => {
                 // Block later appends until the shard lookup has finished.
@@ -206,6 +219,8 @@ impl Producer {
     }
 
     pub(crate) fn try_append_view(&self, view: &RecordView<'_>) -> Result<Receipt> {
+        let converted = self.fit_now(slice::from_ref(view))?;
+        let view = &fitting::only_view(&converted).unwrap_or(*view);
         let layout = self.measure(view)?;
         let mut permit =
             self.shared().flow.try_acquire(1, view.flow_bytes()).map_err(|error| self.named(error))?;
@@ -219,7 +234,7 @@ impl Producer {
     /// Queues several records in order, and returns a receipt for all their results.
     ///
     /// This is the fastest way to append. Each record costs one copy and one key hash, and consecutive
-    /// records with the same key share the hash. An invalid record fails individually; the others are sent.
+    /// records with the same key share the hash. A record that is too large fails alone; the others are sent.
     ///
     /// # Examples
     /// ```
@@ -246,8 +261,9 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// `InvalidArgument` if the records together exceed the flow-control limits, `Overloaded` or `Closed`.
-    /// Nothing is appended in these cases.
+    /// `InvalidArgument` if the records together exceed the flow-control limits, or if
+    /// [`on_misfit`](ProducerBuilder::on_misfit) refuses one; `Overloaded` or `Closed`. Nothing is appended in these
+    /// cases.
     pub async fn append_many(&self, mut batch: RecordBatch) -> Result<ManyReceipt> {
         let span = self.tracing().send_batch(self.stream(), &mut batch);
         let guard = StopGuard::new(self.shared().instance.as_deref());
@@ -266,7 +282,9 @@ impl Producer {
         batch: &RecordBatch,
         span: Option<&SendSpan>,
     ) -> Result<ManyReceipt> {
-        let (slot, permit) = self.enter(batch.len(), batch.flow_bytes()).await?;
+        let (mut slot, permit) = self.enter(batch.len(), batch.flow_bytes()).await?;
+        let converted = self.fit(batch, &mut slot).await?;
+        let batch = converted.as_deref().unwrap_or(batch);
         let is_complete = self.shared().intake().takes_every_key();
         let _slot = if is_complete { slot } else { self.keep(slot) };
         if !is_complete {

@@ -1,6 +1,6 @@
 //! The task that moves posted records into the intake, in call order, as capacity becomes free.
 
-use super::{Producer, outcome::closed, waiting_post::Refusal};
+use super::{Producer, fitting, outcome::closed, waiting_post::Refusal};
 use tokio::task::coop::consume_budget;
 
 /// Runs while posts are queued, and keeps the producer open even if the application has dropped it.
@@ -23,8 +23,18 @@ impl PostWorker {
                         // If the refresh fails, routing fails below.
                         let _ = shared.refresh_shards().await;
                     }
+                    if let Some((check, doubt)) = shared.settings.check.as_ref().zip(post.doubt) {
+                        check.refresh(doubt).await;
+                    }
                     // No await from here until the ticket is notified.
-                    if let Some((part, slot)) = shared.flow.take_post(&post) {
+                    if let Some((mut part, slot)) = shared.flow.take_post(&post) {
+                        if let Err(error) = self.producer.fit_part(&mut part) {
+                            let telling = shared.intake().telling();
+                            drop((permit, slot));
+                            post.ticket.hand_over(post.number);
+                            shared.refuse(fitting::refusal(part, &error), &telling);
+                            continue;
+                        }
                         match self.producer.hand_over_part(part, permit) {
                             None => {
                                 drop(slot);

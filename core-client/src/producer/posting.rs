@@ -1,7 +1,7 @@
 //! Non-blocking appends with a completion callback.
 
 use super::{
-    Completion, Producer, WhenFull, background,
+    Completion, Producer, WhenFull, background, fitting,
     outcome::{Call, closed, ending, seeing},
     post_worker::PostWorker,
     posted::{Acceptance, Posted},
@@ -9,6 +9,7 @@ use super::{
     waiting_post::{Part, Refusal},
 };
 use crate::{
+    declared::Doubt,
     error::{Error, ErrorKind, Result},
     record::{RecordBatch, RecordView, Records},
 };
@@ -37,23 +38,64 @@ impl Producer {
     /// Like [`post`](Self::post), but the call of `done` does not count as showing failures to the application.
     pub(crate) fn post_unseen(&self, mut batch: RecordBatch, done: Completion) -> Posted {
         let done = ending(self.tracing().send_batch(self.stream(), &mut batch), done);
-        match self.append_now(&batch, done) {
-            Ok(posted) => posted,
-            Err((error, done)) => self.post_later(error, batch, done),
+        match self.examine(&batch) {
+            Ok(converted) => self.post_fitted(converted.map_or(batch, |converted| *converted), done),
+            Err(doubt) => self.post_in_doubt(doubt, batch, done),
         }
     }
 
     /// Like [`post`](Self::post), but for borrowed records. They need an extra copy only if they have to
     /// queue.
     pub(crate) fn post_in_place(&self, records: &[RecordView<'_>], done: Completion) -> Posted {
-        match self.append_now(records, done) {
-            Ok(posted) => posted,
-            Err((error, done)) => self.post_later(error, records.iter().copied().collect(), done),
+        let copy = || records.iter().copied().collect();
+        match self.examine(records) {
+            Ok(None) => self
+                .accept_now(records, done)
+                .unwrap_or_else(|(error, done)| self.post_later(error, copy(), None, done)),
+            Ok(Some(converted)) => self.post_fitted(*converted, done),
+            Err(doubt) => self.post_in_doubt(doubt, copy(), done),
+        }
+    }
+
+    fn post_fitted(&self, batch: RecordBatch, done: Completion) -> Posted {
+        self.accept_now(&batch, done)
+            .unwrap_or_else(|(error, done)| self.post_later(error, batch, None, done))
+    }
+
+    /// Queues a call until the declared columns have been looked up, unless it cannot wait as a whole.
+    fn post_in_doubt(&self, doubt: Doubt, batch: RecordBatch, done: Completion) -> Posted {
+        let shared = self.shared();
+        if shared.settings.when_full != WhenFull::Fail
+            && shared.flow.check(batch.len(), batch.flow_bytes()).is_ok()
+        {
+            return self.post_later(Error::new(ErrorKind::Overloaded, "append"), batch, Some(doubt), done);
+        }
+        match self.fit_now(&batch) {
+            Ok(converted) => self.post_fitted(converted.map_or(batch, |converted| *converted), done),
+            Err(error) => {
+                let call = Call::new(batch.len(), batch.tag(), done);
+                let posted = Posted::new(shared, Arc::downgrade(&call), Acceptance::Known(Ok(())));
+                let telling = shared.intake().telling();
+                shared.refuse_later(fitting::refusal(Part::new(batch, 0, call), &error), telling);
+                posted
+            }
         }
     }
 
     /// Accepts records if capacity is available now. On error, `done` is returned uncalled.
     pub(crate) fn append_now(
+        &self,
+        records: &(impl Records + ?Sized),
+        done: Completion,
+    ) -> Result<Posted, (Error, Completion)> {
+        match self.fit_now(records) {
+            Ok(None) => self.accept_now(records, done),
+            Ok(Some(converted)) => self.accept_now(&*converted, done),
+            Err(error) => Err((error, done)),
+        }
+    }
+
+    fn accept_now(
         &self,
         records: &(impl Records + ?Sized),
         done: Completion,
@@ -67,7 +109,7 @@ impl Producer {
     }
 
     /// Queues records that were rejected with `error`, if they can be accepted later.
-    fn post_later(&self, error: Error, batch: RecordBatch, done: Completion) -> Posted {
+    fn post_later(&self, error: Error, batch: RecordBatch, doubt: Option<Doubt>, done: Completion) -> Posted {
         let shared = self.shared();
         let counts = sequencing::check_counts(shared.instance.as_deref(), &batch);
         let (is_valid, error) =
@@ -77,8 +119,8 @@ impl Producer {
         let handle = Arc::downgrade(&call);
         let (parts, mut refused) = match error.kind() {
             ErrorKind::InvalidArgument if is_valid => self.split(&batch, &call),
-            ErrorKind::Overloaded => (vec![Part { batch, offset: 0, call }], Vec::new()),
-            _ => (Vec::new(), vec![Refusal::new(Part { batch, offset: 0, call }, &error)]),
+            ErrorKind::Overloaded => (vec![Part { batch, offset: 0, call, doubt }], Vec::new()),
+            _ => (Vec::new(), vec![Refusal::new(Part::new(batch, 0, call), &error)]),
         };
         let deadline = match shared.settings.when_full {
             WhenFull::WaitTimeout(limit) => Instant::now().checked_add(limit),
@@ -155,7 +197,7 @@ impl Producer {
             let sequences = sequences.by_ref().take(part.len());
             let batch = part.with_sequences(sequences);
             let (end, admitted) = (offset + batch.len(), flow.check(batch.len(), batch.flow_bytes()));
-            let part = Part { batch, offset, call: call.clone() };
+            let part = Part::new(batch, offset, call.clone());
             match admitted {
                 Ok(()) => parts.push(part),
                 Err(error) => refused.push(Refusal::new(part, &self.named(error))),

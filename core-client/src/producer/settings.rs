@@ -2,6 +2,7 @@
 
 use super::observer::{BatchReport, Observer};
 use crate::{
+    declared::{ColumnCheck, FitOptions, OnMisfit},
     error::{Error, ErrorKind, Result},
     options::{OptionScope, OptionValue, Setting},
     record::codec::MAX_BATCH_BYTES,
@@ -14,6 +15,9 @@ use std::{fmt, sync::Arc, time::Duration};
 
 /// Maximum uncompressed record size in bytes for a producer that compresses.
 const MAX_COMPRESSIBLE_BYTES: usize = 16 << 20;
+
+/// The default of `delivery_timeout_ms`.
+pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The compression algorithm for batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -103,6 +107,9 @@ pub(super) struct ProducerSettings {
     pub retry_max: Option<Duration>,
     pub on_batch: Option<OnBatch>,
     pub tracing: Tracing,
+    pub fit: FitOptions,
+    /// Applies `fit`. It is set when the producer opens.
+    pub check: Option<Arc<ColumnCheck>>,
 }
 
 impl Default for ProducerSettings {
@@ -118,7 +125,7 @@ impl Default for ProducerSettings {
             flow_control_records: 1_000_000,
             when_full: WhenFull::Wait,
             max_inflight_per_shard: 5,
-            delivery_timeout: Duration::from_secs(120),
+            delivery_timeout: DELIVERY_TIMEOUT,
             adapts: Adapts { batch_size: true, max_inflight: true, delivery_timeout: true },
             allow_duplicates: false,
             request_timeout: None,
@@ -127,6 +134,8 @@ impl Default for ProducerSettings {
             retry_max: None,
             on_batch: None,
             tracing: Tracing::default(),
+            fit: FitOptions::PRODUCER,
+            check: None,
         }
     }
 }
@@ -136,6 +145,12 @@ const TIMEOUT_WITHOUT_WAIT: &str = "{when_full_timeout_ms} has no effect, becaus
 fn warn_of_ignored(template: &str) {
     let text = crate::spelling::advice(template);
     tracing::warn!("{text}");
+}
+
+/// Parses a value of the `on_misfit` option.
+pub(super) fn on_misfit(setting: Setting) -> Result<OnMisfit> {
+    // The table of options has checked the choice.
+    Ok(setting.text()?.parse().unwrap_or(OnMisfit::Warn))
 }
 
 impl ProducerSettings {
@@ -177,6 +192,8 @@ impl ProducerSettings {
             "delivery_timeout_ms" => {
                 (self.delivery_timeout, self.adapts.delivery_timeout) = (setting.millis()?, false)
             }
+            "on_misfit" => self.fit.on_misfit = on_misfit(setting)?,
+            "convert" => self.fit.converts = setting.bool()?,
             "allow_duplicates" => self.allow_duplicates = setting.bool()?,
             "request_timeout_ms" => self.request_timeout = Some(setting.millis()?),
             "retry_max_attempts" => self.retry_max_attempts = Some(setting.integer()?),

@@ -94,6 +94,9 @@ pub(super) struct ProducerShared {
 /// Extra time after the close timeout for the last receipts to resolve.
 const RECEIPT_GRACE: Duration = Duration::from_secs(1);
 
+/// Maximum time for which a close waits for the check of the last records against the declared columns.
+const MAX_WARNING_WAIT: Duration = Duration::from_secs(1);
+
 /// Maximum age of the shard map when a key has no shard. Limits refreshes to one per interval.
 const MAX_SHARD_MAP_AGE: Duration = Duration::from_secs(1);
 
@@ -207,7 +210,7 @@ impl ProducerShared {
 
     /// Fails rejected records. Must run on a runtime thread. Flushes wait for `telling`.
     pub fn refuse(&self, refused: Vec<Refusal>, telling: &Generation) {
-        for Refusal { part: Part { batch, offset, call }, mut error, is_rest, is_unresolved } in refused {
+        for Refusal { part: Part { batch, offset, call, .. }, mut error, is_rest, is_unresolved } in refused {
             let positions = offset..offset + batch.len();
             if is_rest && !positions.is_empty() {
                 if !call.is_withdrawn() {
@@ -257,6 +260,11 @@ impl ProducerShared {
                 tracing::warn!(stream = %self.stream, "completions did not return within a second after the close");
             }
         }
+        if let Some(check) = &self.settings.check {
+            let left = limit.saturating_sub(started.elapsed());
+            // A timeout loses only a warning.
+            let _ = timeout(left.min(MAX_WARNING_WAIT), check.wait_for_warning()).await;
+        }
         CloseReport::new(
             self.totals.acknowledged.load(Ordering::Acquire),
             self.totals.failed.load(Ordering::Acquire),
@@ -268,6 +276,9 @@ impl ProducerShared {
     pub fn shard_is_gone(&self, shard_id: u64, error: Error, gone: Gone) -> Error {
         // A named producer must not move on to the shards of a recreated stream.
         self.stop_if_named(&error);
+        if let Some(check) = &self.settings.check {
+            check.expire();
+        }
         let (left, error) = match gone {
             Gone::Shards(shards) => {
                 let error = error.with_kind(ErrorKind::Routing).with_retryable(true).with_message(

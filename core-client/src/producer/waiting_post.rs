@@ -2,6 +2,7 @@
 
 use super::outcome::Call;
 use crate::{
+    declared::Doubt,
     error::{Error, Result},
     record::RecordBatch,
 };
@@ -22,6 +23,14 @@ pub(super) struct Part {
     /// Position of the first record in its call.
     pub offset: usize,
     pub call: Arc<Call>,
+    /// Set if the records must be checked after a lookup of the declared columns. The part is then the whole call.
+    pub doubt: Option<Doubt>,
+}
+
+impl Part {
+    pub fn new(batch: RecordBatch, offset: usize, call: Arc<Call>) -> Self {
+        Part { batch, offset, call, doubt: None }
+    }
 }
 
 /// A part in the queue.

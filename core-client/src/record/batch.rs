@@ -155,6 +155,16 @@ impl RecordBatch {
         }
     }
 
+    /// Creates an empty batch with the tag, sequence numbers and annotations of `records`. Push one record for each.
+    pub(crate) fn replacing(records: &(impl Records + ?Sized)) -> Self {
+        RecordBatch {
+            tag: records.tag(),
+            sequences: records.sequences().to_vec(),
+            annotations: records.annotations().to_vec(),
+            ..RecordBatch::with_capacity(records.count(), records.flow_bytes())
+        }
+    }
+
     /// Sets a tag that identifies these records in the reports of [`on_batch`](crate::ProducerBuilder::on_batch).
     /// Default: 0. The tag is not sent to the server.
     pub fn with_tag(mut self, tag: u64) -> Self {
@@ -334,6 +344,14 @@ impl<'a> FromIterator<&'a Record> for RecordBatch {
         for record in records {
             batch.push_record(record);
         }
+        batch
+    }
+}
+
+impl FromIterator<Record> for RecordBatch {
+    fn from_iter<I: IntoIterator<Item = Record>>(records: I) -> Self {
+        let mut batch = RecordBatch::default();
+        records.into_iter().for_each(|record| batch.push_record(&record));
         batch
     }
 }

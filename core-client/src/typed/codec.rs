@@ -98,6 +98,9 @@ stateless_codec! {
     /// The type may normalise a value or omit a field. A value is refused if it would not decode, would decode to
     /// another variant, or would change again with each round trip. [`StrictSerde`] refuses every change.
     ///
+    /// For a type with only one serde trait, see [`ProducerBuilder::serialize`](crate::ProducerBuilder::serialize)
+    /// and [`ConsumerBuilder::deserialize`](crate::ConsumerBuilder::deserialize).
+    ///
     /// ```
     /// use hstreamdb::{Codec, ReceivedRecord, Serde};
     /// use rust_decimal::Decimal;

@@ -5,6 +5,7 @@ mod consumer;
 mod failing_field;
 mod guess_log;
 pub mod interval;
+mod one_way;
 mod parameters;
 mod producer;
 mod read_back;

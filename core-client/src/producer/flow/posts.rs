@@ -2,6 +2,7 @@
 
 use super::{Append, FlowControl, Permit, Queue, QueueSlot, Stage};
 use crate::{
+    declared::Doubt,
     error::{Error, ErrorKind, Result},
     producer::{
         outcome::closed,
@@ -30,6 +31,7 @@ pub(super) struct PostedRecords {
 pub(in crate::producer) struct FirstPost {
     pub number: u64,
     pub ticket: Arc<Ticket>,
+    pub doubt: Option<Doubt>,
     deadline: Option<Instant>,
 }
 
@@ -94,7 +96,8 @@ impl FlowControl {
         let mut queue = self.lock();
         let first = queue.appends.iter().find_map(|(number, append)| {
             let post = append.post.as_ref()?;
-            Some(FirstPost { number: *number, ticket: post.ticket.clone(), deadline: post.deadline })
+            let doubt = post.part.as_ref().and_then(|part| part.doubt);
+            Some(FirstPost { number: *number, doubt, ticket: post.ticket.clone(), deadline: post.deadline })
         });
         queue.posted.is_served = first.is_some();
         first

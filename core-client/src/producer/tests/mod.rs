@@ -431,3 +431,15 @@ async fn oversized_record_fails_alone_through_the_completion() {
     let nothing = producer.append_many(RecordBatch::default()).await.unwrap().await;
     assert!(nothing.ids.is_empty() && nothing.errors.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_sink_waits_for_capacity_keeps_the_order_and_reports_failures() {
+    use futures::{SinkExt as _, StreamExt as _, stream};
+    let model = Model::new(1, 1, Faults::default(), true);
+    let producer = producer(&model, ProducerSettings { flow_control_records: 6, ..small_batches() });
+    let payloads: Vec<String> = (0..50).map(|number| number.to_string()).collect();
+    stream::iter(payloads.clone()).map(|text| Ok(Record::raw(text))).forward(producer.sink()).await.unwrap();
+    assert!(model.shards.lock().unwrap()[&1].records.iter().map(|(payload, _)| payload).eq(&payloads));
+    let error = producer.sink().send(Record::raw("50 poison")).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
+}
