@@ -8,12 +8,14 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Maps client options to command-line flags.
-const OPTIONS: [(&str, &str); 5] = [
+const OPTIONS: [(&str, &str); 7] = [
     ("url", "--service-url"),
     ("tls_ca_path", "--tls-ca"),
     ("tls_cert_path", "--tls-cert"),
     ("tls_key_path", "--tls-key"),
     ("auth_token", "--token"),
+    ("edition", "--edition"),
+    ("on_misfit", "--on-misfit"),
 ];
 
 /// The flag for a client option, if there is one.
@@ -65,6 +67,8 @@ pub(crate) struct Access {
     pub tls_key: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub edition: Option<u16>,
 }
 
 impl Access {
@@ -129,6 +133,9 @@ impl Access {
         }
         if let Some(token) = &self.token {
             builder = builder.auth_token(token).map_err(with_options)?;
+        }
+        if let Some(year) = self.edition {
+            builder = builder.edition(year);
         }
         Ok(builder)
     }

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Contexts {
-    /// Save the given address, token and TLS files as a context: `context add prod --service-url hstreams://db1`
+    /// Save the address, token, TLS files and edition as a context: `context add prod --service-url hstreams://db1`
     Add {
         /// Name of the context
         name: String,

@@ -12,6 +12,7 @@ mod connection;
 mod connector;
 mod contexts;
 mod copy;
+mod defaults;
 mod doctor;
 mod error;
 mod formula;
@@ -168,16 +169,16 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         Command::Call(command) if command.is_list() => return command.list(show),
         _ => {}
     }
-    let client = connection.open(show).await?;
+    let (client, defaults) = connection.open(show).await?;
     let outcome = match &arguments.command {
         Command::Append(command) => command.run(&client, show).await,
         Command::Read(command) => command.run(&client, show).await,
         Command::Tail(command) => command.run(&client, show).await,
         Command::Subscribe(command) => command.run(&client, show).await,
         Command::Sql(command) => command.run(&client, show).await,
-        Command::Copy(command) => command.run(&client, show).await,
-        Command::Stream(command) => command.run(&client, show).await,
-        Command::Subscription(command) => command.run(&client, show).await,
+        Command::Copy(command) => command.run(&client, defaults, show).await,
+        Command::Stream(command) => command.run(&client, defaults, show).await,
+        Command::Subscription(command) => command.run(&client, defaults, show).await,
         Command::Queue(command) => command.run(&client, show).await,
         Command::Stats(command) => command.run(&client, show).await,
         Command::Lookup(command) => command.run(&client, show).await,

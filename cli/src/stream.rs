@@ -1,6 +1,7 @@
 //! `hstream stream`: manages streams.
 
 use crate::append::{self, Append};
+use crate::defaults::Defaults;
 use crate::read;
 use crate::show::{Show, options};
 use crate::stream_storage;
@@ -28,9 +29,9 @@ pub(crate) enum Stream {
         /// Replication factor [default: the server's setting]
         #[arg(long, short)]
         replication_factor: Option<u32>,
-        /// Retention period, such as 7d or a number of seconds; 0 is unlimited
-        #[arg(long, short, default_value = "7d", value_parser = duration::seconds)]
-        backlog_duration: u32,
+        /// Retention period, such as 7d or a number of seconds; 0 is unlimited [default: 0 with --edition, else 7d]
+        #[arg(long, short, value_parser = duration::seconds)]
+        backlog_duration: Option<u32>,
         /// Number of shards; records are ordered within a shard [default: 1]
         #[arg(long, short)]
         shards: Option<u32>,
@@ -163,7 +164,7 @@ pub(crate) struct Part {
 }
 
 impl Stream {
-    pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
+    pub(crate) async fn run(&self, client: &Client, defaults: Defaults, show: Show) -> Result<ExitCode> {
         match self {
             Stream::List { prefix } => {
                 show.call(client, "list_streams", [("prefix", prefix.clone().into())]).await
@@ -197,11 +198,11 @@ impl Stream {
             } => {
                 let options = options([
                     ("replication_factor", (*replication_factor).into()),
-                    ("backlog_duration_secs", (*backlog_duration).into()),
+                    ("backlog_duration_secs", backlog_duration.or(defaults.backlog_duration_secs()).into()),
                     ("shard_count", (*shards).into()),
                     ("retention_bytes", (*retention_bytes).into()),
                     ("idempotency_window_secs", (*idempotency_window).into()),
-                    ("if_not_exists", (*if_not_exists).into()),
+                    ("if_not_exists", if_not_exists.then_some(true).into()),
                 ]);
                 let arguments = [("name", stream.name.as_str().into()), ("options", options)];
                 show.call(client, "create_stream", arguments).await

@@ -1,5 +1,6 @@
 //! `hstream subscription`: manages subscriptions.
 
+use crate::defaults::Defaults;
 use crate::read;
 use crate::retries::{Retries, milliseconds};
 use crate::show::{Show, options};
@@ -71,13 +72,13 @@ pub(crate) struct Create {
     /// Stream to subscribe to
     #[arg(long)]
     stream: String,
-    /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds
-    #[arg(long, value_name = "TIME", default_value = "60", value_parser = duration::seconds)]
-    ack_timeout: u32,
+    /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds [default: 60]
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
+    ack_timeout: Option<u32>,
     /// Maximum number of unacknowledged records [default: 10000]
     #[arg(long, value_name = "NUMBER")]
     max_unacked_records: Option<u32>,
-    /// Start position [default: latest]
+    /// Start position [default: earliest with --edition, otherwise latest]
     #[arg(long, value_parser = ["earliest", "latest"])]
     offset: Option<String>,
     /// Redeliver a disconnected consumer's records immediately instead of after the ack timeout
@@ -145,7 +146,7 @@ struct Settings {
 }
 
 impl Subscription {
-    pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
+    pub(crate) async fn run(&self, client: &Client, defaults: Defaults, show: Show) -> Result<ExitCode> {
         let one = |id: &Id| ("subscription", Value::from(id.id.as_str()));
         match self {
             Subscription::List { prefix } => {
@@ -153,11 +154,15 @@ impl Subscription {
             }
             Subscription::Describe(id) => show.call(client, "get_subscription", [one(id)]).await,
             Subscription::Create(create) => {
+                // The client would take the default for a given value, and compare it with the existing setting.
+                let exists = defaults.accepts_existing_subscription()
+                    && client.subscription_exists(&create.subscription.id).await.unwrap_or(false);
+                let ack_timeout = create.ack_timeout.or(defaults.ack_timeout_secs().filter(|_| !exists));
                 let options = options([
-                    ("ack_timeout_secs", create.ack_timeout.into()),
+                    ("ack_timeout_secs", ack_timeout.into()),
                     ("max_unacked_records", create.max_unacked_records.into()),
                     ("offset", create.offset.clone().into()),
-                    ("if_not_exists", create.if_not_exists.into()),
+                    ("if_not_exists", create.if_not_exists.then_some(true).into()),
                     // Send these options only if they are set, because servers that do not support them reject them.
                     ("redeliver_on_disconnect", create.redeliver_on_disconnect.then_some(true).into()),
                     ("dead_letter_stream", create.dead_letter_stream.clone().into()),

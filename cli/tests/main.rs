@@ -5,6 +5,7 @@ mod cluster;
 mod commands;
 mod connectors;
 mod doctor;
+mod edition;
 mod inputs;
 mod managing;
 mod manual;

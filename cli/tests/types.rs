@@ -117,6 +117,8 @@ fn lines_that_do_not_fit_the_declaration_are_reported_or_refused() {
         ("parts f.csv", 0, 2, r#"line 2: warning: column qty: "" (STRING) does not fit INTEGER"#),
         ("parts f.csv --typed", 0, 2, r#"line 2: warning: column size: the text "1.50" becomes 1.5"#),
         ("parts f.csv --convert", 1, 1, "line 3: not stored: it does not fit the declaration: column day"),
+        ("parts f.csv --convert --date-format %m/%d/%Y", 1, 1, r#"column "day": --date-format names"#),
+        ("parts f.csv --convert --date-format %d.%m.%Y", 0, 2, ""),
         ("parts f.csv --convert --on-misfit warn", 0, 2, "1 record did not fit"),
         ("parts f.csv --on-misfit ignore", 0, 2, ""),
         ("parts g.csv", 0, 1, r#""quantity" is not a declared column; the input lacks size, qty"#),

@@ -105,7 +105,10 @@ impl Columns {
         let numeric = self.columns.iter().filter(|column| column.looks_numeric());
         let names: Vec<_> = numeric.take(MAX_HINT_NAMES).map(|column| column.name.as_str()).collect();
         (!names.is_empty()).then(|| {
-            format!("all cells are stored as text; --typed stores numbers, as in {}", names.join(", "))
+            format!(
+                "all cells are stored as text, so SQL sorts 1200 before 5; --typed stores numbers, as in {}",
+                names.join(", ")
+            )
         })
     }
 

@@ -32,7 +32,7 @@ impl Declared {
     /// Every row under this CSV header would be refused.
     pub fn check_header(&self, line: u64, names: &[String]) -> Result<(), String> {
         let unknown = self.target.unknown_fields(names.iter().map(String::as_bytes));
-        match unknown.first().filter(|_| self.options.on_misfit == OnMisfit::Refuse) {
+        match unknown.first().filter(|field| self.options.refuses(field)) {
             Some(Misfit { reason, .. }) => Err(format!(
                 "line {line}: {reason}; --header {line} --columns NAME,... renames the columns, and --on-misfit warn stores it as an extra field"
             )),
@@ -45,7 +45,8 @@ impl Declared {
 #[derive(Debug)]
 pub(super) struct Check {
     fitter: Fitter,
-    on_misfit: OnMisfit,
+    options: FitOptions,
+    input: InputKind,
     log: MisfitLog,
     /// The misfits of the next record that only its CSV cells show.
     pub of_cells: Vec<Misfit>,
@@ -55,7 +56,7 @@ impl Check {
     pub fn new(Declared { target, options }: &Declared, format: Format) -> Check {
         let input = if format == Format::Csv { InputKind::Rows } else { InputKind::Objects };
         let fitter = Fitter::new(target.clone(), input, options.converts);
-        Check { fitter, on_misfit: options.on_misfit, log: MisfitLog::default(), of_cells: Vec::new() }
+        Check { fitter, options: *options, input, log: MisfitLog::default(), of_cells: Vec::new() }
     }
 
     /// Converts a record if that was requested. Returns whether it deserves a warning; the first ones are added to
@@ -70,16 +71,19 @@ impl Check {
         }
         let of_cells = std::mem::take(&mut self.of_cells);
         let mut misfits = self.fitter.misfits().iter().chain(&of_cells).peekable();
-        match (misfits.peek().copied(), self.on_misfit) {
-            (None, _) | (_, OnMisfit::Ignore) => Ok(false),
-            (Some(first), OnMisfit::Refuse) => {
-                Err(format!("does not fit the declaration: {}", first.detailed()))
-            }
-            (Some(_), OnMisfit::Warn) => {
-                let reported = misfits.filter(|misfit| self.log.admits(misfit));
-                notes.extend(reported.map(|misfit| format!("line {line}: warning: {}", misfit.detailed())));
-                Ok(true)
-            }
+        if let Some(refused) = misfits.clone().find(|misfit| self.options.refuses(misfit)) {
+            let hint = if self.input == InputKind::Rows && !self.options.converts {
+                "; --convert reads cells by their declared types"
+            } else {
+                ""
+            };
+            return Err(format!("does not fit the declaration: {}{hint}", refused.detailed()));
         }
+        if misfits.peek().is_none() || self.options.on_misfit == OnMisfit::Ignore {
+            return Ok(false);
+        }
+        let reported = misfits.filter(|misfit| self.log.admits(misfit));
+        notes.extend(reported.map(|misfit| format!("line {line}: warning: {}", misfit.detailed())));
+        Ok(true)
     }
 }

@@ -4,6 +4,7 @@ mod annotations;
 mod binary_formats;
 mod columns;
 mod csv_header;
+mod date_format;
 mod declared;
 mod format;
 mod input;
@@ -30,10 +31,11 @@ use crate::waiting;
 use annotations::Annotations;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use date_format::DateFormat;
 use declared::Declared;
 use encoding_rs::Encoding;
 use format::Format;
-use hstreamdb::bindings::declared::{FitOptions, OnMisfit};
+use hstreamdb::bindings::declared::OnMisfit;
 use hstreamdb::{AppendOutcome, Client, Error, ErrorKind, ManyReceipt, Producer};
 use input::Input;
 use line_numbers::LineNumbers;
@@ -79,7 +81,7 @@ pub(crate) struct Append {
     #[arg(long, conflicts_with = "raw")]
     convert: bool,
     /// For a line that does not fit the declared columns: warn, refuse or ignore [default: warn, or refuse with
-    /// --convert]
+    /// --convert or --edition]
     #[arg(long, value_name = "ACTION")]
     on_misfit: Option<OnMisfit>,
     /// CSV: infer one type per column (number, boolean or text), and store empty cells as null
@@ -91,6 +93,9 @@ pub(crate) struct Append {
     /// CSV: decimal mark of numbers, for --convert, --typed and --types [default: detected per column]
     #[arg(long, value_name = "MARK", value_enum)]
     decimal: Option<DecimalMark>,
+    /// CSV: form of the cells of declared date and timestamp columns, as in %m/%d/%Y; can be repeated
+    #[arg(long, value_name = "FORMAT", requires = "convert")]
+    date_format: Vec<DateFormat>,
     /// CSV: column delimiter [default: the most frequent one in the first line]
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<u8>,
@@ -162,6 +167,7 @@ impl Append {
             typed: false,
             types: Vec::new(),
             decimal: None,
+            date_format: Vec::new(),
             delimiter: None,
             header: None,
             columns: None,
@@ -189,6 +195,8 @@ impl Append {
         if !inputs.iter().any(|input| input.format(&recipe) == Format::Csv) {
             if !self.types.is_empty() || self.decimal.is_some() {
                 bail!("--types and --decimal are for CSV; add --format csv if the input is a table");
+            } else if !self.date_format.is_empty() {
+                bail!("--date-format is for CSV; add --format csv if the input is a table");
             } else if recipe.names.is_some() {
                 bail!("--columns and --no-header are for CSV; add --format csv if the input is a table");
             } else if self.typed {
@@ -201,6 +209,9 @@ impl Append {
             .producer(&self.stream)
             .flow_control_bytes(IN_FLIGHT_BYTES)
             .set("compression", self.compression.as_str())?;
+        if let Some(on_misfit) = self.on_misfit {
+            producer = producer.on_misfit(on_misfit);
+        }
         if let Some((delay, tries)) = self.retry {
             producer = producer.retry_pauses(delay, delay).retry_max_attempts(tries);
         }
@@ -208,7 +219,10 @@ impl Append {
             ErrorKind::NotFound => anyhow!("{error}; `hstream stream create {}` creates it", self.stream),
             _ => error.into(),
         })?;
-        let options = FitOptions::new(self.convert, self.on_misfit);
+        // The input is checked line by line.
+        let (options, producer) = (producer.fit_options(self.convert, self.on_misfit), producer.unchecked());
+        // A script gets no unsolicited output on stderr, unless it wants wrong types to be refused.
+        recipe.suggests_types &= std::io::stderr().is_terminal() || options.on_misfit == OnMisfit::Refuse;
         recipe.typing.declared = Declared::find(client, &self.stream, options).await?;
         let typed = inputs.iter().any(Input::is_typed);
         if typed && self.format == Some(Format::File) {
@@ -260,12 +274,12 @@ impl Append {
             raw: self.raw || self.convert,
             objects: self.objects,
             keeps_due_times: !self.annotations.has_time(),
-            // Only suggest types on a terminal, so that scripts get no unsolicited output on stderr.
-            suggests_types: !has_types && std::io::stderr().is_terminal(),
+            suggests_types: !has_types,
             typing: Typing {
                 infers: self.typed,
                 named: self.types.iter().flat_map(|types| types.0.clone()).collect(),
                 mark: self.decimal,
+                date_formats: self.date_format.clone(),
                 declared: None,
             },
             delimiter: self.delimiter,

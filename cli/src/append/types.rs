@@ -1,9 +1,10 @@
 //! Gives each CSV column one type, as named by the user, declared or inferred from its cells, and converts cells to it.
 
+use super::date_format::DateFormat;
 use super::declared::Declared;
 use super::numeral::{DecimalMark, Reading};
 use super::profile::{Example, Profile, boolean, is_missing};
-use hstreamdb::bindings::declared::{ColumnType, Misfit, sql_value};
+use hstreamdb::bindings::declared::{ColumnType, Misfit, OnMisfit, sql_value};
 use serde_json::Value;
 use std::str::FromStr;
 
@@ -13,16 +14,19 @@ pub(super) enum Type {
     Text,
     Number,
     Boolean,
+    /// A declared date or timestamp.
+    Date(ColumnType),
     /// Any other declared type. The conversion of the record reads its text.
     Other,
 }
 
 impl Type {
     fn of_declared(declared: ColumnType) -> Type {
-        use sql_value::Type::{Bytes, Decimal, Float, Integer, Text};
+        use sql_value::Type::{Bytes, Date, Decimal, Float, Integer, Text, Timestamp};
         match declared.types().only() {
             Some(Integer | Float | Decimal) => Type::Number,
             Some(Text | Bytes) => Type::Text,
+            Some(Date | Timestamp) => Type::Date(declared),
             _ => Type::Other,
         }
     }
@@ -62,6 +66,7 @@ pub(super) struct Typing {
     pub infers: bool,
     pub named: Vec<(String, Type)>,
     pub mark: Option<DecimalMark>,
+    pub date_formats: Vec<DateFormat>,
     pub declared: Option<Declared>,
 }
 
@@ -105,6 +110,9 @@ pub(super) struct Column {
     profile: Profile,
     has_noted_missing: bool,
     has_noted_rounding: bool,
+    date_formats: Vec<DateFormat>,
+    /// Whether a date that SQL cannot read still needs the note about `--date-format`.
+    suggests_date_format: bool,
 }
 
 impl Column {
@@ -126,6 +134,11 @@ impl Column {
             profile: Profile::new(&name),
             has_noted_missing: false,
             has_noted_rounding: false,
+            date_formats: typing.date_formats.clone(),
+            suggests_date_format: typing
+                .declared
+                .as_ref()
+                .is_some_and(|declared| declared.options.on_misfit != OnMisfit::Ignore),
             name,
         }
     }
@@ -242,12 +255,26 @@ impl Column {
                 (None, "0" | "1") if !self.is_inferred => Ok((trimmed == "1").into()),
                 _ => Err(self.conversion_error("is neither true nor false")),
             },
+            Some(Type::Date(declared)) => Ok(self.date(declared, trimmed, notes).into()),
             Some(Type::Other) => Ok(trimmed.into()),
             Some(Type::Number) => self.number(line, trimmed, notes),
         };
         value.map_err(|reason| {
             format!("has {:?} in column {:?}, which {reason}", Example::new(line, cell).cell, self.name)
         })
+    }
+
+    /// A cell in none of the formats is left to the conversion of the record.
+    fn date(&mut self, declared: ColumnType, cell: &str, notes: &mut Vec<String>) -> String {
+        if let Some(date) = self.date_formats.iter().find_map(|format| format.read(cell)) {
+            return date;
+        }
+        if self.suggests_date_format && declared.convert(sql_value::Value::Text(cell.into())).is_err() {
+            self.suggests_date_format = false;
+            let name = &self.name;
+            notes.push(format!("column {name:?}: --date-format names a form of its dates, such as %m/%d/%Y"));
+        }
+        cell.to_owned()
     }
 
     fn number(&mut self, line: u64, cell: &str, notes: &mut Vec<String>) -> Result<Value, String> {

@@ -4,6 +4,7 @@ mod checkpoint;
 mod parts;
 
 use crate::connection::Destination;
+use crate::defaults::Defaults;
 use crate::interrupt::{INTERRUPTED, Interrupt};
 use crate::progress::Progress;
 use crate::read;
@@ -12,9 +13,10 @@ use crate::waiting;
 use anyhow::{Context as _, Result, bail};
 use checkpoint::Checkpoint;
 use clap::Args;
-use hstreamdb::bindings::DueTimes;
+use hstreamdb::bindings::{DueTimes, declared::OnMisfit};
 use hstreamdb::{
-    Client, ErrorKind, ManyReceipt, Offset, Producer, ReadFrom, Reader, RecordId, StreamOptions,
+    Client, ErrorKind, ManyReceipt, Offset, Producer, ProducerBuilder, ReadFrom, Reader, RecordId,
+    StreamOptions,
 };
 use parts::{Part, Schedule, next_parts};
 use serde_json::json;
@@ -50,16 +52,20 @@ pub(crate) struct Copy {
     /// Make the copies of scheduled records due immediately
     #[arg(long)]
     ignore_due_times: bool,
+    /// For a record that does not fit the destination's declared columns: warn, refuse or ignore [default: refuse with
+    /// --edition, otherwise warn]
+    #[arg(long, value_name = "ACTION")]
+    on_misfit: Option<OnMisfit>,
 }
 
 impl Copy {
-    pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
+    pub(crate) async fn run(&self, client: &Client, defaults: Defaults, show: Show) -> Result<ExitCode> {
         if self.from_stream == self.to_stream && self.destination.is_same() {
             bail!(
                 "a stream cannot be copied into itself; name another one, or another cluster with --to-service-url"
             );
         }
-        let target = self.destination.open(client).await?;
+        let target = self.destination.open(client, defaults).await?;
         let mut checkpoint = Checkpoint::open(self.state.clone())?;
         if self.create {
             self.create(client, &target).await?;
@@ -72,7 +78,7 @@ impl Copy {
         // Shards that deliver no records keep their start position.
         checkpoint.begin(reader.position());
         let producer = target.producer(&self.to_stream).flow_control_bytes(IN_FLIGHT_BYTES);
-        let producer = producer.build().await?;
+        let producer = self.on_misfit.into_iter().fold(producer, ProducerBuilder::on_misfit).build().await?;
         let schedule = match self.ignore_due_times {
             true => None,
             false => {
@@ -100,7 +106,9 @@ impl Copy {
 
     async fn create(&self, client: &Client, target: &Client) -> Result<()> {
         let stream = client.get_stream(&self.from_stream).await?;
+        // An existing destination may have other settings, which `if_not_exists` would compare.
         let mut options = StreamOptions::new()
+            .if_not_exists(false)
             .backlog_duration_secs(stream.backlog_duration_secs)
             .shard_count(stream.shard_count);
         // A replication factor of 1 is the default, so leave the choice to the destination.
