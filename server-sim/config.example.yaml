@@ -33,10 +33,12 @@ hserver:
   max-connections: 10000
   # Memory that queries, caches and buffers share. Default: the lowest limit of the cgroup, the rlimits and the machine.
   #  memory-limit: 512MiB
+  # The edition whose defaults the omitted keys get. It does not change the defaults of requests.
+  edition: 2027
   # Pause the existing queries and views instead of starting them.
   pause-queries: false
-  # Resume a query that was aborted for lack of memory once a node has room for it.
-  auto-resume-queries: false
+  # Resume a query that was aborted for lack of memory once a node has room for it. Default without an edition: false.
+  auto-resume-queries: true
   # Pause the existing connectors instead of starting them.
   pause-connectors: false
   # Count delayed records towards a subscription's max_unacked_records.

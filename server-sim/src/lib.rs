@@ -17,6 +17,7 @@
 //! | `operations` | Operations on streams, subscriptions, queries and connectors, independently of the protocol. |
 //! | `statement` | Runs SQL statements, independently of the protocol. |
 //! | `postgres` | The PostgreSQL port. |
+//! | `edition` | Turns an edition into options, for the entrances that follow. |
 //! | `api` | gRPC. |
 //! | `http` | REST, the console, metrics and probes. |
 //! | `node` | Starts a node, connects the parts above, and stops it. |
@@ -32,6 +33,7 @@ mod audit;
 pub mod backup;
 pub mod config;
 mod disk_space;
+mod edition;
 pub mod http;
 pub mod io;
 pub mod local_cluster;

@@ -140,6 +140,9 @@ postgres:
 # The log format of the nodes: text, or json for one object per line.
 logFormat: text
 
+# The edition whose defaults the nodes' flags get, such as 2027. It does not change the defaults of requests.
+edition: ""
+
 # The SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release 0.6 Views.
 sqlDialect: 2
 

@@ -197,6 +197,8 @@ def test_optional_server_settings_get_into_the_configuration() -> None:
         return json.loads(Release(given).find("ConfigMap", "hstream")["data"]["config.yaml"])["hserver"]
 
     assert server({"logFormat": "json"})["log-format"] == "json"
+    assert server({"edition": 2027})["edition"] == 2027
+    assert "edition" not in server({})
     assert server({"sqlDialect": 1})["sql-dialect"] == 1
     assert server({"memoryLimit": "512Mi"})["memory-limit"] == "512Mi"
     assert server({"pauseQueries": True})["pause-queries"] is True

@@ -37,6 +37,7 @@ def documented_values() -> Dict[str, Object]:
 #: Values that change the nodes' configuration and that no example has.
 OTHERS = {
     "logFormat": "json",
+    "edition": 2027,
     "sqlDialect": 1,
     "postgres": {"enabled": True},
     "httpHosts": ["console.example.com"],

@@ -9,6 +9,7 @@ mod audit;
 mod capabilities;
 mod cluster;
 mod connector_logs;
+mod create_connector;
 mod extensions;
 mod fetch;
 mod forwarded;

@@ -2,6 +2,7 @@
 //! describes the messages.
 
 use super::response_stream::responses;
+use super::sql::settings;
 use super::streaming_read::{BUFFERED_RESPONSES, Responses, asks, begin, with_ids};
 use super::subscription::first_of;
 use crate::auth::Right;
@@ -29,6 +30,7 @@ pub(super) async fn push_query(
     request: Request<Streaming<PushQueryRequest>>,
 ) -> Result<Responses<PushQueryResponse>> {
     let (tell_gaps, short_ids) = (asks(&request, metadata::READ_GAPS), asks(&request, metadata::ID_RUNS));
+    let settings = Settings { is_push: true, ..settings(node, &request)? };
     let mut requests = request.into_inner();
     let PushQueryRequest { resume_token, select, received, close, parameters } =
         first_of(&mut requests).await?;
@@ -42,7 +44,7 @@ pub(super) async fn push_query(
         let id = id.clone();
         let start = async move |node: Access| {
             let queries = queries(&node)?;
-            let text = SqlText::new(&select, Settings { is_push: true, ..queries.settings() });
+            let text = SqlText::new(&select, settings);
             let statement = Prepared::new(&node, SqlText { parameters: &parameters, ..text }).await;
             queries.start_push(node.caller(), &id, statement.and_then(Prepared::into_new_query)).await
         };

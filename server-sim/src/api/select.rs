@@ -28,7 +28,7 @@ pub(super) async fn select(
     request: Request<Streaming<SelectRequest>>,
 ) -> Result<Response<Responses>, Status> {
     let (call, options) = (Call::of(&request), options(&request));
-    let settings = settings(node, &request);
+    let settings = settings(node, &request).map_err(status)?;
     let mut requests = request.into_inner();
     let SelectRequest { sql, parameters, credit, detect_push_query, .. } =
         first_of(&mut requests).await.map_err(status)?;

@@ -1,8 +1,8 @@
 //! The `HStreamApi` service: maps each RPC to its handler.
 
 use super::{
-    admin, append, audit, cluster, connector_logs, fetch, lookup, shard_reader, sql, stream_metadata,
-    streaming_read, subscription,
+    admin, append, audit, cluster, connector_logs, create_connector, fetch, lookup, shard_reader, sql,
+    stream_metadata, streaming_read, subscription,
 };
 use crate::cluster::ownership::Kind;
 use crate::error::Result;
@@ -243,12 +243,12 @@ service! {
         describe_cluster(()) -> wire::DescribeClusterResponse = cluster::describe;
     }
     forwarding {
-        create_connector(CreateConnectorRequest) -> wire::Connector = connector::create [Connector(name)];
         get_connector_spec(GetConnectorSpecRequest) -> wire::GetConnectorSpecResponse = connector::spec;
         delete_view(DeleteViewRequest) -> () = view::delete;
     }
     passed {
         send_admin_command(AdminCommandRequest) -> wire::AdminCommandResponse = admin::command;
+        create_connector(CreateConnectorRequest) -> wire::Connector = create_connector::create;
         get_connector_logs(GetConnectorLogsRequest) -> wire::GetConnectorLogsResponse = connector_logs::logs;
         create_query(CreateQueryRequest) -> wire::Query = sql::create_query;
         create_query_with_namespace(CreateQueryWithNamespaceRequest) -> wire::Query

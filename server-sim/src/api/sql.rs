@@ -2,12 +2,13 @@
 
 use super::response::timeout_of;
 use super::whole_result::whole_result;
-use crate::error::{Class, ServerError};
+use crate::edition::EditionValues;
+use crate::error::{Class, Code, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query;
 use crate::query::{NewQuery, Settings, SqlText};
 use crate::routing::call::Call;
-use crate::routing::forwarded_identity::default_dialect;
+use crate::routing::forwarded_identity::{default_dialect, is_forwarded};
 use crate::routing::forwarding::charged;
 use crate::routing::remote_result::EncodedRows;
 use crate::statement::{Options, Outcome, OutcomeKind, Prepared, Reply, Streams};
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::extension::{ExecuteRequest, ExecuteResponse, ExecuteWithParametersRequest};
+use hstreamdb_proto::metadata::EDITION;
 use prost::Message as _;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -32,8 +34,15 @@ pub(super) fn options<T>(request: &Request<T>) -> Options {
     }
 }
 
-pub(super) fn settings<T>(node: &Access, request: &Request<T>) -> Settings {
-    Settings::new(default_dialect(node, request.metadata()))
+/// # Errors
+/// The request names an unknown edition.
+pub(super) fn settings<T>(node: &Access, request: &Request<T>) -> Result<Settings, ServerError> {
+    let keys = request.metadata();
+    // The first node has written the options into the request.
+    let year = keys.get(EDITION).filter(|_| !is_forwarded(keys)).map(|year| year.as_bytes());
+    let values =
+        EditionValues::of_header(year).map_err(|why| ServerError::plain(Code::InvalidArgument, why))?;
+    Ok(values.apply(Settings::new(default_dialect(node, keys))))
 }
 
 /// Refuses a statement whose outcome the call cannot carry.
@@ -53,7 +62,7 @@ pub(super) async fn execute_encoded(
     request: Request<wire::CommandQuery>,
 ) -> Result<Response<EncodedRows>, Status> {
     let (call, options) = (Call::of(&request), options(&request));
-    let text = SqlText::new(&request.get_ref().stmt_text, settings(node, &request));
+    let text = SqlText::new(&request.get_ref().stmt_text, settings(node, &request).map_err(status)?);
     let statement = Prepared::new(node, text).await.map_err(status)?;
     if statement.kind() == OutcomeKind::Changes {
         return Err(wrong_call(
@@ -74,7 +83,7 @@ pub(super) async fn execute_with_parameters(
 ) -> Result<Response<wire::CommandQueryResponse>, Status> {
     let (call, options) = (Call::of(&request), options(&request));
     let ExecuteWithParametersRequest { sql, parameters } = request.get_ref();
-    let text = SqlText { parameters, ..SqlText::new(sql, settings(node, &request)) };
+    let text = SqlText { parameters, ..SqlText::new(sql, settings(node, &request).map_err(status)?) };
     let statement = Prepared::new(node, text).await.map_err(status)?;
     if statement.kind() != OutcomeKind::Reply || !statement.takes_parameters() {
         return Err(wrong_call(
@@ -91,8 +100,10 @@ pub(super) async fn execute_with_defaults(
 ) -> Result<Response<ExecuteResponse>, Status> {
     let (call, options) = (Call::of(&request), options(&request));
     let ExecuteRequest { sql, parameters, wait, strict } = request.get_ref();
-    let text =
-        SqlText { parameters, ..SqlText::new(sql, settings(node, &request).with_defaults(*strict, *wait)) };
+    let text = SqlText {
+        parameters,
+        ..SqlText::new(sql, settings(node, &request).map_err(status)?.with_defaults(*strict, *wait))
+    };
     let statement = Prepared::of_call(node, &call, text).await.map_err(status)?;
     if statement.kind() != OutcomeKind::Reply {
         return Err(wrong_call("this call runs no SELECT; use Select or PushQuery"));
@@ -145,7 +156,7 @@ pub(super) async fn read_view_encoded(
 ) -> Result<Response<EncodedRows>, Status> {
     let (call, options) = (Call::of(&request), Options { streams: Streams::Ignore, ..options(&request) });
     let wire::ExecuteViewQueryWithNamespaceRequest { sql, namespace } = request.get_ref();
-    let text = SqlText { namespace, ..SqlText::new(sql, settings(node, &request)) };
+    let text = SqlText { namespace, ..SqlText::new(sql, settings(node, &request).map_err(status)?) };
     let statement = Prepared::new(node, text).await.map_err(status)?;
     if statement.kind() != OutcomeKind::Rows {
         return Err(wrong_call("a view is read by SELECT … FROM view, without EMIT CHANGES"));
@@ -168,11 +179,18 @@ pub(super) async fn create_query_in_namespace(
     node: &Access,
     request: Request<wire::CreateQueryWithNamespaceRequest>,
 ) -> Result<Response<wire::Query>, Status> {
-    let (call, settings) = (Call::of(&request), settings(node, &request));
+    let (call, settings) = (Call::of(&request), settings(node, &request).map_err(status)?);
     let wire::CreateQueryWithNamespaceRequest { sql, query_name: id, namespace } = request.into_inner();
-    let text = SqlText { namespace: &namespace, ..SqlText::new(&sql, settings) };
-    let statement = Prepared::new(node, text).await.and_then(Prepared::into_new_query);
-    call.respond(query::create(node, &call, NewQuery { id, statement }, text).await)
+    let text =
+        SqlText { namespace: &namespace, ..SqlText::new(&sql, Settings { creates_query: true, ..settings }) };
+    let statement = Prepared::new(node, text).await;
+    // The response has no room for a warning, so a query that differs remains an error.
+    if statement.as_ref().ok().and_then(Prepared::repeated_query).is_some_and(|existing| existing == id) {
+        return call.respond(query::get(node, wire::GetQueryRequest { id }).await);
+    }
+    let rendered = statement.as_ref().map_or_else(|_| sql.clone(), Prepared::rendered);
+    let new = NewQuery { id, statement: statement.and_then(Prepared::into_new_query) };
+    call.respond(query::create(node, &call, new, SqlText { text: &rendered, ..text }).await)
 }
 
 /// Converts a response to its generated message, for callers of the service trait.

@@ -83,6 +83,7 @@ section! {
         max_record_size: u32,
         max_connections: u32,
         memory_limit: MemorySize,
+        edition: u16,
         pause_queries: bool,
         auto_resume_queries: bool,
         pause_connectors: bool,

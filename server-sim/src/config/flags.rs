@@ -142,6 +142,9 @@ pub struct Arguments {
     /// [default: the lowest limit of the cgroup, the rlimits and the machine]
     #[arg(long, value_name = "SIZE", env = "HSTREAM_MEMORY_LIMIT")]
     pub(super) memory_limit: Option<MemorySize>,
+    /// Edition whose defaults the other flags get, such as 2027; it does not change the defaults of requests
+    #[arg(long, value_name = "YEAR", env = "HSTREAM_EDITION")]
+    pub(super) edition: Option<u16>,
     /// Pause the existing queries and views instead of starting them; RESUME QUERY continues each
     #[arg(long, env = "HSTREAM_PAUSE_QUERIES", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) pause_queries: Option<bool>,

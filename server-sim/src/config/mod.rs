@@ -16,6 +16,7 @@ pub use flags::Arguments;
 use crate::auth::{Token, Tokens};
 use crate::backup::{BackupFlags, Command};
 use crate::cluster::ClusterConfig;
+use crate::edition::EditionValues;
 use crate::limits::Limits;
 use crate::listener::{ExtraListener, apply_protocols, parse_listeners, without_certificates};
 use crate::node_state::config::NodeConfig;
@@ -25,6 +26,7 @@ use file::{File, Server};
 use flags::Subcommand;
 use hstream_query::engine::{Dialect, Engine};
 use hstream_query::internal::WithDefaultDialect;
+use hstreamdb_proto::edition::Scope;
 use http::HostName;
 use std::mem::take;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -132,6 +134,8 @@ impl Arguments {
             }
         };
         let server = &file.hserver;
+        let year = self.edition.or(server.edition).map(|year| year.to_string());
+        let defaults = EditionValues::of("--edition", year.as_deref())?;
         let host = self.postgres_address.or(server.postgres_address).unwrap_or(Ipv4Addr::LOCALHOST.into());
         let allows_plaintext =
             self.postgres_allow_plaintext.or(server.postgres_allow_plaintext).unwrap_or_default();
@@ -145,7 +149,7 @@ impl Arguments {
             resumes_queries: self
                 .auto_resume_queries
                 .or(file.hserver.auto_resume_queries)
-                .unwrap_or_default(),
+                .unwrap_or(defaults.is(Scope::Server, "auto-resume-queries", "true")),
             pauses_connectors: self.pause_connectors.or(file.hserver.pause_connectors).unwrap_or_default(),
             reloads_on_hangup: self.reload_on_sighup.or(file.hserver.reload_on_sighup).unwrap_or_default(),
             webhooks_without_client_cert: self

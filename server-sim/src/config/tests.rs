@@ -738,3 +738,16 @@ fn invalid_program_settings_are_refused_with_the_key_and_expected_form() {
         assert!(error.starts_with("--io-connector: "), "{error}");
     }
 }
+
+#[test]
+fn the_edition_ranks_below_flags_and_the_file() {
+    let resumes = |words: &[&str], yaml: &str| -> Result<bool, String> {
+        Ok(parse(words)?.process(&File::parse(yaml)?)?.resumes_queries)
+    };
+    assert_eq!(resumes(&[], ""), Ok(false));
+    assert_eq!(resumes(&["--edition=2027"], ""), Ok(true));
+    assert_eq!(resumes(&[], "hserver: {edition: 2027}"), Ok(true));
+    assert_eq!(resumes(&["--edition=2027"], "hserver: {auto-resume-queries: false}"), Ok(false));
+    assert_eq!(resumes(&["--auto-resume-queries=false"], "hserver: {edition: 2027}"), Ok(false));
+    assert!(resumes(&["--edition=2026"], "").unwrap_err().starts_with("--edition: unknown edition"));
+}

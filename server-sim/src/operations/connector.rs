@@ -7,6 +7,7 @@ use crate::error::{Class, Result};
 use crate::io::{ConnectorInfo, ConnectorStatus as _};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::query::Settings;
 use crate::routing::call::Call;
 use crate::routing::forwarding::{Destination, Role};
 use crate::routing::peer::Peer;
@@ -38,6 +39,29 @@ pub(crate) async fn create(
         Some(to) => call.forward(node, to, paths::CREATE_CONNECTOR, request).await,
         None => create_here(node, request).await,
     }
+}
+
+/// Returns the configuration of a new connector, if the settings add to it.
+pub(crate) fn config_with_defaults(
+    node: &Access,
+    new: &wire::CreateConnectorRequest,
+    settings: Settings,
+) -> Option<String> {
+    let connectors = &node.as_server().connectors;
+    settings.keeps_position.then(|| connectors.with_kept_position(&new.r#type, &new.target, &new.config))?
+}
+
+/// Returns the connector with the name of a new one, if the caller may see it, and a warning if the two differ.
+pub(crate) async fn existing(
+    node: &Access,
+    wire::CreateConnectorRequest { name, r#type, target, config }: &wire::CreateConnectorRequest,
+) -> Option<(wire::Connector, Option<String>)> {
+    let found = node.connector(name).await.ok()?.connectors.get(name).await.ok()?;
+    let names = Vec::from_iter(found.definition.differences(r#type, target, config)).join(", ");
+    let warning = (!names.is_empty()).then(|| {
+        format!("connector {name} already exists with another {names}, and is unchanged; alter its configuration, or drop it first")
+    });
+    Some((to_wire(found), warning))
 }
 
 /// Creates a connector on this node, without forwarding.

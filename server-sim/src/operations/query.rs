@@ -13,6 +13,7 @@ use crate::store::now_ms;
 use crate::stream::check_name;
 use hstream_query::engine::{Command, Statement};
 use hstreamdb_proto::api::{self as wire, QueryType, TaskStatusPb};
+use hstreamdb_proto::partition::key_hash;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -50,7 +51,13 @@ pub(crate) async fn create(
         return Err(ServerError::new(Class::InvalidQuerySql, text));
     }
     let id = id_of(queries, &new);
-    let owner = match call.other_owner(node, Kind::Query, &id).await? {
+    // An owner of release 0.8 would refuse this option, and any node can begin a new query.
+    let begins_here =
+        new.statement.as_ref().is_ok_and(|statement| statement.server_options.keeps_records.is_some())
+            && !node.is_isolated()
+            && queries.named(&id).await.is_err();
+    let owner = if begins_here { None } else { call.other_owner(node, Kind::Query, &id).await? };
+    let owner = match owner {
         Some(owner) => owner,
         None => match create_or_replace(node, new.clone()).await {
             // Another node has claimed the name first.
@@ -84,7 +91,7 @@ async fn create_or_replace(node: &Access, new: NewQuery) -> Result<QueryDetails>
     created.await
 }
 
-/// Creates a query on this node that is named after its result, `new.id`. The name gets a random suffix if it is taken.
+/// Creates a query on this node that is named after its result, `new.id`. The name gets a suffix if it is taken.
 pub(crate) async fn create_named(node: &Access, mut new: NewQuery) -> Result<QueryDetails> {
     let queries = queries(node)?;
     if queries.has_leftover(node.caller(), &new).await? {
@@ -93,8 +100,18 @@ pub(crate) async fn create_named(node: &Access, mut new: NewQuery) -> Result<Que
         }
         queries.context().catalog.catch_up().await?;
     }
-    if queries.get(&new.id).await.is_ok() {
-        new.id = format!("{}_{:06x}", new.id, rand::random::<u32>() & 0xff_ffff);
+    // Concurrent repetitions of a statement with `IF_NOT_EXISTS` must compete for the same name.
+    let once =
+        new.statement.as_ref().ok().filter(|statement| statement.server_options.if_not_exists == Some(true));
+    let (result, of_text) = (new.id.clone(), once.map(|statement| key_hash(&statement.sql) as u32));
+    for suffix in of_text.into_iter().chain([rand::random()]) {
+        if queries.get(&new.id).await.is_err() {
+            break;
+        }
+        if once.is_some_and(|statement| queries.existing(statement).is_some()) {
+            return Err(ServerError::new(Class::QueryExists, new.id));
+        }
+        new.id = format!("{result}_{:06x}", suffix & 0xff_ffff);
     }
     create_or_replace(node, new).await
 }

@@ -1,24 +1,38 @@
 //! The statements that create a query, a view or a table.
 
-use super::outcome::{Reply, unsupported};
+use super::outcome::Reply;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::{create_named, queries};
-use crate::query::{NewQuery, Parsed};
+use crate::query::{Definition, NewQuery, Parsed};
 use hstream_query::engine::{Command, Statement};
 
 /// Creates a query that is named after its result.
 pub(super) async fn create_query(node: &Access, statement: &Statement, parsed: &Parsed) -> Result<Reply> {
-    let (id, column) = match statement {
-        Statement::CreateStreamAs { name, .. } | Statement::InsertSelect { stream: name, .. } => {
-            (name.clone(), "stream_query_id")
-        }
-        Statement::CreateView { name, .. } => (name.clone(), "view_query_id"),
-        _ => return Err(unsupported()),
-    };
-    let new = NewQuery { id, statement: parsed.new_statement(Command::Statement(statement.clone())) };
+    let (queries, statement) = (queries(node)?, parsed.new_statement(Command::Statement(statement.clone()))?);
+    let chose_start = parsed.outline.has_start || queries.replaced(&statement).is_some();
+    let other = queries.earlier_writer(&statement).filter(|other| {
+        parsed.accepts_existing() && !other.terminated && other.check_see(node.caller()).is_ok()
+    });
+    let doubled = other.map(|other| {
+        format!(
+            "query {} also writes results of the same source to {}; if this query replaces it, end it with TERMINATE QUERY",
+            other.id, statement.result
+        )
+    });
+    let new = NewQuery { id: statement.result.clone(), statement: Ok(statement) };
     let created = create_named(node, new).await?.definition;
-    Ok(Reply::row(column, created.id.as_str()).with_warnings(queries(node)?.advice(&created).await))
+    let mut reply =
+        created_row(&created).with_warnings(queries.advice(&created).await).with_warnings(doubled);
+    // Clients of 0.8 send `INSERT` and strict statements to `Execute`, and turn its warnings into rows.
+    let can_warn =
+        parsed.settings.from_earliest || (created.result.made.is_some() && parsed.settings.strict.is_none());
+    reply.side_warning = queries.skipped_by_stream_query(&created).filter(|_| can_warn && !chose_start);
+    Ok(reply)
+}
+
+pub(super) fn created_row(query: &Definition) -> Reply {
+    Reply::row(if query.is_view { "view_query_id" } else { "stream_query_id" }, query.id.as_str())
 }
 
 /// Like [`create_query`], for `IF NOT EXISTS`.

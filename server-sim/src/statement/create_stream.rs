@@ -7,6 +7,7 @@ use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::operations::stream;
+use crate::query::Parsed;
 use hstream_query::engine::Options;
 use hstream_query::internal::Schema;
 use hstreamdb_proto::management::{ChosenStreamSettings, Comparison, CreateLimitedStreamRequest};
@@ -19,13 +20,15 @@ const DEFAULT_RETENTION_SECS: u32 = 7 * 24 * 3600;
 /// differ.
 pub(super) async fn create_stream(
     node: &Access,
+    parsed: &Parsed,
     name: String,
     options: &Options,
-    retention_bytes: Option<u64>,
-    idempotency_window_secs: Option<u32>,
+    (retention_bytes, idempotency_window_secs): (Option<u64>, Option<u32>),
     schema: Option<Arc<Schema>>,
     if_not_exists: bool,
 ) -> Result<Reply> {
+    let if_not_exists = if_not_exists || parsed.accepts_existing();
+    let default_secs = if parsed.settings.keeps_records { 0 } else { DEFAULT_RETENTION_SECS };
     let chosen = ChosenStreamSettings {
         replication_factor: options.replicate,
         backlog_duration_secs: options
@@ -38,7 +41,7 @@ pub(super) async fn create_stream(
     let request = CreateLimitedStreamRequest {
         stream_name: name.clone(),
         replication_factor: chosen.replication_factor,
-        backlog_duration_secs: chosen.backlog_duration_secs.unwrap_or(DEFAULT_RETENTION_SECS),
+        backlog_duration_secs: chosen.backlog_duration_secs.unwrap_or(default_secs),
         shard_count: chosen.shard_count.unwrap_or(1),
         retention_bytes: retention_bytes.unwrap_or(0),
         idempotency_window_secs,

@@ -22,10 +22,11 @@ pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &P
     match command {
         Command::Statement(statement) => run_statement(node, call, statement, parsed).await,
         Command::IfNotExists(Statement::CreateStream { name, options }) => {
-            create_stream(node, name, &options, None, None, None, true).await
+            create_stream(node, parsed, name, &options, (None, None), None, true).await
         }
         Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists } => {
-            create_stream(node, name, &options, Some(retention_bytes), None, None, if_not_exists).await
+            create_stream(node, parsed, name, &options, (Some(retention_bytes), None), None, if_not_exists)
+                .await
         }
         Command::Catalog(CatalogCommand::CreateStream {
             name,
@@ -37,10 +38,10 @@ pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &P
         }) => {
             create_stream(
                 node,
+                parsed,
                 name,
                 &options,
-                retention_bytes,
-                idempotency_window_secs,
+                (retention_bytes, idempotency_window_secs),
                 schema,
                 if_not_exists,
             )
@@ -99,7 +100,7 @@ async fn run_statement(node: &Access, call: &Call, statement: Statement, parsed:
     let done = |outcome: Result<()>| outcome.map(|()| Reply::default());
     match statement {
         Statement::CreateStream { name, options } => {
-            create_stream(node, name, &options, None, None, None, false).await
+            create_stream(node, parsed, name, &options, (None, None), None, false).await
         }
         Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. } | Statement::CreateView { .. } => {
             create_query(node, &statement, parsed).await

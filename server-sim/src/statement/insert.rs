@@ -71,7 +71,11 @@ pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: 
     let stored = batches.append(node).await.complete()?;
     let reply = match context.rules().session.row_counts {
         true => Reply::applied(Some(rows.len() as u64), None),
-        false => Reply::rows("record_id", stored.ids().values().map(RecordId::to_string)),
+        false => Reply {
+            // A table may still drop its changes.
+            row_count: queries(node)?.table_of_stream(name).is_none().then_some(rows.len() as u64),
+            ..Reply::rows("record_id", stored.ids().values().map(RecordId::to_string))
+        },
     };
     Ok(reply.with_warnings(queries(node)?.unapplied_warning(name)))
 }

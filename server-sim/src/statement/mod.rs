@@ -15,6 +15,7 @@
 //! | `insert`, `row_batches` | `INSERT`, `UPDATE` and `DELETE` that return once they are stored |
 //! | `table_change` | changes of a table that wait for their outcome |
 //! | `create_stream`, `create_query` | `CREATE` |
+//! | `creation` | `IF_NOT_EXISTS` and the defaults of a sink, before a statement goes to its owner |
 //! | `source_tables` | tables that take their columns from a capture source |
 //! | `columns`, `hold` | `ALTER` |
 //! | `cascade` | `DROP … CASCADE` |
@@ -32,6 +33,7 @@ mod changes;
 mod columns;
 mod create_query;
 mod create_stream;
+mod creation;
 mod definitions;
 mod described;
 mod dispatch;

@@ -4,7 +4,7 @@ use super::changes::Changes;
 use super::outcome::{Outcome, OutcomeKind, Reply};
 use super::refresh::Readers;
 use super::select::{ReadOrigin, Selection, Streams};
-use super::{audit, cascade, definitions, owner, source_tables, table_change};
+use super::{audit, cascade, creation, definitions, source_tables, table_change};
 use crate::audit::Entry;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
@@ -14,7 +14,7 @@ use crate::query::{NewStatement, Parsed, SqlText, in_place};
 use crate::routing::call::Call;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Command, Statement};
-use hstream_query::internal::{CatalogCommand, TypedParameters};
+use hstream_query::internal::{CatalogCommand, SourceTables, TypedParameters};
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
@@ -87,6 +87,19 @@ impl Prepared {
     /// Returns the statement of a query that its caller names itself.
     pub(crate) fn into_new_query(self) -> Result<NewStatement> {
         self.parsed.new_statement(self.command)
+    }
+
+    /// Returns the text with its defaults as options.
+    pub(crate) fn rendered(&self) -> String {
+        self.parsed.rendered()
+    }
+
+    /// Returns the name of the query that the statement accepts in place of a new one, unless the two differ.
+    pub(crate) fn repeated_query(&self) -> Option<String> {
+        let new = self.parsed.new_statement(self.command.clone()).ok()?;
+        let (stored, difference) =
+            queries(&self.node).ok()?.accepted(self.node.caller(), &new, &self.parsed)?;
+        difference.is_none().then(|| stored.id.clone())
     }
 
     /// Lets a finite `SELECT` read PostgreSQL's catalog. It then runs on this node.
@@ -177,7 +190,10 @@ impl Prepared {
                     .inspect_err(|error| call.note_refused_step(&node, error))
                     .map(Outcome::Reply)
             }
-            Command::Catalog(CatalogCommand::CreateTables(tables, options)) => {
+            Command::Catalog(CatalogCommand::CreateTables(mut tables, options)) => {
+                if let SourceTables::One { if_not_exists, .. } = &mut tables {
+                    *if_not_exists |= parsed.accepts_existing();
+                }
                 Box::pin(source_tables::create(&node, tables, options, parsed.options, run_step))
                     .await
                     .inspect_err(|error| call.note_refused_step(&node, error))
@@ -231,7 +247,7 @@ impl Prepared {
 /// Runs a statement on its owner. The node that the client has called then applies the option `CASCADE`.
 async fn run_with_readers(node: &Access, call: &Call, command: Command, parsed: &Parsed) -> Result<Reply> {
     let readers = if call.is_forwarded { None } else { Readers::of(node, &command, parsed.options).await? };
-    let reply = owner::run(node, call, command, parsed).await?;
+    let reply = creation::run(node, call, command, parsed).await?;
     match readers {
         Some(readers) => readers.refresh(node, reply, run_step).await,
         None => Ok(reply),

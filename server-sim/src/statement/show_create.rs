@@ -102,7 +102,8 @@ fn of_query(node: &Access, query: &Definition) -> Result<Reply> {
     let option = queries.dialect_option(&context);
     let hold = if query.holds_records { " WITH (HOLD_RECORDS = TRUE)" } else { "" };
     let strict = if query.is_strict() { " WITH (STRICT = TRUE)" } else { "" };
-    let mut reply = statement(format!("{sql}{hold}{strict}{option};"));
+    let kept = if query.keeps_results() { " WITH (DURATION = UNLIMITED)" } else { "" };
+    let mut reply = statement(format!("{sql}{kept}{hold}{strict}{option};"));
     reply.values.extend(changed_settings(node, query).map(Value::from));
     if !context.parameters.is_empty() {
         reply.warnings.push(format!("the statement ran with the parameters {}", context.parameters));

@@ -76,6 +76,7 @@ pub mod process;
 mod programs;
 pub mod registry;
 mod releases;
+mod requested;
 mod rerunning;
 mod restored;
 mod retention;

@@ -240,6 +240,10 @@ impl Internals for Sql {
         execution::conformer::conformer(schema)
     }
 
+    fn change_checker(&self, table: &Query) -> Result<Conformer, SqlError> {
+        binding::table::plan(&table.text).map(operators::materialize::change_checker)
+    }
+
     fn table(&self, query: &Query, _: &Context) -> Option<TableInfo> {
         let table = binding::table::is_table(query).then(|| binding::table::plan(&query.text))?.ok()?;
         let with_default = table.columns.into_iter().filter(|column| column.default.is_some());

@@ -2,8 +2,10 @@
 
 use super::grpc_status::sql_status_to_problem;
 use super::grpc_status::status_to_problem;
+use super::input::bad_request;
 use crate::api::response;
 use crate::cluster::NodeId;
+use crate::edition::EditionValues;
 use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::http::loopback::Loopback;
@@ -18,9 +20,8 @@ use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{GetStreamRequest, ListShardsRequest, Shard};
 use hstreamdb_proto::internal::call_unary;
 use hstreamdb_proto::management::ManagementCall;
-use hstreamdb_proto::metadata::NODE_ID;
+use hstreamdb_proto::metadata::{EDITION, NODE_ID};
 use prost::Message;
-use std::convert::Infallible;
 use std::future::Future;
 use std::time::Duration;
 use tonic::client::Grpc;
@@ -36,19 +37,22 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a call that waits for a connector program.
 const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// Makes calls with the token of an HTTP request.
+/// Makes calls with the token and the edition of an HTTP request.
 #[derive(Debug, Clone)]
 pub(in crate::http) struct Calls {
     pub(super) context: HttpContext,
+    pub(super) defaults: EditionValues,
     caller: Caller,
 }
 
 impl FromRequestParts<HttpContext> for Calls {
-    type Rejection = Infallible;
+    type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, context: &HttpContext) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, context: &HttpContext) -> Result<Self, Problem> {
         let caller = parts.extensions.get::<Caller>().cloned().unwrap_or_default();
-        Ok(Calls { context: context.clone(), caller })
+        let year = parts.headers.get(EDITION).map(|year| year.as_bytes());
+        let defaults = EditionValues::of_header(year).map_err(|why| bad_request(&why))?;
+        Ok(Calls { context: context.clone(), defaults, caller })
     }
 }
 
@@ -63,7 +67,11 @@ impl Calls {
 
     /// Builds a request without a deadline.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
-        Loopback::request(&self.caller, message)
+        let mut request = Loopback::request(&self.caller, message);
+        if let Some(year) = self.defaults.year() {
+            request.metadata_mut().insert(EDITION, year.into());
+        }
+        request
     }
 
     /// Calls this node.

@@ -9,7 +9,7 @@ use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;
 use crate::operations::query_progress::{live_queries, live_query};
-use crate::query::QueryDetails;
+use crate::query::{QueryDetails, Settings, SqlText};
 use crate::records::decoder::timestamp;
 use crate::statement::Prepared;
 use crate::stream::check_name;
@@ -168,7 +168,7 @@ async fn list_queries(calls: Calls) -> Result<Json<Vec<QueryInfo>>, Problem> {
     Ok(Json(live_queries(&node(&calls)?).await.into_iter().map(QueryInfo::from).collect()))
 }
 
-/// Creates a query. It reads the records that are appended after the response.
+/// Creates a query. Without an edition or `START`, it reads only the records that are appended after the response.
 #[utoipa::path(post, path = "/v1/queries", tag = "Queries", request_body = NewQuery,
     responses((status = OK, body = QueryInfo)))]
 async fn create_query(
@@ -176,7 +176,16 @@ async fn create_query(
     JsonBody(NewQuery { name, sql }): JsonBody<NewQuery>,
 ) -> Result<Json<QueryInfo>, Problem> {
     let node = node(&calls)?;
-    let statement = Prepared::with_defaults(&node, &sql).await;
+    let mut settings =
+        Settings { creates_query: true, ..calls.defaults.apply(node.as_server().queries.settings()) };
+    let mut statement = Prepared::new(&node, SqlText::new(&sql, settings)).await;
+    // The response has no room for a warning, so a query that differs remains an error.
+    if settings.if_not_exists
+        && statement.as_ref().is_ok_and(|statement| statement.repeated_query().is_none())
+    {
+        settings.if_not_exists = false;
+        statement = Prepared::new(&node, SqlText::new(&sql, settings)).await;
+    }
     if statement.as_ref().is_ok_and(|statement| !statement.creates_stream_query()) {
         let text = "sql: a query is made by CREATE STREAM … AS SELECT … or INSERT INTO … SELECT …; /v1/sql takes all statements";
         return Err(bad_request(text));

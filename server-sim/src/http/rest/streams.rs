@@ -13,6 +13,7 @@ use hstreamdb_proto::api::{
     DeleteStreamRequest, GetStreamRequest, GetTailRecordIdRequest, ListStreamsRequest,
     ReadShardStreamRequest, RecordId, Shard, Stream, TrimShardRequest, TrimShardsRequest, TrimStreamRequest,
 };
+use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::{
     ChosenStreamSettings, CreateLimitedStreamRequest, GetStreamStorageRequest,
 };
@@ -65,8 +66,9 @@ struct NewStream {
     idempotency_window_secs: Option<u32>,
     /// Succeed if the stream exists, and leave it unchanged. Another `shard_count` is an error, and other given
     /// settings that differ are reported in `warning`.
-    #[serde(default)]
-    if_not_exists: bool,
+    #[serde(default, deserialize_with = "given")]
+    #[schema(value_type = bool, required = false)]
+    if_not_exists: Option<bool>,
     /// Ignored.
     #[serde(rename = "creation_time")]
     _creation_time: Option<String>,
@@ -143,6 +145,7 @@ async fn create_stream(calls: Calls, JsonBody(new): JsonBody<NewStream>) -> Resu
         if_not_exists,
         ..
     } = new;
+    let if_not_exists = if_not_exists.unwrap_or(calls.defaults.is(Scope::Stream, "if_not_exists", "true"));
     let request = CreateLimitedStreamRequest {
         stream_name: stream_name.clone(),
         replication_factor,

@@ -17,6 +17,7 @@ use hstreamdb_proto::api::{
     Consumer, DeleteSubscriptionRequest, GetSubscriptionRequest, ListConsumersRequest,
     ListSubscriptionsRequest, ListSubscriptionsWithPrefixRequest, SpecialOffset, Subscription,
 };
+use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::{
     AlterSubscriptionRequest, ChosenSubscriptionSettings, GetStreamStorageRequest,
     GetSubscriptionPolicyRequest,
@@ -74,7 +75,7 @@ struct NewSubscription {
     #[serde(default, deserialize_with = "whole")]
     #[schema(minimum = 0, maximum = 2147483647, default = 10000)]
     max_unacked_records: i32,
-    /// Default: `LATEST`.
+    /// Default: `EARLIEST` with the edition 2027, and otherwise `LATEST`.
     offset: Option<Begin>,
     /// Whether the unacknowledged records of a disconnected consumer are redelivered immediately instead of
     /// after the ack timeout.
@@ -102,8 +103,9 @@ struct NewSubscription {
     hold_records: Option<bool>,
     /// Succeed if the subscription exists, and leave it unchanged. Another stream, `strict_order` or `shared` is an
     /// error, and other given settings that differ are reported in `warning`.
-    #[serde(default)]
-    if_not_exists: bool,
+    #[serde(default, deserialize_with = "given")]
+    #[schema(value_type = bool, required = false)]
+    if_not_exists: Option<bool>,
     /// Ignored.
     #[serde(rename = "creation_time")]
     _creation_time: Option<String>,
@@ -213,12 +215,16 @@ async fn create_subscription(
         shared: new.shared,
         hold_records: new.hold_records,
     };
+    let is_default = |option, value| calls.defaults.is(Scope::Subscription, option, value);
+    let if_not_exists = new.if_not_exists.unwrap_or(is_default("if_not_exists", "true"));
+    let offset =
+        if is_default("offset", "earliest") { SpecialOffset::Earliest } else { SpecialOffset::Latest };
     let message = Subscription {
         subscription_id: new.subscription_id.clone(),
         stream_name: new.stream_name.clone(),
         ack_timeout_seconds: chosen.ack_timeout_secs.unwrap_or(600),
         max_unacked_records: chosen.max_unacked_records.unwrap_or(10_000),
-        offset: chosen.offset.unwrap_or(SpecialOffset::Latest) as i32,
+        offset: chosen.offset.unwrap_or(offset) as i32,
         creation_time: None,
     };
     let flags = [
@@ -260,7 +266,7 @@ async fn create_subscription(
             .await?;
         Ok(chosen.compare(&new.stream_name, &existing, &policy))
     };
-    accept_existing(created.map(drop), new.if_not_exists, compare).await.map(done_with)
+    accept_existing(created.map(drop), if_not_exists, compare).await.map(done_with)
 }
 
 /// Says why a new hold does not protect all records yet. The hold is stored, so nothing fails.

@@ -269,6 +269,11 @@ impl Definition {
         if self.inputs.is_empty() { self.sources.iter().map(stream).collect() } else { self.inputs.clone() }
     }
 
+    /// Whether this is a table, or reads only tables, directly or through views.
+    pub(in crate::query) fn reads_only_tables(&self) -> bool {
+        self.is_table || (!self.inputs.is_empty() && self.inputs.iter().all(Input::is_of_tables))
+    }
+
     /// Lists the names in the statement, and whether each is a view or a table rather than a stream.
     pub(crate) fn named_sources(&self) -> Vec<(&str, bool)> {
         if self.inputs.is_empty() {
@@ -296,6 +301,11 @@ impl Definition {
     /// Like [`Definition::copies`], with the views behind them.
     pub(in crate::query) fn all_copies(&self) -> impl Iterator<Item = &ViewCopy> {
         flatten(&self.inputs).into_iter().filter_map(Input::as_view)
+    }
+
+    /// Whether the statement has created its stream with `DURATION = UNLIMITED`, which the stored text lacks.
+    pub(crate) fn keeps_results(&self) -> bool {
+        matches!(self.result.made, Some((_, 0, _)))
     }
 
     /// Whether the query is being deleted.

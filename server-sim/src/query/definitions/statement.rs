@@ -172,18 +172,26 @@ impl NewStatement {
         }
     }
 
-    pub fn with_options(self, server_options: ServerOptions) -> NewStatement {
+    pub fn with_options(mut self, server_options: ServerOptions) -> NewStatement {
+        if server_options.keeps_records == Some(true) {
+            self.options.duration = Some(Duration::ZERO);
+        }
         NewStatement { server_options, ..self }
     }
 
     /// Returns whether this statement replaces that of `existing`.
     pub fn replaces(&self, existing: &Definition) -> bool {
+        self.or_replace && self.creates_result_of(existing) && !existing.is_table
+    }
+
+    /// Returns whether this statement creates the stream, view or table that `existing` has created.
+    pub fn creates_result_of(&self, existing: &Definition) -> bool {
         let is_same = match self.into {
             QueryTarget::Stream => false,
             QueryTarget::NewStream => existing.result.made.is_some(),
-            QueryTarget::View => existing.is_view && !existing.is_table,
+            QueryTarget::View => existing.is_view,
         };
-        self.or_replace && is_same && existing.result.name == self.result
+        is_same && existing.result.name == self.result
     }
 
     /// Returns whether `stored` has the same `SELECT`, dialect and parameters.

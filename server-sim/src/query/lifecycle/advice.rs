@@ -40,6 +40,18 @@ impl Queries {
         warnings
     }
 
+    /// Returns the warning for a new query that writes to a stream, and starts after stored records.
+    pub(crate) fn skipped_by_stream_query(&self, query: &Definition) -> Option<String> {
+        let inputs = query.inputs();
+        let names = self.skipping_streams(&inputs);
+        (!names.is_empty() && !query.is_view && self.context.filled_table(query).is_none()).then(|| {
+            format!(
+                "the query ignores the records that were already in {}; to include them, create it WITH (START = EARLIEST)",
+                names.join(" and ")
+            )
+        })
+    }
+
     /// Returns the warning for `CREATE TABLE … AS` over a table, which makes a copy in other databases.
     fn view_instead_of_copy(&self, query: &Definition) -> Option<String> {
         query.all_copies().find(|copy| query.is_view && copy.is_table)?;

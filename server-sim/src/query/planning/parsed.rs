@@ -60,6 +60,11 @@ impl Parsed {
         rendered(&self.text, self.outline.options, self.options)
     }
 
+    /// Whether the statement succeeds without an effect if its resource exists.
+    pub(crate) fn accepts_existing(&self) -> bool {
+        self.options.if_not_exists.unwrap_or(self.settings.if_not_exists) && !self.outline.replaces
+    }
+
     /// The parameters for another node.
     pub(crate) fn encoded_parameters(&self) -> String {
         let Context { parameters, typed_parameters, .. } = &self.context;
@@ -75,6 +80,8 @@ pub(super) fn rendered(text: &str, written: ServerOptions, all: ServerOptions) -
         ("WAIT", all.wait.xor(written.wait).map(word)),
         ("STATE", all.state.xor(written.state).map(StatePolicy::name)),
         ("CASCADE", all.cascade.xor(written.cascade).map(word)),
+        ("HOLD_RECORDS", all.holds_records.xor(written.holds_records).map(word)),
+        ("DURATION", all.keeps_records.xor(written.keeps_records).map(|_| "UNLIMITED")),
     ];
     let defaults = defaults.into_iter().filter_map(|(name, value)| Some((name, value?)));
     defaults.fold(text.to_owned(), |text, (name, value)| with_option(&text, name, value))

@@ -46,7 +46,8 @@ impl Queries {
                 parsed = self.parse_with(sql, &outline, &current);
             }
         }
-        parsed.map_err(or_denied)
+        let (command, parsed) = parsed.map_err(or_denied)?;
+        Ok(self.with_stored_defaults(caller, command, parsed))
     }
 
     /// Like [`Queries::parse`], without a call to the store. It may miss a change that another node has just made.
@@ -71,8 +72,10 @@ impl Queries {
         outline: &Arc<Outline>,
         known: &KnownNames,
     ) -> Result<(Command, Parsed)> {
-        let parsed = self.choose(sql, outline, known)?;
-        if sql.settings.is_push { self.parse_push(parsed) } else { self.parse_in_dialect(parsed, known) }
+        self.parse_in_default_mode(sql.settings, outline, known, |settings| {
+            let parsed = self.choose(SqlText { settings, ..sql }, outline, known)?;
+            if settings.is_push { self.parse_push(parsed) } else { self.parse_in_dialect(parsed, known) }
+        })
     }
 
     /// Whether a change of columns on another node can alter the meaning of a statement. A view read is exempt: the

@@ -191,7 +191,7 @@ impl Queries {
         &self,
         caller: &Principal,
         query: &Query,
-        Parsed { outline, context, .. }: &Parsed,
+        Parsed { outline, context, settings, .. }: &Parsed,
     ) -> Result<(String, Vec<String>)> {
         let engine = &**self.context.engine()?;
         let words = &outline.words;
@@ -235,7 +235,8 @@ impl Queries {
         } else {
             Vec::new()
         };
-        if query.is_view && context.rules().warns_of_surprises && !words.has("EARLIEST") {
+        let from_earliest = words.has("EARLIEST") || (settings.from_earliest && !outline.has_start);
+        if query.is_view && context.rules().warns_of_surprises && !from_earliest {
             let mut streams = Resolved::default();
             let names = resolved.inputs.iter().filter_map(Input::as_stream).map(|stream| &stream.name);
             let visible = names.filter(|name| caller.check(Right::Describe, name).is_ok());

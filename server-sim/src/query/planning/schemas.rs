@@ -13,7 +13,7 @@ use crate::query::definitions::inputs::Schemas;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
 use crate::stream::Stream;
-use hstream_query::internal::{Relation, Schema, SchemaKind, Words};
+use hstream_query::internal::{Conformer, Relation, Schema, SchemaKind, Words};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +30,8 @@ pub(crate) struct KnownNames {
     pub tables: BTreeMap<String, String>,
     /// The tables whose changes are strict by default.
     pub strict_tables: Vec<String>,
+    /// The streams, and the views that read one.
+    pub streams: Vec<String>,
 }
 
 impl Queries {
@@ -53,20 +55,29 @@ impl Queries {
             let words = words.names.iter();
             words.filter_map(|word| Some((word.as_str(), catalog.view(&name_of(word))?.clone()))).collect()
         };
+        let mut streams = Vec::new();
         let schema = |word: &String| {
             let stream = self.context.streams.by_name(&name_of(word));
             let view =
                 views.get(word.as_str()).filter(|view| view.is_table || words.is_read || stream.is_none());
             let schema = match (view, stream) {
-                (Some(view), _) => view.check_see_columns(caller).and_then(|()| self.schema_of(view)).ok()?,
-                (None, stream) => self
-                    .declaration_of(&*stream.filter(|one| caller.check(Right::Describe, &one.name).is_ok())?),
+                (Some(view), _) => {
+                    view.check_see_columns(caller).ok()?;
+                    streams.extend((!view.reads_only_tables()).then(|| word.clone()));
+                    self.schema_of(view).ok()?
+                }
+                (None, stream) => {
+                    let stream = stream.filter(|one| caller.check(Right::Describe, &one.name).is_ok())?;
+                    streams.push(word.clone());
+                    self.declaration_of(&stream)
+                }
             };
             Some((word.clone(), schema?))
         };
         let tables = views.iter().filter(|(_, view)| view.is_table && view.check_see(caller).is_ok());
         KnownNames {
             schemas: words.names.iter().filter_map(schema).collect(),
+            streams,
             strict_tables: tables
                 .clone()
                 .filter(|(_, table)| table.is_strict())
@@ -79,6 +90,19 @@ impl Queries {
     /// Returns the declared columns of a stream. The mark on the stream of a table is no declaration.
     pub(crate) fn declaration_of(&self, stream: &Stream) -> Option<Arc<Schema>> {
         self.context.streams.schema(stream).filter(|schema| schema.kind == SchemaKind::Stream)
+    }
+
+    /// Returns the check for the records of a declared stream, or of the stream of a table.
+    pub(crate) async fn conformer_of(&self, stream: &Stream) -> Result<Option<Conformer>> {
+        let (Some(engine), Some(schema)) = (&self.context.engine, self.context.streams.schema(stream)) else {
+            return Ok(None);
+        };
+        let conformer = if schema.kind == SchemaKind::Table {
+            engine.internals().change_checker(&self.stored(&*self.view(&stream.name).await?)?.0)
+        } else {
+            engine.internals().conformer(&schema)
+        };
+        conformer.map(Some).map_err(|error| invalid_sql(&error))
     }
 
     /// Returns the columns of a table, a view or the result of a query, or `None` if they depend on the records.

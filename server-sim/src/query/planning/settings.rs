@@ -10,8 +10,20 @@ pub(crate) struct Settings {
     pub default_dialect: DefaultDialect,
     /// The default of `STRICT`. Without one, a change of a strict table is strict.
     pub strict: Option<bool>,
+    /// Without that default, a statement over only tables is strict.
+    pub strict_over_tables: bool,
     /// The default of `WAIT`.
     pub wait: bool,
+    /// `START = EARLIEST` is the default of a new view, and of a new query that writes to a stream.
+    pub from_earliest: bool,
+    /// `DURATION = UNLIMITED` is the default of a new stream.
+    pub keeps_records: bool,
+    /// The default of `IF_NOT_EXISTS`.
+    pub if_not_exists: bool,
+    /// `keep_position` is the default of a new database sink.
+    pub keeps_position: bool,
+    /// The call must create a query, so no default may turn `INSERT … SELECT` into a single copy.
+    pub creates_query: bool,
     /// Any `SELECT` is a stored push query, with or without `EMIT`.
     pub is_push: bool,
     /// `CREATE`, `ALTER` and `DROP` have PostgreSQL's effect, or are refused. Otherwise they only warn, but drivers
@@ -35,7 +47,13 @@ impl Settings {
         Settings {
             default_dialect,
             strict: None,
+            strict_over_tables: false,
             wait: false,
+            from_earliest: false,
+            keeps_records: false,
+            if_not_exists: false,
+            keeps_position: false,
+            creates_query: false,
             is_push: false,
             checks_definitions: false,
             session: SessionRules::NONE,
@@ -44,7 +62,7 @@ impl Settings {
 
     /// Applies the fields `strict` and `wait` of a request.
     pub(crate) fn with_defaults(self, strict: bool, wait: bool) -> Settings {
-        Settings { strict: strict.then_some(true), wait, ..self }
+        Settings { strict: strict.then_some(true), wait: wait || self.wait, ..self }
     }
 
     /// Removes the rules that a stored definition cannot have.

@@ -9,10 +9,9 @@ use crate::auth::Right;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Definition, Parsed, Queries, SqlText};
+use crate::query::{Definition, Parsed, Queries};
 use hstream_query::engine::{Command, Kind, Query, Statement};
 use hstream_query::internal::{CatalogCommand, SchemaKind, ServerOptions, StatePolicy, quoted_name};
-use hstreamdb_proto::parse::sql::with_option;
 use hstreamdb_proto::sql_error::SqlState;
 use refusal::refusal;
 use std::sync::Arc;
@@ -51,13 +50,8 @@ pub(super) async fn check(
             if parsed.outline.replaces && may_manage(name) {
                 check_replacement(queries, name, query, parsed.options)?;
             }
-            if !parsed.outline.has_start
-                && query.sources.iter().any(|name| queries.view_as_source(name).is_none())
-            {
-                // This option is part of the stored text.
-                let text = with_option(&parsed.rendered(), "START", "EARLIEST");
-                (*command, *parsed) =
-                    queries.parse_cached(node.caller(), SqlText::new(&text, parsed.settings))?;
+            if let Some(text) = queries.text_from_earliest(query, parsed) {
+                (*command, *parsed) = queries.parse_instead(node.caller(), parsed, &text)?;
             }
             if parsed.outline.replaces {
                 parsed.options.state.get_or_insert(StatePolicy::Rebuild);

@@ -30,7 +30,7 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--log-with-color --log-flush-immediately --reload-on-sighup --postgres-port 7005 --postgres-address 127.0.0.4 \
      --postgres-allow-plaintext",
     "--memory-limit 256MiB --pause-queries --auto-resume-queries --pause-connectors --count-delayed-records",
-    "--for-tests --log-level warning",
+    "--for-tests --log-level warning --edition 2027",
     "--supervised 7000",
     // Flags of upstream deployments, which the server ignores.
     "--metastore-uri zk://127.0.0.1:0 --store-config logdevice.conf --store-admin-host 127.0.0.1 --store-admin-port 0 \

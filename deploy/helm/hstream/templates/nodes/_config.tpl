@@ -26,6 +26,9 @@
 {{- if eq (toString .Values.sqlDialect) "1" -}}
 {{- $_ := set $server "sql-dialect" 1 -}}
 {{- end -}}
+{{- with .Values.edition -}}
+{{- $_ := set $server "edition" (int .) -}}
+{{- end -}}
 {{- with .Values.memoryLimit -}}
 {{- $_ := set $server "memory-limit" . -}}
 {{- end -}}

@@ -76,7 +76,12 @@ fn check_table(connection: &mut Connection, options: &Options, stream: &Stream) 
     if layout.is_new || options.runtime.mirror {
         may_create(connection, &layout.location.schema)?;
     } else if options.runtime.keep_position {
-        connection.beside(&layout.location, |connection| may_keep(connection, POSITIONS))?;
+        connection.beside(&layout.location, |connection| may_keep(connection, POSITIONS)).map_err(
+            |failure| Failure {
+                message: format!("{failure}; a sink with \"keep_position\": false needs no such table"),
+                ..failure
+            },
+        )?;
     }
     layout.plan.check().map(|()| layout)
 }

@@ -82,6 +82,10 @@ impl Internals for Basic {
         Err(Cause::Plan.error("this engine has no declared columns"))
     }
 
+    fn change_checker(&self, _: &Query) -> Result<Conformer, SqlError> {
+        Err(Cause::Plan.error("this engine has no tables"))
+    }
+
     fn table(&self, _: &Query, _: &Context) -> Option<TableInfo> {
         None
     }

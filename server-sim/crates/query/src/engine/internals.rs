@@ -106,6 +106,12 @@ pub trait Internals: Send + Sync {
     /// A column has an unknown type.
     fn conformer(&self, schema: &Schema) -> Result<Conformer, SqlError>;
 
+    /// Like [`Internals::conformer`], for the change records of a table. It only checks, and writes no output.
+    ///
+    /// # Errors
+    /// The query is no table.
+    fn change_checker(&self, table: &Query) -> Result<Conformer, SqlError>;
+
     /// Returns the definition of the table that a query maintains, if it maintains one.
     fn table(&self, query: &Query, context: &Context) -> Option<TableInfo>;
 

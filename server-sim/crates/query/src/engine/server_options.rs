@@ -15,6 +15,10 @@ pub struct ServerOptions {
     pub cascade: Option<bool>,
     /// `SKIP_ERRORS` of `RESUME QUERY`.
     pub skip_errors: Option<bool>,
+    /// `IF_NOT_EXISTS`.
+    pub if_not_exists: Option<bool>,
+    /// `DURATION = UNLIMITED` of `CREATE STREAM … AS`. Release 0.8 cannot parse a stored statement with it.
+    pub keeps_records: Option<bool>,
 }
 
 /// The demand of `CREATE OR REPLACE` on the state of its query. The statement is refused if the demand cannot be met.

@@ -54,7 +54,15 @@ const SKIP_ERRORS: ServerOption = ServerOption {
     accepts: |source| begins(source, &["RESUME", "QUERY"]),
     statements: "RESUME QUERY",
 };
-pub(crate) const SERVER_OPTIONS: [ServerOption; 6] = [HOLD, STRICT, WAIT, STATE, CASCADE, SKIP_ERRORS];
+const IF_NOT_EXISTS: ServerOption = ServerOption {
+    name: "IF_NOT_EXISTS",
+    accepts: |source| {
+        (begins(source, &["CREATE"]) || stores_query(source)) && !begins(source, &["CREATE", "OR"])
+    },
+    statements: "CREATE without OR REPLACE, and INSERT … SELECT",
+};
+pub(crate) const SERVER_OPTIONS: [ServerOption; 7] =
+    [HOLD, STRICT, WAIT, STATE, CASCADE, SKIP_ERRORS, IF_NOT_EXISTS];
 
 impl ServerOption {
     /// The message for the option in a place that does not accept it.
@@ -115,8 +123,20 @@ fn take_options(text: &str) -> Result<Option<(ServerOptions, String)>, SqlError>
         state: STATE.take(&mut rest, POLICIES)?,
         cascade: CASCADE.take(&mut rest, BOOLEANS)?,
         skip_errors: SKIP_ERRORS.take(&mut rest, BOOLEANS)?,
+        if_not_exists: IF_NOT_EXISTS.take(&mut rest, BOOLEANS)?,
+        keeps_records: take_unlimited_duration(&mut rest),
     };
     Ok((options != ServerOptions::default()).then(|| (options, rest.into_owned())))
+}
+
+/// Removes `DURATION = UNLIMITED` from a `CREATE STREAM … AS`. The binder reads any other use of the option.
+fn take_unlimited_duration(text: &mut Cow<'_, str>) -> Option<bool> {
+    let source = mentions(text, "UNLIMITED").then(|| tokenised(text))??;
+    let forms = [&["CREATE", "STREAM"][..], &["CREATE", "OR", "REPLACE", "STREAM"]];
+    forms.iter().find(|words| begins(&source, words) && has_select(&source))?;
+    let (value, rest) = take_from(&source, "DURATION", [("UNLIMITED", true)]).ok()??;
+    *text = rest.into();
+    Some(value)
 }
 
 /// # Errors

@@ -1,5 +1,7 @@
 // Requests to the server that served the page.
 
+import { editionHeader } from './edition.js'
+
 /** Timeout of a request for data. */
 const WITHIN_MS = 10_000
 /** Timeout of an action. The server waits up to 150 s for a connector program. */
@@ -26,7 +28,7 @@ export class Refused extends Error {
  * @throws {Refused} if the server responds with an error
  */
 export async function send(method, path, body, signal) {
-  const headers = { accept: 'application/json', 'content-type': 'application/json' }
+  const headers = { accept: 'application/json', 'content-type': 'application/json', ...editionHeader() }
   const text = typeof body === 'object' ? JSON.stringify(body) : body
   const response = await fetch(path, { method, headers, body: text, signal })
   if (response.ok) return response

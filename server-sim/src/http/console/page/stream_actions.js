@@ -42,6 +42,8 @@ export function createStream() {
       const name = values('name').trim()
       await call('POST', 'streams', {
         stream_name: name,
+        // In a form, a name that is taken is a mistake.
+        if_not_exists: false,
         shard_count: Number(values('shards')),
         replication_factor: values('replicas') === '' ? undefined : Number(values('replicas')),
         backlog_duration: limitOf(values, 'retention'),

@@ -1,5 +1,6 @@
 //! The idempotency key and the delivery time of a record, from its own fields or from its request.
 
+use super::misfits::OnMisfit;
 use crate::http::problem::Problem;
 use crate::http::rest::input::bad_request;
 use crate::http::rest::record::{GivenTime, NewRecord, raw};
@@ -21,6 +22,10 @@ pub(super) struct AppendParams {
     deliver_at: Option<String>,
     /// Delay in milliseconds for records that have no time or delay.
     delay_ms: Option<u64>,
+    /// `refuse` fails at a record with a value that does not fit its declared column, and `ignore` stores it.
+    /// Default: `refuse` with the edition 2027, and otherwise `ignore`.
+    #[param(inline)]
+    on_misfit: Option<OnMisfit>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -72,6 +77,7 @@ pub(super) struct Defaults {
     key: String,
     idempotency_key: Option<String>,
     due_ms: i64,
+    pub(super) on_misfit: Option<OnMisfit>,
 }
 
 impl Defaults {
@@ -81,7 +87,12 @@ impl Defaults {
         let due_ms = due_ms(params.deliver_at, params.delay_ms).map_err(|reason| bad_request(&reason))?;
         let idempotency_key =
             header_key(headers).map_err(|reason| bad_request(&format!("Idempotency-Key: {reason}")))?;
-        Ok(Defaults { key: params.key, idempotency_key, due_ms: due_ms.unwrap_or(0) })
+        Ok(Defaults {
+            key: params.key,
+            idempotency_key,
+            due_ms: due_ms.unwrap_or(0),
+            on_misfit: params.on_misfit,
+        })
     }
 
     /// Whether the position of a record in the body is part of its identity.

@@ -4,6 +4,7 @@
 //! were stored.
 
 use super::annotations::{Annotations, Prepared, of_batch};
+use super::misfits::{ColumnCheck, OnMisfit};
 use super::outcome::{AppendFailure, Span, Stored};
 use crate::audit;
 use crate::auth::Right;
@@ -23,6 +24,7 @@ use hstream_streams::idempotency::Placed;
 use hstream_streams::status::status;
 use hstreamdb_proto::annotations::MAX_BYTES_PER_RECORD;
 use hstreamdb_proto::api::RecordId;
+use hstreamdb_proto::edition::Scope;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -55,6 +57,7 @@ enum Placement {
 pub(super) struct Batches {
     node: Access,
     stream: Arc<Stream>,
+    columns: Option<ColumnCheck>,
     batcher: ShardBatcher<()>,
     /// Bytes read since batches were last sent.
     read: usize,
@@ -92,15 +95,25 @@ impl Batches {
     ///
     /// # Errors
     /// 404 if the stream does not exist; 403 if the caller may not write to it.
-    pub(super) async fn open(calls: &Calls, name: &str) -> Result<Batches, Problem> {
+    pub(super) async fn open(
+        calls: &Calls,
+        name: &str,
+        on_misfit: Option<OnMisfit>,
+    ) -> Result<Batches, Problem> {
         let node = calls.access()?;
         let stream = find(&node, name).await.map_err(problem)?;
+        let by_default = calls.defaults.is(Scope::Producer, "on_misfit", "refuse");
+        let columns = match on_misfit.map_or(by_default, |chosen| chosen == OnMisfit::Refuse) {
+            true => ColumnCheck::of(&node, &stream).await.map_err(problem)?,
+            false => None,
+        };
         let max_record_bytes = usize::try_from(node.config.max_record_size).unwrap_or(usize::MAX);
         let (batcher, ids) = (ShardBatcher::new(max_record_bytes, None), Some(Ids::default()));
         let (appends, spans) = (FuturesUnordered::new(), BTreeMap::new());
         Ok(Batches {
             node,
             stream,
+            columns,
             batcher,
             read: 0,
             appends,
@@ -121,12 +134,15 @@ impl Batches {
     /// Adds the record of a line.
     ///
     /// # Errors
-    /// Fails if this record is too large or due too late, or if an earlier append has failed.
+    /// Fails if this record does not fit, is too large or is due too late, or if an earlier append has failed.
     pub(super) async fn push(
         &mut self,
         line: u64,
         Prepared { record, annotations }: Prepared,
     ) -> Result<(), AppendFailure> {
+        if let Some(Err(misfit)) = self.columns.as_mut().map(|columns| columns.check(&record)) {
+            return self.refuse_line(line, misfit).await;
+        }
         if annotations != Annotations::NONE {
             self.admit(line, annotations).await?;
         }

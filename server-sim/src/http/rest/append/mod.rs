@@ -3,6 +3,7 @@
 mod annotations;
 mod batches;
 mod lines;
+mod misfits;
 mod outcome;
 
 use super::calls::Calls;
@@ -66,7 +67,7 @@ async fn append_record(
     let defaults = Defaults::of(AppendParams::default(), request.headers())?;
     let _charge = charge_body(&context, request.body().size_hint().upper()).await?;
     let JsonBody(record) = JsonBody::<NewRecord>::from_request(request, &context).await?;
-    let mut batches = Batches::open(&calls, &stream).await?;
+    let mut batches = Batches::open(&calls, &stream, None).await?;
     batches
         .push(1, defaults.prepare(1, record).map_err(|reason| bad_request(&reason))?)
         .await
@@ -131,7 +132,7 @@ async fn append_body(
     let (_charge, bytes) = match kind.as_str() {
         "application/x-ndjson" | "application/ndjson" | "application/jsonl" | "application/x-jsonlines" => {
             return lines::append(
-                Batches::open(calls, stream).await?,
+                Batches::open(calls, stream, defaults.on_misfit).await?,
                 request.into_body(),
                 defaults,
                 context,
@@ -161,7 +162,7 @@ async fn append_body(
             (1..).zip(records).map(wire).collect::<Result<Vec<_>, AppendFailure>>()?
         }
     };
-    let mut batches = Batches::open(calls, stream).await?;
+    let mut batches = Batches::open(calls, stream, defaults.on_misfit).await?;
     for (line, record) in (1..).zip(records) {
         batches.push(line, record).await?;
     }

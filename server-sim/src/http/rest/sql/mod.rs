@@ -7,6 +7,7 @@ use super::calls::Calls;
 use super::grpc_status::{sql_problem, status_to_problem};
 use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
+use super::stream_changes::given;
 use crate::api::response;
 use crate::http::context::HttpContext;
 use crate::http::memory::ResponseMemory;
@@ -23,7 +24,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use futures::FutureExt as _;
 use hstreamdb_proto::parse::encoding;
-use hstreamdb_proto::parse::sql::unknown_outcome_warning;
+use hstreamdb_proto::parse::sql::{RowChange, unknown_outcome_warning};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::num::NonZeroU32;
@@ -54,11 +55,13 @@ struct Sql {
     warnings: bool,
     /// A change of a table waits for its outcome, and returns `[{"row_count": n}]` or its error.
     /// `WITH (WAIT = …)` in the statement takes precedence.
-    #[serde(default)]
-    wait: bool,
+    #[serde(default, deserialize_with = "given")]
+    #[schema(value_type = bool, required = false)]
+    wait: Option<bool>,
     /// Run the statement in strict mode, unless it has `WITH (STRICT = …)`.
-    #[serde(default)]
-    strict: bool,
+    #[serde(default, deserialize_with = "given")]
+    #[schema(value_type = bool, required = false)]
+    strict: Option<bool>,
     /// Fail with 504 if the response has not begun after this many milliseconds. A change may still be applied.
     /// Default: 150,000, and no limit for a `SELECT` or with `params`.
     #[schema(value_type = Option<u32>, minimum = 1)]
@@ -97,7 +100,11 @@ async fn run(
 ) -> Result<Response, Problem> {
     let node = calls.access()?;
     let parameters = parameters(params.as_deref())?;
-    let settings = queries(&node).map_err(sql_problem)?.settings().with_defaults(strict, wait);
+    let mut settings = calls.defaults.apply(queries(&node).map_err(sql_problem)?.settings());
+    // A strict change would wait.
+    settings.strict_over_tables &=
+        strict != Some(false) && (wait != Some(false) || RowChange::of(&sql).is_none());
+    (settings.strict, settings.wait) = (strict.filter(|is_strict| *is_strict), wait.unwrap_or(settings.wait));
     let statement = Prepared::new(&node, SqlText { parameters, ..SqlText::new(&sql, settings) })
         .await
         .map_err(sql_problem)?;

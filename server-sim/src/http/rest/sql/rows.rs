@@ -65,10 +65,11 @@ pub(super) async fn reply(
     let mut page = ResultPage { end: true, ..ResultPage::default() };
     let warning = |message| Warning::new("statement", message);
     let Some(returned) = reply.returned.take() else {
-        // Only the header has this warning, because programs count the rows.
+        // Only the header has these warnings, because programs count the rows.
         if reply.column == "record_id" {
             page.warnings.extend(unknown_outcome.map(|text| warning(text.to_owned())));
         }
+        page.warnings.extend(reply.side_warning.take().map(warning));
         page.rows = reply.into_rows();
         return respond((page, None), false).await;
     };

@@ -1,6 +1,7 @@
 //! Keeps the current rows of an updating flow, or of a table.
 
 mod changelog;
+mod checker;
 mod classifying;
 mod clauses;
 mod former_names;
@@ -18,6 +19,7 @@ mod table_rows;
 mod truncation;
 mod view;
 
+pub(crate) use checker::change_checker;
 pub(crate) use classifying::classifier;
 pub(crate) use clauses::check_change;
 pub(crate) use former_names::write_former_fields;

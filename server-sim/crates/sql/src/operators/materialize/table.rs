@@ -333,7 +333,7 @@ pub(super) fn set_row_id(
 }
 
 /// The value that a change gives a column. `NOW()` in a default is the append time.
-fn column_value<'r>(
+pub(super) fn column_value<'r>(
     plan: &TablePlan,
     column: usize,
     fields: &Fields<'r>,

@@ -1,0 +1,125 @@
+//! Finds the query, view or table that a statement would create a second time, and compares the two.
+
+use super::parsed::Parsed;
+use crate::auth::Principal;
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::statement::{NewStatement, QueryTarget};
+use crate::query::running::manager::Queries;
+use hstreamdb_proto::parse::sql::code;
+use std::sync::Arc;
+
+/// The words before the name in a `CREATE`.
+const HEAD: [&str; 10] =
+    ["CREATE", "OR", "REPLACE", "MATERIALIZED", "STREAM", "VIEW", "TABLE", "IF", "NOT", "EXISTS"];
+
+impl Queries {
+    /// Returns the definition with the same result. For `INSERT … SELECT`, it must have the same statement too.
+    pub(crate) fn existing(&self, new: &NewStatement) -> Option<Arc<Definition>> {
+        let stream = self.context.streams.by_name(&new.result).map(|stream| stream.id);
+        let is_same = |stored: &&Arc<Definition>| {
+            let has_result = stored.is_view || stream == Some(stored.result.stream);
+            match new.into {
+                _ if stored.is_deleted() => false,
+                QueryTarget::Stream => {
+                    has_result && !stored.is_view && !stored.terminated && is_same_text(&stored.sql, &new.sql)
+                }
+                _ => new.replaces(stored) || (has_result && new.creates_result_of(stored)),
+            }
+        };
+        self.context.catalog.read().definitions().find(is_same).cloned()
+    }
+
+    /// Returns the definition that `IF_NOT_EXISTS` accepts in place of a new one, and how it differs. A table is not
+    /// accepted for a view, nor a view for a table.
+    pub(crate) fn accepted(
+        &self,
+        caller: &Principal,
+        new: &NewStatement,
+        parsed: &Parsed,
+    ) -> Option<(Arc<Definition>, Option<String>)> {
+        let stored = parsed.accepts_existing().then(|| self.existing(new))??;
+        let is_table = self.context.engine().ok()?.internals().table(&new.query, &new.context).is_some();
+        if stored.is_table != is_table || stored.check_see(caller).is_err() {
+            return None;
+        }
+        let given = parsed.outline.options;
+        let options = [
+            (given.strict, stored.is_strict()),
+            (given.holds_records, stored.holds_records),
+            (given.keeps_records, stored.keeps_results()),
+            (parsed.outline.has_start.then_some(new.options.from_earliest), self.is_from_earliest(&stored)),
+        ];
+        let is_same = is_same_text(&stored.sql, &new.sql)
+            && options.iter().all(|(given, stored)| given.is_none_or(|given| given == *stored));
+        let remedy = match new.into {
+            _ if is_table => "ALTER TABLE changes it",
+            QueryTarget::Stream => "TERMINATE QUERY ends it",
+            _ => "CREATE OR REPLACE changes it",
+        };
+        let difference = match (is_same, stored.terminated) {
+            (true, false) => None,
+            (true, true) => Some("and is terminated; RESUME QUERY continues it".to_owned()),
+            (false, _) => {
+                Some(format!("with another definition, and is unchanged; SHOW CREATE shows it, and {remedy}"))
+            }
+        };
+        let warning =
+            difference.map(|difference| format!("{} already exists {difference}", stored.reader_id()));
+        Some((stored, warning))
+    }
+
+    pub(super) fn is_from_earliest(&self, stored: &Definition) -> bool {
+        let parsed = self.context.engine.as_deref().and_then(|engine| stored.parse(engine).ok());
+        parsed.is_some_and(|(_, options)| options.from_earliest)
+    }
+}
+
+/// Splits a statement before the name of its result.
+pub(super) fn split_head(sql: &str) -> (&str, &str) {
+    sql.split_at(code(sql).find(|token| !HEAD.iter().any(|word| token.is(word))).map_or(0, |name| name.start))
+}
+
+/// Whether two statements are the same apart from their first words, spaces, comments and the option `START`.
+pub(super) fn is_same_text(one: &str, other: &str) -> bool {
+    compared_tokens(one) == compared_tokens(other)
+}
+
+fn compared_tokens(sql: &str) -> Vec<&str> {
+    let mut tokens =
+        Vec::from_iter(code(split_head(sql).1).map(|token| token.text).filter(|text| *text != ";"));
+    let is = |token: &str, word: &str| token.trim_matches(['\'', '"']).eq_ignore_ascii_case(word);
+    let option = tokens.windows(6).enumerate().rev().find_map(|(at, window)| match *window {
+        [before, open @ ("(" | ","), name, "=", value, close]
+            if is(name, "START") && (is(value, "EARLIEST") || is(value, "LATEST")) =>
+        {
+            match (open, close) {
+                (",", _) => Some(at + 1..at + 5),
+                _ if !is(before, "WITH") => None,
+                (_, ")") => Some(at..at + 6),
+                _ => Some(at + 2..at + 6),
+            }
+        }
+        _ => None,
+    });
+    tokens.drain(option.unwrap_or_default());
+    tokens
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_is_ignored_in_any_place_among_the_options() {
+        for (one, other, is_same) in [
+            ("with (start='earliest');", "-- none", true),
+            ("WITH (START = LATEST, TTL = 1)", "WITH (TTL = 1, START = EARLIEST)", true),
+            ("WITH (START = LATEST, TTL = 1)", "WITH (TTL = 2)", false),
+            ("WHERE (start = earliest)", "", false),
+        ] {
+            let one = format!("CREATE VIEW IF NOT EXISTS v AS SELECT a FROM s {one}");
+            let other = format!("CREATE OR REPLACE VIEW v AS SELECT a FROM s {other}");
+            assert_eq!(is_same_text(&one, &other), is_same, "{one}");
+        }
+    }
+}
