@@ -2,6 +2,7 @@
 
 mod catalog;
 mod dialects;
+mod edition;
 mod faults;
 mod forwarding;
 mod joins;

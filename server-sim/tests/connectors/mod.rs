@@ -11,6 +11,7 @@ mod cluster;
 mod column_types;
 mod declared_sinks;
 mod destinations;
+mod edition;
 mod extension;
 mod file_sinks;
 mod included;

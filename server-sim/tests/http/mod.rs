@@ -8,6 +8,7 @@ mod console;
 mod console_peers;
 mod console_tools;
 mod cross_origin;
+mod edition;
 mod large;
 mod metrics;
 mod queues;

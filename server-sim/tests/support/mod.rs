@@ -3,6 +3,7 @@
 
 pub mod clock;
 pub mod consumer;
+pub mod edition;
 pub mod fetch;
 pub mod python;
 pub mod request;

@@ -1,0 +1,50 @@
+//! Tests that the owner of a resource gets the values of an edition as options.
+
+use crate::cluster::support::{Wire, steady_cluster, wire};
+use crate::support::edition::with_edition;
+use hstreamdb_proto::api::{CommandQuery, CreateQueryRequest};
+use hstreamdb_proto::metadata::EDITION;
+use hstreamdb_proto::structure::Object;
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+async fn run(node: &Wire, sql: &str) -> Result<String, Status> {
+    let response =
+        node.clone().execute_query(with_edition(CommandQuery { stmt_text: sql.to_owned() })).await?;
+    Ok(Value::from_iter(response.get_ref().result_set.iter().map(|row| json!(Object(row)))).to_string())
+}
+
+#[tokio::test]
+async fn forwarded_statements_keep_the_values_of_the_edition() {
+    let cluster = steady_cluster(2).await;
+    let (owner, mut other) = (wire(&cluster, 1).await, wire(&cluster, 2).await);
+    for sql in ["CREATE STREAM s", "CREATE TABLE t (id INT PRIMARY KEY)"] {
+        run(&owner, sql).await.expect(sql);
+        run(&other, sql).await.expect(sql);
+    }
+    assert!(run(&other, "INSERT INTO t VALUES (0)").await.unwrap().contains("row_count"));
+    for (sql, reason) in [("INSERT INTO t VALUES (0)", "DuplicateKey"), ("SELECT 1 / id FROM t", "zero")] {
+        let error = run(&other, sql).await.expect_err(sql);
+        assert!(error.message().contains(reason), "{error}");
+    }
+    for (source, option) in [("s", "START = EARLIEST"), ("t", "STRICT = TRUE")] {
+        let create = format!("CREATE OR REPLACE VIEW of_{source} AS SELECT COUNT(*) AS n FROM {source}");
+        run(&owner, &create).await.unwrap();
+        run(&other, &format!("{create} WHERE id > 0")).await.unwrap();
+        let shown = run(&owner, &format!("SHOW CREATE VIEW of_{source}")).await.unwrap();
+        assert!(shown.contains("WHERE") && shown.contains(option), "{shown}");
+    }
+    // Some of these names belong to the first node.
+    for number in 0..6 {
+        let sql = format!("CREATE VIEW v{number} AS SELECT COUNT(*) AS n FROM s");
+        let request = CreateQueryRequest { sql, query_name: format!("q{number}") };
+        for _ in 0..2 {
+            let query = other.create_query(with_edition(request.clone())).await.unwrap().into_inner();
+            assert_eq!(query.query_text, format!("{} WITH (START = EARLIEST)", request.sql));
+        }
+    }
+    let mut unknown = with_edition(CommandQuery { stmt_text: "SHOW STREAMS".to_owned() });
+    unknown.metadata_mut().insert(EDITION, 2026_u16.into());
+    assert_eq!(other.execute_query(unknown).await.unwrap_err().code(), Code::InvalidArgument);
+    cluster.shutdown().await;
+}
