@@ -53,6 +53,30 @@ pub enum LeaseDirective {
     /// From the server: another consumer would start the records sooner that have waited in this one.
     #[doc(hidden)]
     Recall,
+    /// From the consumer: its started records go to other consumers when its lease ends, as in a job queue.
+    #[doc(hidden)]
+    RedeliverOnLeaseEnd,
+    /// From the consumer: it wants the notices that follow.
+    #[doc(hidden)]
+    Listen,
+    /// From the server: the first wait of the subscription's back-off in milliseconds, or 0 if it has none.
+    #[doc(hidden)]
+    BackoffBase(u64),
+    /// From the server: the longest wait of that back-off in milliseconds.
+    #[doc(hidden)]
+    BackoffMax(u64),
+    /// From the server: at least this many records were removed unread.
+    #[doc(hidden)]
+    RemovedUnread(u64),
+    /// From the server: the subscription starts after this many stored records, and there is no later one.
+    #[doc(hidden)]
+    StartsAfter(u64),
+    /// From the server: the consumer is idle because others have all shards.
+    #[doc(hidden)]
+    NoShard,
+    /// From the server: the consumer is idle while records are held up. The status has the reasons.
+    #[doc(hidden)]
+    Stuck,
 }
 
 impl LeaseDirective {
@@ -75,6 +99,15 @@ impl LeaseDirective {
             LeaseDirective::Waited(ms) => (26, ms),
             LeaseDirective::Reclaimed => (27, 0),
             LeaseDirective::Recall => (28, 0),
+            // The workload has 29 to 35.
+            LeaseDirective::RedeliverOnLeaseEnd => (36, 0),
+            LeaseDirective::Listen => (37, 0),
+            LeaseDirective::BackoffBase(ms) => (38, ms),
+            LeaseDirective::BackoffMax(ms) => (39, ms),
+            LeaseDirective::RemovedUnread(records) => (40, records),
+            LeaseDirective::StartsAfter(records) => (41, records),
+            LeaseDirective::NoShard => (42, 0),
+            LeaseDirective::Stuck => (43, 0),
         };
         RecordId { shard_id: 0, batch_id: argument.saturating_add(1), batch_index }
     }
@@ -98,6 +131,14 @@ impl LeaseDirective {
             26 => LeaseDirective::Waited(argument),
             27 => LeaseDirective::Reclaimed,
             28 => LeaseDirective::Recall,
+            36 => LeaseDirective::RedeliverOnLeaseEnd,
+            37 => LeaseDirective::Listen,
+            38 => LeaseDirective::BackoffBase(argument),
+            39 => LeaseDirective::BackoffMax(argument),
+            40 => LeaseDirective::RemovedUnread(argument),
+            41 => LeaseDirective::StartsAfter(argument),
+            42 => LeaseDirective::NoShard,
+            43 => LeaseDirective::Stuck,
             _ => return None,
         })
     }
@@ -133,6 +174,14 @@ mod tests {
             Waited(26),
             Reclaimed,
             Recall,
+            RedeliverOnLeaseEnd,
+            Listen,
+            BackoffBase(38),
+            BackoffMax(39),
+            RemovedUnread(40),
+            StartsAfter(41),
+            NoShard,
+            Stuck,
         ];
         for directive in of_consumers.into_iter().chain(of_servers).chain(of_scheduling) {
             let ids = [Directive::Started.entry(), id, directive.entry(), id, id];

@@ -69,6 +69,13 @@ pub const CAPABILITY_SELECT: &str = "select";
 /// Capability: the server supports `Execute`.
 pub const CAPABILITY_EXECUTE: &str = "execute";
 
+/// Capability: the server applies [`EDITION`] 2027.
+pub const CAPABILITY_EDITION_2027: &str = "edition-2027";
+
+/// Request metadata of the calls that run SQL or create a connector: the year of the edition whose values apply to the
+/// options that the request does not set. Servers before 0.9 ignore it.
+pub const EDITION: &str = "x-hstream-edition";
+
 /// `StreamingFetch` request metadata: decimal `u32`. The number of batches that the server may send before the
 /// consumer grants more credit.
 pub const BATCH_CREDIT: &str = "x-hstream-batch-credit";
@@ -89,6 +96,11 @@ pub const CAPABILITY_SESSION_LEASES: &str = "session-leases";
 /// lease, the response metadata has its duration. Requires version 2 of [`DELIVERY_REPORTS`] and a
 /// [`CONSUMER_INSTANCE`].
 pub const LEASE_MS: &str = "x-hstream-lease-ms";
+
+/// `StreamingFetch` response metadata with a lease: `true` if the subscription's owner supports the directives
+/// `RedeliverOnLeaseEnd` and `Listen` of [`leases`](crate::leases).
+#[doc(hidden)]
+pub const SESSION_OPTIONS: &str = "x-hstream-session-options";
 
 /// `StreamingFetch` response metadata with a lease: `true` if the server has everything that the consumer's earlier
 /// calls had reported, otherwise `false`.

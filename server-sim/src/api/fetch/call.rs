@@ -37,6 +37,9 @@ impl Call {
 
     pub(super) async fn answer(self, node: &Access, serving: Serving) -> Result<Response<Responses>, Status> {
         if self.origin.record_limit != Some(0) {
+            if self.origin.lease.is_some() {
+                node.as_server().subscriptions.count_losses(&serving).await;
+            }
             return self.attach(node, serving);
         }
         let acknowledged = serving.acknowledge(&self.first, self.origin.incarnation).await;
@@ -84,6 +87,7 @@ impl Call {
             (metadata::STRICT_ORDER, is_strict),
             (metadata::SHARED, is_shared),
             (metadata::JOB_QUEUE, is_job_queue),
+            (metadata::SESSION_OPTIONS, lease.is_some()),
         ];
         for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
             response.metadata_mut().insert(key, MetadataValue::from_static("true"));

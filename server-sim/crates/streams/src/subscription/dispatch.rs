@@ -79,11 +79,13 @@ impl LiveSubscription {
         // The batch that was admitted last. Its records are usually sent next.
         let mut admitted: Option<(ShardId, StoredBatch)> = None;
         let mut waiting = WaitingBatches::default();
+        let mut losses_due = trims_due;
         loop {
             let now = Instant::now();
             if now >= trims_due {
                 trims_due = now + TRIM_CHECK_INTERVAL;
                 self.refresh();
+                self.send_notices(&mut losses_due, now);
             }
             while let Some(Some((shard, tail, open))) = tails.next().now_or_never() {
                 tails.extend(note(shard, tail, open));

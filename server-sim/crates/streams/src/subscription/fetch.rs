@@ -8,6 +8,7 @@ use crate::limits::Budget;
 use futures::{Stream, StreamExt as _};
 use hstream_store::background;
 use hstreamdb_proto::api::{RecordId, StreamingFetchRequest, StreamingFetchResponse};
+use hstreamdb_proto::leases::{self, LeaseDirective};
 use hstreamdb_proto::{directives, id_runs, merged};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -197,6 +198,9 @@ impl Reader {
         }
         self.live.ack(&ids, self.sender);
         if self.reports {
+            if leases::parse(&reported).any(|(directive, _)| directive == LeaseDirective::Listen) {
+                self.live.listen(self.id);
+            }
             self.live.report(self.id, &reported, reason, !ids.is_empty());
         }
     }

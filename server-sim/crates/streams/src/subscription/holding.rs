@@ -5,6 +5,7 @@ use super::entries::Entry;
 use super::lag::progress;
 use super::live::read_checkpoints;
 use super::registry::Subscriptions;
+use super::serving::Serving;
 use super::settings_keys::{self, HOLDS};
 use crate::error::Result;
 use crate::stream::holds::{Positions, ReadCursor, Reader, ReaderCatalog, ReaderId};
@@ -12,6 +13,10 @@ use async_trait::async_trait;
 use hstream_cluster::ownership::Kind;
 use hstream_store::Expect;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a consumer waits for the count of removed records.
+const MAX_ATTACH_DELAY: Duration = Duration::from_millis(100);
 
 impl Subscriptions {
     /// Returns whether a subscription holds the records that are not acknowledged yet.
@@ -48,6 +53,28 @@ impl Subscriptions {
             .collect()
     }
 
+    /// Updates the count of removed records before the first consumer attaches, which may stay only for a moment.
+    #[doc(hidden)]
+    pub async fn count_losses(self: &Arc<Self>, Serving(live): &Serving) {
+        let is_first = !live.state().has_consumers();
+        if is_first && let Ok(definition) = self.get(&live.definition.id) {
+            let sample = self.streams.sample_now(self.reader(&definition), self.clone());
+            let _ = tokio::time::timeout(MAX_ATTACH_DELAY, Box::pin(sample)).await;
+        }
+    }
+
+    fn reader(&self, definition: &Definition) -> Reader {
+        Reader {
+            id: definition.reader_id(),
+            streams: vec![definition.stream],
+            held: Vec::from_iter(self.holds_records(definition).then_some(definition.stream)),
+            generation: definition.incarnation,
+            // Clients use a subscription with an empty window only to retain data.
+            is_here: definition.max_unacked() > 0
+                && self.ownership.is_here(Kind::Subscription, &definition.id),
+        }
+    }
+
     fn entry_of(&self, reader: &ReaderId) -> Option<Arc<Entry>> {
         self.entry(&reader.name).ok().filter(|entry| entry.definition().reader_id() == *reader)
     }
@@ -56,16 +83,7 @@ impl Subscriptions {
 #[async_trait]
 impl ReaderCatalog for Subscriptions {
     fn readers(&self) -> Vec<Reader> {
-        let reader = |definition: Arc<Definition>| Reader {
-            id: definition.reader_id(),
-            streams: vec![definition.stream],
-            held: Vec::from_iter(self.holds_records(&definition).then_some(definition.stream)),
-            generation: definition.incarnation,
-            // Clients use a subscription with an empty window only to retain data.
-            is_here: definition.max_unacked() > 0
-                && self.ownership.is_here(Kind::Subscription, &definition.id),
-        };
-        self.with_prefix("").into_iter().map(reader).collect()
+        self.with_prefix("").iter().map(|definition| self.reader(definition)).collect()
     }
 
     async fn catch_up(&self) -> Result<()> {

@@ -35,6 +35,8 @@ pub(super) struct Lease {
     pub(super) is_stored: bool,
     /// Whether the consumer has had calls that were long enough to be reported.
     has_long_calls: bool,
+    /// Whether the consumer has asked that its started records move when the lease ends.
+    pub(super) redelivers: bool,
 }
 
 /// The leases as the next owner reads them.
@@ -99,6 +101,7 @@ impl Leases {
                     is_continued,
                     is_stored: false,
                     has_long_calls: true,
+                    redelivers: false,
                 },
             );
             leases.former.insert(id);
@@ -144,6 +147,12 @@ impl Leases {
         is_first
     }
 
+    pub(super) fn redeliver_at_end(&mut self, id: ConsumerId) {
+        if let Some(lease) = self.by_consumer.get_mut(&id) {
+            lease.redelivers = true;
+        }
+    }
+
     /// Grants a lease to a call. It replaces the lease of the instance's last call.
     pub(super) fn grant(&mut self, id: ConsumerId, instance: String, duration: Duration, now: Instant) {
         let mut lease = Lease {
@@ -154,9 +163,11 @@ impl Leases {
             is_continued: false,
             is_stored: false,
             has_long_calls: false,
+            redelivers: false,
         };
         if let Some(earlier) = self.call_of(&lease.instance) {
             lease.has_long_calls = self.get(earlier).is_some_and(|earlier| earlier.has_long_calls);
+            lease.redelivers = self.get(earlier).is_some_and(|earlier| earlier.redelivers);
             if self.former.contains(&earlier) {
                 self.former.insert(id);
             }

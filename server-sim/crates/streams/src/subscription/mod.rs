@@ -12,6 +12,7 @@
 //! | `saving` | the task that stores its checkpoints, snapshots and leases |
 //! | `lag`, `seek` | measuring and changing the position |
 //! | `status` | the reasons why a subscription is stuck |
+//! | `notices` | what consumers are told about removed and skipped records |
 //! | `holding` | its hold on the stream, and its positions for counting removed records |
 //! | `policy` | redelivery and dead-letter settings |
 //! | `queue_settings` | back-off and ordering settings |
@@ -61,6 +62,7 @@ mod lag;
 mod lane_limit;
 mod leases;
 mod live;
+mod notices;
 mod outbox;
 mod part;
 mod policy;

@@ -55,7 +55,7 @@ struct Inner {
     reclaimed: BTreeMap<ShardId, u64>,
     /// Whether the consumer has to be told of a recall.
     is_recalled: bool,
-    /// The subscription's settings, if they have changed since the consumer was told.
+    /// The subscription's settings and the notices that the consumer has not been sent yet.
     settings: Vec<LeaseDirective>,
     /// The credit of a consumer with a lease.
     lease_credit: Option<LeaseCredit>,
@@ -292,10 +292,12 @@ impl Outbox {
         wake(inner);
     }
 
-    /// Tells the consumer, before any batch, the subscription's current settings.
+    /// Tells the consumer, before any batch, current settings or notices. Each replaces an unsent one of its kind.
     pub(super) fn announce(&self, settings: Vec<LeaseDirective>) {
         let mut inner = self.inner.lock();
-        inner.settings = settings;
+        let kind = std::mem::discriminant::<LeaseDirective>;
+        inner.settings.retain(|unsent| settings.iter().all(|new| kind(new) != kind(unsent)));
+        inner.settings.extend(settings);
         wake(inner);
     }
 

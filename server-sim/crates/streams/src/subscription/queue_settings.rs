@@ -42,14 +42,17 @@ impl QueueSettings {
     /// the maximum shortens it by up to a fifth. It stays between the base and the maximum.
     pub(super) fn backoff(&self, attempts: u32, jitter: f64) -> Duration {
         let Some(doublings) = attempts.checked_sub(1) else { return Duration::ZERO };
-        let max = match self.backoff_max_ms {
-            0 => DEFAULT_BACKOFF_MAX_MS.max(self.backoff_base_ms),
-            max => max,
-        };
         let wait = self.backoff_base_ms.saturating_mul(2u64.saturating_pow(doublings));
-        let longest = wait.saturating_add(wait / 4).min(max).min(MAX_DELAY_MS);
+        let longest = wait.saturating_add(wait / 4).min(self.longest_backoff_ms()).min(MAX_DELAY_MS);
         let shortest = (longest - longest / 5).max(self.backoff_base_ms).min(longest);
         Duration::from_millis(shortest + ((longest - shortest) as f64 * jitter) as u64)
+    }
+
+    pub(super) fn longest_backoff_ms(&self) -> u64 {
+        match self.backoff_max_ms {
+            0 => DEFAULT_BACKOFF_MAX_MS.max(self.backoff_base_ms),
+            max => max,
+        }
     }
 
     /// Checks the ranges of the settings.

@@ -3,7 +3,9 @@
 //! The node that owns a reader, or would own it, counts for it, whether it is running or not.
 
 use super::super::holds::read_counter::ReadCounter;
-use super::super::holds::reader::{ListedReader, Positions, Reader, ReaderId, ReaderKind, cursor_at};
+use super::super::holds::reader::{
+    ListedReader, Positions, Reader, ReaderCatalog, ReaderId, ReaderKind, cursor_at,
+};
 use super::super::holds::removals::{ReadCursor, RemovedUnread, Sample, Span};
 use super::super::holds::tally::Tally;
 use super::super::{Stream, StreamId};
@@ -107,6 +109,32 @@ impl Streams {
     #[doc(hidden)]
     pub fn known_removed_unread(&self, reader: &ReaderId) -> RemovedUnread {
         self.tallies.losses(reader).total
+    }
+
+    /// Samples one reader. The periodic task logs and stores the result, and repeats a sample that fails.
+    pub(crate) async fn sample_now(&self, reader: Reader, catalog: Arc<dyn ReaderCatalog>) {
+        let tally = self.tallies.get_or_create(&reader.id);
+        let _ = self.sample_reader(&ListedReader { reader, catalog }, &tally).await;
+    }
+
+    /// Returns the number of lost records of which a reader's application has not been told, and marks them as told.
+    ///
+    /// That mark is not stored. The losses from before this node's start count unless `positions` are beyond them.
+    pub(crate) fn take_untold_losses(
+        &self,
+        reader: &ReaderId,
+        positions: impl FnOnce() -> Vec<(ShardId, Lsn)>,
+    ) -> u64 {
+        let tally = self.tallies.get_or_create(reader);
+        let mut state = tally.state();
+        let counted = state.counted;
+        if let Some(told) = state.told.replace(counted) {
+            return counted - told;
+        }
+        drop(state);
+        let losses = self.tallies.losses(reader);
+        let is_recent = positions().into_iter().any(|(shard, position)| losses.is_at_loss(shard, position));
+        if is_recent { losses.total.records } else { counted }
     }
 
     /// Returns the number of records that were removed unread since this node started, for the readers that it counts

@@ -141,6 +141,11 @@ impl Losses {
             .is_some_and(|counted| counted.after <= span.after && span.up_to <= counted.up_to)
     }
 
+    /// Returns whether a reader at `position` has yet to read a record after the shard's last loss.
+    pub(crate) fn is_at_loss(&self, shard: ShardId, position: Lsn) -> bool {
+        self.counted.get(&shard).is_some_and(|counted| position <= counted.up_to)
+    }
+
     /// Adds removed records. If their number is unknown, a span with new LSNs counts as one record.
     pub(crate) fn add(&mut self, shard: ShardId, span: Option<Span>, records: Option<u64>) {
         let counted = self.counted.get(&shard).copied();

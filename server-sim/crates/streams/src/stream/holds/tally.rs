@@ -42,6 +42,8 @@ pub(in crate::stream) struct TallyState {
     pub counted: u64,
     /// The time of the last warning, and the count by then.
     pub logged: Option<(Instant, u64)>,
+    /// The count when the reader's application was last told of its losses.
+    pub told: Option<u64>,
 }
 
 impl TallyState {

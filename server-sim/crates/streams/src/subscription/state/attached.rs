@@ -5,6 +5,7 @@ use super::waiting_times::Outlook;
 use crate::limits::Budget;
 use crate::subscription::outbox::Outbox;
 use hstream_store::ShardId;
+use hstreamdb_proto::leases::LeaseDirective;
 use hstreamdb_proto::sessions::SessionKind;
 use hstreamdb_proto::workload::{Activity, Workload};
 use std::sync::Arc;
@@ -57,6 +58,17 @@ pub(super) struct Attached {
     pub(super) fill_ends_at: Option<Instant>,
     /// It has a lease, and is still reporting what remains of its earlier calls.
     pub(super) is_resuming: bool,
+    /// `None` unless it has asked for notices.
+    pub(super) listener: Option<Listener>,
+}
+
+/// What a consumer has been told about its idleness.
+#[derive(Debug, Default)]
+pub(super) struct Listener {
+    /// The notice that applies, and since when.
+    pub(super) pending: Option<(LeaseDirective, Instant)>,
+    /// Each notice is sent once in a call.
+    pub(super) sent: Vec<LeaseDirective>,
 }
 
 impl Attached {

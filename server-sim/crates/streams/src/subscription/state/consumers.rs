@@ -72,6 +72,7 @@ impl State {
             retry_pace: RetryPace::default(),
             limits_lanes_at: now,
             fill_ends_at: None,
+            listener: None,
             is_resuming: kind.resumes(),
         };
         self.announce_rules(&attached);
@@ -176,11 +177,12 @@ impl State {
     }
 
     /// Frees the unstarted records of a consumer whose call is over. The others wait for the ack timeout, because
-    /// their handlers may still be running, but leave the window. In a job queue they wait neither for that nor for the
-    /// back-off.
+    /// their handlers may still be running, but leave the window. In a job queue, or if the consumer has asked for it,
+    /// they wait neither for that nor for the back-off.
     fn end_lease(&mut self, id: ConsumerId, now: Instant) {
-        let (departure, is_job_queue) = (self.departure(id, false), self.queue.job_queue);
-        let at_once = is_job_queue || self.rules.redeliver_on_disconnect;
+        let departure = self.departure(id, false);
+        let redelivers = self.queue.job_queue || self.leases.get(id).is_some_and(|lease| lease.redelivers);
+        let at_once = redelivers || self.rules.redeliver_on_disconnect;
         self.change_held(id, |state| {
             let departed = state.departed(departure);
             let was_last = (1..=departed.attempts).contains(&departure.max_deliveries);
@@ -189,7 +191,7 @@ impl State {
                     departed.failed(Stage::Waiting, None)
                 }
                 Stage::Sent => state.waiting(),
-                _ if is_job_queue && !was_last => departed.failed(Stage::Waiting, None),
+                _ if redelivers && !was_last => departed.failed(Stage::Waiting, None),
                 _ if at_once => departed.until(now),
                 _ => departed,
             })

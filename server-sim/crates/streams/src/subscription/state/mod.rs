@@ -10,6 +10,7 @@ mod filling;
 mod handover;
 mod lanes;
 mod new_records;
+mod notices;
 mod outlook;
 mod progress;
 mod redelivery;
@@ -268,6 +269,7 @@ impl State {
     pub(super) fn set_backoff(&mut self, settings: QueueSettings) {
         let QueueSettings { backoff_base_ms, backoff_max_ms, .. } = settings;
         self.queue = QueueSettings { backoff_base_ms, backoff_max_ms, ..self.queue };
+        self.notify_all(&self.backoff_notices());
     }
 
     pub(super) fn queue_settings(&self) -> QueueSettings {

@@ -47,8 +47,10 @@ impl State {
             consumer.active_at = now;
         }
         for (directive, _) in leases::parse(entries) {
-            if matches!(directive, LeaseDirective::ByteCredit(_)) {
-                self.resume(id, now);
+            match directive {
+                LeaseDirective::ByteCredit(_) => self.resume(id, now),
+                LeaseDirective::RedeliverOnLeaseEnd => self.leases.redeliver_at_end(id),
+                _ => {}
             }
             self.note_outlook(id, directive, now);
             outbox.grant(directive);

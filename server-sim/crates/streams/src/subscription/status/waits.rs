@@ -54,6 +54,11 @@ impl Waits {
         }
     }
 
+    /// Returns whether a cause applies that working consumers do not resolve.
+    pub(in crate::subscription) fn has_fault(&self) -> bool {
+        self.by_cause.range(..=Cause::Stalled).next().is_some()
+    }
+
     /// Returns the name and the sentence of each reason.
     pub(in crate::subscription) fn reasons(&self) -> impl Iterator<Item = (&'static str, String)> {
         self.by_cause.iter().map(|(cause, wait)| wait.reason(*cause))
