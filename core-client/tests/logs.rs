@@ -14,7 +14,7 @@ use std::{
 
 /// Captured log output.
 #[derive(Clone, Default)]
-struct Written(Arc<Mutex<Vec<u8>>>);
+pub struct Written(Arc<Mutex<Vec<u8>>>);
 
 impl Write for Written {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -29,7 +29,7 @@ impl Write for Written {
 
 impl Written {
     /// Captures the output of this thread until the guard is dropped.
-    fn capture() -> (Self, impl Sized) {
+    pub fn capture() -> (Self, impl Sized) {
         let written = Written::default();
         let output = written.clone();
         let subscriber =
@@ -41,7 +41,7 @@ impl Written {
     }
 
     /// Returns the client's lines at the usual log levels.
-    fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<String> {
         let text = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
         text.lines().filter(|line| line.contains(" hstreamdb::")).map(str::to_owned).collect()
     }

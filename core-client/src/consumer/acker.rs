@@ -65,6 +65,11 @@ impl Acker {
         }
     }
 
+    /// Returns an acker without a consumer.
+    pub(super) fn detached(subscription: &str) -> Self {
+        Acker { shared: Weak::new(), subscription: subscription.into(), delivery: None }
+    }
+
     /// Returns an acker whose calls for the records of `batch` refer to this delivery of them.
     ///
     /// Other calls with ids refer to the latest delivery. With this acker, a late `ack` of a nacked record does

@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::cluster::BoundCall;
 use crate::error::Result;
 use crate::options::OptionValue;
+use hstreamdb_proto::edition::Scope;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,7 +55,13 @@ impl Client {
 
 impl ConsumerBuilder {
     fn new(client: Client, subscription: &str) -> Self {
-        let settings = Settings { tracing: client.cluster.settings().tracing, ..Settings::default() };
+        let of_client = client.cluster.settings();
+        let handler_defaults = of_client.defaults(Scope::Handler).collect();
+        let mut settings = Settings { tracing: of_client.tracing, handler_defaults, ..Settings::default() };
+        for (name, value) in of_client.defaults(Scope::Consumer) {
+            let applied = settings.set(name, value.into());
+            debug_assert!(applied.is_ok(), "{applied:?}");
+        }
         ConsumerBuilder { client, subscription: subscription.to_owned(), settings }
     }
 
@@ -182,6 +189,22 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Sets whether the end of the [lease](Self::lease) also moves the started records to other consumers, and signals
+    /// their handlers. Otherwise they wait for the ack timeout, except on a job queue. Default: true with an edition.
+    ///
+    /// With a server before 0.9, [`start`](Self::start) then fails with `Unimplemented`.
+    pub fn redeliver_on_lease_end(mut self, redelivers: bool) -> Self {
+        self.settings.redeliver_on_lease_end = redelivers;
+        self
+    }
+
+    /// Sets the delay of a nack that names none, if the subscription has no back-off. It doubles with each delivery of
+    /// the record, up to a minute. Default: 1 s with an edition, otherwise zero.
+    pub fn nack_backoff(mut self, first: Duration) -> Self {
+        self.settings.nack_backoff = first;
+        self
+    }
+
     /// Sets how long the consumer keeps extending the ack deadline of pulled records that have no outcome yet. Default:
     /// zero, which extends none, or one hour on a job queue. Handlers use
     /// [`RunOptions::max_ack_extension`](crate::RunOptions::max_ack_extension).
@@ -204,7 +227,7 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Starts the consumer. Receive its batches with [`Consumer::next_batch`].
+    /// Starts the consumer. Process its records with [`Consumer::run_records`].
     ///
     /// Returns once the consumer is attached, or after the request timeout. In the latter case the consumer
     /// keeps trying in the background, indefinitely unless a reconnect limit is set.
@@ -223,6 +246,7 @@ impl ConsumerBuilder {
     ///
     /// # Errors
     /// As for [`start`](Self::start). The sink's `closed` is not called in that case.
+    #[doc(hidden)]
     pub async fn start_with_sink(self, sink: Arc<dyn ConsumerSink>) -> Result<Consumer> {
         self.starting(Some(sink)).await
     }

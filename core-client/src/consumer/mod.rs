@@ -18,6 +18,7 @@ mod idle_probe;
 mod incarnation_check;
 mod nack;
 mod name;
+mod notices;
 mod owner;
 mod pause;
 mod pull;
@@ -37,6 +38,7 @@ pub use event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
 pub use handler::contract;
 pub use handler::{
     Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, OrderBy, RunOptions,
+    with_state,
 };
 pub use stream::ConsumerStream;
 
@@ -244,6 +246,7 @@ impl Consumer {
     }
 
     /// Allows the sink to receive `batches` more batches.
+    #[doc(hidden)]
     pub fn grant(&self, batches: u32) {
         self.0.credits.add(u64::from(batches));
     }
@@ -252,6 +255,7 @@ impl Consumer {
     ///
     /// A batch that exceeds this demand arrives in [parts](ConsumerSink::part). The attempt and the ack timeout
     /// of a record start when its part is delivered. Credit for whole batches is used first.
+    #[doc(hidden)]
     pub fn grant_records(&self, records: u64) {
         self.0.credits.add_records(records);
     }
@@ -259,6 +263,7 @@ impl Consumer {
     /// Replaces the sink's remaining credit. 0 withdraws unused credit, and `None` removes the limit.
     ///
     /// A batch that is already being passed to the sink still arrives.
+    #[doc(hidden)]
     pub fn set_granted(&self, batches: Option<u64>) {
         self.0.credits.set(batches);
     }
@@ -432,6 +437,7 @@ pub struct ConsumerStats {
 
 fn begin_stop(shared: &ConsumerShared, timeout: Duration) -> Deadlines {
     let deadlines = Deadlines::after(timeout.min(MAX_WAIT));
+    shared.with(Deliveries::note_stop);
     shared.request_stop(deadlines);
     deadlines
 }

@@ -13,8 +13,8 @@ impl Consumer {
     /// Reports that records have failed, so that the server redelivers them after `delay` instead of after the
     /// ack timeout. Never blocks.
     ///
-    /// With `None`, the subscription's back-off applies; without a back-off, the server redelivers them
-    /// immediately. The attempt counts towards `max_deliveries`.
+    /// With `None`, the subscription's back-off applies; without one, the consumer's
+    /// [`nack_backoff`](super::ConsumerBuilder::nack_backoff). The attempt counts towards `max_deliveries`.
     ///
     /// The first outcome of a delivery stands. Records that are already acknowledged, nacked or rejected are
     /// skipped, and neither a later [`ack`](Self::ack) nor the return of a handler acknowledges nacked records.

@@ -66,6 +66,8 @@ pub(super) struct ConsumerShared {
     pub changed: Notify,
     pub wake_session: Notify,
     pub wake_timer: Notify,
+    /// Asks for the status of the subscription to be logged.
+    pub stuck: Notify,
     pub control: watch::Sender<Control>,
     pub state: watch::Sender<ConsumerState>,
     pub report: watch::Sender<Option<StopReport>>,
@@ -121,6 +123,7 @@ impl ConsumerShared {
             changed: Notify::new(),
             wake_session: Notify::new(),
             wake_timer: Notify::new(),
+            stuck: Notify::new(),
             control: watch::Sender::new(Control::Run),
             state: watch::Sender::new(ConsumerState::Connecting),
             report: watch::Sender::new(None),
@@ -149,7 +152,11 @@ impl ConsumerShared {
         let had_overdue = deliveries.overdue > 0;
         let result = transition(&mut deliveries);
         let (wakes, has_overdue) = (deliveries.take_wakes(), deliveries.overdue > 0);
+        let notices = wakes.notices.then(|| deliveries.take_notices());
         drop(deliveries);
+        for notice in notices.into_iter().flatten() {
+            self.tell(notice);
+        }
         if wakes.all_takers {
             self.available.notify_waiters();
             self.changed.notify_waiters();

@@ -75,6 +75,7 @@ impl Worker {
         tokio::select! {
             biased;
             () = shared.tick() => {}
+            () = shared.watch_idleness(self.cluster.clone()) => {}
             clean = self.run_sessions() => finish.clean = clean,
         }
     }
@@ -395,6 +396,7 @@ impl Drop for Finish {
     fn drop(&mut self) {
         let (unsent_acks, error) = self.shared.with(|deliveries| {
             deliveries.refuses_outcomes = true;
+            deliveries.notice_missing_acks();
             let unsent_acks = deliveries.pending_acks.unsent() + deliveries.pending_acks.unconfirmed();
             // This has no effect after a stop or a failure.
             deliveries.end(

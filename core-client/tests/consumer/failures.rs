@@ -1,9 +1,11 @@
 //! Tests of the reports of handler failures, and of the actions that follow them.
 
 use super::queue::{Queue, limit};
+use super::soon;
 use hstream_testkit::simulated_test;
 use hstreamdb::{
-    Error, ErrorKind, FailureAction, FailureReason, ReceivedRecord, RunOptions, bindings::InvalidRecord,
+    Error, ErrorKind, FailureAction, FailureReason, HandlerContext, ReceivedRecord, RunOptions,
+    bindings::InvalidRecord, with_state,
 };
 use std::future::ready;
 use std::sync::{Arc, Mutex};
@@ -49,4 +51,31 @@ async fn every_failure_is_reported_with_its_action_and_an_invalid_record_is_not_
         (2, FailureReason::Panic, "reject"),
     ];
     assert_eq!(*reports.lock().unwrap(), expected);
+}
+
+#[simulated_test]
+async fn on_failure_finds_the_error_of_a_handler_with_state() {
+    async fn save(text: &'static str, _: ReceivedRecord, _: HandlerContext) -> std::io::Result<()> {
+        Err(std::io::Error::other(text))
+    }
+    let mut queue = Queue::new(1, limit(5)).await;
+    queue.append(1, 1).await;
+    let options = RunOptions::new().on_failure(|failure| match failure.downcast_ref::<std::io::Error>() {
+        Some(_) => FailureAction::Stop,
+        None => FailureAction::Acknowledge,
+    });
+    let consumer = queue.consumer(0).await;
+    let error =
+        soon(consumer.run_records_with(options, with_state("the disk is full", save))).await.unwrap_err();
+    let causes = std::iter::successors(std::error::Error::source(&error), |&cause| cause.source());
+    assert_eq!(causes.filter(|cause| cause.to_string().contains("the disk is full")).count(), 1);
+}
+
+#[test]
+fn a_test_context_accepts_outcomes_and_simulates_a_stop() {
+    let context = HandlerContext::for_test(3);
+    assert_eq!((context.delivery_count(), context.is_cancelled()), (Some(3), false));
+    context.reject("no stock").unwrap();
+    context.cancel_token().cancel();
+    assert!(context.is_stopping() && context.is_cancelled());
 }

@@ -23,19 +23,19 @@ async fn queue(options: QueueOptions, keys: &[&str]) -> (TestNode, Client) {
     (node, client)
 }
 
-async fn client_behind(link: &Link, node: &TestNode) -> Client {
+pub async fn client_behind(link: &Link, node: &TestNode) -> Client {
     let mapping = vec![(node.address().to_string(), link.address().to_string())];
     client_builder().url(link.url()).set("host_mapping", mapping).unwrap().connect().await.unwrap()
 }
 
 /// A running call. It fails when this is dropped.
-struct Call {
-    key: String,
-    context: HandlerContext,
-    succeed: oneshot::Sender<()>,
+pub struct Call {
+    pub key: String,
+    pub context: HandlerContext,
+    pub succeed: oneshot::Sender<()>,
 }
 
-fn work(consumer: Consumer, options: RunOptions) -> UnboundedReceiver<Call> {
+pub fn work(consumer: Consumer, options: RunOptions) -> UnboundedReceiver<Call> {
     let (calls, called) = unbounded_channel();
     let handler = move |record: ReceivedRecord, context| {
         let (succeed, result) = oneshot::channel();

@@ -19,6 +19,7 @@ mod gathering;
 mod identity;
 mod job_key;
 mod measurements;
+mod notices;
 mod occupied;
 mod open_records;
 mod outcomes;
@@ -30,6 +31,7 @@ mod receiving;
 mod redelivery;
 mod released;
 mod reports;
+mod retry_times;
 mod sending;
 mod small_batches;
 mod started;
@@ -45,9 +47,11 @@ pub(super) use call_signal::{CallLimits, CallSignal, Limit, RunSignals};
 pub(super) use calls::Begin;
 pub(super) use identity::Identity;
 pub(super) use job_key::JobKey;
+pub(super) use notices::Notice;
 pub(super) use outcomes::{Ending, Refusal, Release};
 pub(super) use receiving::{NewestBatch, SessionTerms};
 pub(super) use released::DeliveryId;
+pub(super) use retry_times::RetryTimes;
 pub(super) use sending::Message;
 pub(super) use taking::{HandlerDemand, Take, Taken};
 pub(super) use unended::Verdict;
@@ -81,6 +85,8 @@ pub(super) struct Wakes {
     pub timer: bool,
     /// The log: the application would be faster with batch limits.
     pub small_batches: bool,
+    /// The log: [`Deliveries::take_notices`] has something.
+    pub notices: bool,
 }
 
 /// The consumer's permission to start records, from a server with leases.
@@ -112,6 +118,9 @@ pub(super) struct Deliveries {
     ack_timeout: Option<Duration>,
     /// The subscription's delivery limit, if this session's server has announced it. 0 means no limit.
     max_deliveries: Option<u64>,
+    /// The subscription's back-off, as last announced.
+    backoff: retry_times::Backoff,
+    notices: notices::Notices,
     /// The subscription's `max_unacked_records`, as last seen.
     pub window: u64,
     /// The last observed identity of the subscription.
@@ -164,6 +173,8 @@ impl Deliveries {
             lease: None,
             ack_timeout: None,
             max_deliveries: None,
+            backoff: retry_times::Backoff::default(),
+            notices: notices::Notices::default(),
             window: u64::MAX,
             identity: Identity::default(),
             seen: RedeliveryTracker::default(),
@@ -214,6 +225,12 @@ impl Deliveries {
 
     pub fn is_job_queue(&self) -> bool {
         self.terms.is_some_and(|terms| terms.is_job_queue)
+    }
+
+    /// Whether the server gives the started records to other consumers when the lease ends.
+    fn loses_started_with_lease(&self) -> bool {
+        self.is_job_queue()
+            || (self.settings.redeliver_on_lease_end && self.terms.is_some_and(|terms| terms.takes_options))
     }
 
     fn has_lapsed(&self, now: Instant) -> bool {

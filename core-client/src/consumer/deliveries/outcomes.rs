@@ -86,6 +86,7 @@ impl Deliveries {
     fn settle(&mut self, runs: impl Iterator<Item = Run> + Clone, count: usize) -> Result<(), Refusal> {
         self.pending_acks.ack_runs(runs.clone(), count).map_err(|PendingAcksFull| Refusal::Full)?;
         runs.for_each(|run| self.released.remove(run));
+        self.notices.has_outcome = true;
         Ok(())
     }
 
@@ -148,19 +149,29 @@ impl Deliveries {
         };
         let ids: Vec<RecordId> = ids.iter().filter(applies).copied().collect();
         let (runs, is_full) = (runs_of(&ids), self.reports.is_full());
+        self.notices.has_outcome = true;
+        let mut kind_of = |run| match release {
+            Release::Nack { delay_ms, .. } => {
+                Kind::Plain(Directive::Nack(delay_ms.or_else(|| self.nack_delay_ms(run))))
+            }
+            Release::Reject { .. } => Kind::Plain(Directive::Reject),
+            Release::Postpone { delay_ms } => Kind::Postpone(delay_ms),
+        };
+        let reports: Vec<(Kind, Run)> = runs.iter().map(|run| (kind_of(*run), *run)).collect();
         self.report_starts_of(&runs);
         self.released.release(&ids, delivery, !is_full);
         self.close_runs(&runs, (!matches!(release, Release::Reject { .. })).then_some(true));
         if is_full {
             return Err(Refusal::Full);
         }
-        let (kind, reason) = match release {
-            Release::Nack { delay_ms, reason } => (Kind::Plain(Directive::Nack(delay_ms)), Some(reason)),
-            Release::Reject { reason } => (Kind::Plain(Directive::Reject), Some(reason)),
-            Release::Postpone { delay_ms } => (Kind::Postpone(delay_ms), None),
+        let reason = match release {
+            Release::Nack { reason, .. } | Release::Reject { reason } => {
+                Some(directives::reason(reason).into())
+            }
+            Release::Postpone { .. } => None,
         };
         if self.kind().reports_failures() {
-            self.reports.push(kind, runs, reason.map(|reason| directives::reason(reason).into()).as_ref());
+            reports.into_iter().for_each(|(kind, run)| self.reports.push(kind, [run], reason.as_ref()));
             (self.reports.is_due, self.wakes.session) = (true, true);
         }
         Ok(())
@@ -198,6 +209,7 @@ impl Deliveries {
         let runs = runs_of(ids);
         self.vacate_pulled(ids);
         self.close_runs(&runs, None);
+        self.notices.pulled_records = self.notices.pulled_records.saturating_sub(ids.len() as u64);
         self.report(Kind::Plain(Directive::Returned), runs, None);
     }
 

@@ -8,7 +8,7 @@ use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
 use super::reports::Kind;
 use super::started::Started;
-use super::{Deliveries, DeliveryId, Identity, JobKey, Lease};
+use super::{Deliveries, DeliveryId, Identity, JobKey, Lease, Notice};
 use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
 use hstreamdb_proto::api;
 use hstreamdb_proto::directives::{self, Directive};
@@ -35,12 +35,14 @@ pub(in crate::consumer) struct SessionTerms {
     pub counts_batches: bool,
     /// Whether the server holds back a record until the earlier records of its key are finished.
     pub has_strict_order: bool,
-    /// Whether the subscription had a back-off when the session began. Servers before 0.7 do not tell.
+    /// Whether the subscription has a back-off. Servers before 0.7 do not tell.
     pub has_backoff: bool,
     /// Whether all consumers share every shard.
     pub is_shared: bool,
     /// Whether the subscription is a job queue, whose started records move when the lease expires.
     pub is_job_queue: bool,
+    /// Whether the server supports `redeliver_on_lease_end` and notices.
+    pub takes_options: bool,
     /// Whether the server has everything that the earlier sessions had reported.
     pub is_continued: bool,
     /// Whether the consumer asks for merged batches and pieces. A server that lacks them ignores that.
@@ -271,6 +273,16 @@ impl Deliveries {
                     self.set_ack_timeout(Duration::from_millis(ms.min(u64::from(u32::MAX) * 1000)))
                 }
                 (LeaseDirective::MaxDeliveries(limit), _) => self.max_deliveries = Some(limit),
+                (LeaseDirective::BackoffBase(ms), Some(terms)) => {
+                    (self.backoff.base, terms.has_backoff) = (Duration::from_millis(ms), ms > 0);
+                }
+                (LeaseDirective::BackoffMax(ms), _) => self.backoff.max = Duration::from_millis(ms),
+                (LeaseDirective::RemovedUnread(records), _) => self.notice(Notice::RemovedUnread(records)),
+                (LeaseDirective::StartsAfter(records), _) if self.calls == 1 => {
+                    self.notices.before_start = Some(records)
+                }
+                (LeaseDirective::NoShard, _) => self.notice_once(Notice::NoShard),
+                (LeaseDirective::Stuck, _) => self.notice_once(Notice::Stuck),
                 (LeaseDirective::HasDeadLetterStream(has_dead_letter_stream), Some(terms)) => {
                     terms.has_dead_letter_stream = has_dead_letter_stream;
                 }
@@ -322,6 +334,7 @@ impl Deliveries {
         call.records.count(ids.len() as u64);
         let (is_behind, is_behind_in_call, terms) =
             (self.seen.note(ids), call.seen.note(ids), call.terms.unwrap_or_default());
+        self.notice_arrival(ids[0], arrival.delivery_count, now);
         self.has_scheduled |= arrival.is_counted && arrival.delivery_count == Some(1);
         self.newest = self.newest.max(NewestBatch::of(&batch));
         let acked = match self.pending_acks.delivered(ids) {

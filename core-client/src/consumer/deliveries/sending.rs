@@ -325,6 +325,12 @@ impl Deliveries {
         };
         let Some(call) = &mut self.call else { return };
         let is_first = std::mem::take(&mut call.is_resuming);
+        if is_first && terms.takes_options {
+            message.ids.push(LeaseDirective::Listen.entry());
+            message.ids.extend(
+                self.settings.redeliver_on_lease_end.then(|| LeaseDirective::RedeliverOnLeaseEnd.entry()),
+            );
+        }
         if terms.is_shared {
             let records = call.records.raise(records).or(is_first.then_some(0));
             message.ids.extend(records.map(|total| LeaseDirective::RecordCredit(total).entry()));

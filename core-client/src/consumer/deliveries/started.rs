@@ -13,6 +13,7 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(super) struct Started {
     pub open: OpenRecords,
+    pub delivery_count: Option<u32>,
     /// Whether the records are still on their way to the application. They can then be taken back.
     pub is_offered: bool,
     /// Whether their start is reported.

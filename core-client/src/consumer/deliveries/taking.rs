@@ -224,6 +224,7 @@ impl Deliveries {
         let reports_starts = self.kind().reports_starts();
         let Some(job) = self.started.get_mut(key).filter(|job| job.is_offered) else { return };
         (job.is_offered, job.since, job.extended_at) = (false, now, now);
+        self.notices.pulled_records += job.open.total();
         if !std::mem::replace(&mut job.is_reported, true) && reports_starts {
             self.reports.push(Kind::Plain(Directive::Started), job.open.runs(), None);
         }
@@ -445,6 +446,7 @@ impl Deliveries {
     ) -> Started {
         Started {
             open: OpenRecords::new(taken.ids()),
+            delivery_count: taken.batch.delivery_count(),
             is_offered: handler.is_none(),
             is_reported: false,
             counted: Default::default(),
@@ -461,6 +463,7 @@ impl Deliveries {
 
     fn note_taken(&mut self, now: Instant) {
         self.waits.reach = 1;
+        self.notices.untaken_since = None;
         if self.waits.callers == 0 {
             self.waits.starved_since = None;
         }

@@ -209,6 +209,8 @@ impl Job<'_> {
             acker: Acker::new(shared).for_delivery(self.taken.batch.delivery_number(), ids),
             job: self.taken.key,
             tries,
+            has_retry: tries <= self.options.retries && self.failed_append.is_none(),
+            on_error: self.options.rule(FailureReason::Error),
             batch: self.taken.batch.clone(),
             positions: self.taken.positions.clone(),
             scope: scope.clone(),
@@ -311,6 +313,9 @@ impl Job<'_> {
         let is_open = self
             .shared
             .with(|deliveries| self.taken.ids().iter().any(|id| deliveries.may_ack(id, self.delivery())));
+        if is_open {
+            failure.times = self.shared.with(|deliveries| deliveries.retry_times(failure.delivery_count));
+        }
         let action = if is_open { self.decide(failure, next_delay) } else { FailureAction::Skip };
         self.shared.metrics.consumer_handler_failures.add(1);
         self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
@@ -345,7 +350,8 @@ impl Job<'_> {
 
     fn final_action(&self, failure: &Failure) -> FailureAction {
         let terms = self.shared.with(|deliveries| deliveries.terms()).unwrap_or_default();
-        let (action, usage) = self.options.final_action(failure, terms);
+        let (action, usage) =
+            self.options.rule(failure.reason).apply(failure.reason, failure.ids.len(), terms);
         usage.into_iter().for_each(|usage| warnings::check(self.shared, usage));
         action
     }

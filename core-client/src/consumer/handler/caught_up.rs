@@ -3,14 +3,18 @@
 //! Only the server knows about records that are in transit, wait for a retry or are with other consumers.
 
 use crate::client::Client;
+use crate::consumer::deliveries::{Deliveries, Notice};
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{ErrorKind, Result};
 use crate::spelling::advice;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The bounds of the interval between checks. It grows while the consumer is idle.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a run waits without work before it logs the subscription's status.
+const MAX_SILENT_WAIT: Duration = Duration::from_secs(10);
 
 /// Waits until the consumer is idle and its subscription has no lag.
 ///
@@ -18,6 +22,8 @@ const MAX_INTERVAL: Duration = Duration::from_millis(500);
 /// `Unimplemented` or `PermissionDenied` if the server does not report an exact lag.
 pub(super) async fn wait(shared: &ConsumerShared, client: &Client) -> Result<()> {
     let mut interval = MIN_INTERVAL;
+    // The last lag, and since when the consumer has been idle with it.
+    let mut unchanged: Option<(u64, Instant)> = None;
     loop {
         tokio::time::sleep(interval).await;
         let (is_busy, terms) = shared.with(|deliveries| {
@@ -28,16 +34,26 @@ pub(super) async fn wait(shared: &ConsumerShared, client: &Client) -> Result<()>
             return Err(shared.error(ErrorKind::Unimplemented, "run consumer").with_message(text));
         }
         if is_busy {
-            interval = MIN_INTERVAL;
+            (interval, unchanged) = (MIN_INTERVAL, None);
             continue;
         }
         match client.subscription_lag(&shared.subscription).await {
-            Ok(lag) if lag.records == 0 && !lag.is_estimate => return Ok(()),
+            Ok(lag) if lag.records == 0 && !lag.is_estimate => {
+                shared.with(Deliveries::notice_late_start);
+                return Ok(());
+            }
+            Ok(lag) => {
+                unchanged.take_if(|(records, _)| *records != lag.records);
+                if unchanged.get_or_insert((lag.records, Instant::now())).1.elapsed() >= MAX_SILENT_WAIT {
+                    shared.with(|deliveries| deliveries.notice_once(Notice::Stuck));
+                }
+            }
             Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied) => {
                 return Err(error);
             }
             // The session meets any other error too, and decides whether it ends the consumer.
-            _ => interval = (interval * 2).min(MAX_INTERVAL),
+            Err(_) => {}
         }
+        interval = (interval * 2).min(MAX_INTERVAL);
     }
 }

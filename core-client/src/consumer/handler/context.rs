@@ -1,12 +1,15 @@
 //! [`HandlerContext`]: the second argument of a handler.
 
+use super::failure::FailureReason;
+use super::options::{FailureRule, RunOptions};
 use super::scope::HandlerScope;
 use crate::consumer::acker::Acker;
 use crate::consumer::deliveries::{CallSignal, JobKey};
+use crate::consumer::shared::ConsumerShared;
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CancelToken;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The context of one handler call: stop signal, outcomes and attempt number. Cheap to clone.
 ///
@@ -49,6 +52,9 @@ pub struct HandlerContext {
     pub(super) acker: Acker,
     pub(super) job: JobKey,
     pub(super) tries: u32,
+    /// Whether `retries` allows another call.
+    pub(super) has_retry: bool,
+    pub(super) on_error: FailureRule,
     pub(super) batch: ReceivedBatch,
     /// The positions of the handler's records in `batch`.
     pub(super) positions: Range<usize>,
@@ -58,6 +64,31 @@ pub struct HandlerContext {
 }
 
 impl HandlerContext {
+    /// Returns a context without a consumer, with which a unit test can call a handler.
+    ///
+    /// Its outcomes, such as [`reject`](Self::reject), succeed and have no effect. To simulate a stop, cancel its
+    /// [`cancel_token`](Self::cancel_token) before the call.
+    ///
+    /// ```
+    /// let context = hstreamdb::HandlerContext::for_test(3);
+    /// assert_eq!(context.delivery_count(), Some(3));
+    /// ```
+    pub fn for_test(delivery_count: u32) -> Self {
+        let consumer = Weak::<ConsumerShared>::new();
+        let batch = ReceivedBatch::without_content(Vec::new());
+        HandlerContext {
+            acker: Acker::detached("test"),
+            job: JobKey::default(),
+            tries: 1,
+            has_retry: false,
+            on_error: RunOptions::new().rule(FailureReason::Error),
+            batch: batch.delivered(delivery_count > 1, Some(delivery_count), None, consumer.clone()),
+            positions: 0..0,
+            scope: HandlerScope { consumer, signal: CallSignal::new(&Arc::default()) },
+            failed_append: None,
+        }
+    }
+
     /// Waits until the consumer is asked to stop, and the [grace period](crate::RunOptions::stop_grace) is over.
     ///
     /// A handler should then return an error, which leaves its work to the next consumer: no failure action

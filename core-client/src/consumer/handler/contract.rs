@@ -4,10 +4,10 @@
 //! only the exceptions: a later begin with [`queue_call`], and a later end with [`keep_call`].
 
 use super::context::HandlerContext;
-use super::failure::timeout_text;
+use super::failure::{FailureAction, FailureReason, timeout_text};
 use super::options::RunOptions;
 use super::scope::HandlerScope;
-use crate::consumer::deliveries::{Begin, JobKey, Limit};
+use crate::consumer::deliveries::{Begin, DeliveryId, JobKey, Limit};
 use crate::consumer::shared::Deadlines;
 use crate::consumer::{Consumer, ConsumerBuilder};
 use crate::error::{Error, ErrorKind};
@@ -149,6 +149,33 @@ pub fn warn_of(consumer: &Consumer, usage: Usage) {
 /// Returns whether the subscription of the latest session is a job queue.
 pub fn is_job_queue(consumer: &Consumer) -> bool {
     consumer.0.shared.with(|deliveries| deliveries.is_job_queue())
+}
+
+/// Returns whether failed and undecodable records are nacked or rejected unless an option says otherwise.
+pub fn nacks_by_default(consumer: &Consumer) -> bool {
+    let defaults = RunOptions::new().with_defaults(&consumer.0.shared.settings.handler_defaults);
+    is_job_queue(consumer) || defaults.is_ok_and(|options| options.on_error == FailureAction::Nack(None))
+}
+
+/// Says what happens next if this call fails, for a binding that logs the exception itself. `chosen` is the result of
+/// the application's `on_failure`, or `Default`. Returns `None` if no failure action applies.
+pub fn next_step(context: &HandlerContext, reason: FailureReason, chosen: FailureAction) -> Option<String> {
+    let HandlerContext { batch, scope: HandlerScope { consumer, signal }, .. } = context;
+    if batch.is_known_unreadable()
+        || signal.cancellation().is_some_and(|cause| cause != Cancellation::Timeout)
+    {
+        return None;
+    }
+    let (terms, times) = consumer.upgrade()?.with(|deliveries| {
+        let is_open = context.ids().iter().any(|id| deliveries.may_ack(id, DeliveryId::of(batch)));
+        Some((deliveries.terms().filter(|_| is_open)?, deliveries.retry_times(batch.delivery_count())))
+    })?;
+    let is_retried =
+        context.has_retry && reason != FailureReason::Invalid && signal.exceeded() != Some(Limit::Job);
+    Some(match chosen {
+        FailureAction::Default if is_retried => "retrying".to_owned(),
+        _ => chosen.or(context.on_error.apply(reason, context.ids().len(), terms).0).consequence(times),
+    })
 }
 
 /// Returns how often a run retries a failed call.

@@ -10,7 +10,7 @@ use super::deferred::{DeferredJob, DeferredJobs};
 use super::options::RunOptions;
 use super::warnings::{self, Usage};
 use crate::consumer::deliveries::{
-    CallSignal, Deliveries, Ending, HandlerDemand, JobKey, RunSignals, Take, Taken,
+    CallSignal, Deliveries, Ending, HandlerDemand, JobKey, Order, RunSignals, Take, Taken,
 };
 use crate::consumer::handler_tracker::WorkGuard;
 use crate::consumer::shared::ConsumerShared;
@@ -166,15 +166,18 @@ impl<H> Dispatcher<H> {
                 self.pool_changed.notified().await;
             }
             let signal = CallSignal::new(&self.signals);
+            let mut keyless = None;
             let take = |deliveries: &mut Deliveries, now| {
-                checks_keys &=
-                    deliveries.terms().is_none_or(|terms| terms.is_job_queue && terms.has_strict_order);
+                keyless = match deliveries.terms() {
+                    Some(terms) if terms.is_job_queue && terms.has_strict_order => Some(Usage::KeylessJob),
+                    _ => self.chooses_keys(deliveries).then_some(Usage::KeylessRecord),
+                };
                 self.take_queued(deliveries, &signal, now)
             };
             match self.shared.take(take).await {
-                Ok(Some(taken)) if checks_keys && lacks_key(&taken) => {
+                Ok(Some(taken)) if checks_keys && keyless.is_some() && lacks_key(&taken) => {
                     checks_keys = false;
-                    warnings::check(&self.shared, Usage::KeylessJob);
+                    keyless.into_iter().for_each(|usage| warnings::check(&self.shared, usage));
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => return,
@@ -220,7 +223,17 @@ impl<H> Dispatcher<H> {
     }
 
     fn take(&self, deliveries: &mut Deliveries, signal: &Arc<CallSignal>, now: Instant) -> Take {
-        if self.signals.is_ending() { Take::End(None) } else { deliveries.take(self.demand, signal, now) }
+        if self.signals.is_ending() {
+            return Take::End(None);
+        }
+        let order = if self.chooses_keys(deliveries) { Order::Key } else { self.demand.order };
+        deliveries.take(HandlerDemand { order, ..self.demand }, signal, now)
+    }
+
+    /// Whether the order `auto` applies, and means by key.
+    fn chooses_keys(&self, deliveries: &Deliveries) -> bool {
+        self.options.prefers_keys(self.demand.is_single)
+            && deliveries.terms().is_some_and(|terms| !terms.is_shared)
     }
 
     /// Waits as an idle worker. Returns `None` at the end of the run.
@@ -233,7 +246,9 @@ impl<H> Dispatcher<H> {
 }
 
 fn lacks_key(taken: &Taken) -> bool {
-    taken.batch.record(taken.positions.start).is_ok_and(|record| record.key.is_empty())
+    taken.batch.content_if_decoded().is_some_and(|content| {
+        content.records().get(taken.positions.start).is_some_and(|record| content.key_of(record).is_empty())
+    })
 }
 
 impl<H> Drop for Dispatcher<H> {

@@ -1,6 +1,7 @@
 //! Handler failures and the actions that follow them.
 
-use crate::consumer::deliveries::{CallLimits, Limit};
+use crate::consumer::deliveries::{CallLimits, Limit, RetryTimes};
+use crate::consumer::notices::print_without_subscriber;
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, ErrorKind};
 use crate::named_enum::named_enum;
@@ -8,10 +9,8 @@ use crate::record::{InvalidRecord, PayloadKind, RecordId};
 use std::any::Any;
 use std::error::Error as StdError;
 use std::fmt::{self, Write as _};
-use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
-use tracing::subscriber::NoSubscriber;
 
 /// Maximum number of causes in the description of a failure.
 const MAX_CAUSES: usize = 16;
@@ -87,14 +86,26 @@ impl FailureAction {
         if self == FailureAction::Default { default } else { self }
     }
 
-    fn consequence(self) -> String {
+    /// Says what happens next to the records, and when.
+    pub(super) fn consequence(self, times: RetryTimes) -> String {
+        let with_time = |outcome: &str, delay: Option<Duration>| match delay.map(|delay| delay.as_millis()) {
+            None => outcome.to_owned(),
+            Some(0) => format!("{outcome}, next delivery at once"),
+            Some(ms @ ..1000) => format!("{outcome}, next delivery in about {ms} ms"),
+            Some(ms) => format!("{outcome}, next delivery in about {} s", ms.div_ceil(1000)),
+        };
         match self {
-            FailureAction::Skip | FailureAction::Default => "left unacknowledged".into(),
+            FailureAction::Skip | FailureAction::Default => {
+                with_time("left unacknowledged", times.after_skip)
+            }
             FailureAction::Acknowledge => "acknowledged anyway".into(),
             FailureAction::Stop => "stopping the consumer".into(),
             FailureAction::Retry(delay) => format!("retrying in {} ms", delay.as_millis()),
-            FailureAction::Nack(_) => "nacked".into(),
-            FailureAction::Reject => "rejected".into(),
+            FailureAction::Nack(_) if times.is_last_attempt => {
+                "nacked in the last delivery, moving to the dead-letter stream".into()
+            }
+            FailureAction::Nack(delay) => with_time("nacked", delay.or(times.after_nack)),
+            FailureAction::Reject => "rejected, moving to the dead-letter stream".into(),
         }
     }
 }
@@ -107,6 +118,7 @@ pub struct Failure {
     pub(super) ids: Vec<RecordId>,
     pub(super) tries: u32,
     pub(super) delivery_count: Option<u32>,
+    pub(super) times: RetryTimes,
     subscription: Arc<str>,
 }
 
@@ -116,9 +128,35 @@ impl Failure {
         self.reason
     }
 
-    /// Returns the error. If the handler returned an error, that is its [`source`](StdError::source).
+    /// Returns the error. To examine the handler's own error, use [`downcast_ref`](Self::downcast_ref).
     pub fn error(&self) -> &Error {
         &self.error
+    }
+
+    /// Returns the handler's error, or the first of its causes, that has the type `E`.
+    ///
+    /// Converting an `anyhow::Error` hides the type of its outermost error. Add a context to keep that visible.
+    ///
+    /// ```
+    /// use hstreamdb::{FailureAction, RunOptions};
+    /// use std::num::ParseIntError;
+    ///
+    /// let options = RunOptions::new().on_failure(|failure| match failure.downcast_ref::<ParseIntError>() {
+    ///     Some(_) => FailureAction::Reject,
+    ///     None => FailureAction::Default,
+    /// });
+    /// ```
+    pub fn downcast_ref<E: StdError + 'static>(&self) -> Option<&E> {
+        std::iter::successors(self.source(), |&error| error.source())
+            .take(MAX_CAUSES)
+            .find_map(|error| error.downcast_ref())
+    }
+
+    /// Returns the source of the error, without the wrapper of a handler's error.
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        self.error
+            .source()
+            .and_then(|source| if source.is::<HandlerError>() { source.source() } else { Some(source) })
     }
 
     /// Returns the id of the record, or all ids of the batch.
@@ -135,13 +173,11 @@ impl Failure {
     /// retried, otherwise as an error. If the program has no `tracing` subscriber, the line goes to stderr.
     pub fn log(&self, action: FailureAction) {
         // The source of a timeout only repeats it.
-        let text = with_causes(
-            self.summary(),
-            self.error.source().filter(|_| self.reason != FailureReason::Timeout),
-        );
+        let text =
+            with_causes(self.summary(), self.source().filter(|_| self.reason != FailureReason::Timeout));
         let delivery = self.delivery_count.filter(|count| *count > 1);
         let delivery = delivery.map(|count| format!("delivery {count}, ")).unwrap_or_default();
-        let text = format!("{text} ({delivery}attempt {}, {})", self.tries, action.consequence());
+        let text = format!("{text} ({delivery}attempt {}, {})", self.tries, action.consequence(self.times));
         write_log(&self.subscription, &text, matches!(action, FailureAction::Retry(_)));
     }
 
@@ -156,7 +192,7 @@ impl Failure {
 
     /// Returns the reason for a dead letter: the handler's own error with its causes, if there is one.
     pub(super) fn cause(&self) -> String {
-        match (self.reason, self.error.source()) {
+        match (self.reason, self.source()) {
             (FailureReason::Error | FailureReason::Invalid, Some(error)) => {
                 with_causes(error.to_string(), error.source())
             }
@@ -186,6 +222,7 @@ impl Failure {
             ids: ids.to_vec(),
             tries,
             delivery_count: None,
+            times: RetryTimes::default(),
             subscription: Arc::clone(&shared.subscription),
         }
     }
@@ -257,10 +294,10 @@ impl Failure {
 
 /// Logs a warning or an error. If the program has no `tracing` subscriber, the line goes to stderr.
 pub(super) fn write_log(subscription: &str, text: &str, is_warning: bool) {
-    if tracing::dispatcher::get_default(tracing::Dispatch::is::<NoSubscriber>) {
-        // Unlike `eprintln`, this does not panic if stderr is closed.
-        let _ = writeln!(io::stderr(), "hstreamdb: subscription {subscription:?}: {text}");
-    } else if is_warning {
+    if print_without_subscriber(subscription, text) {
+        return;
+    }
+    if is_warning {
         tracing::warn!(subscription, "{text}");
     } else {
         tracing::error!(subscription, "{text}");
@@ -306,13 +343,13 @@ fn name_of(ids: &[RecordId]) -> String {
     }
 }
 
-/// Wraps the handler's error as the source of an [`Error`].
+/// Wraps the handler's error as the source of an [`Error`]. Programs rely on finding it two levels down.
 #[derive(Debug)]
 struct HandlerError(Box<dyn StdError + Send + Sync>);
 
 impl fmt::Display for HandlerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        f.write_str("the handler returned an error")
     }
 }
 

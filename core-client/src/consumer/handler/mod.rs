@@ -52,6 +52,29 @@ use std::sync::Arc;
 /// `HandlerResult::Ok(())`.
 pub type HandlerResult = Result<(), Box<dyn StdError + Send + Sync>>;
 
+/// Makes a handler that passes a clone of `state`, such as a connection pool, to each call of `handler`.
+///
+/// It suits `run_records` and `run`, also with options or a codec.
+///
+/// ```no_run
+/// use hstreamdb::{HandlerContext, HandlerResult, Producer, ReceivedRecord, Record, with_state};
+///
+/// async fn forward(copies: Producer, record: ReceivedRecord, _: HandlerContext) -> HandlerResult {
+///     copies.append(Record::raw(record.payload)).await?.await?;
+///     Ok(())
+/// }
+///
+/// # async fn example(consumer: hstreamdb::Consumer, copies: Producer) -> hstreamdb::Result<()> {
+/// consumer.run_records(with_state(copies, forward)).await
+/// # }
+/// ```
+pub fn with_state<S: Clone, W, F>(
+    state: S,
+    handler: impl Fn(S, W, HandlerContext) -> F,
+) -> impl Fn(W, HandlerContext) -> F {
+    move |work, context| handler(state.clone(), work, context)
+}
+
 impl Consumer {
     /// Calls `handler` for every batch, and acknowledges the batch if it returns `Ok`. Runs until the
     /// consumer ends.
@@ -60,8 +83,8 @@ impl Consumer {
     /// `run` if the handler works on whole batches, as a bulk insert does, and set
     /// [`batch_max_records`](RunOptions::batch_max_records).
     ///
-    /// `run` uses the default [`RunOptions`]: one handler runs at a time, and a failed batch is left
-    /// unacknowledged for redelivery. A batch that cannot be decoded also reaches the handler, where
+    /// `run` uses the default [`RunOptions`]: one handler runs at a time, and a failed batch is
+    /// delivered again. A batch that cannot be decoded also reaches the handler, where
     /// [`ReceivedBatch::decoded`] fails. If the handler then fails, [`RunOptions::on_unreadable`] applies.
     ///
     /// Each failure is logged with its cause; see [`Failure::log`]. The consumer extends the ack deadline while a
@@ -135,7 +158,7 @@ impl Consumer {
     /// Calls `handler` for every record, and acknowledges the record if it returns `Ok`.
     ///
     /// This is the recommended way to process a subscription. [`run_records_with`](Self::run_records_with)
-    /// takes options.
+    /// takes options, and [`with_state`] gives the handler shared state.
     ///
     /// Each record is scheduled on its own, so [concurrent](RunOptions::concurrency) handlers share a batch as far as
     /// the [order](RunOptions::order_by) allows. For a batch that cannot be decoded, [`RunOptions::on_unreadable`]
@@ -225,6 +248,7 @@ impl Consumer {
                 .error(ErrorKind::FailedPrecondition, "run consumer")
                 .with_message("its batches go to a sink; start it without one"));
         }
+        let options = options.with_defaults(&shared.settings.handler_defaults)?;
         if options.on_error == FailureAction::Reject || options.on_unreadable == FailureAction::Reject {
             shared.check_reject()?;
         }

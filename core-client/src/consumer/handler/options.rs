@@ -32,13 +32,16 @@ named_enum! {
         Shard = "shard",
         /// The records with the same key. Records without a key share one.
         Key = "key",
+        /// `Key` for concurrent record handlers on an unshared subscription, otherwise `Shard`.
+        Auto = "auto",
     }
 }
 
 /// Options for [`Consumer::run_with`](crate::Consumer::run_with).
 ///
-/// By default, one handler runs at a time, without retries. A failed batch is skipped, and redelivered after
-/// the ack timeout. An undecodable batch is acknowledged, with a warning and an event.
+/// By default, one handler runs at a time, without retries of its own. With an edition, failed and undecodable records
+/// are nacked, and return after a growing delay. Without one, failed records wait for the ack timeout, and an
+/// undecodable batch is acknowledged, with a warning and an event.
 ///
 /// On a [job queue](crate::Client::create_queue), failed records are nacked by default, and invalid or undecodable ones
 /// are rejected.
@@ -77,6 +80,7 @@ pub struct RunOptions {
     pub(super) order_by: OrderBy,
     /// Whether the application has chosen `ordered` or `order_by`.
     pub(super) is_order_set: bool,
+    is_order_by_set: bool,
     pub(super) batch_limits: BatchLimits,
     pub(super) retries: u32,
     pub(super) retry_base: Duration,
@@ -104,6 +108,7 @@ impl Default for RunOptions {
             ordered: true,
             order_by: OrderBy::Shard,
             is_order_set: false,
+            is_order_by_set: false,
             batch_limits: BatchLimits::default(),
             retries: 0,
             retry_base: Duration::from_millis(100),
@@ -142,7 +147,11 @@ impl RunOptions {
             "concurrency" => self.concurrency = setting.integer()?,
             "ordered" => self = self.ordered(setting.bool()?),
             "order_by" => {
-                self = self.order_by(if setting.text()? == "key" { OrderBy::Key } else { OrderBy::Shard })
+                self = self.order_by(match &*setting.text()? {
+                    "key" => OrderBy::Key,
+                    "auto" => OrderBy::Auto,
+                    _ => OrderBy::Shard,
+                })
             }
             "retries" => self.retries = setting.integer()?,
             "retry_base_ms" => self.retry_base = setting.millis()?,
@@ -186,10 +195,10 @@ impl RunOptions {
         self
     }
 
-    /// Sets which records are handled in order. Default: [`OrderBy::Shard`]. [`OrderBy::Key`] needs
-    /// [`run_records_with`](crate::Consumer::run_records_with).
+    /// Sets which records are handled in order. Default: [`OrderBy::Auto`] with an edition, otherwise
+    /// [`OrderBy::Shard`]. [`OrderBy::Key`] needs [`run_records_with`](crate::Consumer::run_records_with).
     pub fn order_by(mut self, order_by: OrderBy) -> Self {
-        (self.order_by, self.is_order_set) = (order_by, true);
+        (self.order_by, self.is_order_set, self.is_order_by_set) = (order_by, true, true);
         self
     }
 
@@ -232,7 +241,8 @@ impl RunOptions {
     }
 
     /// Sets the action for a handler that fails or panics with no retry left, and for a record of an
-    /// unexpected kind. Default: [`FailureAction::Skip`]. `Retry` retries indefinitely.
+    /// unexpected kind. Default: [`FailureAction::Nack`] with an edition, otherwise [`FailureAction::Skip`].
+    /// `Retry` retries indefinitely.
     pub fn on_error(mut self, action: FailureAction) -> Self {
         self.on_error = action.or(FailureAction::Skip);
         self.is_on_error_set = action != FailureAction::Default;
@@ -242,7 +252,9 @@ impl RunOptions {
     /// Sets the action for a batch that cannot be decoded. With [`run`](crate::Consumer::run), it applies
     /// once the handler has failed on that batch.
     ///
-    /// The default is [`FailureAction::Acknowledge`]. No consumer can read the batch, and leaving it
+    /// With an edition, the default is [`FailureAction::Nack`], which loses no record.
+    ///
+    /// Without one, it is [`FailureAction::Acknowledge`]. No consumer can read the batch, and leaving it
     /// unacknowledged would block the checkpoint and occupy part of the ack window indefinitely. Its records
     /// stay in the stream, and the event identifies them.
     pub fn on_unreadable(mut self, action: FailureAction) -> Self {
@@ -253,16 +265,33 @@ impl RunOptions {
 
     /// Returns the configured action for a failure with no retry left.
     pub fn last_action(&self, reason: FailureReason) -> FailureAction {
-        match reason {
-            FailureReason::Unreadable => self.on_unreadable,
-            // A skipped record would keep the run waiting for the ack timeout.
-            _ if self.until_caught_up && !self.is_on_error_set => FailureAction::Stop,
-            FailureReason::UnexpectedKind
-            | FailureReason::Invalid
-            | FailureReason::Error
-            | FailureReason::Timeout
-            | FailureReason::Panic => self.on_error,
+        self.rule(reason).action
+    }
+
+    pub(super) fn rule(&self, reason: FailureReason) -> FailureRule {
+        let (action, is_set) = match reason {
+            FailureReason::Unreadable => (self.on_unreadable, self.is_on_unreadable_set),
+            _ => (self.on_error, self.is_on_error_set),
+        };
+        // A record that always fails would keep the run from ending.
+        let stops = self.until_caught_up && !is_set && action != FailureAction::Acknowledge;
+        FailureRule { action: if stops { FailureAction::Stop } else { action }, is_set }
+    }
+
+    /// Applies the client's values to the options that are not set. They still count as defaults.
+    pub(super) fn with_defaults(mut self, values: &[(&str, &str)]) -> Result<Self> {
+        let defaults =
+            values.iter().try_fold(Self::new(), |options, (name, value)| options.set(name, *value))?;
+        if !self.is_on_error_set {
+            self.on_error = defaults.on_error;
         }
+        if !self.is_on_unreadable_set {
+            self.on_unreadable = defaults.on_unreadable;
+        }
+        if !self.is_order_by_set {
+            self.order_by = defaults.order_by;
+        }
+        Ok(self)
     }
 
     /// Sets a callback that chooses the action for every failed attempt. It overrides `retries`, `on_error`
@@ -352,38 +381,16 @@ impl RunOptions {
         usages.into_iter().flatten()
     }
 
-    /// Like [`last_action`](Self::last_action), with the defaults of a job queue. Also returns the usage that a default
-    /// amounts to.
-    pub(super) fn final_action(
-        &self,
-        failure: &Failure,
-        terms: SessionTerms,
-    ) -> (FailureAction, Option<Usage>) {
-        let (is_set, is_permanent) = match failure.reason {
-            FailureReason::Unreadable => (self.is_on_unreadable_set, true),
-            // A nacked batch returns in parts, until its invalid record is alone.
-            FailureReason::Invalid | FailureReason::UnexpectedKind => {
-                (self.is_on_error_set, failure.ids.len() == 1)
-            }
-            _ => (self.is_on_error_set, false),
-        };
-        match self.last_action(failure.reason) {
-            action if is_set => (action, None),
-            _ if terms.is_job_queue && is_permanent && terms.has_dead_letter_stream => {
-                (FailureAction::Reject, None)
-            }
-            _ if terms.is_job_queue => (FailureAction::Nack(None), None),
-            action @ FailureAction::Skip => (action, Some(Usage::Skip)),
-            action @ FailureAction::Acknowledge => (action, Some(Usage::UnreadableAcknowledged)),
-            action => (action, None),
-        }
+    /// Whether the order is by key unless the subscription is shared. One handler keeps that order without hashing.
+    pub(super) fn prefers_keys(&self, is_single: bool) -> bool {
+        self.order_by == OrderBy::Auto && self.ordered && is_single && self.concurrency > 1
     }
 
     /// Returns what the handlers ask for: single records or batches.
     pub(super) fn demand(&self, is_single: bool) -> HandlerDemand {
         let order = match (self.ordered, self.order_by) {
             (false, _) => Order::None,
-            (true, OrderBy::Shard) => Order::Shard,
+            (true, OrderBy::Shard | OrderBy::Auto) => Order::Shard,
             (true, OrderBy::Key) => Order::Key,
         };
         HandlerDemand { is_single, order, concurrency: self.concurrency, limits: self.batch_limits }
@@ -394,6 +401,43 @@ impl RunOptions {
         let policy =
             RetryPolicy { max_attempts: self.retries + 1, base: self.retry_base, max: self.retry_max };
         policy.backoff(rand::random::<f64>)
+    }
+}
+
+/// The option that applies to a failure with no retry left.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct FailureRule {
+    action: FailureAction,
+    /// Whether the application has chosen it.
+    is_set: bool,
+}
+
+impl FailureRule {
+    /// Returns the action for `records` records, with the defaults of a job queue. Also returns the usage that a
+    /// default amounts to.
+    pub fn apply(
+        self,
+        reason: FailureReason,
+        records: usize,
+        terms: SessionTerms,
+    ) -> (FailureAction, Option<Usage>) {
+        let is_permanent = match reason {
+            FailureReason::Unreadable => true,
+            // A nacked batch returns in parts, until its invalid record is alone.
+            FailureReason::Invalid | FailureReason::UnexpectedKind => records == 1,
+            _ => false,
+        };
+        match self.action {
+            action if self.is_set => (action, None),
+            _ if terms.is_job_queue && is_permanent && terms.has_dead_letter_stream => {
+                (FailureAction::Reject, None)
+            }
+            _ if terms.is_job_queue => (FailureAction::Nack(None), None),
+            action @ FailureAction::Skip => (action, Some(Usage::Skip)),
+            action @ FailureAction::Acknowledge => (action, Some(Usage::UnreadableAcknowledged)),
+            action if reason == FailureReason::Unreadable => (action, Some(Usage::UnreadableKept)),
+            action => (action, None),
+        }
     }
 }
 
@@ -447,6 +491,24 @@ mod tests {
             }
         }
         assert_eq!(format!("{from_table:?}"), plain);
+    }
+
+    #[test]
+    fn defaults_rank_below_options_a_queue_and_the_end_of_a_run() {
+        use FailureAction::{Acknowledge, Nack, Reject, Skip, Stop};
+        let defaults = [("on_error", "nack"), ("on_unreadable", "nack")];
+        let plain = SessionTerms::default();
+        let queue = SessionTerms { is_job_queue: true, has_dead_letter_stream: true, ..plain };
+        for (options, terms, expected) in [
+            (RunOptions::new(), plain, [Nack(None); 2]),
+            (RunOptions::new(), queue, [Reject; 2]),
+            (RunOptions::new().until_caught_up(true), plain, [Stop; 2]),
+            (RunOptions::new().on_error(Skip).on_unreadable(Acknowledge), queue, [Skip, Acknowledge]),
+        ] {
+            let options = options.with_defaults(&defaults).unwrap();
+            let reasons = [FailureReason::Invalid, FailureReason::Unreadable];
+            assert_eq!(reasons.map(|reason| options.rule(reason).apply(reason, 1, terms).0), expected);
+        }
     }
 
     #[test]

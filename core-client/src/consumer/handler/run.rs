@@ -65,7 +65,7 @@ where
     let mut watch = pin!(async {
         tokio::join!(
             signal_stop(shared, &guard.signals, options.stop_grace),
-            warn_of_stalls(shared, &options)
+            warn_of_stalls(shared, &options, W::IS_SINGLE)
         )
     });
     let (mut finished, mut outcome) = (pin!(finished), None);
@@ -112,7 +112,8 @@ async fn signal_stop(shared: &ConsumerShared, signals: &RunSignals, grace: Durat
 }
 
 /// Never returns.
-async fn warn_of_stalls(shared: &ConsumerShared, options: &RunOptions) {
+async fn warn_of_stalls(shared: &ConsumerShared, options: &RunOptions, is_single: bool) {
+    let has_default_shard_order = !options.is_order_set && !options.prefers_keys(is_single);
     let mut previous = None;
     loop {
         tokio::time::sleep(STALL_CHECK_INTERVAL).await;
@@ -127,7 +128,7 @@ async fn warn_of_stalls(shared: &ConsumerShared, options: &RunOptions) {
                 return Some(Usage::UnendedCall);
             }
             let has_idle = (1..options.concurrency).contains(&deliveries.busy_handlers());
-            (has_idle && !options.is_order_set && deliveries.waits_for_shards())
+            (has_idle && has_default_shard_order && deliveries.waits_for_shards())
                 .then_some(Usage::IdleBehindShards)
         });
         if let Some(cause) = std::mem::replace(&mut previous, cause).filter(|earlier| Some(*earlier) == cause)

@@ -17,12 +17,16 @@ pub enum Usage {
     Skip,
     /// It acknowledges a batch that cannot be decoded, by default.
     UnreadableAcknowledged,
+    /// It leaves such a batch unacknowledged, by default.
+    UnreadableKept,
     /// It waits this long for a batch to fill.
     BatchWait(Duration),
     /// Handlers stay idle while records wait for their shard, by default.
     IdleBehindShards,
     /// Concurrent handlers get a job without a key from a queue with order by key.
     KeylessJob,
+    /// Concurrent handlers with the order `auto` get a record without a key.
+    KeylessRecord,
     /// An overdue call has not ended.
     UnendedCall,
     /// An overdue call blocks the thread that would fail it.
@@ -39,6 +43,9 @@ pub enum Usage {
 
 /// Logs the warning for `usage`, if the subscription calls for one.
 pub(in crate::consumer) fn check(shared: &ConsumerShared, usage: Usage) {
+    if usage == Usage::Nack && !shared.settings.nack_backoff.is_zero() {
+        return;
+    }
     let Some(text) = warning(usage, shared.with(|deliveries| deliveries.terms()).unwrap_or_default()) else {
         return;
     };
@@ -47,8 +54,12 @@ pub(in crate::consumer) fn check(shared: &ConsumerShared, usage: Usage) {
     }
     let (subscription, text) = (&*shared.subscription, advice(text));
     match usage {
-        // These explain a failure, and go where that is logged.
-        Usage::Nack | Usage::Skip | Usage::UnreadableAcknowledged => write_log(subscription, &text, true),
+        // These also reach a program without a subscriber.
+        Usage::Nack
+        | Usage::Skip
+        | Usage::UnreadableAcknowledged
+        | Usage::UnreadableKept
+        | Usage::KeylessRecord => write_log(subscription, &text, true),
         _ => tracing::warn!(subscription, "{text}"),
     }
 }
@@ -67,6 +78,14 @@ fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
         Usage::UnreadableAcknowledged if terms.has_dead_letter_stream => {
             "a batch that cannot be decoded is acknowledged and does not reach the dead-letter stream, because \
              {on_unreadable} is not set; set it to reject to keep such batches, or to acknowledge to drop them"
+        }
+        Usage::UnreadableKept => {
+            "a batch that cannot be decoded stays unacknowledged, and returns; set {on_unreadable} to acknowledge to \
+             drop it, or to reject to move it to a dead-letter stream"
+        }
+        Usage::KeylessRecord => {
+            "records without a key run one at a time despite {concurrency}, because handlers keep the order of each \
+             key; give each record a key, or set {ordered} to false"
         }
         Usage::BatchWait(wait) if terms.has_strict_order && !wait.is_zero() => {
             "under strict order a batch has at most one record per key, so with few keys every batch waits for its \
