@@ -4,12 +4,15 @@
 //! server's lexer and parser.
 
 mod options;
+mod relations;
 mod row_change;
 mod statement_kind;
 mod token;
 
 #[doc(hidden)]
-pub use options::with_option;
+pub use options::{sets_option, with_option};
+#[doc(hidden)]
+pub use relations::sources;
 #[doc(hidden)]
 pub use row_change::{RowChange, relation_name, unknown_outcome_warning};
 pub use statement_kind::{StatementKind, is_read};

@@ -20,6 +20,19 @@ pub fn with_option(sql: &str, name: &str, value: &str) -> String {
     text
 }
 
+/// Whether a `WITH (…)` outside of other parentheses sets the option. Its name may be quoted, as for a connector.
+pub fn sets_option(sql: &str, name: &str) -> bool {
+    let tokens: Vec<Token<'_>> = code(sql).collect();
+    let (mut depth, mut in_options) = (0_i64, false);
+    tokens.iter().zip(tokens.iter().skip(1)).any(|(token, next)| {
+        depth += i64::from(token.is("(")) - i64::from(token.is(")"));
+        if depth == 0 {
+            in_options = token.is("WITH") && next.is("(");
+        }
+        in_options && next.is("=") && token.text.trim_matches(['"', '`', '\'']).eq_ignore_ascii_case(name)
+    })
+}
+
 /// Returns the tokens between the parentheses of a final `WITH (…)`.
 fn final_options<'a, 'b>(tokens: &'b [Token<'a>]) -> Option<&'b [Token<'a>]> {
     let (_, inner) = tokens.split_last().filter(|(last, _)| last.is(")"))?;
@@ -35,6 +48,13 @@ fn final_options<'a, 'b>(tokens: &'b [Token<'a>]) -> Option<&'b [Token<'a>]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_column_is_not_an_option() {
+        assert!(sets_option("SELECT a FROM s WITH (B = (1), start = 2);", "START"));
+        assert!(sets_option("CREATE SINK CONNECTOR c TO t WITH (\"start\" = 2)", "START"));
+        assert!(!sets_option("WITH t AS (SELECT start = 1) SELECT (start = 2) WITH (B = 1)", "START"));
+    }
 
     #[test]
     fn an_option_joins_the_final_options_and_replaces_none() {
