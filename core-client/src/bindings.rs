@@ -7,7 +7,7 @@ pub use crate::deprecated::*;
 #[doc(hidden)]
 pub use crate::producer::{Withdrawer, weak::WeakProducer};
 #[doc(hidden)]
-pub use crate::push_query::{Executed, StatementOptions};
+pub use crate::push_query::{Executed, StatementOptions, UnreadError};
 #[doc(hidden)]
 pub use crate::{admin::due_times::DueTimes, record::split_label};
 pub use crate::{
@@ -30,6 +30,8 @@ pub use crate::{
     spelling::{Spelling, spell_options},
     value::{FieldSpec, Shape, StructSpec, Value},
 };
+#[doc(hidden)]
+pub use hstreamdb_proto::edition;
 pub use hstreamdb_proto::label::{self, chrono, plain_row};
 pub use hstreamdb_proto::parse::number::key as number_key;
 
@@ -52,7 +54,7 @@ pub mod declared {
 }
 
 use crate::{
-    client::Client,
+    client::{Client, ClientBuilder},
     consumer::{Acker, Consumer, HandlerContext, RunOptions},
     error::{Error, ErrorKind, Result},
     producer::{AppendOutcome, CloseReport, Completion, Posted, Producer, Receipt},
@@ -84,6 +86,29 @@ pub fn post_batch(producer: &Producer, batch: RecordBatch, done: Completion) -> 
 #[doc(hidden)]
 pub fn client_of(builder: &crate::ReaderBuilder) -> Client {
     builder.client.clone()
+}
+
+/// Internal. Returns the client's option `native`, as it was given or as the edition sets it.
+#[doc(hidden)]
+pub fn is_native(client: &Client) -> bool {
+    client.cluster.settings().native
+}
+
+/// Internal. Like [`is_native`], for `reconnect_after_fork`. Neither takes a lock, so a forked child may call them.
+#[doc(hidden)]
+pub fn reconnects_after_fork(client: &Client) -> bool {
+    client.cluster.settings().reconnect_after_fork
+}
+
+/// Internal. Creates a client on `runtime` without waiting, as with `lazy_connect`. It shares only the application's
+/// callbacks with other clients of the builder, so a forked child can replace an inherited client with it.
+///
+/// # Errors
+/// `InvalidArgument` if options are invalid or conflict.
+#[doc(hidden)]
+pub fn lazy_client(builder: &ClientBuilder, runtime: &Runtime) -> Result<Client> {
+    let _inside = runtime.handle().enter();
+    builder.unconnected()
 }
 
 /// Records that the application has received the errors of an outcome, so that the producer does not report them again.

@@ -1,7 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![warn(missing_docs)]
 
-mod admin;
+pub mod admin;
 #[cfg(test)]
 mod allocations;
 mod awaited;
@@ -33,25 +33,16 @@ mod telemetry;
 pub mod testing;
 mod typed;
 mod value;
+mod warning;
 
-pub use admin::{
-    AdminAnswer, AlterStreamOptions, AlterSubscriptionOptions, BlockingRecord, ClusterDescription,
-    ClusterRates, ClusterStats, Column, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorRetry,
-    ConnectorState, ConnectorTest, ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, HoldNotice,
-    NodeFailure, NodeStats, ParsedSql, ProducerName, QueryInfo, QueryKind, QueueInfo, QueueOptions,
-    ReaderLoss, ResourceKind, RetentionReport, Row, Schema, SeekOptions, ShardInfo, ShardLag, SourceColumn,
-    SourceStream, StartFrom, Stat, StatRefusal, StatSubject, StatUnit, StatValues, StreamHolder, StreamInfo,
-    StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionDetails,
-    SubscriptionInfo, SubscriptionLag, SubscriptionOptions, SubscriptionPolicy, SubscriptionSettings,
-    SubscriptionStatus, TableHealth, TaskState, TrimOptions, ViewInfo,
-};
+pub use admin::{QueueOptions, Row, StartFrom, StreamOptions, SubscriptionOptions};
 pub use bytes::Bytes;
 pub use client::{Client, ClientBuilder};
 pub use cluster::{AuthToken, ClientEvent, Events, Node, NodeAddress, NodeState};
 pub use consumer::{
     Acker, Batches, Consumer, ConsumerBuilder, ConsumerEvent, ConsumerState, ConsumerStats, ConsumerStream,
     Delivery, Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, OrderBy,
-    RunOptions, StopReport,
+    RunOptions, StopReport, with_state,
 };
 pub use error::{Error, ErrorKind, Result};
 pub use hstreamdb_proto::label::{Interval, SqlValue, TypedRow};
@@ -63,8 +54,8 @@ pub use producer::{
 };
 pub use push_query::{Parameters, Rows};
 pub use reader::{
-    GapKind, PolledReader, PolledReaderBuilder, QueryWarning, ReadFrom, ReadGap, Reader, ReaderBatches,
-    ReaderBuilder, ScanProgress, StreamPosition,
+    GapKind, PolledReader, PolledReaderBuilder, ReadFrom, ReadGap, Reader, ReaderBatches, ReaderBuilder,
+    ReaderRecords, StreamPosition,
 };
 pub use record::{
     Appended, HRecord, Offset, PayloadKind, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId,
@@ -74,6 +65,34 @@ pub use typed::{
     Codec, CodecError, Protobuf, Serde, StrictSerde, TypedBatch, TypedConsumer, TypedConsumerBuilder,
     TypedDelivery, TypedProducer, TypedProducerBuilder, TypedRecord, interval,
 };
+
+/// The parameters and results of SQL statements. See [`Client::execute`] and [`Client::query`].
+pub mod query {
+    pub use crate::{
+        admin::Row,
+        push_query::{IntoParameters, Parameters, Rows},
+        reader::{QueryWarning, ScanProgress},
+    };
+    pub use hstreamdb_proto::label::{Interval, SqlValue, TypedRow};
+}
+
+/// Former paths of the items in [`admin`].
+#[doc(hidden)]
+pub use admin::{
+    AdminAnswer, AlterStreamOptions, AlterSubscriptionOptions, BlockingRecord, ClusterDescription,
+    ClusterRates, ClusterStats, Column, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorRetry,
+    ConnectorState, ConnectorTest, ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, HoldNotice,
+    NodeFailure, NodeStats, ParsedSql, ProducerName, QueryInfo, QueryKind, QueueInfo, ReaderLoss,
+    ResourceKind, RetentionReport, Schema, SeekOptions, ShardInfo, ShardLag, SourceColumn, SourceStream,
+    Stat, StatRefusal, StatSubject, StatUnit, StatValues, StreamHolder, StreamInfo, StreamRate,
+    StreamReplicas, StreamRetention, StreamStorage, SubscriptionDetails, SubscriptionInfo, SubscriptionLag,
+    SubscriptionPolicy, SubscriptionSettings, SubscriptionStatus, TableHealth, TaskState, TrimOptions,
+    ViewInfo,
+};
+
+/// Former paths of the items in [`query`].
+#[doc(hidden)]
+pub use query::{QueryWarning, ScanProgress};
 
 /// Former paths of the items in [`bindings`].
 #[doc(hidden)]

@@ -94,11 +94,19 @@ pub(crate) struct Operation {
     pub min_timeout: Duration,
     /// Whether the statement timeout applies.
     pub grows_with_data: bool,
+    /// Whether only a node that applies the client's edition may get the call.
+    pub needs_edition: bool,
 }
 
 impl Operation {
     pub(crate) const fn read(name: &'static str) -> Self {
-        Operation { name, effect: Effect::Read, min_timeout: Duration::ZERO, grows_with_data: false }
+        Operation {
+            name,
+            effect: Effect::Read,
+            min_timeout: Duration::ZERO,
+            grows_with_data: false,
+            needs_edition: false,
+        }
     }
 
     /// A SQL statement without side effects. A server waits up to 20 s for a view to fail over and catch up.
@@ -112,11 +120,15 @@ impl Operation {
     }
 
     pub(crate) const fn repeatable(name: &'static str) -> Self {
-        Operation { name, effect: Effect::Repeatable, min_timeout: Duration::ZERO, grows_with_data: false }
+        Operation { effect: Effect::Repeatable, ..Operation::read(name) }
     }
 
     pub(crate) const fn once(name: &'static str) -> Self {
-        Operation { name, effect: Effect::Once, min_timeout: Duration::ZERO, grows_with_data: false }
+        Operation { effect: Effect::Once, ..Operation::read(name) }
+    }
+
+    pub(crate) const fn with_edition(self, needs_edition: bool) -> Self {
+        Operation { needs_edition, ..self }
     }
 
     /// Sets the minimum timeout, for calls that take long on the server.

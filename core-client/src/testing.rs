@@ -3,7 +3,7 @@
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let server = hstreamdb::testing::Server::start().await?;
-//! let client = hstreamdb::Client::connect(server.url()).await?;
+//! let client = server.client().edition(2027).await?;
 //! client.create_stream("orders", Default::default()).await?;
 //! # Ok(())
 //! # }
@@ -13,6 +13,7 @@
 //! dropped, or when this process exits or is killed. The `hstream-server` program implements this; the module only
 //! starts it and sends it commands.
 
+use crate::client::{Client, ClientBuilder};
 use crate::lock::Mutex;
 use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader, Error, Read as _, Result, Write as _};
@@ -130,6 +131,11 @@ impl Server {
     /// Returns a builder for a server with custom settings.
     pub fn builder() -> ServerBuilder {
         ServerBuilder::default()
+    }
+
+    /// Returns a builder for a client of this server. Await it to connect.
+    pub fn client(&self) -> ClientBuilder {
+        Client::builder().url(self.url())
     }
 
     /// Returns the URL for clients. It does not change when the server restarts.

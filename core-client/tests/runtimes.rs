@@ -117,3 +117,19 @@ async fn use_everything(url: &str) {
     assert_eq!(consumer.state(), ConsumerState::Closed);
     client.close(HANG_TIMEOUT).await.unwrap();
 }
+
+#[test]
+fn with_own_threads_producers_and_consumers_outlive_the_first_runtime() {
+    let (_serving, node) = node();
+    let (_client, producer, consumer) = runtime().block_on(async {
+        let client =
+            client_builder().url(format!("hstream://{}", node.address())).own_threads(true).await.unwrap();
+        client.create_stream("s", StreamOptions::new()).await.unwrap();
+        client.create_subscription("c", "s", SubscriptionOptions::new()).await.unwrap();
+        (client.clone(), client.producer("s").await.unwrap(), client.consumer("c").await.unwrap())
+    });
+    runtime().block_on(soon(async {
+        let id = producer.append(Record::raw("x")).await.unwrap().await.unwrap();
+        assert_eq!(consumer.next_batch().await.unwrap().unwrap().ids(), [id]);
+    }));
+}

@@ -1,6 +1,7 @@
 //! Management of connectors, the programs that the cluster runs to import and export records.
 
 use super::{
+    edition::Subject,
     names,
     row::{self, Row},
     timestamp_ms,
@@ -231,8 +232,16 @@ impl Client {
             config: config.to_owned(),
         };
         let operation = Operation::once("create connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
-        let connector =
-            unary!(self.cluster, create_connector(request), operation, Some(name), owner(name)).await?;
+        let create = |needs_edition| {
+            let operation = operation.with_edition(needs_edition);
+            unary!(self.cluster, create_connector(request.clone()), operation, Some(name), owner(name))
+        };
+        let connector = match kind {
+            ConnectorKind::Sink => {
+                self.in_edition(operation.name, Subject::Sink { target, config }, create).await?
+            }
+            _ => create(false).await?,
+        };
         Ok(connector.into())
     }
 

@@ -1,12 +1,12 @@
 //! [`DueTimes`]: looks up the due times of records from a reader, so that their copies can keep them.
 
-use super::warning::warn;
 use crate::{
     client::Client,
     cluster::Target,
     error::{Error, ErrorKind, Result},
     record::RecordId,
     retry::Operation,
+    warning::warn,
 };
 use hstreamdb_proto::management::{GetDueTimesRequest, GetDueTimesResponse};
 use std::{collections::HashMap, time::Duration};

@@ -2,12 +2,12 @@
 //!
 //! The creation comes first, because only the server can decide between callers that race. No server support is needed.
 
-use super::warning::warn;
 use crate::{
     client::Client,
     cluster::with_timers,
     error::{Error, ErrorKind, Result},
     retry::ExactBackoff,
+    warning::warn,
 };
 use hstreamdb_proto::management::Comparison;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Management calls for streams, subscriptions, queries, views, schemas, connectors, statistics and the cluster.
+//! The options and results of the management calls of [`Client`](crate::Client): for streams, subscriptions, queries,
+//! views, schemas, connectors, statistics and the cluster.
 
 mod answer;
 mod backlog;
@@ -8,6 +9,7 @@ mod connector_inspection;
 mod connectors;
 pub(crate) mod due_times;
 mod durations;
+pub(crate) mod edition;
 mod idempotent;
 mod lookups;
 mod management;
@@ -17,6 +19,7 @@ mod producer_names;
 mod queries;
 mod queues;
 mod readers;
+mod relations;
 mod row;
 mod schemas;
 mod stats;
@@ -31,7 +34,6 @@ mod subscription_status;
 mod subscriptions;
 mod trims;
 mod views;
-mod warning;
 
 pub use answer::AdminAnswer;
 pub use backlog::{ShardLag, SubscriptionLag};

@@ -1,6 +1,6 @@
 //! Management of continuous queries, and one-off SQL statements.
 
-use super::{names, positive_secs_as_ms, row::Row};
+use super::{edition::Subject, names, positive_secs_as_ms, row::Row};
 use crate::{
     client::Client,
     cluster::{Target, unary},
@@ -156,9 +156,9 @@ fn owner(id: &str) -> Target<'_> {
 
 impl Client {
     /// Starts a continuous query, which runs until it is terminated. It processes new records, or all records
-    /// with `WITH (START = EARLIEST)`.
+    /// with an edition or `WITH (START = EARLIEST)`.
     ///
-    /// Prefer [`execute_query`](Self::execute_query), unless you need to choose the query's name.
+    /// Prefer [`execute`](Self::execute), unless you need to choose the query's name.
     ///
     /// `sql` is `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW … AS SELECT …`.
     ///
@@ -173,8 +173,12 @@ impl Client {
     pub async fn create_query(&self, name: &str, sql: &str) -> Result<QueryInfo> {
         check("create query", name)?;
         let request = api::CreateQueryRequest { sql: sql.to_owned(), query_name: name.to_owned() };
-        let operation = Operation::sql_write("create query");
-        let query = unary!(self.cluster, create_query(request), operation, Some(name), owner(name)).await?;
+        let create = |needs_edition| {
+            let operation = Operation::sql_write("create query").with_edition(needs_edition);
+            unary!(self.cluster, create_query(request.clone()), operation, Some(name), owner(name))
+        };
+        let query =
+            self.in_edition("create query", Subject::NamedQuery { sql, namespace: "" }, create).await?;
         Ok(query.into())
     }
 
@@ -195,10 +199,17 @@ impl Client {
             query_name: name.to_owned(),
             namespace: namespace.to_owned(),
         };
-        let operation = Operation::sql_write("create query");
-        let query =
-            unary!(self.cluster, create_query_with_namespace(request), operation, Some(name), owner(name))
-                .await?;
+        let create = |needs_edition| {
+            let operation = Operation::sql_write("create query").with_edition(needs_edition);
+            unary!(
+                self.cluster,
+                create_query_with_namespace(request.clone()),
+                operation,
+                Some(name),
+                owner(name)
+            )
+        };
+        let query = self.in_edition("create query", Subject::NamedQuery { sql, namespace }, create).await?;
         Ok(query.into())
     }
 
@@ -276,7 +287,7 @@ impl Client {
 
     /// Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, with type labels.
     ///
-    /// For a `SELECT`, prefer [`select`](Self::select), which returns plain values and results of any size.
+    /// Prefer [`execute`](Self::execute), which returns plain values and the outcome of a change.
     ///
     /// A change of a table that ends with `WITH (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`,
     /// it returns the changed rows.

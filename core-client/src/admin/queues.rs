@@ -1,7 +1,9 @@
 //! Creates and deletes job queues. The server chooses their parts and defaults.
 
-use super::{subscriptions::StartFrom, warning::warn};
-use crate::{client::Client, cluster::Target, error::Result, retry::Operation, value::described};
+use super::subscriptions::StartFrom;
+use crate::{
+    client::Client, cluster::Target, error::Result, retry::Operation, value::described, warning::warn,
+};
 use hstreamdb_proto::management::{CreateQueueRequest, DeleteQueueRequest};
 
 /// Options for [`Client::create_queue`]. By default, jobs run in no order, and are retried for more than an hour.

@@ -1,14 +1,20 @@
 //! Reports the size of streams, their holders, and the records that readers have lost.
 
-use super::warning::warn;
 use crate::{
     client::Client,
     cluster::{NodeAddress, Target},
     error::Result,
     retry::Operation,
+    spelling::advice,
     value::{Count, described},
+    warning::warn,
 };
 use hstreamdb_proto::management as wire;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The longest that a lookup for a warning delays a call that has succeeded.
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(1);
 
 described! {
     /// The size of a stream, and the readers that hold its records.
@@ -167,6 +173,25 @@ impl Client {
         lacks_holds().await
             && self.cluster.describe(Target::Node(node.clone())).await.is_ok()
             && lacks_holds().await
+    }
+
+    /// Warns if a new subscription starts after stored records by default. It exists already, so nothing fails.
+    pub(super) async fn warn_of_skipped_records(&self, subscription: &str, stream: &str) {
+        // A node before 0.8 may lack the call.
+        if !self.cluster.has_seen(|node| node.holds) {
+            return;
+        }
+        let left =
+            self.cluster.end().map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
+        let client = self.clone().within(Some(left.min(ADVICE_TIMEOUT)));
+        if client.stream_storage(stream).await.is_ok_and(|storage| storage.records > 0) {
+            let cure = advice(
+                "; seek it to earliest to receive them, or create it with an {edition} or an {offset}",
+            );
+            warn(&format!(
+                "subscription {subscription:?} skips the records that stream {stream:?} already has{cure}"
+            ));
+        }
     }
 
     /// Warns if the new hold of a subscription does not protect all records yet. The hold is stored, so nothing fails.

@@ -7,12 +7,17 @@ use super::{
 };
 use crate::{
     client::Client,
-    cluster::Target,
+    cluster::{Settings, Target},
     error::{Error, ErrorKind, Result},
     retry::{Effect, Operation},
     spelling::advice,
 };
-use hstreamdb_proto::{api, management::CreateLimitedStreamRequest, metadata::REPLICATION_CHOSEN};
+use hstreamdb_proto::{
+    api,
+    edition::Scope,
+    management::{ChosenStreamSettings, CreateLimitedStreamRequest},
+    metadata::REPLICATION_CHOSEN,
+};
 use tonic::{Request, metadata::MetadataValue};
 
 const OPERATION: &str = "create stream";
@@ -20,6 +25,22 @@ const DEFAULT_RETENTION_SECS: u32 = 86_400;
 const MAX_RETENTION_SECS: u32 = i32::MAX.cast_unsigned();
 
 impl StreamOptions {
+    /// Adds the edition's values for the options that are not given.
+    fn resolved(self, client: &Settings) -> Result<Self> {
+        let edition = client
+            .defaults(Scope::Stream)
+            .try_fold(Self::new(), |options, (name, value)| options.set(name, value))?;
+        let (given, default) = (self.chosen, edition.chosen);
+        let chosen = ChosenStreamSettings {
+            replication_factor: given.replication_factor.or(default.replication_factor),
+            backlog_duration_secs: given.backlog_duration_secs.or(default.backlog_duration_secs),
+            shard_count: given.shard_count.or(default.shard_count),
+            retention_bytes: given.retention_bytes.or(default.retention_bytes),
+            idempotency_window_secs: given.idempotency_window_secs.or(default.idempotency_window_secs),
+        };
+        Ok(StreamOptions { chosen, if_not_exists: self.if_not_exists.or(edition.if_not_exists) })
+    }
+
     /// Returns the settings of a new stream, with the defaults filled in.
     pub(super) fn request(&self, name: &str) -> CreateLimitedStreamRequest {
         CreateLimitedStreamRequest {
@@ -34,8 +55,8 @@ impl StreamOptions {
 }
 
 impl Client {
-    /// Creates a stream. With [`if_not_exists`](StreamOptions::if_not_exists), returns the existing stream if there is
-    /// one.
+    /// Creates a stream. With an edition or [`if_not_exists`](StreamOptions::if_not_exists), returns the existing
+    /// stream if there is one.
     ///
     /// # Errors
     /// - `AlreadyExists`, unless `if_not_exists` is set.
@@ -45,8 +66,9 @@ impl Client {
     /// - `OutcomeUnknown` if the connection broke after the request was sent. Only with `if_not_exists` does the client
     ///   retry instead. Also if the server may have created the stream without its size limit.
     pub async fn create_stream(&self, name: &str, options: StreamOptions) -> Result<StreamInfo> {
-        let request = options.request(name);
-        let created = if options.if_not_exists {
+        let resolved = options.resolved(self.cluster.settings())?;
+        let request = resolved.request(name);
+        let created = if resolved.if_not_exists == Some(true) {
             let create = || self.send_creation(Operation::repeatable(OPERATION), &request);
             self.create_unless_exists(create, || self.existing_stream(name, options)).await
         } else {

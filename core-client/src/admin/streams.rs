@@ -13,8 +13,8 @@ use crate::{
 };
 use hstreamdb_proto::{api, management::ChosenStreamSettings, partition::key_hash};
 
-/// Options for [`Client::create_stream`]. The defaults are the server's replication factor, one day of retention and
-/// one shard.
+/// Options for [`Client::create_stream`]. The defaults are the server's replication factor and one shard. With an
+/// [edition](crate::ClientBuilder::edition) the stream keeps its records, and otherwise they expire after a day.
 ///
 /// ```
 /// # #[tokio::main]
@@ -36,7 +36,7 @@ use hstreamdb_proto::{api, management::ChosenStreamSettings, partition::key_hash
 #[must_use]
 pub struct StreamOptions {
     pub(super) chosen: ChosenStreamSettings,
-    pub(super) if_not_exists: bool,
+    pub(super) if_not_exists: Option<bool>,
 }
 
 impl StreamOptions {
@@ -54,7 +54,8 @@ impl StreamOptions {
         self
     }
 
-    /// Sets the retention time in seconds. Default: 86,400; maximum: 2^31 - 1; 0 keeps records indefinitely.
+    /// Sets the retention time in seconds. 0 keeps records indefinitely. Default: 0 with an edition, otherwise 86,400;
+    /// maximum: 2^31 - 1.
     pub fn backlog_duration_secs(mut self, seconds: u32) -> Self {
         self.chosen.backlog_duration_secs = Some(seconds);
         self
@@ -80,12 +81,12 @@ impl StreamOptions {
         self
     }
 
-    /// Sets whether the call succeeds if the stream exists, and leaves it unchanged. Default: false.
+    /// Sets whether the call succeeds if the stream exists, and leaves it unchanged. Default: only with an edition.
     ///
     /// The options that were set are compared with the stream. Another [`shard_count`](Self::shard_count) is an error.
     /// Other differences are logged as a `tracing` warning, or to stderr if the program has no subscriber.
     pub fn if_not_exists(mut self, may_exist: bool) -> Self {
-        self.if_not_exists = may_exist;
+        self.if_not_exists = Some(may_exist);
         self
     }
 
@@ -101,7 +102,7 @@ impl StreamOptions {
             "shard_count" => self.chosen.shard_count = Some(setting.integer()?),
             "retention_bytes" => self.chosen.retention_bytes = Some(setting.integer()?),
             "idempotency_window_secs" => self.chosen.idempotency_window_secs = Some(setting.integer()?),
-            "if_not_exists" => self.if_not_exists = setting.bool()?,
+            "if_not_exists" => self.if_not_exists = Some(setting.bool()?),
             _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }
         Ok(self)
@@ -376,7 +377,7 @@ mod tests {
             }
         }
         assert_eq!(from_table.request("s"), StreamOptions::default().request("s"));
-        assert!(!from_table.if_not_exists);
+        assert_eq!(from_table.if_not_exists, Some(false));
         let chosen = StreamOptions::new().set("replication_factor", 1).unwrap();
         assert_eq!(chosen, StreamOptions::new().replication_factor(1));
     }

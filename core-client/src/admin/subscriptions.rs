@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     client::Client,
-    cluster::{Capabilities, Target, unary},
+    cluster::{Capabilities, Settings, Target, unary},
     error::{Error, ErrorKind, Result},
     named_enum::named_enum,
     options::{OptionScope, OptionValue, Setting, snake_case},
@@ -15,6 +15,7 @@ use crate::{
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, SpecialOffset};
+use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::ChosenSubscriptionSettings;
 use hstreamdb_proto::metadata::STORED_CHECKPOINTS;
 use std::time::Duration;
@@ -47,7 +48,8 @@ impl StartFrom {
 
 /// Options for [`Client::create_subscription`].
 ///
-/// By default a subscription starts after the latest record, has an ack timeout of 600 s, allows 10,000
+/// With an [edition](crate::ClientBuilder::edition), a subscription includes the stored records, and may already exist.
+/// Without one, it starts after the latest record, has an ack timeout of 600 s, allows 10,000
 /// unacknowledged records and does not limit redeliveries.
 ///
 /// ```
@@ -71,7 +73,7 @@ impl StartFrom {
 #[must_use]
 pub struct SubscriptionOptions {
     chosen: ChosenSubscriptionSettings,
-    if_not_exists: bool,
+    if_not_exists: Option<bool>,
     /// Whether the ack timeout was a `Duration` of zero, which is refused.
     has_zero_duration: bool,
 }
@@ -103,7 +105,7 @@ impl SubscriptionOptions {
         self
     }
 
-    /// Sets where the subscription starts. Default: [`StartFrom::Latest`].
+    /// Sets where the subscription starts. Default: `Earliest` with an edition, otherwise `Latest`.
     pub fn offset(mut self, offset: StartFrom) -> Self {
         self.chosen.offset = Some(offset.to_wire());
         self
@@ -164,13 +166,14 @@ impl SubscriptionOptions {
         self
     }
 
-    /// Sets whether the call succeeds if the subscription exists, and leaves it unchanged. Default: false.
+    /// Sets whether the call succeeds if the subscription exists, and leaves it unchanged. Default: only with an
+    /// edition.
     ///
     /// The stream and the options that were set are compared with the subscription. Another stream,
     /// [`strict_order`](Self::strict_order) or [`shared`](Self::shared) is an error. Other differences are logged as a
     /// `tracing` warning, or to stderr if the program has no subscriber.
     pub fn if_not_exists(mut self, may_exist: bool) -> Self {
-        self.if_not_exists = may_exist;
+        self.if_not_exists = Some(may_exist);
         self
     }
 
@@ -194,7 +197,7 @@ impl SubscriptionOptions {
                     _ => StartFrom::Latest,
                 });
             }
-            "if_not_exists" => self.if_not_exists = setting.bool()?,
+            "if_not_exists" => self.if_not_exists = Some(setting.bool()?),
             "redeliver_on_disconnect" => self.chosen.redeliver_on_disconnect = Some(setting.bool()?),
             "max_deliveries" => self.chosen.max_deliveries = Some(setting.integer()?),
             // An empty name is not a valid stream name, so it unsets the option.
@@ -207,6 +210,32 @@ impl SubscriptionOptions {
             _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }
         Ok(self)
+    }
+
+    /// Adds the edition's values for the options that are not given.
+    fn resolved(&self, client: &Settings) -> Result<Self> {
+        let edition = client
+            .defaults(Scope::Subscription)
+            .try_fold(Self::new(), |options, (name, value)| options.set(name, value))?;
+        let (given, default) = (self.chosen.clone(), edition.chosen);
+        let chosen = ChosenSubscriptionSettings {
+            ack_timeout_secs: given.ack_timeout_secs.or(default.ack_timeout_secs),
+            max_unacked_records: given.max_unacked_records.or(default.max_unacked_records),
+            offset: given.offset.or(default.offset),
+            redeliver_on_disconnect: given.redeliver_on_disconnect.or(default.redeliver_on_disconnect),
+            max_deliveries: given.max_deliveries.or(default.max_deliveries),
+            dead_letter_stream: given.dead_letter_stream.or(default.dead_letter_stream),
+            backoff_base_ms: given.backoff_base_ms.or(default.backoff_base_ms),
+            backoff_max_ms: given.backoff_max_ms.or(default.backoff_max_ms),
+            strict_order: given.strict_order.or(default.strict_order),
+            shared: given.shared.or(default.shared),
+            hold_records: given.hold_records.or(default.hold_records),
+        };
+        Ok(SubscriptionOptions {
+            chosen,
+            if_not_exists: self.if_not_exists.or(edition.if_not_exists),
+            ..*self
+        })
     }
 
     /// Returns the settings of a new subscription, with the defaults filled in.
@@ -316,13 +345,20 @@ impl Client {
         options: &SubscriptionOptions,
     ) -> Result<(SubscriptionInfo, SubscriptionPolicy)> {
         const OPERATION: &str = "create subscription";
-        let (request, policy) = options.request(id, stream);
+        let resolved = &options.resolved(self.cluster.settings())?;
+        let (request, policy) = &resolved.request(id, stream);
         if options.has_zero_duration && request.ack_timeout_seconds == 0 {
             let error = Error::new(ErrorKind::InvalidArgument, OPERATION).with_resource(id);
             return Err(error.with_message("ack_timeout is zero; it must be at least 1 second"));
         }
-        let create = |operation| self.send_subscription(operation, &request, &policy);
-        if !options.if_not_exists {
+        let create = |operation| async move {
+            let created = self.send_subscription(operation, request, policy).await?;
+            if resolved.chosen.offset.is_none() {
+                self.warn_of_skipped_records(id, stream).await;
+            }
+            Ok(created)
+        };
+        if resolved.if_not_exists != Some(true) {
             return create(Operation::once(OPERATION)).await;
         }
         let inspect = || self.existing_subscription(id, stream, &options.chosen);
@@ -545,6 +581,6 @@ mod tests {
             from_table = from_table.set(row.name, row.default).unwrap();
         }
         assert_eq!(from_table.request("id", "s"), SubscriptionOptions::default().request("id", "s"));
-        assert!(!from_table.if_not_exists);
+        assert_eq!(from_table.if_not_exists, Some(false));
     }
 }

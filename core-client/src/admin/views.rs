@@ -1,6 +1,7 @@
 //! Management and querying of views. A view is the continuously updated result of a query.
 
 use super::{
+    edition::Subject,
     names, positive_secs_as_ms,
     queries::{ParsedSql, TaskState},
     row::{self, Row},
@@ -101,7 +102,7 @@ impl Client {
     /// Runs a `SELECT` on a view and returns one row for each matching group, with type labels, in one
     /// response of at most 30 MiB.
     ///
-    /// Prefer [`select`](Self::select), which returns plain values and results of any size. Use this call if
+    /// Prefer [`execute`](Self::execute), which returns plain values and results of any size. Use this call if
     /// you need the labels.
     ///
     /// The client asks the server which view the statement reads, looks up the view's owner, and sends the statement
@@ -112,11 +113,13 @@ impl Client {
     /// `Overloaded` if the result is too large, `Internal` if execution fails, `Unimplemented`, `Unavailable`,
     /// `Timeout`, `Closed`. Upstream servers also return `NotFound` if the view's query is not running.
     pub async fn execute_view_query(&self, sql: &str) -> Result<Vec<Row>> {
-        Ok(self.view_rows(sql).await?.into_iter().map(row::from_wire).collect())
+        let read = |needs_edition| self.view_rows(sql, needs_edition);
+        let rows = self.in_edition("execute view query", Subject::sql(sql), read).await?;
+        Ok(rows.into_iter().map(row::from_wire).collect())
     }
 
-    pub(crate) async fn view_rows(&self, sql: &str) -> Result<Vec<Struct>> {
-        let operation = Operation::sql_read("execute view query");
+    pub(crate) async fn view_rows(&self, sql: &str, needs_edition: bool) -> Result<Vec<Struct>> {
+        let operation = Operation::sql_read("execute view query").with_edition(needs_edition);
         let view = self.view_of(operation, sql).await?;
         let request = api::ExecuteViewQueryRequest { sql: sql.to_owned() };
         let (resource, target) = self.route_to_view(view.as_deref());
@@ -134,7 +137,7 @@ impl Client {
     /// Like [`execute_view_query`](Self::execute_view_query), but prefixes the names in the statement with
     /// `namespace`. Use it for a view that was created with a namespace.
     ///
-    /// For any other view, prefer [`select`](Self::select).
+    /// For any other view, prefer [`execute`](Self::execute).
     ///
     /// # Errors
     /// As [`execute_view_query`](Self::execute_view_query).
@@ -146,9 +149,17 @@ impl Client {
             namespace: namespace.to_owned(),
         };
         let (resource, target) = self.route_to_view(view.as_deref());
-        let response =
-            unary!(self.cluster, execute_view_query_with_namespace(request), operation, resource, target)
-                .await?;
+        let read = |needs_edition| {
+            let (request, operation) = (request.clone(), operation.with_edition(needs_edition));
+            unary!(
+                self.cluster,
+                execute_view_query_with_namespace(request),
+                operation,
+                resource,
+                target.clone()
+            )
+        };
+        let response = self.in_edition(operation.name, Subject::Statement { sql, namespace }, read).await?;
         Ok(response.results.into_iter().map(row::from_wire).collect())
     }
 

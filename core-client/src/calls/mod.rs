@@ -534,9 +534,9 @@ calls! {
 
     Queries {
         /// Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW
-        /// … AS SELECT …`. Prefer `execute_query`, unless you need to choose the query's name or a
+        /// … AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a
         /// `namespace`, which is a prefix for the names in the statement. The query runs until it is
-        /// terminated. It processes new records, or all records with `WITH (START = EARLIEST)`.
+        /// terminated. It processes new records, or all records with an edition or `WITH (START = EARLIEST)`.
         create_query(name: String, sql: String; namespace: Option<String>) -> QueryInfo,
         [AlreadyExists, InvalidArgument "if the server rejects the name or the statement", Unimplemented, OutcomeUnknown],
         |client| async {
@@ -577,8 +577,8 @@ calls! {
         |client| client.delete_query(&query);
 
         /// Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-        /// and times have type labels such as `{"$numberLong": "22"}`. For a `SELECT`, prefer `select`, which
-        /// returns plain values and results of any size. `params` has the values for the placeholders of an
+        /// and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which
+        /// returns plain values and the outcome of a change. `params` has the values for the placeholders of an
         /// `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with
         /// `WITH (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
         execute_query(sql: String; params: Parameters) -> Vec<Row>,
@@ -618,7 +618,7 @@ calls! {
         |client| client.delete_view(&view, ignore_missing);
 
         /// Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-        /// `select`, which returns plain values and results of any size. Use this call if you need the
+        /// `execute`, which returns plain values and results of any size. Use this call if you need the
         /// labels, or `namespace`, which is a prefix for the names in the statement.
         execute_view_query(sql: String; namespace: Option<String>) -> Vec<Row>,
         [

@@ -14,6 +14,7 @@ const WITHOUT_ROW: &[&str] = &[
     "query",
     "query_with",
     "select",
+    "execute",
     "admin_command_at",
     "admin_command_on",
     "replica_notices",

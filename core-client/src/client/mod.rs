@@ -19,7 +19,7 @@ use std::{io, net::IpAddr, path::Path, sync::Arc, time::Duration};
 /// Calls work inside and outside tokio runtimes, and several runtimes may share a client. Background tasks run on
 /// the runtime that created the client. They move to the client's own threads as soon as a call comes from outside
 /// that runtime. Producers, consumers and readers end with the runtime that created them, unless the client has its
-/// own threads by then.
+/// [own threads](ClientBuilder::own_threads) by then.
 ///
 /// ```
 /// # #[tokio::main]
@@ -33,7 +33,7 @@ use std::{io, net::IpAddr, path::Path, sync::Arc, time::Duration};
 /// use std::time::Duration;
 ///
 /// // `url` is an address such as "hstream://127.0.0.1:6570".
-/// let client = Client::connect(&url).await?;
+/// let client = Client::builder().url(url).edition(2027).await?;
 /// client.create_stream("orders", StreamOptions::new().shard_count(3)).await?;
 /// let id = client.append("orders", Record::raw("2 apples")).await?;
 /// println!("stored as {id}");
@@ -51,6 +51,8 @@ pub struct Client {
 impl Client {
     /// Connects with default options to a URL such as `hstream://host:6570,host2`. Use `hstreams://` for TLS. One
     /// reachable address is enough.
+    ///
+    /// A new program should choose an [edition](ClientBuilder::edition) with [`builder`](Self::builder) instead.
     ///
     /// # Errors
     /// Fails within the connect timeout (5 s): `InvalidArgument` if the URL is malformed, `Unauthenticated`, or
@@ -204,6 +206,34 @@ impl ClientBuilder {
     /// Adds a URL such as `hstream://host:6570,host2`. `connect` validates it.
     pub fn url(mut self, url: impl Into<String>) -> Self {
         self.settings.urls.push(url.into());
+        self
+    }
+
+    /// Chooses a set of better defaults by its year: 2027. `connect` rejects any other year.
+    ///
+    /// Streams then keep their records, new subscriptions and views include the stored records, and creating a
+    /// resource that exists succeeds. The manual's page on editions has the whole list. Options that you set, and the
+    /// settings of existing resources, take precedence.
+    pub fn edition(mut self, year: u16) -> Self {
+        self.settings.edition = Some(year);
+        self
+    }
+
+    /// Sets whether `connect` returns without contacting a server. Default: false.
+    ///
+    /// The first call then connects. It waits for a server until the [total timeout](Self::total_timeout), and fails
+    /// with the errors of [`connect`](Self::connect). After a failure, the next call tries again.
+    pub fn lazy_connect(mut self, is_lazy: bool) -> Self {
+        self.settings.lazy_connect = is_lazy;
+        self
+    }
+
+    /// Sets whether the client runs its background work on two threads of its own. Default: false.
+    ///
+    /// Producers, consumers and readers then outlive the runtime that created them, and keep working while it is
+    /// blocked. Handlers still run on the caller's runtime.
+    pub fn own_threads(mut self, has_own: bool) -> Self {
+        self.settings.own_threads = has_own;
         self
     }
 
@@ -542,6 +572,11 @@ impl ClientBuilder {
     pub async fn connect(self) -> Result<Client> {
         let cluster = Cluster::connect(self.settings.finish()?).await?;
         Ok(Client { cluster, direct: Arc::default() })
+    }
+
+    /// Creates a client that connects at its first call.
+    pub(crate) fn unconnected(&self) -> Result<Client> {
+        Ok(Client { cluster: Cluster::new(self.settings.finish()?)?, direct: Arc::default() })
     }
 }
 

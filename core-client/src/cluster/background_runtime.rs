@@ -34,14 +34,14 @@ pub(crate) struct BackgroundRuntime {
 }
 
 impl BackgroundRuntime {
-    /// Uses the caller's runtime, or starts one if the caller has none.
+    /// Uses the caller's runtime, or starts one with `own_threads` or if the caller has none.
     ///
     /// # Errors
     /// `Internal` if threads cannot be spawned.
-    pub(super) fn new() -> Result<Self> {
+    pub(super) fn new(own_threads: bool) -> Result<Self> {
         let (first, own) = match Handle::try_current() {
-            Ok(first) => (first, OnceLock::new()),
-            Err(_) => {
+            Ok(first) if !own_threads => (first, OnceLock::new()),
+            _ => {
                 let own = Runtime::start(RuntimeOptions::default())?;
                 (own.handle().clone(), own.into())
             }
@@ -120,7 +120,9 @@ impl Cluster {
         self.0.pool.retain(|_| false);
         self.0.coalescing.clear();
         self.0.uplinks.retain(|_| false);
-        self.start_discovery();
+        if self.0.first_contact.is_made() {
+            self.start_discovery();
+        }
         for (address, suspicion) in self.0.members.suspicions() {
             self.start_probing(address, suspicion);
         }

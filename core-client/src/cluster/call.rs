@@ -258,6 +258,7 @@ impl Cluster {
         f: &(dyn Fn(&NodeClient) -> Attempt<'a> + Sync),
         span: &Span,
     ) -> Result<NodeAddress> {
+        self.ensure_connected().await?;
         let started = Instant::now();
         let total = self.total_timeout(operation);
         if self.end().is_some() && total.is_zero() {
@@ -423,9 +424,12 @@ impl Cluster {
                 return Err(unresponsive_error(&node));
             }
         }
-        // Long-running calls bypass admission, so that they do not block others.
+        if operation.needs_edition {
+            node = Box::pin(self.node_with_edition(Some(node), tried)).await?;
+        }
+        // Long-running calls bypass admission, so that they do not block others. Statements have their own queue.
         let mut permit = None;
-        if operation.min_timeout.is_zero() {
+        if operation.min_timeout.is_zero() || operation.grows_with_data {
             progress.at(&node, Stage::Queued);
             let kind = if operation.grows_with_data { AdmissionKind::Statement } else { AdmissionKind::Call };
             permit = match target {

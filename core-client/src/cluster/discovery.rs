@@ -29,13 +29,16 @@ const REFRESH_HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Connects to all bootstrap addresses concurrently, and uses the first one that describes its cluster.
+    /// With `lazy_connect`, the first call does that.
     ///
     /// # Errors
     /// Within the connect timeout: `Unauthenticated` or `PermissionDenied` if a node returned that; otherwise
     /// `Unavailable`, with the error of each address.
     pub(crate) async fn connect(settings: Settings) -> Result<Cluster> {
         let cluster = Cluster::new(settings)?;
-        cluster.finding_first_node().await?;
+        if !cluster.settings().lazy_connect {
+            cluster.finding_first_node().await?;
+        }
         Ok(cluster)
     }
 
@@ -43,7 +46,7 @@ impl Cluster {
         self.on_client_runtime(self.find_first_node())
     }
 
-    async fn find_first_node(&self) -> Result<()> {
+    pub(super) async fn find_first_node(&self) -> Result<()> {
         let cluster = self;
         let limit = cluster.settings().connect_timeout;
         let limit =
@@ -65,6 +68,7 @@ impl Cluster {
                 cluster.0.pool.retain(|other| *other == address);
                 cluster.prefer(&address);
                 cluster.apply_description(&response);
+                cluster.0.first_contact.mark_made();
                 cluster.start_discovery();
                 Ok(())
             }
@@ -133,6 +137,7 @@ impl Cluster {
     /// # Errors
     /// The last node's `Unavailable` or `Timeout`, or `Closed`.
     pub(crate) async fn refresh_nodes(&self) -> Result<()> {
+        self.ensure_connected().await?;
         self.metrics().discovery_refreshes.add(1);
         let last = &Mutex::new(None);
         let asked = first_response(self.0.members.candidates(0), REFRESH_HEDGE_DELAY, |address| async move {
@@ -291,6 +296,10 @@ impl Cluster {
         }
         for node in changes.removed {
             self.0.owners.forget_node(&node.address);
+            self.0
+                .capabilities
+                .lock()
+                .retain(|address, _| *address != node.address || self.is_bootstrap_address(address));
             self.events().send(ClientEvent::NodeRemoved(node));
         }
         for node in changes.added {

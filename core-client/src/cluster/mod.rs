@@ -5,6 +5,7 @@ mod admission;
 mod authorized;
 mod background_runtime;
 mod call;
+mod capabilities;
 mod certificates;
 mod coalescing;
 mod connection_state;
@@ -12,7 +13,9 @@ mod dialer;
 mod discovery;
 mod dns;
 mod download;
+mod edition_node;
 mod event;
+mod first_contact;
 mod gateway;
 mod headers;
 mod hedging;
@@ -45,6 +48,7 @@ pub use write_barrier::WriteBarrier;
 pub(crate) use admission::AdmissionKind;
 pub(crate) use background_runtime::{BoundCall, with_timers};
 pub(crate) use call::{ForNode, unary, unresponsive_error};
+pub(crate) use capabilities::Capabilities;
 pub(crate) use coalescing::{CoalesceOutcome, MAX_COALESCED_BATCH_BYTES, outcome_to_result};
 pub(crate) use dns::Resolver;
 pub(crate) use event::EventSender;
@@ -67,19 +71,15 @@ use crate::{
     options::MAX_DURATION,
     retry::{Backoff, RetryPolicy},
     runtime::CallLimit,
+    warning::warn,
 };
 use admission::Admission;
 use background_runtime::BackgroundRuntime;
 use coalescing::Coalescing;
 use connection_state::ConnectionTracker;
 use dialer::Dialer;
+use first_contact::FirstContact;
 use futures::future::{BoxFuture, join_all, pending};
-use hstreamdb_proto::metadata::{
-    CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_ANNOTATED_APPENDS, CAPABILITY_APPEND_BATCHES,
-    CAPABILITY_BATCH_CREDIT, CAPABILITY_EXECUTE, CAPABILITY_HOLDS, CAPABILITY_PRODUCER_SEQUENCE,
-    CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS, CAPABILITY_SELECT, CAPABILITY_SESSION_LEASES,
-    CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
-};
 use identity::Identity;
 use members::Members;
 use outage_log::OutageLog;
@@ -87,7 +87,7 @@ use owners::Owners;
 use pool::Pool;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     fmt,
     sync::{Arc, Weak},
     time::Duration,
@@ -98,66 +98,11 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::metadata::MetadataMap;
 use uplink::Uplinks;
 use write_barrier::WriteBarriers;
 
 /// Extra time that `close` allows beyond its timeout, which each component enforces itself.
 const CLOSE_GRACE: Duration = Duration::from_millis(250);
-
-/// The extensions to the upstream protocol that a server supports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Capabilities {
-    /// Orders and deduplicates appends by producer, epoch and sequence number.
-    pub producer_sequence: bool,
-    /// Tells consumers, on request, which acknowledgements are durable.
-    pub ack_confirmation: bool,
-    /// Accepts a redelivery policy for a subscription.
-    pub subscription_policy: bool,
-    /// Honours a consumer's batch credit.
-    pub batch_credit: bool,
-    /// Accepts batches for several shards in one call.
-    pub append_batches: bool,
-    /// Reads several shards in one call.
-    pub read_shards: bool,
-    /// Supports the `PushQuery` call.
-    pub push_query: bool,
-    /// Supports the `Select` call.
-    pub select: bool,
-    /// Supports the `Execute` call.
-    pub execute: bool,
-    /// Accepts back-off and strict order for a subscription, and reports policies.
-    pub work_queues: bool,
-    /// Grants leases to consumers, and accepts shared subscriptions.
-    pub session_leases: bool,
-    /// Accepts `hold_records` for a subscription.
-    pub holds: bool,
-    /// Accepts idempotency keys, their window, and delivery times.
-    pub annotated_appends: bool,
-}
-
-impl Capabilities {
-    /// Parses response metadata. Returns `None` if the server announces no capabilities.
-    pub(crate) fn from_metadata(metadata: &MetadataMap) -> Option<Self> {
-        let text = metadata.get(CAPABILITIES)?.to_str().ok()?;
-        let has = |name| text.split(',').any(|part| part.trim() == name);
-        Some(Capabilities {
-            producer_sequence: has(CAPABILITY_PRODUCER_SEQUENCE),
-            ack_confirmation: has(CAPABILITY_ACK_CONFIRMATION),
-            subscription_policy: has(CAPABILITY_SUBSCRIPTION_POLICY),
-            batch_credit: has(CAPABILITY_BATCH_CREDIT),
-            append_batches: has(CAPABILITY_APPEND_BATCHES),
-            read_shards: has(CAPABILITY_READ_SHARDS),
-            push_query: has(CAPABILITY_PUSH_QUERY),
-            select: has(CAPABILITY_SELECT),
-            execute: has(CAPABILITY_EXECUTE),
-            work_queues: has(CAPABILITY_WORK_QUEUES),
-            session_leases: has(CAPABILITY_SESSION_LEASES),
-            holds: has(CAPABILITY_HOLDS),
-            annotated_appends: has(CAPABILITY_ANNOTATED_APPENDS),
-        })
-    }
-}
 
 /// A component, such as a producer or consumer, that must be closed before its client.
 pub(crate) trait Closable: Send + Sync {
@@ -199,6 +144,9 @@ pub(crate) struct Inner {
     pool: Pool,
     discovery: Mutex<Option<AbortHandle>>,
     identity: Arc<Identity>,
+    first_contact: FirstContact,
+    /// The subjects of the warnings that a client gives only once.
+    warned: Mutex<HashSet<&'static str>>,
     owners: Owners,
     capabilities: Mutex<HashMap<NodeAddress, Capabilities>>,
     metrics: Arc<Metrics>,
@@ -236,8 +184,9 @@ impl Drop for Inner {
 }
 
 impl Cluster {
-    fn new(settings: Settings) -> Result<Self> {
-        let background = Arc::new(BackgroundRuntime::new()?);
+    /// Creates a handle that connects at its first call.
+    pub(crate) fn new(settings: Settings) -> Result<Self> {
+        let background = Arc::new(BackgroundRuntime::new(settings.own_threads)?);
         let metrics = Arc::new(Metrics::new(settings.recorder.clone()));
         let events = EventSender::new();
         let lines = ConnectionTracker::new(events.clone());
@@ -249,6 +198,8 @@ impl Cluster {
             background,
             discovery: Mutex::default(),
             identity,
+            first_contact: FirstContact::default(),
+            warned: Mutex::default(),
             settings,
             owners: Owners::default(),
             capabilities: Mutex::default(),
@@ -533,45 +484,10 @@ impl Cluster {
         }
     }
 
-    /// Returns the node's capabilities, fetching them if they are not cached.
-    ///
-    /// # Errors
-    /// As [`call`](Self::call).
-    pub(crate) async fn capabilities(&self, address: &NodeAddress) -> Result<Capabilities> {
-        if let Some(known) = self.0.capabilities.lock().get(address) {
-            return Ok(*known);
-        }
-        self.describe(Target::Node(address.clone())).await?;
-        Ok(self.0.capabilities.lock().get(address).copied().unwrap_or_default())
-    }
-
-    /// Returns the node's cached capabilities, or else those of any other node.
-    pub(crate) fn likely_capabilities(&self, address: &NodeAddress) -> Option<Capabilities> {
-        let known = self.0.capabilities.lock();
-        known.get(address).or_else(|| known.values().next()).copied()
-    }
-
-    /// Whether any node has a capability. If none is known to, asks a node again, in case it was upgraded.
-    ///
-    /// # Errors
-    /// As [`call`](Self::call).
-    pub(crate) async fn any_node_has(&self, capability: fn(&Capabilities) -> bool) -> Result<bool> {
-        if !self.has_seen(capability) {
-            self.describe(Target::Any).await?;
-        }
-        Ok(self.has_seen(capability))
-    }
-
-    /// Like [`any_node_has`](Self::any_node_has), without asking a node.
-    pub(crate) fn has_seen(&self, capability: fn(&Capabilities) -> bool) -> bool {
-        self.0.capabilities.lock().values().any(capability)
-    }
-
-    /// Caches the capabilities in a response's metadata, and marks the node as alive.
-    pub(crate) fn note_capabilities(&self, address: &NodeAddress, metadata: &MetadataMap) {
-        self.trust(address);
-        if let Some(seen) = Capabilities::from_metadata(metadata) {
-            self.0.capabilities.lock().insert(address.clone(), seen);
+    /// Shows a warning, unless this client has shown one on the same subject.
+    pub(crate) fn warn_once(&self, subject: &'static str, text: &str) {
+        if self.0.warned.lock().insert(subject) {
+            warn(text);
         }
     }
 

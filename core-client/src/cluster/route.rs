@@ -304,6 +304,7 @@ impl Cluster {
     }
 
     async fn look_up_node_for_shard(&self, shard: u64) -> Result<NodeAddress> {
+        self.ensure_connected().await?;
         let progress = Progress::default();
         let limit = self.settings().request_timeout;
         let target = Target::Shard(shard);

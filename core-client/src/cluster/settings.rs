@@ -18,6 +18,10 @@ use crate::{
     spelling::{advice, typed},
     telemetry::Tracing,
 };
+use hstreamdb_proto::{
+    edition::{Edition, Scope},
+    metadata::EDITION,
+};
 use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 
 /// Unvalidated client options. `finish` checks their combination.
@@ -25,6 +29,13 @@ use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 pub(crate) struct RawSettings {
     pub(crate) urls: Vec<String>,
     hosts: Vec<String>,
+    pub(crate) edition: Option<u16>,
+    /// The options that were set by name. They take precedence over the edition.
+    given: HashSet<&'static str>,
+    pub(crate) lazy_connect: bool,
+    pub(crate) own_threads: bool,
+    native: bool,
+    reconnect_after_fork: bool,
     use_tls: Option<bool>,
     tls: TlsSettings,
     pub(crate) credentials: Credentials,
@@ -55,6 +66,12 @@ impl Default for RawSettings {
         RawSettings {
             urls: Vec::new(),
             hosts: Vec::new(),
+            edition: None,
+            given: HashSet::new(),
+            lazy_connect: false,
+            own_threads: false,
+            native: false,
+            reconnect_after_fork: false,
             use_tls: None,
             tls: TlsSettings::default(),
             credentials: Credentials::default(),
@@ -84,10 +101,15 @@ impl Default for RawSettings {
 impl RawSettings {
     pub(crate) fn set(&mut self, name: &str, value: OptionValue) -> Result<()> {
         let setting = Setting::new(OptionScope::Client, name, value)?;
+        self.given.insert(setting.name());
         match setting.name() {
             "url" => self.urls.push(setting.text()?),
             "urls" => self.urls.extend(setting.text_list()?),
             "hosts" => self.hosts.extend(setting.text_list()?),
+            "edition" => self.edition = Some(setting.integer()?),
+            "lazy_connect" => self.lazy_connect = setting.bool()?,
+            "native" => self.native = setting.bool()?,
+            "reconnect_after_fork" => self.reconnect_after_fork = setting.bool()?,
             "tls" => self.use_tls = Some(setting.bool()?),
             "tls_ca_pem" => self.tls.ca = Some(Pem::Text(setting.bytes()?)),
             "tls_ca_path" => self.tls.ca = Some(Pem::File(setting.text()?.into())),
@@ -124,6 +146,19 @@ impl RawSettings {
 
     /// Validates the options and converts them to [`Settings`].
     pub(crate) fn finish(&self) -> Result<Settings> {
+        let Some(year) = self.edition else { return self.validated(None) };
+        let edition: Edition =
+            year.to_string().parse().map_err(|reason: String| refuse("edition", &reason))?;
+        let mut resolved = self.clone();
+        for (name, value) in edition.values(Scope::Client).filter(|(name, _)| !self.given.contains(name)) {
+            resolved.set(name, value.into())?;
+        }
+        // Every call names the edition. The server reads it in those that run SQL or create a connector.
+        resolved.metadata.push((EDITION.to_owned(), edition.to_string()));
+        resolved.validated(Some(edition))
+    }
+
+    fn validated(&self, edition: Option<Edition>) -> Result<Settings> {
         let (bootstrap, tls) = self.addresses()?;
         if !tls && self.tls.is_set() {
             return Err(refuse(
@@ -139,6 +174,11 @@ impl RawSettings {
         }
         let headers = CallHeaders::new(&self.credentials, &self.metadata)?;
         Ok(Settings {
+            edition,
+            lazy_connect: self.lazy_connect,
+            own_threads: self.own_threads,
+            native: self.native,
+            reconnect_after_fork: self.reconnect_after_fork,
             bootstrap,
             host_mapping: HostMapping::new(&self.host_mapping)?,
             request_timeout: self.request_timeout,
@@ -234,6 +274,12 @@ impl TotalTimeout {
 /// Validated client settings.
 #[derive(Clone)]
 pub(crate) struct Settings {
+    /// Only the code that resolves options reads it.
+    pub edition: Option<Edition>,
+    pub lazy_connect: bool,
+    pub own_threads: bool,
+    pub native: bool,
+    pub reconnect_after_fork: bool,
     pub bootstrap: Vec<NodeAddress>,
     pub host_mapping: HostMapping,
     /// Timeout of one attempt of a unary call.
@@ -254,6 +300,16 @@ pub(crate) struct Settings {
     pub recorder: Option<Arc<dyn MetricsRecorder>>,
     pub tracing: Tracing,
     pub connection: ConnectionSettings,
+}
+
+impl Settings {
+    /// Returns the options that the client's edition sets in a scope, in the form that a builder's `set` takes.
+    pub(crate) fn defaults(
+        &self,
+        scope: Scope,
+    ) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
+        self.edition.into_iter().flat_map(move |edition| edition.values(scope))
+    }
 }
 
 impl fmt::Debug for Settings {
@@ -315,6 +371,18 @@ mod tests {
             [0, 130].map(|min_timeout| total(&settings).of(seconds(min_timeout))),
             [10, 10].map(seconds)
         );
+    }
+
+    #[test]
+    fn an_edition_sets_only_the_options_that_are_not_given() {
+        let mut raw = RawSettings::default();
+        for (name, value) in [("url", "hstream://a"), ("native", "false"), ("edition", "2027")] {
+            raw.set(name, value.into()).unwrap();
+        }
+        let settings = raw.finish().unwrap();
+        assert!(!settings.native && settings.reconnect_after_fork);
+        raw.set("edition", 2026.into()).unwrap();
+        assert!(raw.finish().unwrap_err().message().contains("2027"));
     }
 
     #[test]

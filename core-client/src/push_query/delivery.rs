@@ -10,7 +10,7 @@ use crate::{
     reader::QueryWarning,
     record::{PayloadKind, ReceivedBatch},
 };
-use hstreamdb_proto::{label::PlainRow, parse::sql::code};
+use hstreamdb_proto::{label::PlainRow, parse::sql::StatementKind};
 use std::{collections::HashSet, fmt, pin::pin, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -22,7 +22,6 @@ const WARNING_POLL_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct QueryDelivery {
     rows: CancelSafe<PushQuery>,
-    has_limit: bool,
     statement: Arc<(String, Parameters)>,
     /// The identities of the warnings that were taken.
     reported: Arc<Mutex<HashSet<String>>>,
@@ -42,9 +41,21 @@ impl QueryDelivery {
     /// As for those methods.
     pub async fn open(client: &Client, sql: &str, parameters: &Parameters, stored: bool) -> Result<Self> {
         let streams = if stored { Streams::Scan } else { Streams::Follow };
-        let rows = CancelSafe::new(PushQuery::open(client, sql, parameters, streams).await?);
+        Ok(Self::new(PushQuery::open(client, sql, parameters, streams).await?, sql, parameters))
+    }
+
+    /// Internal. Runs a statement like [`Client::execute`], and leaves its warnings to the binding.
+    ///
+    /// # Errors
+    /// As for that method.
+    #[doc(hidden)]
+    pub async fn execute(client: &Client, sql: &str, parameters: &Parameters) -> Result<Self> {
+        Ok(Self::new(client.outcome_of(sql, parameters).await?, sql, parameters))
+    }
+
+    fn new(query: PushQuery, sql: &str, parameters: &Parameters) -> Self {
         let statement = Arc::new((sql.to_owned(), parameters.clone()));
-        Ok(QueryDelivery { rows, has_limit: has_limit(sql), statement, reported: Arc::default() })
+        QueryDelivery { rows: CancelSafe::new(query), statement, reported: Arc::default() }
     }
 
     /// Internal. Asks the server for the result columns whose types follow from declarations.
@@ -54,6 +65,9 @@ impl QueryDelivery {
     #[doc(hidden)]
     pub async fn declared_columns(&self) -> Result<Vec<DeclaredColumn>> {
         let (sql, parameters) = &*self.statement;
+        if !StatementKind::of(sql).is_query() {
+            return Ok(Vec::new());
+        }
         result_columns(self.query().client(), sql, parameters).await
     }
 
@@ -92,12 +106,7 @@ impl QueryDelivery {
     /// # Errors
     /// `InvalidArgument` for a push query without `LIMIT`.
     pub fn check_finite(&self) -> Result<()> {
-        if self.has_limit || !self.query().is_push() {
-            return Ok(());
-        }
-        Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(
-            "a query over a stream has no last row; use select for the stored records, read the rows in a loop, or add EMIT CHANGES LIMIT with a count",
-        ))
+        self.query().check_finite()
     }
 
     /// Discards undelivered rows and closes the query.
@@ -108,15 +117,6 @@ impl QueryDelivery {
         self.rows.close();
         self.query().close().await
     }
-}
-
-/// Whether the outermost `SELECT` has a `LIMIT`.
-fn has_limit(sql: &str) -> bool {
-    let mut depth = 0;
-    code(sql).any(|token| {
-        depth += i32::from(token.is("(")) - i32::from(token.is(")"));
-        depth == 0 && token.is("LIMIT")
-    })
 }
 
 /// Like [`rows_of`](super::rows_of), as the text of a JSON array. The fields of each row are in column order.

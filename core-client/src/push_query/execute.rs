@@ -2,18 +2,20 @@
 
 use super::{Parameters, PushQuery, Rows};
 use crate::{
-    admin::{CONNECTOR_CALL_TIMEOUT, Row, row_from_wire},
+    admin::{CONNECTOR_CALL_TIMEOUT, Row, edition::Subject, row_from_wire},
     client::Client,
     cluster::Target,
     error::{Error, ErrorKind, Result},
     retry::Operation,
+    warning::warn,
 };
+use bytes::Bytes;
 use hstreamdb_proto::{
     extension::{
         EXECUTE, EXECUTE_WITH_PARAMETERS, ExecuteRequest, ExecuteResponse, ExecuteWithParametersRequest,
         QueryWarning, SelectResponse,
     },
-    parse::sql::{RowChange, code, is_read, unknown_outcome_warning},
+    parse::sql::{RowChange, code, is_read, sets_option, unknown_outcome_warning, with_option},
 };
 use prost::Message as _;
 use prost_types::Struct;
@@ -26,6 +28,19 @@ use std::{
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(120);
 const OPERATION: &str = "execute query";
 const EXECUTE_QUERY: &str = "/hstream.server.HStreamApi/ExecuteQuery";
+/// The column with the ids of the records that a statement has appended.
+pub(super) const RECORD_ID: &str = "record_id";
+const WARNING: &str = "warning";
+
+/// The defaults for the options that a statement's text does not set.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Defaults {
+    /// A change of a table returns its outcome, if the node supports that.
+    pub wait: bool,
+    /// Like `wait`, but a node without outcomes does not get the change.
+    pub needs_outcome: bool,
+    pub strict: bool,
+}
 
 /// Internal: the options of [`Client::execute_statement`].
 #[doc(hidden)]
@@ -51,8 +66,7 @@ pub enum Executed {
 
 impl Client {
     /// Like [`execute_query`](Self::execute_query), with values for the placeholders of an `INSERT … VALUES`,
-    /// `UPDATE`, `DELETE` or `EXPLAIN`. For a `SELECT`, use [`select`](Self::select) or
-    /// [`query_with`](Self::query_with).
+    /// `UPDATE`, `DELETE` or `EXPLAIN`. Prefer [`execute`](Self::execute).
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
@@ -66,11 +80,15 @@ impl Client {
     /// As [`execute_query`](Self::execute_query). `InvalidArgument` if the values do not match the placeholders.
     /// `Unimplemented` if the server does not support parameters.
     pub async fn execute_query_with(&self, sql: &str, parameters: &Parameters) -> Result<Vec<Row>> {
-        let response = self.send_statement(sql, parameters, StatementOptions::default()).await?;
+        let response = self.send_statement(sql, parameters, Defaults::default()).await?;
         let has_returning = !response.columns.is_empty();
         let rows = rows(response)?;
-        if !has_returning && rows.first().is_some_and(|row| row.contains_key("record_id")) {
+        if !has_returning && rows.first().is_some_and(|row| row.contains_key(RECORD_ID)) {
             warn_of_unknown_outcome(sql);
+        }
+        if !has_returning && !is_read(sql) {
+            // Programs rarely read the result of a definition or a change.
+            rows.iter().filter_map(warning_in).for_each(warn);
         }
         Ok(rows)
     }
@@ -83,30 +101,47 @@ impl Client {
     pub async fn execute_statement(&self, sql: &str, options: StatementOptions) -> Result<Executed> {
         let has_outcome = (options.wait || options.strict) && RowChange::of(sql).is_some();
         let client = self.clone().within(options.timeout.or(has_outcome.then_some(OUTCOME_TIMEOUT)));
-        let response = client.send_statement(sql, &Parameters::default(), options).await?;
+        let defaults = Defaults { wait: options.wait, strict: options.strict, needs_outcome: false };
+        let response = client.send_statement(sql, &Parameters::default(), defaults).await?;
         if response.columns.is_empty() {
             return rows(response).map(Executed::Reply);
         }
-        let ExecuteResponse { rows, columns, warnings, .. } = response;
-        let warning = |message| QueryWarning { reason: "statement".to_owned(), rows: 0, message };
-        let warnings = warnings.into_iter().map(warning).collect();
-        let page = SelectResponse { rows, columns, warnings, ..SelectResponse::default() };
-        PushQuery::of_page(self, page).map(Rows::new).map(Executed::Returned)
+        PushQuery::of_page(self, page_of(response), None).map(Rows::new).map(Executed::Returned)
     }
 
-    async fn send_statement(
+    pub(super) async fn send_statement(
         &self,
         sql: &str,
         parameters: &Parameters,
-        StatementOptions { wait, strict, .. }: StatementOptions,
+        mut defaults: Defaults,
+    ) -> Result<ExecuteResponse> {
+        // Every edition waits. The request says so too, for a node without editions.
+        defaults.needs_outcome |= self.cluster.settings().edition.is_some();
+        let spelled_out = defaults.strict.then(|| with_option(sql, "STRICT", "TRUE"));
+        let send = |needs_edition| self.call_with_statement(sql, parameters, defaults, needs_edition);
+        self.in_edition(OPERATION, Subject::sql(spelled_out.as_deref().unwrap_or(sql)), send).await
+    }
+
+    async fn call_with_statement(
+        &self,
+        sql: &str,
+        parameters: &Parameters,
+        Defaults { wait, needs_outcome, strict }: Defaults,
+        needs_edition: bool,
     ) -> Result<ExecuteResponse> {
         let (cluster, change) = (&self.cluster, RowChange::of(sql));
         if change.is_some() {
             cluster.write_barriers().pass().await;
+            // The choice of the call depends on the capabilities.
+            cluster.on_client_runtime(cluster.ensure_connected()).await?;
         }
-        let wait = wait && change.is_some();
+        let wait = (wait || needs_outcome) && change.is_some();
         let is_append = change.as_ref().is_some_and(|change| change.is_plain_insert) && !wait && !strict;
-        let operation = if is_append { Operation::once(OPERATION) } else { operation_of(sql) };
+        let mut operation = if is_append { Operation::once(OPERATION) } else { operation_of(sql) };
+        if needs_outcome && operation.grows_with_data && cluster.settings().statement_timeout.is_none() {
+            operation = operation.with_min_timeout(OUTCOME_TIMEOUT);
+        }
+        let operation = operation.with_edition(needs_edition);
         let target = change.as_ref().map_or(Target::Any, |change| Target::Table(&change.target));
         let received = |response: tonic::Response<ExecuteResponse>| {
             cluster.note_owner(&target, response.metadata());
@@ -120,7 +155,16 @@ impl Client {
                 Err(error) if is_unknown_call(&error) && strict => {
                     return Err(error.with_message("this server has no strict mode; upgrade all nodes"));
                 }
-                Err(error) if is_unknown_call(&error) => {}
+                Err(error) if is_unknown_call(&error) => {
+                    if let Some(change) =
+                        change.as_ref().filter(|_| needs_outcome && !sets_option(sql, "WAIT"))
+                        && self.relations().await?.is_table(&change.target)
+                    {
+                        let text =
+                            "this server lacks the option WAIT, and nothing was changed; upgrade all nodes";
+                        return Err(error.with_message(text));
+                    }
+                }
                 response => return response.map(received),
             }
         }
@@ -165,18 +209,32 @@ fn is_unknown_call(error: &Error) -> bool {
 
 /// Decodes the rows. Warnings follow as rows, but are logged where they would look like rows of `RETURNING`.
 fn rows(response: ExecuteResponse) -> Result<Vec<Row>> {
-    let decoded = response.rows.into_iter().map(|row| Struct::decode(row).map(row_from_wire));
-    let mut rows: Vec<Row> = decoded.collect::<Result<_, _>>().map_err(|error| {
-        Error::new(ErrorKind::Internal, OPERATION)
-            .with_message(error.to_string())
-            .with_may_have_been_applied(true)
-    })?;
+    let mut rows: Vec<Row> = response.rows.into_iter().map(decode_row).collect::<Result<_>>()?;
     for warning in response.warnings {
         if response.columns.is_empty() {
-            rows.push(Row::from_iter([("warning".to_owned(), warning.into())]));
+            rows.push(Row::from_iter([(WARNING.to_owned(), warning.into())]));
         } else {
             tracing::warn!(warning, "a statement has succeeded with a warning");
         }
     }
     Ok(rows)
+}
+
+pub(super) fn decode_row(row: Bytes) -> Result<Row> {
+    Struct::decode(row).map(row_from_wire).map_err(|error| {
+        Error::new(ErrorKind::Internal, OPERATION)
+            .with_message(error.to_string())
+            .with_may_have_been_applied(true)
+    })
+}
+
+/// Returns the text of a row that is a warning.
+pub(super) fn warning_in(row: &Row) -> Option<&str> {
+    row.get(WARNING)?.as_str()
+}
+
+pub(super) fn page_of(ExecuteResponse { rows, columns, warnings, .. }: ExecuteResponse) -> SelectResponse {
+    let warning = |message| QueryWarning { reason: "statement".to_owned(), rows: 0, message };
+    let warnings = warnings.into_iter().map(warning).collect();
+    SelectResponse { rows, columns, warnings, ..SelectResponse::default() }
 }

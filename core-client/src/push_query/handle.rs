@@ -5,7 +5,7 @@ use super::remote::{Form, REMOVAL_TIMEOUT, Remote};
 use super::statement::Statement;
 use super::temporary;
 use crate::{
-    admin::{Row, TaskState},
+    admin::{Row, TaskState, edition::Subject},
     client::Client,
     cluster::{BoundCall, Closable, with_timers},
     error::{Error, ErrorKind, Result},
@@ -50,6 +50,9 @@ struct Running {
     client: Client,
     results: Reader,
     info: Arc<ResultInfo>,
+    row_count: Option<u64>,
+    /// Whether this is a push query without `LIMIT`.
+    is_endless: bool,
     /// The server's side of a push query. A finite result ends with its call.
     remote: Option<Remote>,
     /// The name of a temporary query whose state the client polls. The `PushQuery` call reports its own end.
@@ -87,7 +90,12 @@ impl PushQuery {
         streams: Streams,
     ) -> Result<Self> {
         let statement = Statement::read(sql)?;
-        let started = Running::starting(client, statement, parameters, streams).await;
+        let start = |needs_edition| {
+            let mut statement = statement.clone();
+            statement.needs_edition = needs_edition;
+            Running::starting(client, statement, parameters, streams)
+        };
+        let started = client.in_edition("query", Subject::sql(sql), start).await;
         let running =
             started.map_err(|error| error.with_operation("query").with_may_have_been_applied(false))?;
         let running = Arc::new(running);
@@ -97,8 +105,28 @@ impl PushQuery {
     }
 
     /// Wraps a result that is already complete.
-    pub(super) fn of_page(client: &Client, page: SelectResponse) -> Result<Self> {
-        Running::of_page(client, page).map(Arc::new).map(PushQuery)
+    pub(super) fn of_page(client: &Client, page: SelectResponse, row_count: Option<u64>) -> Result<Self> {
+        Ok(PushQuery(Arc::new(Running { row_count, ..Running::of_page(client, page)? })))
+    }
+
+    /// Receives all rows of a finite result, so that no read can fail.
+    pub(super) async fn complete(self) -> Result<Self> {
+        let Running { client, results, info, .. } = &*self.0;
+        let (results, rows) = select::complete(&client.cluster, results).await?;
+        Ok(PushQuery(Arc::new(Running {
+            row_count: Some(rows),
+            ..Running::new(client, results, info.clone())
+        })))
+    }
+
+    /// Refuses to collect the rows of a push query without `LIMIT`.
+    pub(super) fn check_finite(&self) -> Result<()> {
+        if !self.0.is_endless {
+            return Ok(());
+        }
+        Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(
+            "a query over a stream has no last row; use select for the stored records, read the rows in a loop, or add EMIT CHANGES LIMIT with a count",
+        ))
     }
 
     /// Waits for results and returns up to `max_batches` undecoded batches. The vector is empty at the end.
@@ -146,6 +174,11 @@ impl PushQuery {
     /// See [`Rows::columns`](crate::Rows::columns).
     pub fn columns(&self) -> Vec<String> {
         self.0.info.columns()
+    }
+
+    /// See [`Rows::row_count`](crate::Rows::row_count).
+    pub fn row_count(&self) -> Option<u64> {
+        self.0.row_count
     }
 
     /// See [`Rows::progress`](crate::Rows::progress).
@@ -215,6 +248,8 @@ impl Running {
             client: client.clone(),
             results,
             info,
+            row_count: None,
+            is_endless: false,
             remote: None,
             watched: None,
             received: None,
@@ -248,7 +283,7 @@ impl Running {
             if client.cluster.any_node_has(|capabilities| capabilities.select).await? {
                 let (sql, json) = (statement.select().to_owned(), parameters.json().to_owned());
                 let request = SelectRequest { sql, parameters: json, credit: 0, detect_push_query: follows };
-                match select::open(&client.cluster, request).await {
+                match select::open(&client.cluster, request, statement.needs_edition).await {
                     Ok(Some((results, info))) => return Ok(Running::new(client, results, info)),
                     Ok(None) => return Running::push(client, &statement, parameters).await,
                     // The node runs an earlier release, or does not support SQL.
@@ -266,7 +301,7 @@ impl Running {
                 }
             }
             parameters.refuse_unless_empty()?;
-            let rows = client.view_rows(statement.select()).await?;
+            let rows = client.view_rows(statement.select(), statement.needs_edition).await?;
             let rows = rows.into_iter().map(|row| row.encode_to_vec().into()).collect();
             Running::of_page(client, SelectResponse { rows, ..SelectResponse::default() })
         })
@@ -299,6 +334,12 @@ impl Running {
             }
         };
         running.remote = Some(remote);
+        running.is_endless = !statement.has_limit();
+        if !statement.asks_to_follow() {
+            let text = "this query skips the stored records, and waits for new ones until it is closed; \
+                        use execute to read the stored records, or add EMIT CHANGES to confirm this";
+            client.cluster.warn_once("implicit push query", text);
+        }
         Ok(running)
     }
 

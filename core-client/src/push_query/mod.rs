@@ -4,11 +4,13 @@ mod conversion;
 mod delivery;
 mod execute;
 mod handle;
+mod outcome;
 mod parameters;
 mod remote;
 mod rows;
 mod statement;
 mod temporary;
+mod unread_error;
 
 pub use conversion::{
     Converted, MAX_PARAMETER_DEPTH, decimal_parameter, integer_parameter, named_parameters,
@@ -17,5 +19,6 @@ pub use conversion::{
 pub use delivery::{QueryDelivery, plain_json, rows_json};
 pub use execute::{Executed, StatementOptions};
 pub use handle::{PushQuery, rows_of, typed_rows_of};
-pub use parameters::Parameters;
+pub use parameters::{IntoParameters, Parameters};
 pub use rows::Rows;
+pub use unread_error::UnreadError;

@@ -3,6 +3,7 @@
 use crate::error::{Error, ErrorKind, Result};
 use crate::value::Value;
 use hstreamdb_proto::label::SqlValue;
+use serde::Serialize;
 use serde_json::{Map, Value as Json};
 use std::fmt;
 
@@ -98,6 +99,35 @@ impl Parameters {
         }
         Err(Error::new(ErrorKind::Unimplemented, "query")
             .with_message("this server cannot bind parameters; upgrade all nodes of the cluster"))
+    }
+}
+
+/// The values that [`Client::execute`](crate::Client::execute) takes: `()` for none, a tuple or a slice for `$1` and
+/// `?`, a serde struct or map for `$name` and `:name`, or [`Parameters`].
+pub trait IntoParameters {
+    /// Converts the values.
+    ///
+    /// # Errors
+    /// As for [`Parameters::from_serialize`].
+    fn into_parameters(self) -> Result<Parameters>;
+}
+
+impl<T: Serialize> IntoParameters for T {
+    fn into_parameters(self) -> Result<Parameters> {
+        let is_unit = size_of::<T>() == 0 && serde_json::to_value(&self).is_ok_and(|value| value.is_null());
+        if is_unit { Ok(Parameters::default()) } else { Parameters::from_serialize(&self) }
+    }
+}
+
+impl IntoParameters for Parameters {
+    fn into_parameters(self) -> Result<Parameters> {
+        Ok(self)
+    }
+}
+
+impl IntoParameters for &Parameters {
+    fn into_parameters(self) -> Result<Parameters> {
+        Ok(self.clone())
     }
 }
 

@@ -110,7 +110,7 @@ async fn create(
 ) -> Result<Form> {
     if cluster.any_node_has(|capabilities| capabilities.push_query).await? {
         let calls = PushCalls::new(cluster.clone());
-        let started = calls.start(statement.select(), parameters.json()).await;
+        let started = calls.start(statement.select(), parameters.json(), statement.needs_edition).await;
         *form = may_exist(&started).then(|| Form::Hidden(calls.clone(), Vec::new()));
         match started {
             // The cluster has nodes of an earlier release, or this node does not support SQL.

@@ -5,16 +5,24 @@ use super::parameters::Parameters;
 use crate::{
     admin::Row,
     client::Client,
-    error::Result,
+    error::{Error, ErrorKind, Result},
+    lock::Mutex,
     reader::{QueryWarning, ScanProgress},
-    record::ReceivedRecord,
+    record::{ReceivedBatch, ReceivedRecord, structured::decode_labelled},
 };
+use futures::{Stream, future::BoxFuture};
 use hstreamdb_proto::label::TypedRow;
-use std::collections::VecDeque;
+use serde::de::DeserializeOwned;
+use std::{
+    collections::VecDeque,
+    fmt,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
 
 impl Client {
     /// Follows a `SELECT … EMIT CHANGES` and returns its rows. For a result that ends, prefer
-    /// [`select`](Self::select).
+    /// [`execute`](Self::execute).
     ///
     /// Without `EMIT CHANGES`, a `SELECT` from a view, or without `FROM`, has a finite result of any size. It
     /// reflects all earlier appends.
@@ -22,7 +30,7 @@ impl Client {
     /// A `SELECT` from a stream is a push query, with or without `EMIT CHANGES`. It yields rows until it is closed or
     /// reaches its `LIMIT`. It reads the records appended after this call; end the statement with
     /// `WITH (START = EARLIEST)` to include existing records. To read only the stored records, use
-    /// [`select`](Self::select).
+    /// [`execute`](Self::execute).
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
@@ -48,7 +56,7 @@ impl Client {
 
     /// Like [`query`](Self::query), with values for the placeholders `$1`, `?`, `$name` or `:name`.
     ///
-    /// For a result that ends, prefer [`select`](Self::select).
+    /// For a result that ends, prefer [`execute`](Self::execute).
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
@@ -65,7 +73,9 @@ impl Client {
         PushQuery::open(self, sql, parameters, Streams::Follow).await.map(Rows::new)
     }
 
-    /// Runs a `SELECT` over stored data, so the rows always end. This is the recommended way to query once.
+    /// Runs a `SELECT` over stored data, so the rows always end.
+    ///
+    /// Prefer [`execute`](Self::execute), unless the result is too large for memory: these rows arrive as you read.
     ///
     /// The statement reads the records that its streams hold when it starts, and the current rows of its views. If a
     /// stream and a view have the same name, it reads the view. Closing or dropping the rows cancels it on the server.
@@ -88,9 +98,10 @@ impl Client {
     }
 }
 
-/// The rows of a query, returned by [`Client::query`]. Each row is delivered once, in result order.
+/// The rows of a statement, returned by [`Client::execute`] and [`Client::query`]. Each row is delivered once, in
+/// result order. As a `futures::Stream`, the rows end after an error that ends the query.
 ///
-/// The client prefetches a bounded number of rows. The server keeps further rows until the client has space
+/// A query prefetches a bounded number of rows. The server keeps further rows until the client has space
 /// for them. It abandons the rest of a finite result if the client takes nothing for ten minutes, or for one minute
 /// while other reads wait for memory.
 ///
@@ -117,16 +128,19 @@ impl Client {
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug)]
 pub struct Rows {
     query: PushQuery,
     /// The received rows that have not been returned yet.
     buffered: VecDeque<ReceivedRecord>,
+    /// The wait of `poll_next`. The mutex only makes the rows `Sync`.
+    waiting: Mutex<Option<BoxFuture<'static, Result<Vec<ReceivedBatch>>>>>,
+    /// Whether the stream has returned an error that the query would repeat.
+    has_failed: bool,
 }
 
 impl Rows {
     pub(super) fn new(query: PushQuery) -> Self {
-        Rows { query, buffered: VecDeque::new() }
+        Rows { query, buffered: VecDeque::new(), waiting: Mutex::new(None), has_failed: false }
     }
 
     /// Waits for the next row. Returns `None` at the end of the result, and once the client is closed.
@@ -148,6 +162,52 @@ impl Rows {
     pub async fn next(&mut self) -> Result<Option<Row>> {
         self.fill().await?;
         self.buffered.pop_front().as_ref().map(ReceivedRecord::to_plain).transpose()
+    }
+
+    /// Like [`next`](Self::next), and decodes the row into a serde type. A decimal gets the precision of its field.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next). `Codec` if the row does not match `T`.
+    pub async fn next_as<T: DeserializeOwned>(&mut self) -> Result<Option<T>> {
+        self.fill().await?;
+        self.buffered.pop_front().as_ref().map(deserialize).transpose()
+    }
+
+    /// Returns all remaining rows.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next). `InvalidArgument` for a push query without `LIMIT`, and `Closed`.
+    pub async fn all(self) -> Result<Vec<Row>> {
+        self.decode_all(ReceivedRecord::to_plain).await
+    }
+
+    /// Like [`all`](Self::all), and decodes the rows into a serde type.
+    ///
+    /// # Errors
+    /// As for [`all`](Self::all). `Codec` if a row does not match `T`.
+    pub async fn all_as<T: DeserializeOwned>(self) -> Result<Vec<T>> {
+        self.decode_all(deserialize).await
+    }
+
+    async fn decode_all<T>(mut self, decode: fn(&ReceivedRecord) -> Result<T>) -> Result<Vec<T>> {
+        self.query.check_finite()?;
+        let mut rows = Vec::new();
+        while let Some(records) = self.next_records().await? {
+            for record in &records {
+                rows.push(decode(record)?);
+            }
+        }
+        if self.query.is_closed() {
+            return Err(self.query.client().cluster.closed_error("query"));
+        }
+        Ok(rows)
+    }
+
+    /// Returns the number of rows that a statement of [`Client::execute`] has changed, appended or selected.
+    ///
+    /// It is `None` for other statements and calls, with `WAIT = FALSE`, and if the token may not read the table.
+    pub fn row_count(&self) -> Option<u64> {
+        self.query.row_count()
     }
 
     /// Like [`next`](Self::next), with typed values in column order.
@@ -229,5 +289,38 @@ impl Rows {
     /// Fails if a resource could not be removed. The error names the resource and the cause.
     pub async fn close(self) -> Result<()> {
         self.query.close().await
+    }
+}
+
+fn deserialize<T: DeserializeOwned>(row: &ReceivedRecord) -> Result<T> {
+    let decoded = decode_labelled(row.kind, &row.payload, false).map(|(value, _)| value);
+    decoded.map_err(|reason| Error::new(ErrorKind::Codec, "read row").with_message(reason.to_string()))
+}
+
+impl Stream for Rows {
+    type Item = Result<Row>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Row>>> {
+        let Rows { query, buffered, waiting, has_failed } = self.get_mut();
+        if buffered.is_empty() && !*has_failed {
+            let mut waiting = waiting.lock();
+            let next = waiting.get_or_insert_with(|| {
+                let query = query.clone();
+                Box::pin(async move { query.next_batches(usize::MAX).await })
+            });
+            let batches = ready!(next.as_mut().poll(context));
+            *waiting = None;
+            *has_failed = batches.is_err();
+            for batch in batches? {
+                buffered.extend(batch.records()?);
+            }
+        }
+        Poll::Ready(buffered.pop_front().as_ref().map(ReceivedRecord::to_plain))
+    }
+}
+
+impl fmt::Debug for Rows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Rows").field("query", &self.query).finish_non_exhaustive()
     }
 }

@@ -4,7 +4,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     spelling,
 };
-use hstreamdb_proto::parse::sql::{StatementKind, Token, code, without_comments};
+use hstreamdb_proto::parse::sql::{StatementKind, Token, code, sets_option, without_comments};
 
 /// A `SELECT` that can follow `CREATE STREAM … AS`. Every remaining character keeps its original line and
 /// column.
@@ -12,6 +12,8 @@ use hstreamdb_proto::parse::sql::{StatementKind, Token, code, without_comments};
 pub(super) struct Statement {
     select: String,
     emits_changes: bool,
+    /// Whether only a node that applies the client's edition may start it.
+    pub needs_edition: bool,
 }
 
 impl Statement {
@@ -51,12 +53,28 @@ impl Statement {
             select.truncate(select.trim_end().len());
             select.push(';');
         }
-        Ok(Statement { select, emits_changes: emit.is_some() })
+        Ok(Statement { select, emits_changes: emit.is_some(), needs_edition: false })
     }
 
     /// Whether the user's text has `EMIT CHANGES`.
     pub fn emits_changes(&self) -> bool {
         self.emits_changes
+    }
+
+    /// Whether the text shows that its author expects a push query.
+    pub fn asks_to_follow(&self) -> bool {
+        self.emits_changes
+            || code(&self.select).any(|token| token.is("EMIT"))
+            || sets_option(&self.select, "START")
+    }
+
+    /// Whether the outermost `SELECT` has a `LIMIT`.
+    pub fn has_limit(&self) -> bool {
+        let mut depth = 0;
+        code(&self.select).any(|token| {
+            depth += i32::from(token.is("(")) - i32::from(token.is(")"));
+            depth == 0 && token.is("LIMIT")
+        })
     }
 
     /// The `SELECT` alone.
@@ -89,7 +107,7 @@ fn no_select(first: Option<&str>) -> Error {
         Some(word) => format!("it begins with {}", word.chars().take(40).collect::<String>()),
         None => "the text is empty".to_owned(),
     };
-    let advice = spelling::advice("[; {execute_query} runs other statements]");
+    let advice = spelling::advice("[; {execute} or {execute_query} runs other statements]");
     Error::new(ErrorKind::InvalidArgument, "query")
         .with_message(format!("{found}, and a query must be a SELECT{advice}"))
 }
@@ -154,8 +172,9 @@ mod tests {
         ] {
             let error = Statement::read(sql).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidArgument);
-            let expected =
-                format!("{found}, and a query must be a SELECT; execute_query runs other statements");
+            let expected = format!(
+                "{found}, and a query must be a SELECT; execute or execute_query runs other statements"
+            );
             assert_eq!(error.message(), expected);
         }
     }

@@ -271,6 +271,13 @@ impl ReaderBuilder {
         for offset in [self.from.offset(), self.until].into_iter().flatten() {
             offset.check()?;
         }
+        if let Some(Offset::Timestamp(ms @ ..0)) = self.from.offset() {
+            let text = format!(
+                "the start position {ms} is a time before 1970, so the reader returns all records; \
+                 for recent records, give a time such as \"-10m\""
+            );
+            self.client.cluster.warn_once("negative start", &text);
+        }
         match self.target.clone() {
             Source::Shard(shard) => {
                 self.check_position(&[shard])?;

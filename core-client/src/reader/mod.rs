@@ -21,6 +21,7 @@ mod position;
 mod prefetch;
 mod progress;
 pub(crate) mod push;
+mod records;
 mod result_info;
 pub(crate) mod select;
 mod shard;
@@ -32,6 +33,7 @@ pub use gap::{GapKind, ReadGap};
 pub(crate) use polled::PolledReaderOptions;
 pub use polled::{PolledReader, PolledReaderBuilder};
 pub use position::{ReadFrom, StreamPosition};
+pub use records::ReaderRecords;
 pub(crate) use result_info::ResultInfo;
 pub use result_info::{QueryWarning, ScanProgress};
 
@@ -76,10 +78,9 @@ use tokio::task::AbortHandle;
 /// // Read the records that the stream holds now.
 /// let reader = client.stream_reader("orders").until(Offset::Latest).open().await?;
 /// let mut payloads = Vec::new();
-/// while let Some(batch) = reader.next_batch().await? {
-///     for record in batch.decoded()? {
-///         payloads.push(record.payload.clone());
-///     }
+/// let mut records = reader.records();
+/// while let Some(record) = records.next().await {
+///     payloads.push(record?.payload);
 /// }
 /// assert_eq!(payloads, ["order 1", "order 2"]);
 /// # Ok(())
@@ -240,6 +241,11 @@ impl Reader {
             _ => self.0.queue.take_ready(),
         };
         batch.inspect(|batch| self.0.pass(batch))
+    }
+
+    /// Returns the remaining records one by one, also as a `futures::Stream`.
+    pub fn records(&self) -> ReaderRecords {
+        ReaderRecords::new(self)
     }
 
     /// Returns the remaining batches as a `futures::Stream`.

@@ -49,15 +49,15 @@ impl PushCalls {
     /// # Errors
     /// The server's error for an invalid statement; `Unimplemented` if the cluster has nodes of an earlier
     /// release.
-    pub async fn start(&self, select: &str, parameters: &str) -> Result<Vec<String>> {
+    pub async fn start(&self, select: &str, parameters: &str, needs_edition: bool) -> Result<Vec<String>> {
         let (select, parameters) = (select.to_owned(), parameters.to_owned());
         let request = PushQueryRequest { select, parameters, ..self.request() };
         let attempt = |node_client: &NodeClient| {
             let call = self.call(node_client, stream::iter([request.clone()]).boxed());
             async move { call.await?.into_inner().message().await.map(Response::new) }
         };
-        let (_, first) =
-            self.cluster.call_contact(Operation::repeatable("query"), None, Target::Any, attempt).await?;
+        let operation = Operation::repeatable("query").with_edition(needs_edition);
+        let (_, first) = self.cluster.call_contact(operation, None, Target::Any, attempt).await?;
         Ok(first.into_inner().map(|first| first.columns).unwrap_or_default())
     }
 

@@ -21,8 +21,8 @@ impl QueryWarning {
     /// Internal. Tells a new warning from an earlier one whose number of rows has grown.
     #[doc(hidden)]
     pub fn identity(&self) -> &str {
-        // A statement has one such warning for each field.
-        if matches!(self.reason.as_str(), "missing field" | "times as text") {
+        // A statement can have several warnings with these reasons.
+        if matches!(self.reason.as_str(), "missing field" | "times as text" | "statement") {
             &self.message
         } else {
             &self.reason

@@ -52,6 +52,7 @@ struct Call {
 pub(crate) async fn open(
     cluster: &Cluster,
     request: SelectRequest,
+    needs_edition: bool,
 ) -> Result<Option<(Reader, Arc<ResultInfo>)>> {
     let request = SelectRequest { credit: MIN_WINDOW, ..request };
     let attempt = |node_client: &NodeClient| {
@@ -65,9 +66,9 @@ pub(crate) async fn open(
             Ok(Response::new((first, Call { node_client, requests, responses })))
         }
     };
+    let operation = Operation::sql_read("query").with_edition(needs_edition);
     // Statements may hold secrets, so errors and spans do not repeat them.
-    let (node, opened) =
-        cluster.call_contact(Operation::sql_read("query"), None, Target::Any, attempt).await?;
+    let (node, opened) = cluster.call_contact(operation, None, Target::Any, attempt).await?;
     let (first, call) = opened.into_inner();
     let first = first.ok_or_else(|| ended_early().with_node(&node))?;
     if first.is_push_query {
@@ -100,6 +101,23 @@ pub(crate) fn of_page(cluster: &Cluster, page: SelectResponse) -> Result<(Reader
     pages.add(page)?;
     pages.queue.finish(0);
     Ok((reader(cluster, pages.queue, Vec::new())?, pages.info))
+}
+
+/// Receives a finite result to its end. Returns a reader of all its rows, and their number.
+///
+/// # Errors
+/// The error that has ended the result, or `Closed`.
+pub(crate) async fn complete(cluster: &Cluster, results: &Reader) -> Result<(Reader, u64)> {
+    let mut pages = Pages::new(Arc::default());
+    while let Some(batch) = results.next_batch().await? {
+        pages.rows += batch.len() as u64;
+        pages.queue.push(0, batch);
+    }
+    if results.is_closed() {
+        return Err(cluster.closed_error("query"));
+    }
+    pages.queue.finish(0);
+    Ok((reader(cluster, pages.queue, Vec::new())?, pages.rows))
 }
 
 fn reader(cluster: &Cluster, queue: Arc<Prefetch>, tasks: Vec<AbortHandle>) -> Result<Reader> {
