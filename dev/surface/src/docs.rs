@@ -1,7 +1,13 @@
 //! Generates `docs/reference/clients/calls.md` (every management call) and `docs/reference/clients/options.md` (every
 //! option).
 
-use crate::{node::POLLED, output::GeneratedFile, text::lines};
+use crate::{
+    editions::default_of,
+    node::POLLED,
+    option_groups::{group, of_scope},
+    output::GeneratedFile,
+    text::lines,
+};
 use hstreamdb::bindings::{
     ArgumentKind, CallSpec, OptionKind, OptionScope, OptionSpec, call_table, option_table,
 };
@@ -15,13 +21,13 @@ Management calls create, inspect and delete streams, subscriptions and other res
 ```python
 import hstreamdb.sync
 
-with hstreamdb.sync.connect(\"hstream://127.0.0.1:6570\") as client:
+with hstreamdb.sync.connect(\"hstream://127.0.0.1:6570\", edition=2027) as client:
     client.create_stream(\"payments\", shard_count=4)
     print(len(client.list_shards(\"payments\")), \"shards\")
     client.delete_stream(\"payments\", timeout=10)
 ```
 
-To write and read records, see [Appending](appending.md), [Consuming](consumers.md) and [Reading](reading.md). For `select` and `query`, see [Querying](querying.md).
+To write and read records, see [Appending](appending.md), [Consuming](consumers.md) and [Reading](reading.md). For `execute` and `query`, see [Querying](querying.md).
 
 In the signatures below, the arguments after the semicolon are named. Pass them as keyword arguments in Python, as a final object in Node.js, and as a
 final map in Erlang. Node.js spells all names in camel case: `createStream(name, { shardCount })`. In Rust, the calls are methods of `Client`, and a call with
@@ -72,6 +78,7 @@ const OPTIONS_HEAD: &str = "\
 # Options
 
 Options have the same names, units and defaults in every language. A client rejects unknown names and out-of-range values.
+Most programs need only an [edition](editions.md). Tuning options adjust timeouts, buffers and retries. Compatibility options serve older programs and servers.
 
 | Language | Example |
 | --- | --- |
@@ -110,13 +117,17 @@ fn all_options() -> String {
         (OptionScope::Subscription, "Subscription", "Pass these to `create_subscription`."),
     ];
     for (scope, title, about) in scopes {
-        let _ = write!(
-            page,
-            "\n## {title}\n\n{about}\n\n| Option | Values | Default | Description |\n| --- | --- | --- | --- |\n"
-        );
-        for option in option_table().iter().filter(|option| option.scope == scope) {
-            let default =
-                if option.default.is_empty() { String::new() } else { format!("`{}`", option.default) };
+        let _ = writeln!(page, "\n## {title}\n\n{about}");
+        let mut last = None;
+        for option in of_scope(scope) {
+            let heading = group(option);
+            if last.replace(heading) != Some(heading) {
+                if let Some(heading) = heading {
+                    let _ = writeln!(page, "\n### {title}: {}", heading.to_lowercase());
+                }
+                page.push_str("\n| Option | Values | Default | Description |\n| --- | --- | --- | --- |\n");
+            }
+            let default = default_of(option, |value| format!("`{value}`"));
             let _ = writeln!(
                 page,
                 "| `{}` | {} | {default} | {} |",
@@ -134,6 +145,7 @@ fn values(option: &OptionSpec) -> String {
     const LARGE: i64 = u16::MAX as i64 * 2;
     match option.kind {
         OptionKind::Bool => "true, false".into(),
+        OptionKind::Integer { .. } if option.name == "edition" => "a year".into(),
         OptionKind::Integer { min, max } => {
             let range = if max > LARGE { format!("{min} or more") } else { format!("{min} to {max}") };
             format!("{range} {}", option.unit).trim_end().into()

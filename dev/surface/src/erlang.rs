@@ -1,6 +1,7 @@
 //! Generates the Erlang management calls, with their specs, documentation and result types.
 
 use crate::{
+    editions::default_of,
     output::GeneratedFile,
     text::{lines, wrap},
 };
@@ -131,7 +132,7 @@ fn documentation(call: &CallSpec, answer: Option<&Answer>) -> String {
     let options: Vec<_> = match scope(call) {
         Some(scope) => {
             let rows = option_table().iter().filter(|row| row.scope == scope);
-            rows.map(|row| with_default(row.name, row.default)).collect()
+            rows.map(|row| with_default(row.name, &default_of(row, str::to_owned))).collect()
         }
         None => named.map(|argument| with_default(argument.name, argument.default)).collect(),
     };

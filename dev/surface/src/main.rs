@@ -4,8 +4,10 @@
 #![forbid(unsafe_code)]
 
 mod docs;
+mod editions;
 mod erlang;
 mod node;
+mod option_groups;
 mod output;
 mod python;
 mod python_docstrings;
@@ -32,7 +34,7 @@ fn main() -> Result<()> {
         node::files(),
         python::files(),
         readmes::files(root)?,
-        vec![python_options::file(), python_docstrings::file(root)?],
+        vec![editions::file(), python_options::file(), python_docstrings::file(root)?],
     ];
     // One failure does not stop the other files.
     let problems: Vec<_> = all

@@ -2,6 +2,8 @@
 
 use crate::python::has_rows;
 use crate::{
+    editions::default_of,
+    option_groups::{group, of_scope},
     output::GeneratedFile,
     text::{camel, lines, respell, wrap},
 };
@@ -150,7 +152,7 @@ pub fn structs() -> Vec<&'static StructSpec> {
 fn method(file: &mut String, call: &CallSpec) {
     let mut doc = call.doc.trim_end().to_owned();
     if has_rows(call) {
-        doc.push_str("\n\n With `native: true` the rows have numbers, `Date` and other native values instead of labels.");
+        doc.push_str("\n\n With an edition or `native: true`, the rows have numbers, `Date` and other native values instead of labels.");
     }
     if !call.errors.is_empty() {
         let errors: Vec<_> = call
@@ -281,7 +283,7 @@ fn options() -> String {
     let mut file = OPTIONS_HEAD.to_owned();
     for (scope, name, doc) in INTERFACES {
         let _ = writeln!(file, "\n/** {doc} */\nexport interface {name} {{");
-        for row in option_table().iter().filter(|row| row.scope == *scope) {
+        for row in of_scope(*scope) {
             if *scope == OptionScope::Client && HIDDEN.contains(&row.name) {
                 continue;
             }
@@ -301,7 +303,7 @@ fn options() -> String {
 
 fn option_doc(row: &OptionSpec) -> String {
     let is_name = |word: &str| word.contains('_') && option_table().iter().any(|row| row.name == word);
-    let mut doc = String::new();
+    let mut doc = group(row).map(|heading| format!("{heading}. ")).unwrap_or_default();
     // The table has option names without backquotes.
     for part in row.doc.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_') {
         let word = part.trim_end_matches(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
@@ -311,8 +313,9 @@ fn option_doc(row: &OptionSpec) -> String {
     if !row.unit.is_empty() {
         let _ = write!(doc, " Unit: {}.", row.unit);
     }
-    if !row.default.is_empty() {
-        let _ = write!(doc, " Default: {}.", row.default);
+    let default = default_of(row, str::to_owned);
+    if !default.is_empty() {
+        let _ = write!(doc, " Default: {default}.");
     }
     doc
 }

@@ -1,6 +1,7 @@
 //! Generates the Python management methods with their docstrings, their stubs, and their result classes.
 
 use crate::{
+    editions::{default_of, value_of},
     node::structs,
     output::GeneratedFile,
     python_docstrings::docstring,
@@ -152,8 +153,8 @@ fn methods() -> String {
         let mut signature = parameters(call, names, "timeout = None");
         let mut parameters = parameters(call, types, "timeout: Option<Seconds>");
         if has_rows(call) {
-            signature.push("native = false".to_owned());
-            parameters.push("native: bool".to_owned());
+            signature.push("native = None".to_owned());
+            parameters.push("native: Option<bool>".to_owned());
         }
         parameters.retain(|part| part != "*");
         parameters.splice(0..0, ["&self".to_owned(), "py: Python<'py>".to_owned()]);
@@ -260,7 +261,7 @@ fn documentation(call: &CallSpec) -> Vec<String> {
         paragraph(format!("Result: `{}`{text}.", result(call).replace("resources.", "")));
     }
     if has_rows(call) {
-        paragraph("With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.".to_owned());
+        paragraph("With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values instead of labels.".to_owned());
     }
     let errors = call
         .errors
@@ -279,12 +280,16 @@ fn documentation(call: &CallSpec) -> Vec<String> {
 
 /// Renders an option as a keyword argument, with its default and description.
 fn option_text(option: &OptionSpec) -> Vec<String> {
-    let default = match (option.kind, option.default) {
-        (_, "") => String::new(),
-        (OptionKind::Text | OptionKind::Choice(_), default) => format!("={default:?}"),
-        (_, default) => format!("={}", literal(default)),
+    let default = default_of(option, |value| match option.kind {
+        OptionKind::Text | OptionKind::Choice(_) => format!("{value:?}"),
+        _ => literal(value).to_owned(),
+    });
+    let (name, doc) = (keyword(option), option.doc);
+    let mut text = match value_of(option) {
+        Some(_) => format!("`{name}`: {doc} Default: {default}."),
+        None if default.is_empty() => format!("`{name}`: {doc}"),
+        None => format!("`{name}={default}`: {doc}"),
     };
-    let mut text = format!("`{}{default}`: {}", keyword(option), option.doc);
     if let OptionKind::Choice(words) = option.kind {
         let _ = write!(text, " One of {}.", quoted(words));
     }
@@ -358,7 +363,7 @@ fn stubs(waited_for: impl Fn(&str) -> String) -> String {
         };
         let mut parameters = parameters(call, types, "timeout: Optional[Seconds] = None");
         parameters.insert(0, "self".to_owned());
-        parameters.extend(has_rows(call).then(|| "native: bool = False".to_owned()));
+        parameters.extend(has_rows(call).then(|| "native: Optional[bool] = None".to_owned()));
         parameters
             .extend(scope(call).map(|scope| format!("**options: Unpack[_options.{}]", class_of_call(scope))));
         if !file.is_empty() {

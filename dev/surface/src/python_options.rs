@@ -1,7 +1,12 @@
 //! Generates the types of Python's keyword options, with which type checkers find a wrong name or value.
 
-use crate::{node::POLLED, output::GeneratedFile};
-use hstreamdb::bindings::{OptionKind, OptionScope, OptionSpec, option_table};
+use crate::{
+    editions::{default_of, value_of},
+    node::POLLED,
+    option_groups::{group, of_scope},
+    output::GeneratedFile,
+};
+use hstreamdb::bindings::{OptionKind, OptionScope, OptionSpec};
 use std::fmt::Write as _;
 
 /// The producer options that `Client.append` takes.
@@ -25,7 +30,16 @@ pub fn file() -> GeneratedFile {
     }
     let mut class = |name: &str, options: &mut dyn Iterator<Item = &'static OptionSpec>| {
         let _ = writeln!(file, "\nclass {name}(TypedDict, total=False):");
+        let mut last = None;
         for option in options {
+            if let Some(heading) = group(option)
+                && last.replace(heading) != Some(heading)
+            {
+                let _ = writeln!(file, "    # {heading}");
+            }
+            if value_of(option).is_some() {
+                let _ = writeln!(file, "    #: Default: {}.", default_of(option, str::to_owned));
+            }
             let _ = writeln!(file, "    {}: Union[{}, None]", keyword(option), option_type(option));
         }
     };
@@ -43,10 +57,6 @@ pub fn file() -> GeneratedFile {
         class(class_of_call(scope), &mut of_call(scope));
     }
     GeneratedFile::new("bindings-python/python/hstreamdb/_options.pyi", &file)
-}
-
-fn of_scope(scope: OptionScope) -> impl Iterator<Item = &'static OptionSpec> {
-    option_table().iter().filter(move |option| option.scope == scope)
 }
 
 /// Returns the options of a management call. For the reader scope, only those of a polled reader.

@@ -13,7 +13,7 @@ const READMES: [&str; 4] = [
 const HEADER: &str = "| Task | Call |\n| --- | --- |\n";
 
 /// Each task with its page in `docs/guides/clients`, and its call in the order of [`READMES`].
-const TASKS: [(&str, &str, [&str; 4]); 7] = [
+const TASKS: [(&str, &str, [&str; 4]); 6] = [
     (
         "Write",
         "writing",
@@ -55,9 +55,9 @@ const TASKS: [(&str, &str, [&str; 4]); 7] = [
         ],
     ),
     (
-        "Query once",
+        "Run a SQL statement",
         "querying",
-        ["`client.select`", "`client.select`", "`client.select`", "`hstreamdb:select_all/2,3`"],
+        ["`client.execute`", "`client.execute`", "`client.execute`", "`hstreamdb:execute/2,3`"],
     ),
     (
         "Follow a query",
@@ -67,16 +67,6 @@ const TASKS: [(&str, &str, [&str; 4]); 7] = [
             "`client.query`, with `EMIT CHANGES`",
             "`client.query`, with `EMIT CHANGES`",
             "`hstreamdb:query/2,3`, with `EMIT CHANGES`",
-        ],
-    ),
-    (
-        "Create, update or drop with SQL",
-        "querying",
-        [
-            "`client.execute_query`",
-            "`client.executeQuery`",
-            "`client.execute_query`",
-            "`hstreamdb:execute_query/2`",
         ],
     ),
 ];
