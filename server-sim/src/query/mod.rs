@@ -32,7 +32,6 @@ pub(crate) use lifecycle::tables::TableChange;
 pub(crate) use planning::parsed::{Parsed, SqlText};
 pub(crate) use planning::settings::Settings;
 pub(crate) use planning::stalling::{in_place, without_stalling};
-pub(crate) use planning::view_copies::OUTDATED_READERS;
 pub(crate) use reads::held_views::{HeldViews, Tails};
 pub(crate) use reads::page::ResultPage;
 pub(crate) use reads::pins::Pins;

@@ -69,14 +69,11 @@ impl Described {
         let parameters = TypedParameters::described(&types);
         let text = SqlText { typed_parameters: Some(&parameters), ..SqlText::new(sql, settings) };
         let prepared = Prepared::new(node, text).await;
-        // A missing target is bound like an undeclared stream, so its error would mislead.
         if prepared
             .as_ref()
             .is_err_and(|error| matches!(error.class(), Some(Class::InvalidQuerySql | Class::TableNotFound)))
-            && let Some(RowChange { target, .. }) = RowChange::of(sql)
-            && queries.view_as_source(&target).is_none()
         {
-            queries.check_stream_exists(node.caller(), Right::Write, &target).await?;
+            Described::check_target(node, sql).await?;
         }
         let mut prepared = prepared?;
         // The owner of a view may have changed its columns just now.
@@ -122,6 +119,15 @@ impl Described {
             settings,
             basis,
         })
+    }
+
+    /// Fails if the target of a change is missing. It is bound like an undeclared stream, so other errors would mislead.
+    pub(crate) async fn check_target(node: &Access, sql: &str) -> Result<()> {
+        let queries = queries(node)?;
+        match RowChange::of(sql).filter(|change| queries.view_as_source(&change.target).is_none()) {
+            Some(change) => queries.check_stream_exists(node.caller(), Right::Write, &change.target).await,
+            None => Ok(()),
+        }
     }
 
     /// Binds the statement to values of its parameter types. Returns `None` if its columns have changed.

@@ -7,11 +7,10 @@ use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::detached::run_detached;
 use crate::operations::query::queries;
-use crate::query::{Definition, OUTDATED_READERS};
+use crate::query::Definition;
 use crate::routing::placement::without_redirect;
 use hstream_query::engine::{Command, Kind, Statement};
-use hstream_query::internal::ServerOptions;
-use hstream_query::internal::{StatePolicy, quoted_name};
+use hstream_query::internal::{OUTDATED_READERS, ServerOptions, StatePolicy, quoted_name};
 use std::sync::Arc;
 
 /// Refreshes a query or a view that this node serves.

@@ -34,6 +34,7 @@ pub use crate::engine::words::Words;
 pub use crate::eviction::Evictable;
 pub use crate::expired_batches::ExpiredBatches;
 pub use crate::follow::{FollowedTable, OpenSnapshot, SnapshotPages};
+pub use crate::frozen_texts::{OUTDATED_READERS, STOPPED, not_ready};
 pub use crate::hold::{HoldGuard, InputHold};
 pub use crate::journal_positions::JournalPositions;
 pub use crate::memory::{Holder, MemoryUsage, StateMemory, check_restored_bytes, snapshot_limit, step_limit};

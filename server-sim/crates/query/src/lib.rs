@@ -13,6 +13,7 @@
 //! | `follow` | Gives a query the initial rows and the changes of its tables |
 //! | `capture` | Gives a table the transactions of a capture source whole |
 //! | `notice` | The reasons why the rows of a table may be wrong |
+//! | `frozen_texts` | The messages that are part of a format |
 //! | `hold` | Stops the input at given batches, for a read of several views |
 //! | `compute`, `lanes` | Run steps on the blocking thread pool, and keep short work apart from long work |
 //! | `dead_letters` | Builds dead-letter records |
@@ -49,6 +50,7 @@ mod expired_batches;
 mod failure;
 mod feed;
 mod follow;
+mod frozen_texts;
 mod hold;
 mod input;
 #[doc(hidden)]

@@ -34,14 +34,7 @@ fn the_engine_names_versions_only_to_parse_and_report_them() {
 fn the_runtime_names_versions_only_to_declare_and_resolve_them() {
     assert_versions_only_in(
         "../query/src",
-        &[
-            "default_dialect",
-            "engine",
-            "engine::cause",
-            "engine::context",
-            "engine::outline",
-            "engine::rules",
-        ],
+        &["default_dialect", "engine", "engine::context", "engine::outline", "engine::rules"],
     );
 }
 
@@ -55,7 +48,6 @@ fn the_server_names_versions_only_to_store_choose_and_report_them() {
         "query::definitions::versions::fields",
     ];
     let choose = ["config", "program", "query::planning::dialects", "routing::forwarded_identity"];
-    let report =
-        ["http::rest::queries", "operations::query", "query::definitions::statement", "statement::catalog"];
+    let report = ["http::rest::queries", "operations::query", "statement::catalog"];
     assert_versions_only_in("../../src", &[&store[..], &choose, &report].concat());
 }

@@ -143,7 +143,10 @@ pub(super) async fn apply(
         let prepared = bound.ok_or(Failure::ResultChanged)?;
         let appended = match (appended_rows(prepared.command()), appended_rows(&statement.command)) {
             // A stream has replaced the table, so the rows of one set are unknown.
-            (Some(_), None) => return Err(Failure::ResultChanged),
+            (Some(_), None) => {
+                Described::check_target(node, &statement.sql).await.map_err(Failure::Bind)?;
+                return Err(Failure::ResultChanged);
+            }
             (all, of_one) => all.zip(of_one),
         };
         let outcome = Box::pin(prepared.run(&Call::default(), Options::default())).await;

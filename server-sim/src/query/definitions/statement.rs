@@ -64,7 +64,7 @@ pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
     let class = match Cause::of(error) {
         Some(Cause::Parse) => return with_stage(SqlState::SyntaxError),
         Some(Cause::Bind) | None => return with_stage(SqlState::InvalidStatement),
-        Some(Cause::Dialect | Cause::Plan) => return with_stage(SqlState::Unsupported),
+        Some(Cause::Version | Cause::Plan) => return with_stage(SqlState::Unsupported),
         Some(Cause::Evaluation) => return with_stage(SqlState::DataException),
         Some(Cause::NoTable) => Class::TableNotFound,
         Some(Cause::DuplicateKey) => Class::DuplicateKey,

@@ -4,10 +4,9 @@ use super::definition::Definition;
 use super::inputs::Input;
 use super::statement::invalid_sql;
 use crate::error::Result;
+use hstream_query::internal::STOPPED;
 use hstream_query::internal::{Cause, feature, quoted_name};
 use hstreamdb_proto::sql_error::Fault;
-
-const STOPPED: &str = "a row has failed in strict mode: ";
 
 impl Definition {
     /// Whether the statement had the option `STRICT`.

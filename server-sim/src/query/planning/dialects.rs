@@ -78,7 +78,7 @@ impl Queries {
         let (engine, latest, settings) = (self.context.engine()?, self.dialect(), sql.settings);
         if let Some(dialect) = outline.dialect.filter(|dialect| *dialect > latest) {
             return Err(
-                self.sql_error(&Cause::Dialect.error(format!("this node lacks SQL dialect {}", dialect.0)))
+                self.sql_error(&Cause::Version.error(format!("this node lacks SQL dialect {}", dialect.0)))
             );
         }
         let mut options = outline.options;
@@ -94,7 +94,7 @@ impl Queries {
         });
         let wanted = outline.dialect.or(settings.default_dialect.filter(|_| !is_strict));
         if is_strict && wanted == Some(Dialect::FIRST) {
-            return Err(self.sql_error(&Cause::Dialect.error("SQL dialect 1 has no strict mode")));
+            return Err(self.sql_error(&Cause::Version.error("SQL dialect 1 has no strict mode")));
         }
         let mut context =
             new_context(&**engine, wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);

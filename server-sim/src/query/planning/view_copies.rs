@@ -18,6 +18,7 @@ use crate::task::DesiredState;
 use hstream_connectors::view_feed::sink_name;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::FeatureNames;
+use hstream_query::internal::OUTDATED_READERS;
 use hstream_query::{Failure, ViewState};
 use hstreamdb_proto::sql_error::SqlState;
 use std::collections::BTreeMap;
@@ -31,8 +32,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_LOAD_ATTEMPTS: u32 = 5;
 /// Maximum queries that a message names.
 const MAX_LISTED_QUERIES: usize = 5;
-/// The start of the last part of a warning, which `CASCADE` makes obsolete.
-pub(crate) const OUTDATED_READERS: &str = "the previous definition of";
 
 impl Queries {
     /// Reads the state of each view, and moves its starts to the matching positions. A followed table starts at its

@@ -293,7 +293,8 @@ impl Queries {
                 None => "it is restoring its state from its journal".to_owned(),
             }
         });
-        ServerError::new(Class::ServerNotAvailable, format!("view {view} is not ready: {why}; try again"))
+        let prefix = hstream_query::internal::not_ready(view);
+        ServerError::new(Class::ServerNotAvailable, format!("{prefix}: {why}; try again"))
     }
 
     /// Returns the number of reads of a view that this node has answered, by the name of its query.

@@ -104,7 +104,7 @@ impl Selection {
                 .or(reason)
                 .unwrap_or_else(|| "it has not caught up with earlier appends yet".to_owned());
             // The owner's own error is already a whole sentence.
-            let prefix = format!("view {name} is not ready");
+            let prefix = hstream_query::internal::not_ready(&name);
             let text =
                 if reason.starts_with(&prefix) { reason } else { format!("{prefix}: {reason}; try again") };
             return Err(ServerError::new(Class::ServerNotAvailable, text));

@@ -1,6 +1,7 @@
 //! Reads a commit log for one table, and skips the entries that do not concern it.
 
 use super::Mark;
+use crate::frozen_texts::{BEHIND, OLD_COLUMNS};
 use crate::notice::Notice;
 use hstream_records::commit_log::{Commit, CommitReader, TableCommit, batch_position, last_commit};
 use hstream_store::{LogStore, Lsn, Result, ShardId, StoredBatch};
@@ -14,10 +15,8 @@ use tokio::time::{Instant, sleep_until};
 const IDLE_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 5 } else { 250 });
 /// Reads and other tables wait this long for a table to get the new columns of its source.
 const ADOPTION_WAIT: Duration = Duration::from_secs(5);
-const OLD_COLUMNS: &str = "it applies no changes until it has the new columns of its source table";
 const NEW_COLUMNS: &str =
     "it has the new columns of its source table, and is catching up with the changes before them";
-const BEHIND: &str = "it is catching up with changes whose transactions are no longer known";
 
 /// A batch that a capture source has written.
 #[derive(Debug, Clone, Copy)]

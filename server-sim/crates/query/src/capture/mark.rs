@@ -1,6 +1,7 @@
 //! The place of a table in the commit log of its source.
 
 use super::Uncommitted;
+use crate::frozen_texts::FULL;
 use crate::notice::Notice;
 use crate::state_table::{KeyKind, StateTable};
 use bytes::Bytes;
@@ -8,7 +9,6 @@ use hstream_store::{Lsn, ShardId};
 use prost::Message as _;
 
 const PARTIAL: &str = "it has only a part of a transaction of its source";
-const FULL: &str = "it does not apply its source's transactions whole while it is full";
 
 /// A table's last entry. The journal has it under [`Mark::KEY`], once a source has written the table's stream.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -5,7 +5,9 @@ use super::tagged_name::{state_of, tagged};
 use hstreamdb_proto::sql_error::Fault;
 
 macro_rules! causes {
-    ($($(#[$doc:meta])* $name:ident,)*) => {
+    (@class $name:ident) => { stringify!($name) };
+    (@class $name:ident $class:path) => { $class };
+    ($($(#[$doc:meta])* $name:ident $(= $class:path)?,)*) => {
         /// The [class](SqlError::class) of an error. It decides the code that a client gets.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Cause {
@@ -16,14 +18,14 @@ macro_rules! causes {
             /// Returns `None` for the class of another engine.
             pub fn of(error: &SqlError) -> Option<Cause> {
                 match error.class {
-                    $(stringify!($name) => Some(Cause::$name),)*
+                    $(causes!(@class $name $($class)?) => Some(Cause::$name),)*
                     _ => None,
                 }
             }
 
             fn class(self) -> &'static str {
                 match self {
-                    $(Cause::$name => stringify!($name),)*
+                    $(Cause::$name => causes!(@class $name $($class)?),)*
                 }
             }
         }
@@ -36,7 +38,7 @@ causes! {
     /// A name or a type in the statement is wrong.
     Bind,
     /// The statement is valid only in a later dialect.
-    Dialect,
+    Version = SqlError::DIALECT,
     /// The statement asks for something that cannot be run.
     Plan,
     /// An expression has no value, and there is no row to drop instead.

@@ -8,6 +8,7 @@ use super::log_reader::LogReader;
 use super::progress::Progress;
 use crate::change_log::last_commit;
 use crate::failure::Failure;
+use crate::frozen_texts::LEFT_BEHIND;
 use crate::hold::InputHold;
 use crate::notice::Notice;
 use hstream_store::{LogStore, ShardId};
@@ -17,9 +18,6 @@ use tokio::time::Instant;
 
 /// Interval at which a follower checks whether a table that it waits for has stopped.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 5 } else { 100 });
-/// The clause for a table that its siblings have passed.
-pub(super) const LEFT_BEHIND: &str =
-    "it has stopped, and lacks transactions that other tables of its source have";
 
 /// A point in a follower's input at which its captured tables have only whole entries.
 #[derive(Debug)]

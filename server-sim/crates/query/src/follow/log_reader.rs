@@ -1,12 +1,12 @@
 //! Reads the log of one table, and finds out whether the table has caught up with its input.
 
-use super::alignment::LEFT_BEHIND;
 use super::progress::Progress;
 use super::tables::FollowedTable;
 use crate::capture::{AwaitedInput, Uncommitted};
 use crate::change_log::{Header, InputPosition, Joiner, last_commit};
 use crate::engine::cause::Cause;
 use crate::failure::Failure;
+use crate::frozen_texts::LEFT_BEHIND;
 use crate::hold::{Allowance, InputHold};
 use crate::input::unreadable;
 use crate::notice::Notice;
