@@ -33,7 +33,7 @@ darwin-arm64) machine="Darwin arm64" ;;
     exit 2
     ;;
 esac
-cp -r hstreamdb_erl/{src,include,rebar.config,build.sh} ../LICENSE LICENSE-THIRD-PARTY "$staging"
+cp -r hstreamdb_erl/{src,include,rebar.config,build.sh,shell_docs.escript} ../LICENSE LICENSE-THIRD-PARTY "$staging"
 ../dev/release/repository.py readme bindings-erlang/README.md >"$staging/README.md"
 cp "$library" "$staging/priv/libhstreamdb_nif.so"
 (

@@ -25,6 +25,11 @@ defmodule ExampleTest do
              {{:ok, %{"cellar" => reading}}, "cellar: 12.0\n"}
   end
 
+  test "IEx finds the documentation, also of generated calls" do
+    {:docs_v1, _, _, _, _, _, entries} = Code.fetch_docs(:hstreamdb)
+    assert {_, _, _, %{"en" => _}, _} = List.keyfind(entries, {:function, :create_queue, 3}, 0)
+  end
+
   defp wait_until(condition, left \\ 500) do
     cond do
       condition.() -> :ok
