@@ -12,11 +12,10 @@ defmodule Example do
     typed = [codec: Example.Reading.schema()]
 
     children = [
-      {:hstreamdb_connection, name: :db, url: url},
+      {:hstreamdb_connection,
+       name: :db, url: url, options: [edition: 2027, native: :elixir], setup: &prepare/1},
       {:hstreamdb_producer, name: :readings, client: :db, stream: "readings", options: typed},
-      {:hstreamdb_consumer, client: :db, subscription: "display", module: Example.Display, options: typed},
-      # The other children wait for the resources that this task creates.
-      {Task, &prepare/0}
+      {:hstreamdb_consumer, client: :db, subscription: "display", module: Example.Display, options: typed}
     ]
 
     Supervisor.start_link(children, strategy: :one_for_one, name: Example.Supervisor)
@@ -28,13 +27,8 @@ defmodule Example do
     :hstreamdb.append(:readings, sensor, reading)
   end
 
-  defp prepare do
-    with :ok <- :hstreamdb.create_stream(:db, "readings", shard_count: 2, if_not_exists: true),
-         :ok <- :hstreamdb.create_subscription(:db, "display", "readings", offset: :earliest, if_not_exists: true) do
-      :ok
-    else
-      # Each call has waited for its timeout.
-      {:error, %{retryable: true}} -> prepare()
-    end
+  defp prepare(client) do
+    :ok = :hstreamdb.create_stream(client, "readings", shard_count: 2)
+    :ok = :hstreamdb.create_subscription(client, "display", "readings")
   end
 end

@@ -1,5 +1,15 @@
 %% @doc HStreamDB client.
 %%
+%% A new program needs these calls:
+%% <ul>
+%% <li>{@link connect/2} with `edition => 2027', and in Elixir with `native: :elixir'</li>
+%% <li>{@link create_stream/2}, {@link create_subscription/3} and {@link create_queue/2}</li>
+%% <li>{@link append/3}; for many records, {@link producer/2} and {@link append_many/2}</li>
+%% <li>{@link hstreamdb_consumer} and {@link value/1}, to process records</li>
+%% <li>{@link stream_reader/3} with {@link fold_records/3} or {@link records/1}, to replay them</li>
+%% <li>{@link execute/3} for a statement that ends, and {@link query/3} for `EMIT CHANGES'</li>
+%% </ul>
+%%
 %% Calls block only the calling process, never a scheduler. A failure is `{error, Map}' with the keys `kind' (an atom
 %% such as `not_found'), `message', `operation', `resource', `status', `code', `extra', `node', `tries', `retryable' and
 %% `may_have_been_applied'. Every call can fail with `unavailable', `timeout' or `closed'.
@@ -77,7 +87,10 @@
 %% Reading.
 -export([
     shard_reader/4,
+    stream_reader/2,
     stream_reader/3,
+    fold_records/3,
+    records/1,
     single_shard_reader/3,
     key_reader/4,
     read/2,
@@ -88,6 +101,7 @@
     read_shard_reader/4
 ]).
 %% Queries.
+-export([execute/2, execute/3, execute/4]).
 -export([query/2, query/3, query/4, query_all/2, query_all/3, query_all/4, read_rows/2, query_info/1, close_query/1]).
 -export([select/2, select/3, select/4, select_all/2, select_all/3, select_all/4]).
 %% Records.
@@ -143,6 +157,7 @@
     batch/0,
     offset/0,
     row/0,
+    outcome/0,
     parameters/0,
     native_value/0,
     query_warning/0,
@@ -160,8 +175,8 @@
 %% A consumer, or the pid or name of an {@link hstreamdb_consumer} process.
 -type consumer_or_process() :: consumer() | pid() | hstreamdb_names:name().
 -type demand() :: pos_integer() | {records, non_neg_integer()} | once | boolean().
--opaque reader() :: reference().
--opaque polled_reader() :: {polled, reference()}.
+-opaque reader() :: hstreamdb_reading:t().
+-opaque polled_reader() :: hstreamdb_reading:t().
 -opaque rows() :: hstreamdb_query:t().
 -opaque receipt() :: reference().
 -type options() :: #{atom() | binary() => term()} | [{atom() | binary(), term()}].
@@ -180,6 +195,7 @@
 %% Decode the payload with {@link value/1}, or that of a structured record (`hrecord') with {@link hrecord_decode/1}.
 %% A consumer's records have the server's `delivery_count', which starts at 1 and is `undefined' if the server does not
 %% report it. The argument of `handle_record/2' also has its `consumer' and, with a codec, its `value'.
+%% `native' is the client's option.
 -type received() :: #{
     id := #record_id{},
     key := binary(),
@@ -190,6 +206,7 @@
     delivery_count => pos_integer() | undefined,
     consumer => consumer(),
     codec => hstreamdb_codec:t(),
+    native => true | elixir,
     value => term(),
     decoded => term()
 }.
@@ -218,6 +235,9 @@
     | #{year := integer(), atom() => term()}.
 %% A result row: values by column name.
 -type row() :: #{binary() => term()}.
+%% `rows' has {@type row()} maps, or the values of a codec. `row_count' is the number of rows that a `SELECT' has returned
+%% or a change has affected. Other statements have none.
+-type outcome() :: #{rows := [term()], row_count := non_neg_integer() | undefined | nil, columns := [binary()], warnings := [query_warning()]}.
 %% A list for the placeholders `$1' and `?', or a map or keyword list for `$name' and `:name'. A value is a number,
 %% a boolean, {@type nothing()} for NULL, a UTF-8 binary or an atom for a string, a {@type native_value()}, a
 %% `calendar:datetime()' in UTC, an Elixir date, time, decimal or set, or a list or map of values. A list is always an
@@ -263,11 +283,15 @@
 %% The generated management calls. The file defines functions, so it must follow all attributes of this module.
 -include("hstreamdb_calls.hrl").
 
-%% @doc Connects with default options.
+%% @doc Connects without an edition. New programs use {@link connect/2}.
 -spec connect(text()) -> {ok, client()} | {error, error()}.
 connect(Url) -> connect(Url, #{}).
 
 %% @doc Connects to `hstream://host:port,host2' (`hstreams://' for TLS).
+%%
+%% `edition => 2027' chooses the defaults for a new program, which include `native => true': times, decimals and large
+%% integers keep their types in rows and appended maps. With `native => elixir', records and rows have `nil' and Elixir's
+%% structs. With `lazy_connect => true', the first call connects, and waits for a server that is starting.
 %%
 %% Besides the core's options, it takes three funs. `on_event' receives node and connection events.
 %% `token_provider' returns a token or `{Token, ValidSeconds}' whenever one is needed. `name_resolver' returns the
@@ -316,30 +340,31 @@ producer(Client, Stream) -> producer(Client, Stream, #{}).
 producer(Client, Stream, Options) ->
     with_handle(Client, fun(Handle) -> hstreamdb_appending:producer(Handle, Stream, Options) end).
 
-%% @doc Appends one record and waits until it is stored.
--spec append(producer(), key(), payload()) -> {ok, #record_id{}} | {error, error()}.
-append(Producer, Key, Payload) -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, {Key, Payload}, #{}) end).
+%% @doc Appends one record and waits until it is stored: `append(Client, Stream, Payload)' or `append(Producer, Key,
+%% Payload)'.
+-spec append(client() | producer(), text() | key(), payload()) -> {ok, #record_id{}} | {error, error()}.
+append(Target, StreamOrKey, Payload) -> with_producer(Target, fun(Open) -> hstreamdb_appending:append(Open, StreamOrKey, Payload, none) end).
 
 %% @doc Like {@link append/3}, with options.
 %%
-%% Records with the same key and `idempotency_key', a text or a record id, are stored once within the stream's window,
+%% Records with the same key and `idempotency_key', a text, an integer or a record id, are stored once within the stream's window,
 %% which is two minutes unless set: see {@link is_duplicate/1}. Subscriptions deliver the record no earlier than
-%% `deliver_at', or than `delay_ms' after it is stored. A time is milliseconds since 1970, a result of
+%% `deliver_at', or than `delay_ms' after it is stored. A time is milliseconds since 1970, ISO 8601 text, a result of
 %% `erlang:timestamp/0' or `calendar:universal_time/0', or an Elixir `DateTime'.
 %%
 %% After `timeout_ms', the call fails and withdraws the record unless it was already sent; `may_have_been_applied' says
-%% which. The other options are `attributes' and, for a producer with a `name', `sequence'.
+%% which. The other options are `attributes' and, for a producer with a `name', `sequence'. A client also takes the
+%% record's `key', and the `codec' and producer options of {@link append_many/4}.
 %%
 %% With `raw' or `json' as the third argument and the payload as the fourth, it is the upstream client's call, and acts
 %% like {@link append/2}.
--spec append(producer(), key(), payload(), options() | iodata()) -> ok | {ok, #record_id{}} | {error, error() | term()}.
+-spec append(client() | producer(), text() | key(), payload(), options() | iodata()) -> ok | {ok, #record_id{}} | {error, error() | term()}.
 append(Name, Key, Type, Payload) when Type =:= raw; Type =:= json ->
     append(Name, to_record(Key, Type, Payload));
-append(Producer, Key, Payload, Options) ->
-    case hstreamdb_append_options:single({Key, Payload}, Options) of
-        {ok, Record, Call} -> append_with(fun hstreamdb_appending:append/3, Producer, Record, Call);
-        {error, _} = Error -> Error
-    end.
+append(Target, StreamOrKey, Payload, Options) ->
+    {_Attributes, Call, _Others} = Parsed = hstreamdb_append_options:single(Options),
+    Append = fun(Open) -> hstreamdb_appending:append(Open, StreamOrKey, Payload, Parsed) end,
+    with_producer(Target, hstreamdb_append_options:time_left(Call, default), Append).
 
 append_with(Append, Producer, Records, Call) ->
     with_producer(Producer, hstreamdb_append_options:time_left(Call, default), fun(Open) -> Append(Open, Records, Call) end).
@@ -396,7 +421,8 @@ append_many(Target, Second, Third) ->
     end.
 
 %% @doc Like {@link append_many/3}, with the options `codec', `compression', `compression_level',
-%% `retry_max_attempts', `idempotency_keys', `deliver_at', `delay_ms' and `timeout_ms'.
+%% `retry_max_attempts', `delivery_timeout_ms', `on_misfit', `convert',
+%% `idempotency_keys', `deliver_at', `delay_ms' and `timeout_ms'.
 %%
 %% Prefer {@link append_many/2}. Use this call for an occasional batch.
 -spec append_many(client(), text(), [record()], options()) -> {ok, [#record_id{}]} | {error, error()}.
@@ -627,12 +653,18 @@ unsubscribe(Consumer, TimeoutMs) -> with_consumer(Consumer, fun(Open) -> hstream
 shard_reader(Client, Stream, ShardId, Options) ->
     with_handle(Client, fun(Handle) -> hstreamdb_reading:shard_reader(Handle, Stream, ShardId, Options) end).
 
+%% @equiv stream_reader(Client, Stream, #{})
+-spec stream_reader(client(), text()) -> {ok, reader()} | {error, error()}.
+stream_reader(Client, Stream) -> stream_reader(Client, Stream, #{}).
+
 %% @doc Opens a reader for all shards of a stream, ordered within each shard. This is the recommended way to replay a
 %% stream.
 %%
 %% The options `from' (default `earliest') and `until' (default none) take an {@type offset()} or the position of an
 %% earlier reader. Only the readers of one shard or key take a record id. `max_batches' limits the number of batches (0:
-%% unlimited).
+%% unlimited). `codec' decodes the records: see {@link fold_records/3} and {@link value/1}.
+%%
+%% The reader waits for new records, unless you set a limit such as `until => latest'.
 -spec stream_reader(client(), text(), options()) -> {ok, reader()} | {error, error()}.
 stream_reader(Client, Stream, Options) ->
     with_handle(Client, fun(Handle) -> hstreamdb_reading:stream_reader(Handle, Stream, Options) end).
@@ -651,25 +683,35 @@ single_shard_reader(Client, Stream, Options) ->
 %% filters.
 -spec key_reader(client(), text(), key(), options()) -> {ok, reader()} | {error, error()}.
 key_reader(Client, Stream, Key, Options) ->
-    with_handle(Client, fun(Handle) -> hstreamdb_core:key_reader(Handle, Stream, Key, Options) end).
+    with_handle(Client, fun(Handle) -> hstreamdb_reading:key_reader(Handle, Stream, Key, Options) end).
 
-%% @doc Returns the records of the next batch, or `eof' at the end.
+%% @doc Folds over the records of a reader until it ends. With a codec, each record has its `value', and an invalid one ends
+%% the fold with an error.
+%%
+%% The reader advances by batches, so a fold that ends early drops the rest of its batch. To resume, use {@link read/2}.
+-spec fold_records(reader(), fun((received(), Acc) -> Acc), Acc) -> {ok, Acc} | {error, error()}.
+fold_records(Reader, Function, Acc) -> hstreamdb_reading:fold(Reader, Function, Acc).
+
+%% @doc Returns the records of {@link fold_records/3} as a lazy enumerable for Elixir's `Enum', `Stream' and `for'. It raises
+%% an {@type error()} instead of returning it.
+-spec records(reader()) -> hstreamdb_reading:enumerable().
+records(Reader) -> hstreamdb_reading:enumerable(Reader).
+
+%% @doc Returns the records of the next batch, or `eof' at the end. For a loop over records, use {@link fold_records/3}.
 %%
 %% No batch is lost after `timeout' or if the waiting process exits: the next call returns it. After `codec' (the batch
 %% cannot be decoded), the next call continues with the following batch. Processes that share a reader take turns.
 -spec read(reader(), timeout()) -> {ok, [received()]} | eof | {error, error()}.
-read(Reader, TimeoutMs) -> hstreamdb_core:read(Reader, TimeoutMs).
+read(Reader, TimeoutMs) -> hstreamdb_reading:read(Reader, TimeoutMs).
 
 %% @doc Returns a reader's `position', `gap_count' and most recent `gaps' (missing records). Pass `position' as `from'
 %% to resume after the last batch read. A polled reader also has `reader_id'.
 -spec reader_info(reader() | polled_reader()) -> #{position := binary(), gaps := [map()], gap_count := integer(), atom() => term()}.
-reader_info({polled, Reader}) -> hstreamdb_nif:polled_reader_info(Reader);
-reader_info(Reader) -> hstreamdb_nif:reader_info(Reader).
+reader_info(Reader) -> hstreamdb_reading:info(Reader).
 
 %% @doc Closes a reader.
 -spec close_reader(reader() | polled_reader()) -> ok | {error, error()}.
-close_reader({polled, Reader}) -> hstreamdb_reply:call(hstreamdb_nif:close_polled(Reader));
-close_reader(Reader) -> hstreamdb_core:close_reader(Reader).
+close_reader(Reader) -> hstreamdb_reading:close(Reader).
 
 %% @doc Opens a server-side reader that is polled for batches. Takes the options of {@link stream_reader/3},
 %% `reader_id', and `timeout_ms' (default 0), which is how long a read waits for records.
@@ -683,7 +725,7 @@ polled_reader(Client, Stream, ShardId, Options) ->
 %% @doc Returns up to `MaxBatches' batches, or none if there are no new records. Each batch is a list of records, or
 %% `{error, Error}' if it cannot be decoded.
 -spec read_polled(polled_reader(), pos_integer()) -> {ok, [[received()] | {error, error()}]} | {error, error()}.
-read_polled({polled, Reader}, MaxBatches) -> hstreamdb_reply:call(hstreamdb_nif:read_polled(Reader, MaxBatches)).
+read_polled(Reader, MaxBatches) -> hstreamdb_reading:read_polled(Reader, MaxBatches).
 
 %% @doc Like {@link read_polled/2}, for a reader from {@link create_shard_reader/4}. Waits up to `WaitMs' for records.
 %%
@@ -692,6 +734,26 @@ read_polled({polled, Reader}, MaxBatches) -> hstreamdb_reply:call(hstreamdb_nif:
     {ok, [[received()] | {error, error()}]} | {error, error()}.
 read_shard_reader(Client, ReaderId, MaxBatches, WaitMs) ->
     with_handle(Client, fun(Handle) -> hstreamdb_reading:read_shard_reader(Handle, ReaderId, MaxBatches, WaitMs) end).
+
+%% @equiv execute(Client, Sql, [], #{})
+-spec execute(client(), text()) -> {ok, outcome()} | {error, error()}.
+execute(Client, Sql) -> execute(Client, Sql, []).
+
+%% @doc Like {@link execute/4}. Options may stand among named parameters, or beside the option `params'.
+-spec execute(client(), text(), parameters()) -> {ok, outcome()} | {error, error()}.
+execute(Client, Sql, Parameters) -> execute(Client, Sql, Parameters, #{}).
+
+%% @doc Runs any statement that ends: a `SELECT' over stored data, a change, a definition or a `SHOW'. Returns when it has
+%% taken effect and all its rows have arrived.
+%%
+%% ```
+%% {ok, #{row_count := 1}} = hstreamdb:execute(Client, "UPDATE stock SET n = n - 1 WHERE id = $1", [7]),
+%% {ok, #{rows := Rows}} = hstreamdb:execute(Client, "SELECT * FROM stock").
+%% '''
+%%
+%% The options are those of {@link query/4}. After `timeout' or `outcome_unknown', a change may have been applied.
+-spec execute(client(), text(), parameters(), options()) -> {ok, outcome()} | {error, error()}.
+execute(Client, Sql, Parameters, Options) -> hstreamdb_query:outcome(hstreamdb_query:start(execute, Client, Sql, Parameters, Options)).
 
 %% @equiv query(Client, Sql, [], #{})
 -spec query(client(), text()) -> {ok, rows()} | {error, error()}.
@@ -702,17 +764,19 @@ query(Client, Sql) -> query(Client, Sql, []).
 query(Client, Sql, Parameters) -> query(Client, Sql, Parameters, #{}).
 
 %% @doc Follows a `SELECT' with `EMIT CHANGES'. Read its rows with {@link read_rows/2}. For a result that ends, prefer
-%% {@link select_all/4}.
+%% {@link execute/4}.
 %%
 %% A `SELECT' from a stream is a push query. It sees the records that are appended from now on, or all records with
 %% `WITH (START = EARLIEST)'. It ends at its `LIMIT', with {@link close_query/1}, or when the last process that holds
 %% its handle exits or drops it. Without `EMIT CHANGES', a `SELECT' from a view or without `FROM' ends after its last
-%% row. Use {@link execute_query/2} for other statements.
+%% row. Use {@link execute/4} for other statements.
 %%
 %% The server binds the parameters, so they need no quoting. Options:
 %% <ul>
 %% <li>`native': if true, rows have {@type native_value()} terms instead of ISO 8601 and Base64 text. With
-%% `elixir', they have `nil', `DateTime', `Date', `Time' and `Decimal'.</li>
+%% `elixir', they have `nil', `DateTime', `Date', `Time' and `Decimal'. Default: the client's option.</li>
+%% <li>`codec': decodes each row; see {@link hstreamdb_codec}. An invalid row fails the read that has it.</li>
+%% <li>`timeout_ms': limits the call. It does not apply to {@link read_rows/2}.</li>
 %% <li>`on_warning': a fun that the reading process calls once for each {@type query_warning()}. Default: log it.</li>
 %% <li>`owner': a pid whose exit ends the query, even if other processes hold the handle.</li>
 %% </ul>
@@ -721,22 +785,21 @@ query(Client, Sql, Parameters) -> query(Client, Sql, Parameters, #{}).
 %% (the message has the position); `not_found' for an unknown stream or view; `unimplemented' if the server does not
 %% support queries or parameters.
 -spec query(client(), text(), parameters(), options()) -> {ok, rows()} | {error, error()}.
-query(Client, Sql, Parameters, Options) ->
-    with_handle(Client, fun(Handle) -> hstreamdb_query:start(query, Handle, Sql, Parameters, Options) end).
+query(Client, Sql, Parameters, Options) -> hstreamdb_query:start(query, Client, Sql, Parameters, Options).
 
 %% @equiv query_all(Client, Sql, [], #{})
 -spec query_all(client(), text()) -> {ok, [row()]} | {error, error()}.
 query_all(Client, Sql) -> query_all(Client, Sql, []).
 
 %% @equiv query_all(Client, Sql, Parameters, #{})
--spec query_all(client(), text(), parameters()) -> {ok, [row()]} | {error, error()}.
+-spec query_all(client(), text(), parameters()) -> {ok, [row() | term()]} | {error, error()}.
 query_all(Client, Sql, Parameters) -> query_all(Client, Sql, Parameters, #{}).
 
 %% @doc Like {@link query/4}, but waits for all rows and returns them. A push query without `LIMIT' is
 %% `invalid_argument'.
 %%
-%% For stored data, prefer {@link select_all/4}. Use this call to wait for the rows of a push query with a `LIMIT'.
--spec query_all(client(), text(), parameters(), options()) -> {ok, [row()]} | {error, error()}.
+%% For stored data, prefer {@link execute/4}. Use this call to wait for the rows of a push query with a `LIMIT'.
+-spec query_all(client(), text(), parameters(), options()) -> {ok, [row() | term()]} | {error, error()}.
 query_all(Client, Sql, Parameters, Options) -> hstreamdb_query:all(query(Client, Sql, Parameters, Options)).
 
 %% @equiv select(Client, Sql, [], #{})
@@ -749,26 +812,25 @@ select(Client, Sql, Parameters) -> select(Client, Sql, Parameters, #{}).
 
 %% @doc Like {@link query/4}, but reads stored data, so the rows always end.
 %%
-%% Prefer {@link select_all/4}. Use this call with {@link read_rows/2} for a result that is too large for one list.
+%% Prefer {@link execute/4}. Use this call with {@link read_rows/2} for a result that is too large for one list.
 %%
 %% The `SELECT' reads the records that its streams hold when it starts, and the current rows of its views. {@link
 %% close_query/1} cancels it on the server. It fails with `invalid_argument' if it has `EMIT CHANGES' or exceeds its
 %% memory limit.
 -spec select(client(), text(), parameters(), options()) -> {ok, rows()} | {error, error()}.
-select(Client, Sql, Parameters, Options) ->
-    with_handle(Client, fun(Handle) -> hstreamdb_query:start(select, Handle, Sql, Parameters, Options) end).
+select(Client, Sql, Parameters, Options) -> hstreamdb_query:start(select, Client, Sql, Parameters, Options).
 
 %% @equiv select_all(Client, Sql, [], #{})
 -spec select_all(client(), text()) -> {ok, [row()]} | {error, error()}.
 select_all(Client, Sql) -> select_all(Client, Sql, []).
 
 %% @equiv select_all(Client, Sql, Parameters, #{})
--spec select_all(client(), text(), parameters()) -> {ok, [row()]} | {error, error()}.
+-spec select_all(client(), text(), parameters()) -> {ok, [row() | term()]} | {error, error()}.
 select_all(Client, Sql, Parameters) -> select_all(Client, Sql, Parameters, #{}).
 
-%% @doc Runs a `SELECT' over stored data and returns all rows. This is the recommended way to query once. The arguments
+%% @doc Runs a `SELECT' over stored data and returns all rows. New programs use {@link execute/4}. The arguments
 %% and errors are those of {@link select/4}.
--spec select_all(client(), text(), parameters(), options()) -> {ok, [row()]} | {error, error()}.
+-spec select_all(client(), text(), parameters(), options()) -> {ok, [row() | term()]} | {error, error()}.
 select_all(Client, Sql, Parameters, Options) -> hstreamdb_query:all(select(Client, Sql, Parameters, Options)).
 
 %% @doc Waits for at least one row and returns all available rows, or `eof' after the last row or {@link
@@ -776,7 +838,7 @@ select_all(Client, Sql, Parameters, Options) -> hstreamdb_query:all(select(Clien
 %%
 %% Every call returns the error that has ended the query, until it is closed: `failed_precondition' or `not_found' if it
 %% has ended on the server, or `unavailable' after the cluster has been unreachable for `max_outage_ms'.
--spec read_rows(rows(), timeout()) -> {ok, [row()]} | eof | {error, error()}.
+-spec read_rows(rows(), timeout()) -> {ok, [row() | term()]} | eof | {error, error()}.
 read_rows(Rows, Timeout) -> hstreamdb_query:read(Rows, Timeout).
 
 %% @doc Returns the names of the columns in order, and the current warnings. There are no names if they are not known,
@@ -789,13 +851,13 @@ query_info(Rows) -> hstreamdb_query:info(Rows).
 -spec close_query(rows()) -> ok | {error, error()}.
 close_query(Rows) -> hstreamdb_query:close(Rows).
 
-%% @doc Returns the value of a record, as decoded by its consumer's codec. The default codec is `structured'. Fails with
-%% `codec' if the record is invalid.
+%% @doc Returns the value of a record, as decoded by the codec of its consumer or reader. The default codec is
+%% `structured'. Fails with `codec' if the record is invalid.
 -spec value(received()) -> {ok, term()} | {error, error()}.
 value(#{value := Value}) -> {ok, Value};
 value(Record) -> value(Record, maps:get(codec, Record, structured)).
 
-%% @doc Decodes a record with a codec. Use it for the records of readers.
+%% @doc Decodes a record with a codec.
 -spec value(received(), hstreamdb_codec:t()) -> {ok, term()} | {error, error()}.
 value(Record, Codec) -> hstreamdb_codec:decode(Codec, Record).
 
@@ -969,7 +1031,7 @@ read_stream_key(Name, Key, Limits, Fold) -> hstreamdb_published:read_key(Name, K
 %% (`options').
 manage(Client, execute_query, Placed, _Form, Options) ->
     Wait = hstreamdb_options:timeout(total_timeout_ms, Options, default),
-    with_handle(Client, Wait, fun(Handle) -> hstreamdb_query:execute(Handle, Placed, Options) end);
+    with_handle(Client, Wait, fun(Handle) -> hstreamdb_query:execute_query(Handle, Placed, Options) end);
 manage(Client, Name, Placed, Form, Options) ->
     Wait = hstreamdb_options:timeout(total_timeout_ms, Options, default),
     with_handle(Client, Wait, fun(Handle) -> hstreamdb_core:manage(Handle, Name, Placed, Form, Options) end).

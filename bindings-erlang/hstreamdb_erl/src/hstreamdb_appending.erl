@@ -3,7 +3,7 @@
 
 -include("hstreamdb.hrl").
 
--export([producer/3, append/3, append_many/3, append_many/5, append_async/3, await/2, submit/2, is_records/1]).
+-export([producer/3, append/3, append/4, append_many/3, append_many/5, append_async/3, await/2, submit/2, is_records/1]).
 -export_type([producer/0]).
 
 -type call() :: hstreamdb_append_options:t().
@@ -40,12 +40,41 @@ open(Client, Stream, Options) ->
         )
     ).
 
--spec append(producer(), hstreamdb:record(), call()) -> {ok, #record_id{}} | {error, hstreamdb:error()}.
-append(Producer, Record, Call) ->
-    case append_many(Producer, [Record], Call) of
-        {ok, [Id]} -> {ok, Id};
-        {error, _} = Error -> Error
+%% @doc Appends one record with the result of {@link hstreamdb_append_options:single/1}. The second argument is the stream
+%% for a client, and the key for a producer.
+-spec append(producer() | hstreamdb_client:t(), hstreamdb:key(), hstreamdb:payload(), {term(), call(), map()} | none) ->
+    {ok, #record_id{}} | {error, hstreamdb:error()}.
+append(Target, StreamOrKey, Payload, Options) ->
+    Handle = hstreamdb_core:handle(Target),
+    case {hstreamdb_nif:is_client(Handle), Options} of
+        {false, none} ->
+            append(Target, {StreamOrKey, Payload}, #{});
+        {false, {Attributes, Call, Others}} ->
+            {[Sequence], Rest} = hstreamdb_core:split_options([sequence], Others),
+            case hstreamdb_append_options:check(single, producer, Rest) of
+                ok -> append(Target, record(StreamOrKey, Payload, Attributes), Call#{sequences => [Sequence || Sequence =/= undefined]});
+                {error, _} = Error -> Error
+            end;
+        {true, none} ->
+            append(Target, StreamOrKey, Payload, {undefined, #{}, #{}});
+        {true, {Attributes, Call, Others}} ->
+            {[Key], Rest} = hstreamdb_core:split_options([key], Others),
+            only(append_direct(single, Handle, StreamOrKey, [direct_record(Key, Payload, Attributes)], Rest, Call))
     end.
+
+record(Key, Payload, undefined) -> {Key, Payload};
+record(Key, Payload, Attributes) -> {Key, Payload, Attributes}.
+
+direct_record(Key, #{id := #record_id{}, kind := _, payload := _} = Received, Attributes) ->
+    maps:merge(Received, maps:filter(fun(_Name, Value) -> Value =/= undefined end, #{key => Key, attributes => Attributes}));
+direct_record(Key, Payload, Attributes) ->
+    record(Key, Payload, Attributes).
+
+-spec append(producer(), hstreamdb:record(), call()) -> {ok, #record_id{}} | {error, hstreamdb:error()}.
+append(Producer, Record, Call) -> only(append_many(Producer, [Record], Call)).
+
+only({ok, [Id]}) -> {ok, Id};
+only({error, _} = Error) -> Error.
 
 -spec append_many(producer(), [hstreamdb:record()], call()) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
 append_many(Producer, Records, Call) -> send(Producer, Records, Call, stored).
@@ -53,15 +82,18 @@ append_many(Producer, Records, Call) -> send(Producer, Records, Call, stored).
 %% @doc Appends records without a producer.
 -spec append_many(reference(), hstreamdb:text(), [hstreamdb:record()], hstreamdb:options(), call()) ->
     {ok, [#record_id{}]} | {error, hstreamdb:error()}.
-append_many(Client, Stream, Records, Options, Call) ->
+append_many(Client, Stream, Records, Options, Call) -> append_direct(bulk, Client, Stream, Records, Options, Call).
+
+append_direct(Form, Client, Stream, Records, Options, Call) ->
     {[Codec], Rest} = hstreamdb_core:split_options([codec], Options),
     Append = fun
         ({ok, Prepared}) -> hstreamdb_core:append_many(Client, Stream, Prepared, Rest, Call);
         ({error, _} = Error) -> Error
     end,
-    case hstreamdb_codec:check(Codec, encode) of
-        ok -> prepare(Records, Codec, hstreamdb_nif:is_tracing(Client), fun() -> hstreamdb_term:text(Stream) end, Append);
-        {error, _} = Error -> Error
+    case {hstreamdb_append_options:check(Form, client, Rest), hstreamdb_codec:check(Codec, encode)} of
+        {ok, ok} -> prepare(Records, Codec, hstreamdb_nif:is_tracing(Client), fun() -> hstreamdb_term:text(Stream) end, Append);
+        {ok, Error} -> Error;
+        {Error, _} -> Error
     end.
 
 %% @doc Submits records, and waits until the producer has accepted them.

@@ -10,7 +10,8 @@
 %% )
 %% '''
 %%
-%% A message's `data' is the payload, or the value if there is a codec. Its `metadata' is the {@type
+%% A message's `data' is the payload, or the value if there is a codec. With an edition or the client's option `native',
+%% the default codec for structured records is `structured'. Its `metadata' is the {@type
 %% hstreamdb:received()} record, with its `consumer' and `subscription'. Successful messages are acknowledged, and the
 %% option `on_failure' applies to the others. `Broadway.Message.configure_ack/2' sets it for one message.
 %%
@@ -19,7 +20,7 @@
 %%
 %% A record that the codec refuses is logged and does not enter the pipeline; `on_failure' applies to it. With
 %% `on_invalid => handle_failed', the producer first passes it to `handle_failed/2', with its payload as `data' and the
-%% status `{failed, Error}'. A batch that cannot be decoded is logged and acknowledged.
+%% status `{failed, Error}'. A batch that cannot be decoded is logged, and nacked with an edition or else acknowledged.
 %% On a job queue, it is rejected instead, and so is an invalid record unless `on_failure' is set.
 %%
 %% A redelivered record on its last attempt is alone in the pipeline, and has `batch_mode: :flush'.
@@ -210,7 +211,7 @@ warn(Batch, #state{warned = Warned} = State) ->
     _ = [?LOG_WARNING("subscription ~ts: ~ts", [subscription(State), Text], #{domain => [hstreamdb]}) || {_, Text} <- New],
     State#state{warned = proplists:get_keys(New) ++ Warned}.
 
-warning(protobuf, #{records := [#{kind := hrecord} = Record | _]}, _State) when not is_map_key(codec, Record) ->
+warning(protobuf, #{records := [#{kind := hrecord} = Record | _]}, _State) when not is_map_key(codec, Record), not is_map_key(native, Record) ->
     ["without a codec, the data of a structured record is its protobuf encoding; for a map, set options: [codec: :structured]"];
 warning(attempts, #{redelivered := true}, #state{options = #{on_failure := nack}, settings = #{max_deliveries := Limit} = Settings}) when
     Limit > 1, map_get(backoff_base_ms, Settings) =:= 0
@@ -290,9 +291,12 @@ messages(#{records := {error, #{message := Reason}}} = Batch, State) ->
     ?LOG_ERROR("skipping a batch of subscription ~ts: ~ts", [subscription(State), Reason], #{domain => [hstreamdb]}),
     #{consumer := Consumer, handle := Handle} = Batch,
     _ =
-        case is_job_queue(State) of
-            true -> hstreamdb_consuming:reject(Consumer, Handle, Reason) =:= ok orelse hstreamdb_consuming:nack(Consumer, Handle, nil, Reason);
-            false -> hstreamdb_consuming:ack_batch(Batch)
+        case hstreamdb_nif:nacks_by_default(element(1, Consumer)) of
+            true ->
+                IsRejected = is_job_queue(State) andalso hstreamdb_consuming:reject(Consumer, Handle, Reason) =:= ok,
+                IsRejected orelse hstreamdb_consuming:nack(Consumer, Handle, nil, Reason);
+            false ->
+                hstreamdb_consuming:ack_batch(Batch)
         end,
     [];
 messages(#{records := Records}, State) ->
@@ -310,6 +314,8 @@ message(#{codec := Codec, id := Id} = Record, #state{consumer = Consumer} = Stat
             ok = ack(Consumer, [], handle_failed(Invalid, State)),
             false
     end;
+message(#{kind := hrecord, native := _} = Record, State) ->
+    message(Record#{codec => structured}, State);
 message(#{payload := Payload} = Record, State) ->
     {true, message(Payload, Record, State)}.
 

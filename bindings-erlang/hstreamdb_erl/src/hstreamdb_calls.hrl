@@ -865,8 +865,8 @@ create_stream(Client, Name) -> create_stream(Client, Name, #{}).
 
 %% @doc Creates a stream.
 %%
-%% Options: `replication_factor', `backlog_duration_secs' (86400), `shard_count' (1), `retention_bytes' (0),
-%% `if_not_exists' (false), `idempotency_window_secs'.
+%% Options: `replication_factor', `backlog_duration_secs' (0 in edition 2027, otherwise 86400), `shard_count' (1),
+%% `retention_bytes' (0), `if_not_exists' (true in edition 2027, otherwise false), `idempotency_window_secs'.
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream may exist and has another number of shards;
 %% `invalid_argument' if the server rejects the name or an option; `unimplemented' if the server does not support one
@@ -1151,9 +1151,10 @@ create_subscription(Client, Subscription, Stream) -> create_subscription(Client,
 
 %% @doc Creates a subscription to a stream.
 %%
-%% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (latest), `redeliver_on_disconnect'
-%% (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0), `backoff_max_ms' (0), `strict_order'
-%% (false), `shared' (false), `hold_records' (false), `if_not_exists' (false).
+%% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (earliest in edition 2027, otherwise
+%% latest), `redeliver_on_disconnect' (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0),
+%% `backoff_max_ms' (0), `strict_order' (false), `shared' (false), `hold_records' (false), `if_not_exists' (true in
+%% edition 2027, otherwise false).
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream does not exist, or the subscription may exist and has
 %% another stream, order or sharing; `invalid_argument'; `not_found' if the dead-letter stream does not exist;
@@ -1425,9 +1426,9 @@ delete_shard_reader(Client, ReaderId, Options) ->
 create_query(Client, Name, Sql) -> create_query(Client, Name, Sql, #{}).
 
 %% @doc Starts a continuous query: `CREATE STREAM … AS SELECT …', `INSERT INTO … SELECT …' or `CREATE VIEW … AS SELECT
-%% …'. Prefer `execute_query', unless you need to choose the query's name or a `namespace', which is a prefix for the
-%% names in the statement. The query runs until it is terminated. It processes new records, or all records with `WITH
-%% (START = EARLIEST)'.
+%% …'. Prefer `execute', unless you need to choose the query's name or a `namespace', which is a prefix for the names
+%% in the statement. The query runs until it is terminated. It processes new records, or all records with an edition
+%% or `WITH (START = EARLIEST)'.
 %%
 %% Options: `namespace'.
 %%
@@ -1517,9 +1518,9 @@ delete_query(Client, Query, Options) ->
 execute_query(Client, Sql) -> execute_query(Client, Sql, #{}).
 
 %% @doc Runs a statement, such as `CREATE', `DROP' or `INSERT', and returns its rows, in which SQL numbers and times
-%% have type labels such as `{"$numberLong": "22"}'. For a `SELECT', prefer `select', which returns plain values and
-%% results of any size. `params' has the values for the placeholders of an `INSERT … VALUES', an `UPDATE', a `DELETE'
-%% or an `EXPLAIN'. A change of a table that ends with `WITH (WAIT = TRUE)' returns one row with its `row_count'. With
+%% have type labels such as `{"$numberLong": "22"}'. Prefer `execute', which returns plain values and the outcome of a
+%% change. `params' has the values for the placeholders of an `INSERT … VALUES', an `UPDATE', a `DELETE' or an
+%% `EXPLAIN'. A change of a table that ends with `WITH (WAIT = TRUE)' returns one row with its `row_count'. With
 %% `RETURNING', it returns the changed rows.
 %%
 %% Options: `params'.
@@ -1585,7 +1586,7 @@ delete_view(Client, View, Options) ->
 -spec execute_view_query(client(), text()) -> {ok, [row()]} | {error, error()}.
 execute_view_query(Client, Sql) -> execute_view_query(Client, Sql, #{}).
 
-%% @doc Runs a `SELECT' on a view and returns one row for each matching group, with type labels. Prefer `select',
+%% @doc Runs a `SELECT' on a view and returns one row for each matching group, with type labels. Prefer `execute',
 %% which returns plain values and results of any size. Use this call if you need the labels, or `namespace', which is
 %% a prefix for the names in the statement.
 %%

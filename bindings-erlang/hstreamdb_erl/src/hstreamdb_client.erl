@@ -280,12 +280,12 @@ read_key_gstream(Client) ->
 fold_key_read_gstream(Client, Stream, Key, Limits, Fun, Acc) ->
     Bounds = maps:from_list([{Name, offset(Offset)} || {Name, Offset} <- maps:to_list(maps:with([from, until], Limits))]),
     %% Without `until', upstream servers also stop at the newest record.
-    case hstreamdb_core:key_reader(handle(Client), Stream, Key, maps:merge(#{until => latest}, Bounds)) of
+    case hstreamdb_reading:key_reader(handle(Client), Stream, Key, maps:merge(#{until => latest}, Bounds)) of
         {ok, Reader} ->
             try
                 fold(Reader, maps:get(readRecordCount, Limits, infinity), Fun, Acc)
             after
-                hstreamdb_core:close_reader(Reader)
+                hstreamdb_reading:close(Reader)
             end;
         {error, Error} ->
             {error, error_reason(Error)}
@@ -294,7 +294,7 @@ fold_key_read_gstream(Client, Stream, Key, Limits, Fun, Acc) ->
 fold(_Reader, 0, Fun, Acc) ->
     {ok, Fun(eos, Acc)};
 fold(Reader, Left, Fun, Acc) ->
-    case hstreamdb_core:read(Reader, ?READ_MS) of
+    case hstreamdb_reading:read(Reader, ?READ_MS) of
         {ok, Records} ->
             Taken =
                 case Left of

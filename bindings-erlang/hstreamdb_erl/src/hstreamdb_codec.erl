@@ -1,5 +1,5 @@
 %% @doc A behaviour for modules that convert between values and payloads. Pass the module as the option `codec' of a
-%% producer or a consumer:
+%% producer, a consumer, a reader or a statement:
 %%
 %% ```
 %% -module(order_codec).
@@ -19,7 +19,7 @@
 %% a decimal whose digits it keeps, and a `string' reads the text of a decimal, a date, a time or an interval.
 -module(hstreamdb_codec).
 
--export([check/2, encode/2, decode/2, with_value/3, encode_records/2]).
+-export([check/2, encode/2, decode/2, decode_row/3, with_value/3, encode_records/2]).
 -export_type([t/0, schema/0, type/0]).
 
 -type t() :: built_in() | {elixir, built_in()} | adjusted() | module().
@@ -94,11 +94,28 @@ encode(Module, Value) ->
 
 %% @private Returns the value of a record.
 -spec decode(t(), hstreamdb:received()) -> {ok, term()} | {error, hstreamdb:error()}.
-decode(structured, Record) ->
+decode(Codec, #{native := elixir} = Record) -> decode_record(in_elixir(Codec), Record);
+decode(Codec, Record) -> decode_record(Codec, Record).
+
+%% @private Returns the value of a row of native values.
+-spec decode_row(t(), Native :: boolean() | elixir, hstreamdb:row()) -> {ok, term()} | {error, hstreamdb:error()}.
+decode_row(Codec, elixir, Row) -> convert(in_elixir(Codec), Row);
+decode_row(structured, _Native, Row) -> {ok, Row};
+decode_row(Codec, _Native, Row) -> convert(Codec, Row).
+
+%% A module chooses its own terms.
+in_elixir({Rule, Codec}) when Rule =:= strict; Rule =:= lenient -> {Rule, in_elixir(Codec)};
+in_elixir({elixir, _} = Codec) -> Codec;
+in_elixir(Module) when is_atom(Module), Module =/= structured -> Module;
+in_elixir(Codec) -> {elixir, Codec}.
+
+decode_record({elixir, structured}, #{kind := hrecord} = Record) ->
+    fields(Record, elixir);
+decode_record(structured, Record) ->
     fields(Record, native);
-decode(Module, #{kind := raw, payload := Payload}) when is_atom(Module) ->
+decode_record(Module, #{kind := raw, payload := Payload}) when is_atom(Module) ->
     convert(Module, Payload);
-decode(Codec, Record) ->
+decode_record(Codec, Record) ->
     case fields(Record, form(Codec)) of
         {ok, Fields} -> convert(Codec, Fields);
         {error, _} = Error -> Error
@@ -148,6 +165,7 @@ convert(Module, Content) ->
 %% @private Adds the value to a record. The record remembers it, so that an append can tell a changed `value' from a
 %% changed `payload'.
 -spec with_value(hstreamdb:received(), t(), term()) -> hstreamdb:received().
+with_value(#{native := elixir} = Record, Codec, Value) -> Record#{value => Value, decoded => {in_elixir(Codec), Value}};
 with_value(Record, Codec, Value) -> Record#{value => Value, decoded => {Codec, Value}}.
 
 %% @private Encodes the values of records with a producer's codec. A received record stays as it is, unless its `value'

@@ -22,8 +22,8 @@
 %%
 %% With `handler => #{concurrency => N}' above 1, the process starts N linked workers, which make the calls. Each
 %% worker calls `init/1', keeps its own state, receives every event and calls `terminate/2'. Any worker may get any
-%% record, so keep shared data elsewhere. Calls for one shard run one at a time, unless you set `order_by => key'
-%% (only with `handle_record/2') or `ordered => false'. If a worker stops, or crashes between calls, the others finish
+%% record, so keep shared data elsewhere. With an edition, `handle_record/2' runs in order per key. Other calls for one
+%% shard run one at a time, unless you set `order_by' or `ordered'. If a worker stops, or crashes between calls, the others finish
 %% their calls and terminate with `shutdown', and the process exits with that worker's reason.
 %%
 %% A call that exceeds `call_timeout_ms' or `max_ack_extension_ms' is logged with its stack trace, and fails. The process
@@ -60,12 +60,14 @@
 -export([child_spec/1, start_link/1]).
 -export([is_handling/1]).
 -export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2, terminate/2, format_status/1]).
--export_type([options/0, on_crash/0, result/1]).
+-export_type([options/0, on_crash/0, result/1, failure/0, action/0]).
 
 %% `options' are the consumer's options, including `codec'. `handler' has the handler options, with these defaults:
-%% `concurrency' (1), `ordered' (`true'), `order_by' (`shard'; or `key'),
-%% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`skip'; or `acknowledge', `nack', `reject'
-%% or `stop'), `on_unreadable' (`acknowledge'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
+%% `concurrency' (1), `ordered' (`true'), `order_by' (`auto'; or `shard' or `key'),
+%% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`nack'; or `acknowledge', `skip', `reject'
+%% or `stop'), `on_unreadable' (`nack'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
+%% Without an edition, `order_by' is `shard', `on_error' is `skip', and `on_unreadable' is `acknowledge'.
+%% The fun `on_failure' takes each {@type failure()}, and returns its {@type action()}.
 %% These are off by default: `call_timeout_ms', `stop_grace_ms', and for `handle_records/2' the limits
 %% `batch_max_records', `batch_max_bytes' and `batch_max_wait_ms'.
 %% On a job queue, failures are nacked by default, and invalid records are rejected. With `until_caught_up', the process
@@ -89,7 +91,8 @@
 
 %% A crash costs its records one attempt, with its cause and the subscription's back-off. With `continue', the handler
 %% options apply, except that `skip' and `acknowledge' become `nack'. With `exit', the records are nacked and the process
-%% exits. By default, it continues if `on_error' is `nack' or `reject'. Otherwise it exits, so that `init/1' renews the
+%% exits. By default, it continues if `on_error' is `nack' or `reject', as with an edition, or if `on_failure' is
+%% set. Otherwise it exits, so that `init/1' renews the
 %% state; but the consumers of one supervisor do so at most once a minute, and continue in between.
 -type on_crash() :: continue | exit.
 
@@ -105,6 +108,21 @@
     | {reject, Reason :: term(), State}
     | {error, Reason :: term(), State}
     | {stop, Reason :: term(), State}.
+
+%% `reason' is the exception (`raised'), the reason in the result `error' (`returned'), the codec's error (`invalid'), or
+%% `timeout'. `tries' counts the calls for this delivery.
+-type failure() :: #{
+    kind := raised | returned | invalid | timeout,
+    reason := term(),
+    tries := pos_integer(),
+    record => hstreamdb:received(),
+    batch => hstreamdb:batch(),
+    class => error | exit | throw,
+    stacktrace => [tuple()]
+}.
+
+%% `retry' calls the handler again after the delay. With `default', `ok', `undefined' or `nil', the handler options apply.
+-type action() :: skip | acknowledge | nack | reject | stop | {nack | retry, DelayMs :: non_neg_integer()} | default | ok | undefined | nil.
 
 %% `hibernate' only collects the garbage.
 -type no_reply(State) :: {noreply, State} | {noreply, State, hibernate} | {stop, Reason :: term(), State}.
@@ -191,9 +209,9 @@ init(#{module := Module, subscription := Subscription} = Options) ->
 check(Options) ->
     {[Codec, OnEvent], _} = hstreamdb_core:split_options([codec, on_event], maps:get(options, Options, #{})),
     _ = hstreamdb_listener:callback(consumer, OnEvent),
-    Handling = hstreamdb_term:options(maps:get(handler, Options, #{})),
-    case {hstreamdb_codec:check(Codec, decode), hstreamdb_nif:check_handling(Handling)} of
-        {ok, ok} -> {ok, Options};
+    {OnFailure, Handling} = hstreamdb_failure:split_options(maps:get(handler, Options, #{})),
+    case {hstreamdb_codec:check(Codec, decode), hstreamdb_nif:check_handling(hstreamdb_term:options(Handling))} of
+        {ok, ok} -> {ok, Options#{handler => Handling, on_failure => OnFailure}};
         {ok, Error} -> Error;
         {Error, _} -> Error
     end.
@@ -252,7 +270,7 @@ handle_continue(subscribe, State) -> subscribe(State).
 
 subscribe(#state{options = #{client := Client, subscription := Subscription} = Options, module = Module} = State) ->
     {Consuming, Handling} = {maps:get(options, Options, #{}), maps:get(handler, Options, #{})},
-    Watchdog = {State#state.watchdog, hstreamdb_crash_policy:workers(maps:get(on_crash, Options))},
+    Watchdog = {State#state.watchdog, hstreamdb_crash_policy:workers(maps:get(on_crash, Options)), is_function(maps:get(on_failure, Options))},
     Unit = hstreamdb_handler:unit(Module),
     Run = fun(Handle) -> hstreamdb_consuming:run(Handle, Subscription, Consuming, Handling, Unit, Watchdog) end,
     case hstreamdb_retry:open(Client, Run, maps:get(when_refused, Options, wait), State#state.retry) of

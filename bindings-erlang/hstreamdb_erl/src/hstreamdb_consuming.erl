@@ -43,9 +43,9 @@ subscribe(Client, Subscription, Options, Arrival) ->
             Subscribed
     end.
 
-%% `Watchdog' has the {@link hstreamdb_watchdog}, and the number of workers.
+%% `Watchdog' has the {@link hstreamdb_watchdog}, the number of workers, and whether `on_failure' is set.
 -spec run(reference(), hstreamdb:text(), hstreamdb:options(), hstreamdb:options(), batch | record, Watchdog) -> started() when
-    Watchdog :: {pid(), non_neg_integer()} | nil.
+    Watchdog :: {pid(), non_neg_integer(), boolean()} | nil.
 run(Client, Subscription, Options, Handling, Unit, Watchdog) ->
     {[Codec], Rest} = hstreamdb_core:split_options([codec], Options),
     start(Codec, fun(Attached) ->

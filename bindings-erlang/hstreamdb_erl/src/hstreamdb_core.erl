@@ -5,7 +5,7 @@
 -include_lib("kernel/include/logger.hrl").
 -include("hstreamdb.hrl").
 
--export([connect/2, close/2, manage/5, append_many/5, close_producer/2, key_reader/4, read/2, close_reader/1]).
+-export([connect/2, close/2, manage/5, append_many/5, close_producer/2]).
 -export([handle/1, split_options/2, enter_handler/3, leave_handler/0, is_handling/1, handled_task/0]).
 
 %% The process dictionary key that holds the client, the consumer and the task while a handler runs.
@@ -13,19 +13,30 @@
 
 -spec connect(hstreamdb:text(), hstreamdb:options()) -> {ok, hstreamdb:client()} | {error, hstreamdb:error()}.
 connect(Url, Options) ->
-    {[Event, Token, Resolver, Tracing], Rest} = split_options([on_event, token_provider, name_resolver, tracing], Options),
+    {[Event, Token, Resolver, Tracing, Native], Rest} = split_options([on_event, token_provider, name_resolver, tracing, native], Options),
     is_boolean(Tracing) orelse Tracing =:= undefined orelse error({wrong_option, tracing}),
     ok = hstreamdb_logs:show_domain(),
-    hstreamdb_reply:call(
+    Connected = hstreamdb_reply:call(
         hstreamdb_nif:connect(
             hstreamdb_term:text(Url),
-            hstreamdb_term:options(Rest),
+            hstreamdb_term:options(Rest#{native => Native =:= elixir orelse Native}),
             hstreamdb_listener:answers(Token),
             hstreamdb_listener:answers(Resolver),
             hstreamdb_listener:events(client, Event),
-            Tracing =:= true
+            {Tracing =:= true, Native =:= elixir}
         )
-    ).
+    ),
+    _ = [warn_of_erlang_values() || Native =:= undefined, {ok, Client} <- [Connected], hstreamdb_nif:native_option(Client)],
+    Connected.
+
+%% Elixir's values cannot be the default while Elixir is running, because the caller may be an Erlang library.
+warn_of_erlang_values() ->
+    erlang:module_loaded(elixir) andalso
+        ?LOG_WARNING(
+            "this client returns Erlang's values, such as :undefined for NULL, which is truthy in Elixir; connect with "
+            "native: :elixir for nil, DateTime and Decimal, or with native: true to keep Erlang's",
+            #{domain => [hstreamdb]}
+        ).
 
 -spec close(reference(), non_neg_integer()) -> ok | {error, hstreamdb:error()}.
 close(Client, TimeoutMs) ->
@@ -54,21 +65,6 @@ close_producer(Producer, TimeoutMs) ->
         Closed ->
             Closed
     end.
-
--spec key_reader(reference(), hstreamdb:text(), hstreamdb:key(), hstreamdb:options()) ->
-    {ok, reference()} | {error, hstreamdb:error()}.
-key_reader(Client, Stream, Key, Options) ->
-    hstreamdb_reply:call(
-        hstreamdb_nif:key_reader(
-            Client, hstreamdb_term:text(Stream), hstreamdb_term:key(Key), hstreamdb_term:options(Options)
-        )
-    ).
-
--spec read(reference(), timeout()) -> {ok, [hstreamdb:received()]} | eof | {error, hstreamdb:error()}.
-read(Reader, Timeout) -> hstreamdb_reply:read(fun(TimeoutMs) -> hstreamdb_nif:read(Reader, TimeoutMs) end, Timeout).
-
--spec close_reader(reference()) -> ok | {error, hstreamdb:error()}.
-close_reader(Reader) -> hstreamdb_reply:call(hstreamdb_nif:close_reader(Reader)).
 
 %% Makes a management call. `Placed' holds the positional arguments. With the form `options', the options are one
 %% argument; with `named', each is an argument.

@@ -16,7 +16,7 @@
 -record(policy, {
     %% The atomic has the time from which the supervisor may see the next crash.
     on_crash :: continue | exit | unsupervised | {supervised, atomics:atomics_ref()},
-    %% Whether neither `on_crash' nor `on_error' is set. The consumer of a job queue then continues.
+    %% Whether neither `on_crash' nor `on_error' is set. A consumer that nacks by default then continues.
     is_default :: boolean(),
     workers :: non_neg_integer()
 }).
@@ -38,16 +38,24 @@ new(Options) ->
     _ = Workers =:= 0 andalso Chosen =:= default andalso is_supervisor() andalso warn_of_short_limit(Handler),
     OnError = text(on_error, Handler),
     IsDefault = Chosen =:= default andalso lists:member(OnError, [<<"undefined">>, <<"nil">>]),
-    #policy{on_crash = on_crash(Chosen, OnError), is_default = IsDefault, workers = Workers}.
+    HasAction = lists:member(OnError, [<<"nack">>, <<"reject">>]) orelse has_on_failure(Handler),
+    #policy{on_crash = on_crash(Chosen, HasAction), is_default = IsDefault, workers = Workers}.
 
-on_crash(default, OnError) when OnError =:= <<"nack">>; OnError =:= <<"reject">> ->
+has_on_failure(Handler) ->
+    try
+        element(1, hstreamdb_failure:split_options(Handler)) =/= undefined
+    catch
+        error:_ -> false
+    end.
+
+on_crash(default, true) ->
     continue;
-on_crash(default, _OnError) ->
+on_crash(default, _HasAction) ->
     case is_supervisor() of
         true -> {supervised, restart_clock()};
         false -> unsupervised
     end;
-on_crash(Chosen, _OnError) ->
+on_crash(Chosen, _HasAction) ->
     Chosen.
 
 %% Only killing its process ends an overdue call. A worker needs one of these options, because it changes `self()'.
@@ -89,7 +97,7 @@ workers(#policy{workers = Workers}) -> Workers.
 %% Returns whether the consumer's process exits after the crash that has just happened.
 -spec should_exit(t(), hstreamdb:consumer()) -> boolean().
 should_exit(#policy{is_default = IsDefault} = Policy, {Consumer, _}) ->
-    not (IsDefault andalso hstreamdb_nif:is_job_queue(Consumer)) andalso should_exit(Policy).
+    not (IsDefault andalso hstreamdb_nif:nacks_by_default(Consumer)) andalso should_exit(Policy).
 
 should_exit(#policy{on_crash = {supervised, Clock}}) ->
     {Due, Now} = {atomics:get(Clock, 1), erlang:monotonic_time(millisecond)},

@@ -9,6 +9,7 @@
 -record(handler, {
     module :: module(),
     crash_policy :: hstreamdb_crash_policy:t(),
+    on_failure :: hstreamdb_failure:on_failure(),
     close_ms :: non_neg_integer(),
     client :: reference(),
     subscription :: binary(),
@@ -46,11 +47,12 @@ register_name(_Module, error) ->
 
 %% Takes the client's handle, and the options of the consumer's process.
 -spec new(reference(), map()) -> t().
-new(Client, #{module := Module, subscription := Subscription, options := Options, on_crash := Policy, close_ms := CloseMs}) ->
+new(Client, #{module := Module, subscription := Subscription, options := Options, on_crash := Policy, close_ms := CloseMs} = All) ->
     {[Codec], _} = hstreamdb_core:split_options([codec], Options),
     #handler{
         module = Module,
         crash_policy = Policy,
+        on_failure = maps:get(on_failure, All),
         close_ms = CloseMs,
         client = Client,
         subscription = hstreamdb_term:text(Subscription),
@@ -73,23 +75,24 @@ handle(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
 
 %% Ends a call without the handler. The records of a stopped consumer go back to the server as unseen.
 -spec decline(call()) -> ok.
-decline({hstreamdb_handle, _Consumer, Task, _Input, _Tries}) -> hstreamdb_nif:failed(Task, stopped, <<"the consumer has left">>).
+decline({hstreamdb_handle, _Consumer, Task, _Input, _Tries}) -> hstreamdb_nif:failed(Task, stopped, <<"the consumer has left">>, default, true).
 
 %% Ends the call of a worker that has exited. Returns whether the consumer continues with a new worker.
 -spec exited(t(), call(), Reason :: term()) -> boolean().
 exited(#handler{crash_policy = Policy} = Handler, {hstreamdb_handle, Consumer, Task, Input, Tries}, Reason) ->
-    Text = hstreamdb_exception:summary(exit, Reason),
+    Failure = hstreamdb_failure:new(Input, Tries, {exit, Reason, []}),
     case hstreamdb_nif:progress(Task) of
         overdue ->
+            Overdue = hstreamdb_failure:new(Input, Tries, {timeout, timeout}),
+            _ = hstreamdb_nif:awaits_action(Task) andalso hstreamdb_nif:timed_out(Task, decide(Handler, Overdue)),
             true;
         Progress ->
             case Progress =/= running orelse hstreamdb_crash_policy:should_exit(Policy, Consumer) of
                 true ->
-                    ok = abandon(Task, Consumer, exiting, Text),
+                    ok = abandon(Task, Consumer, exiting, hstreamdb_failure:text(Failure)),
                     false;
                 false ->
-                    ok = log(Handler, Input, Tries, {exit, Reason, []}),
-                    ok = hstreamdb_nif:failed(Task, crashed, Text),
+                    ok = fail(Handler, Task, crashed, Failure),
                     true
             end
     end.
@@ -177,13 +180,13 @@ redact(Message) ->
 
 %% The core applies `on_unreadable' to a batch that cannot be decoded, so only report the failure.
 handle(_Handler, Task, #{records := {error, #{message := Message}}}, _Tries, State) ->
-    ok = hstreamdb_nif:failed(Task, returned, Message),
+    ok = hstreamdb_nif:failed(Task, failed, Message, default, false),
     {ok, State};
 handle(#handler{client = Client, close_ms = CloseMs} = Handler, Task, #{consumer := Consumer} = Input, Tries, State) ->
     ok = hstreamdb_core:enter_handler(Client, Consumer, {Task, CloseMs}),
     ok = hstreamdb_links:begin_call(),
     try settle(Input, traced(Handler, Input, State)) of
-        Result -> complete(Task, Consumer, Result)
+        Result -> complete(Handler, Task, Input, Tries, Result)
     catch
         Class:Reason:Stack ->
             ok = raised(Handler, Task, Input, Tries, {Class, Reason, hstreamdb_secret:without_arguments(Stack)}),
@@ -193,21 +196,29 @@ handle(#handler{client = Client, close_ms = CloseMs} = Handler, Task, #{consumer
     end.
 
 raised(Handler, Task, #{consumer := Consumer} = Input, Tries, {Class, Reason, Stack} = Exception) ->
-    Text = hstreamdb_exception:summary(Class, Reason),
+    Failure = hstreamdb_failure:new(Input, Tries, Exception),
     Cause =
-        case hstreamdb_links:end_call(true) of
+        case end_failed_call(Reason) of
             _ when is_map_key(records, Input) -> crashed;
-            true -> linked;
-            false -> raised
+            Other -> Other
         end,
     case Cause =:= crashed andalso hstreamdb_crash_policy:should_exit(Handler#handler.crash_policy, Consumer) of
         true ->
             %% `gen_server' logs the exception.
-            ok = abandon(Task, Consumer, exiting, Text),
+            ok = hstreamdb_failure:log_advice(Failure),
+            ok = abandon(Task, Consumer, exiting, hstreamdb_failure:text(Failure)),
             erlang:raise(Class, Reason, Stack);
         false ->
-            ok = log(Handler, Input, Tries, Exception),
-            fail(Task, Cause, Text)
+            fail(Handler, Task, Cause, Failure)
+    end.
+
+end_failed_call(Reason) ->
+    case hstreamdb_links:end_call(true) of
+        true ->
+            ok = hstreamdb_links:mark_reported(Reason),
+            linked;
+        false ->
+            failed
     end.
 
 traced(#handler{tracing = true} = Handler, #{id := _} = Record, State) ->
@@ -264,35 +275,44 @@ settled({error, Error}, State) -> {error, Error, State}.
 ids(#{handle := Batch}) -> Batch;
 ids(#{id := Id}) -> [Id].
 
-complete(Task, _Consumer, {Tag, State}) ->
+complete(_Handler, Task, _Input, _Tries, {Tag, State}) ->
     ok = hstreamdb_nif:handled(Task),
     _ = hstreamdb_links:end_call(Tag =/= ok),
     {ok, State};
-complete(Task, _Consumer, {error, Reason, State}) ->
-    Cause =
-        case hstreamdb_links:end_call(true) of
-            true -> linked;
-            false -> returned
-        end,
-    ok = fail(Task, Cause, hstreamdb_term:reason(Reason)),
+complete(Handler, Task, Input, Tries, {error, Reason, State}) ->
+    ok = fail(Handler, Task, end_failed_call(Reason), hstreamdb_failure:new(Input, Tries, {returned, Reason})),
     {ok, State};
-complete(Task, _Consumer, {invalid, #{message := Message}, State}) ->
+complete(Handler, Task, Input, Tries, {invalid, Error, State}) ->
     _ = hstreamdb_links:end_call(true),
-    ok = hstreamdb_nif:failed(Task, invalid, Message),
+    ok = fail(Handler, Task, invalid, hstreamdb_failure:new(Input, Tries, {invalid, Error})),
     {ok, State};
-complete(Task, Consumer, {stop, _Reason, _State} = Stop) ->
+complete(_Handler, Task, #{consumer := Consumer}, _Tries, {stop, _Reason, _State} = Stop) ->
     ok = abandon(Task, Consumer, stopped, <<"the process is ending">>),
     Stop.
 
 %% Fails the last call of a consumer's process.
 abandon(Task, {Consumer, _}, Cause, Text) ->
     ok = hstreamdb_nif:stop_delivery(Consumer),
-    fail(Task, Cause, Text).
+    ok = report_shutdown(),
+    hstreamdb_nif:failed(Task, Cause, Text, default, true).
 
 %% Completes a task with a failure. If the call is cancelled, the core returns the records instead.
-fail(Task, Cause, Text) ->
+fail(#handler{module = Module, subscription = Subscription} = Handler, Task, Cause, #{kind := Kind} = Failure) ->
     ok = report_shutdown(),
-    hstreamdb_nif:failed(Task, Cause, Text).
+    Action =
+        case Kind =/= invalid andalso hstreamdb_nif:is_cancelled(Task) of
+            true -> default;
+            false -> decide(Handler, Failure)
+        end,
+    %% The core logs the failures that have no stack trace.
+    IsLogged = Kind =:= raised,
+    _ = IsLogged andalso hstreamdb_failure:log(Module, Subscription, with_codec(Handler, Failure), hstreamdb_nif:next_step(Task, Cause, Action)),
+    hstreamdb_nif:failed(Task, Cause, hstreamdb_failure:text(Failure), Action, IsLogged).
+
+decide(#handler{on_failure = OnFailure} = Handler, Failure) -> hstreamdb_failure:decide(OnFailure, with_codec(Handler, Failure)).
+
+with_codec(#handler{codec = Codec}, #{record := Record} = Failure) when Codec =/= undefined -> Failure#{record := Record#{codec => Codec}};
+with_codec(_Handler, Failure) -> Failure.
 
 %% Tells the core of a request of the supervisor, or of `gen_server:stop/1'. It waits in the mailbox while the handler runs.
 report_shutdown() ->
@@ -308,16 +328,3 @@ is_shutdown({'EXIT', From, shutdown}) -> not hstreamdb_links:is_of_call(From);
 is_shutdown({'EXIT', From, {shutdown, _}}) -> not hstreamdb_links:is_of_call(From);
 is_shutdown({system, _, {terminate, _}}) -> true;
 is_shutdown(_Message) -> false.
-
-log(#handler{module = Module, subscription = Subscription}, Input, Tries, {Class, Reason, Stack}) ->
-    Delivery = [io_lib:format("delivery ~b, ", [Count]) || #{delivery_count := Count} <- [Input], is_integer(Count), Count > 1],
-    Failure = describe_failure(Input),
-    ?LOG_ERROR(
-        "~tp:~ts of subscription ~ts (~tstry ~b)~n~ts",
-        [Module, Failure, Subscription, Delivery, Tries, hstreamdb_exception:format(Class, Reason, Stack)],
-        #{crash_reason => {Reason, Stack}}
-    ).
-
-describe_failure(#{id := Id}) -> ["handle_record/2 failed on record ", hstreamdb_term:id_to_binary(Id)];
-describe_failure(#{records := [#{id := Id} | _]}) -> ["handle_records/2 failed on the batch from ", hstreamdb_term:id_to_binary(Id)];
-describe_failure(#{}) -> "handle_records/2 failed on a batch".

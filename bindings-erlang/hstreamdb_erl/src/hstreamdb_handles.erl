@@ -27,7 +27,7 @@ with_handle(Target, _Wait, Function) when ?IS_HANDLE(Target) ->
 with_handle(Name, Wait, Function) ->
     by_name(Name, Wait, fun(Handle) -> Function(hstreamdb_core:handle(Handle)) end, ?MAX_TRIES).
 
-%% Like {@link with_handle/2}, but keeps the codec of a producer.
+%% Like {@link with_handle/2}, but keeps the codec of a producer. The target may also be a client.
 -spec with_producer(hstreamdb:producer(), fun((hstreamdb_appending:producer()) -> Result)) -> Result | failed().
 with_producer(Target, Function) -> with_producer(Target, default, Function).
 
@@ -56,7 +56,11 @@ if_running(Name, Producer, Function) ->
     end.
 
 replace_stopped(Name, Producer) ->
-    Status = hstreamdb_nif:check_running(hstreamdb_core:handle(Producer)),
+    Status =
+        case hstreamdb_nif:is_client(hstreamdb_core:handle(Producer)) of
+            true -> ok;
+            false -> hstreamdb_nif:check_running(hstreamdb_core:handle(Producer))
+        end,
     _ = Status =:= ok orelse hstreamdb_handle_owner:replace(Name, Producer, Status),
     Status.
 

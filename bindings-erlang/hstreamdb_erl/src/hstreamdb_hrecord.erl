@@ -6,8 +6,8 @@
 -export_type([form/0]).
 
 %% Type labels stay maps (`plain') or become native values. With `precise', each time and timestamp is `{precise, Value,
-%% Digits}', with the length of its stored fraction.
--type form() :: plain | native | precise.
+%% Digits}', with the length of its stored fraction. `elixir' has `nil' and Elixir's structs.
+-type form() :: plain | native | precise | elixir.
 
 -spec encode(map()) -> {ok, binary()} | {error, hstreamdb:error()}.
 encode(Fields) ->
@@ -27,9 +27,12 @@ encode_typed(Fields) ->
 -spec decode(binary(), form()) -> {ok, #{binary() => term()}} | {error, hstreamdb:error()}.
 decode(Payload, Form) ->
     case hstreamdb_nif:hrecord_decode_small(Payload, Form) of
-        busy -> hstreamdb_reply:call(hstreamdb_nif:hrecord_decode(Payload, Form));
-        Decoded -> Decoded
+        busy -> with_structs(hstreamdb_reply:call(hstreamdb_nif:hrecord_decode(Payload, Form)));
+        Decoded -> with_structs(Decoded)
     end.
+
+with_structs({ok, {precise, Fields}}) -> {ok, hstreamdb_elixir:from_native(Fields)};
+with_structs(Decoded) -> Decoded.
 
 %% Stores a value in a field and reads it, in the form `precise'.
 -spec read_back(term()) -> {ok, term()} | error.

@@ -6,7 +6,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([begin_call/0, end_call/1, is_of_call/1, is_fatal/3]).
+-export([begin_call/0, end_call/1, mark_reported/1, is_of_call/1, is_fatal/3]).
 
 %% The process dictionary keys of the links from before the current call, and of those that belong to calls.
 -define(BEFORE, '$hstreamdb_links_before').
@@ -30,7 +30,7 @@ end_call(HasFailed) ->
         {Before, Peers} ->
             {Ended, Living} = lists:partition(fun has_ended/1, lists:usort(Peers) -- Before),
             Own = Ended ++ [Peer || HasFailed, Peer <- Living, is_linked(Peer) orelse has_ended(Peer)],
-            _ = put(?OF_CALLS, maps:merge(maps:with(Peers, of_calls()), maps:from_keys(Own, true))),
+            _ = put(?OF_CALLS, maps:merge(maps:with(Peers, of_calls()), maps:from_keys(Own, unreported))),
             HasFailed andalso lists:any(fun(Peer) -> has_failed(Peer, ?EXIT_WAIT_MS) end, Ended)
     end.
 
@@ -39,6 +39,14 @@ has_failed(Peer, WaitMs) ->
         true -> receive after 1 -> has_failed(Peer, WaitMs - 1) end;
         false -> [Reason || {'EXIT', From, Reason} <- hstreamdb_reply:mailbox(), From =:= Peer, Reason =/= normal] =/= []
     end.
+
+%% Notes the exits that are part of the reason of a failed call, so that they are not logged again.
+-spec mark_reported(term()) -> ok.
+mark_reported(Reason) ->
+    OfCalls = of_calls(),
+    Peers = [Peer || {'EXIT', Peer, Cause} <- hstreamdb_reply:mailbox(), is_map_key(Peer, OfCalls), refers_to(Cause, Reason)],
+    _ = put(?OF_CALLS, maps:merge(OfCalls, maps:from_keys(Peers, reported))),
+    ok.
 
 %% Whether the sender of an exit message belongs to the current call or to an earlier one.
 -spec is_of_call(term()) -> boolean().
@@ -52,6 +60,8 @@ is_fatal(Peer, Reason, State) ->
     OfCalls = of_calls(),
     _ = put(?OF_CALLS, maps:remove(Peer, OfCalls)),
     case Reason =/= normal andalso is_map_key(Peer, OfCalls) andalso not refers_to(Peer, [State | get()]) of
+        true when map_get(Peer, OfCalls) =:= reported ->
+            false;
         true ->
             Text = hstreamdb_term:reason(Reason),
             ?LOG_WARNING("~p, which a handler call had linked to, has exited with ~ts", [Peer, Text]),

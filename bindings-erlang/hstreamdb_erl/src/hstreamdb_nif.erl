@@ -11,6 +11,8 @@
     close/2,
     is_closed/1,
     is_tracing/1,
+    native_option/1,
+    is_client/1,
     nodes/1,
     metrics/1,
     producer/5,
@@ -20,6 +22,7 @@
     append_no_reply/2,
     append_no_reply_small/2,
     append_batch/6,
+    append_option_names/0,
     withdraw/1,
     flush/1,
     flush_key/2,
@@ -35,8 +38,11 @@
     run/7,
     check_handling/1,
     handled/1,
-    failed/3,
+    failed/5,
     begin_call/1,
+    next_step/3,
+    awaits_action/1,
+    timed_out/2,
     killed/1,
     is_cancelled/1,
     progress/1,
@@ -49,6 +55,7 @@
     set_paused/2,
     is_paused/1,
     is_job_queue/1,
+    nacks_by_default/1,
     ack/2,
     ack_many/2,
     ack_batch/2,
@@ -75,9 +82,10 @@
     polled_reader_info/1,
     close_reader/1,
     close_polled/1,
-    query/5,
+    query/6,
     own_query/2,
     query_info/1,
+    row_count/1,
     take_warnings/1,
     check_finite/1,
     payload_row/3,
@@ -104,6 +112,8 @@
     close/2,
     is_closed/1,
     is_tracing/1,
+    native_option/1,
+    is_client/1,
     nodes/1,
     metrics/1,
     producer/5,
@@ -113,6 +123,7 @@
     append_no_reply/2,
     append_no_reply_small/2,
     append_batch/6,
+    append_option_names/0,
     withdraw/1,
     flush/1,
     flush_key/2,
@@ -128,8 +139,11 @@
     run/7,
     check_handling/1,
     handled/1,
-    failed/3,
+    failed/5,
     begin_call/1,
+    next_step/3,
+    awaits_action/1,
+    timed_out/2,
     killed/1,
     is_cancelled/1,
     progress/1,
@@ -142,6 +156,7 @@
     set_paused/2,
     is_paused/1,
     is_job_queue/1,
+    nacks_by_default/1,
     ack/2,
     ack_many/2,
     ack_batch/2,
@@ -168,9 +183,10 @@
     polled_reader_info/1,
     close_reader/1,
     close_polled/1,
-    query/5,
+    query/6,
     own_query/2,
     query_info/1,
+    row_count/1,
     take_warnings/1,
     check_finite/1,
     payload_row/3,
@@ -194,6 +210,7 @@
 -on_load(load/0).
 
 %% The result of an asynchronous call: the reference that tags its reply.
+-type cause() :: failed | invalid | linked | crashed | exiting | stopped.
 -type started() :: reference() | failed().
 -type failed() :: {error, hstreamdb:error()}.
 
@@ -216,8 +233,8 @@ load() ->
 -spec call(reference(), atom(), [{atom() | binary(), term()}], non_neg_integer()) -> started().
 call(_Client, _Name, _Arguments, _TotalMs) -> erlang:nif_error(not_loaded).
 
--spec connect(binary(), map(), pid() | undefined, pid() | undefined, pid() | undefined, boolean()) -> started().
-connect(_Url, _Options, _Tokens, _Names, _Events, _Tracing) -> erlang:nif_error(not_loaded).
+-spec connect(binary(), map(), pid() | undefined, pid() | undefined, pid() | undefined, {Tracing :: boolean(), IsElixir :: boolean()}) -> started().
+connect(_Url, _Options, _Tokens, _Names, _Events, _Flags) -> erlang:nif_error(not_loaded).
 
 -spec close(reference(), non_neg_integer()) -> started().
 close(_Client, _TimeoutMs) -> erlang:nif_error(not_loaded).
@@ -227,6 +244,12 @@ is_closed(_Client) -> erlang:nif_error(not_loaded).
 
 -spec is_tracing(reference()) -> boolean().
 is_tracing(_Client) -> erlang:nif_error(not_loaded).
+
+-spec native_option(reference()) -> boolean() | elixir.
+native_option(_Client) -> erlang:nif_error(not_loaded).
+
+-spec is_client(term()) -> boolean().
+is_client(_Handle) -> erlang:nif_error(not_loaded).
 
 -spec nodes(reference()) -> [map()].
 nodes(_Client) -> erlang:nif_error(not_loaded).
@@ -256,6 +279,9 @@ append_no_reply_small(_Producer, _Records) -> erlang:nif_error(not_loaded).
 
 -spec append_batch(reference(), binary(), [tuple()], hstreamdb_append_options:annotations(), map(), non_neg_integer() | nil) -> started().
 append_batch(_Client, _Stream, _Records, _Annotations, _Options, _TimeoutMs) -> erlang:nif_error(not_loaded).
+
+-spec append_option_names() -> [binary()].
+append_option_names() -> erlang:nif_error(not_loaded).
 
 -spec withdraw(reference()) -> boolean().
 withdraw(_Receipt) -> erlang:nif_error(not_loaded).
@@ -293,7 +319,7 @@ close_producer(_Producer, _TimeoutMs) -> erlang:nif_error(not_loaded).
 -spec subscribe(reference(), binary(), map(), pid() | undefined, binary(), boolean()) -> started().
 subscribe(_Client, _Subscription, _Options, _Events, _Codec, _IsQueued) -> erlang:nif_error(not_loaded).
 
--spec run(reference(), binary(), map(), map(), binary(), boolean(), {pid(), non_neg_integer()} | nil) -> started().
+-spec run(reference(), binary(), map(), map(), binary(), boolean(), {pid(), non_neg_integer(), boolean()} | nil) -> started().
 run(_Client, _Subscription, _Options, _Handling, _Codec, _PerRecord, _Watchdog) -> erlang:nif_error(not_loaded).
 
 -spec check_handling(map()) -> ok | failed().
@@ -302,8 +328,17 @@ check_handling(_Handling) -> erlang:nif_error(not_loaded).
 -spec handled(reference()) -> ok.
 handled(_Task) -> erlang:nif_error(not_loaded).
 
--spec failed(reference(), returned | raised | invalid | linked | crashed | exiting | stopped, binary()) -> ok.
-failed(_Task, _Cause, _Text) -> erlang:nif_error(not_loaded).
+-spec failed(reference(), cause(), binary(), hstreamdb_consumer:action(), boolean()) -> ok.
+failed(_Task, _Cause, _Text, _Action, _IsLogged) -> erlang:nif_error(not_loaded).
+
+-spec next_step(reference(), cause(), hstreamdb_consumer:action()) -> binary() | nil.
+next_step(_Task, _Cause, _Action) -> erlang:nif_error(not_loaded).
+
+-spec awaits_action(reference()) -> boolean().
+awaits_action(_Task) -> erlang:nif_error(not_loaded).
+
+-spec timed_out(reference(), hstreamdb_consumer:action()) -> ok.
+timed_out(_Task, _Action) -> erlang:nif_error(not_loaded).
 
 -spec killed(reference()) -> ok.
 killed(_Call) -> erlang:nif_error(not_loaded).
@@ -343,6 +378,9 @@ is_paused(_Consumer) -> erlang:nif_error(not_loaded).
 
 -spec is_job_queue(reference()) -> boolean().
 is_job_queue(_Consumer) -> erlang:nif_error(not_loaded).
+
+-spec nacks_by_default(reference()) -> boolean().
+nacks_by_default(_Consumer) -> erlang:nif_error(not_loaded).
 
 -spec ack(reference(), [#record_id{}]) -> ok | failed().
 ack(_Consumer, _Ids) -> erlang:nif_error(not_loaded).
@@ -422,8 +460,8 @@ close_reader(_Reader) -> erlang:nif_error(not_loaded).
 -spec close_polled(reference()) -> started().
 close_polled(_Reader) -> erlang:nif_error(not_loaded).
 
--spec query(reference(), binary(), hstreamdb:parameters(), boolean(), boolean()) -> started().
-query(_Client, _Sql, _Parameters, _Native, _Stored) -> erlang:nif_error(not_loaded).
+-spec query(reference(), binary(), hstreamdb:parameters(), boolean(), query | select | execute, non_neg_integer() | nil) -> started().
+query(_Client, _Sql, _Parameters, _Native, _Call, _TimeoutMs) -> erlang:nif_error(not_loaded).
 
 -spec own_query(reference(), pid()) -> ok.
 own_query(_Rows, _Owner) -> erlang:nif_error(not_loaded).
@@ -431,6 +469,9 @@ own_query(_Rows, _Owner) -> erlang:nif_error(not_loaded).
 -spec query_info(reference()) ->
     {[binary()], [hstreamdb:query_warning()], nil | {non_neg_integer(), non_neg_integer(), non_neg_integer()}}.
 query_info(_Rows) -> erlang:nif_error(not_loaded).
+
+-spec row_count(reference()) -> non_neg_integer() | nil.
+row_count(_Rows) -> erlang:nif_error(not_loaded).
 
 -spec take_warnings(reference()) -> [hstreamdb:query_warning()].
 take_warnings(_Rows) -> erlang:nif_error(not_loaded).
@@ -456,7 +497,7 @@ hrecord_decode(_Payload, _Form) -> erlang:nif_error(not_loaded).
 -spec hrecord_encode_small(map()) -> {ok, binary()} | busy.
 hrecord_encode_small(_Fields) -> erlang:nif_error(not_loaded).
 
--spec hrecord_decode_small(binary(), hstreamdb_hrecord:form()) -> {ok, map()} | busy | failed().
+-spec hrecord_decode_small(binary(), hstreamdb_hrecord:form()) -> {ok, map() | {precise, map()}} | busy | failed().
 hrecord_decode_small(_Payload, _Form) -> erlang:nif_error(not_loaded).
 
 -spec typed_encode(term()) -> {ok, binary()} | failed().

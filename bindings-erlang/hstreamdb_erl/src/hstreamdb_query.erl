@@ -3,95 +3,156 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([start/5, execute/3, read/2, all/1, info/1, close/1, row/2]).
+-export([start/5, outcome/1, execute_query/3, read/2, all/1, info/1, close/1, row/2]).
 -export_type([t/0]).
 
--define(OPTIONS, [native, on_warning, owner]).
+-define(OPTIONS, [native, codec, on_warning, owner, timeout_ms]).
 
--record(rows, {handle :: reference(), on_warning :: fun((hstreamdb:query_warning()) -> term()), native :: term()}).
+-record(rows, {
+    handle :: reference(),
+    on_warning :: fun((hstreamdb:query_warning()) -> term()),
+    native :: boolean() | elixir,
+    codec :: hstreamdb_codec:t() | undefined,
+    %% The deadline for collecting all rows.
+    limit :: hstreamdb_append_options:t()
+}).
 -type t() :: #rows{}.
+-type failed() :: {error, hstreamdb:error()}.
 
--spec start(query | select, reference(), hstreamdb:text(), hstreamdb:parameters(), hstreamdb:options()) ->
-    {ok, t()} | {error, hstreamdb:error()}.
+-spec start(query | select | execute, hstreamdb:client(), hstreamdb:text(), hstreamdb:parameters(), hstreamdb:options()) ->
+    {ok, t()} | failed().
 start(Call, Client, Sql, Given, Options) ->
     Text = hstreamdb_term:text(Sql),
     {Parameters, Misplaced} = split_parameters(Text, hstreamdb_options:parameters(Given)),
     case options(?OPTIONS, maps:merge(Misplaced, hstreamdb_options:to_map(Options))) of
-        {ok, [Native, OnWarning, Owner]} ->
-            Started = hstreamdb_nif:query(Client, Text, Parameters, is_native(Native), Call =:= select),
-            started(hstreamdb_reply:call(Started), OnWarning, Owner, Native);
+        {ok, [Chosen, Codec, OnWarning, Owner, Timeout]} ->
+            Limit = hstreamdb_append_options:deadline(Timeout),
+            hstreamdb_handles:with_handle(Client, hstreamdb_append_options:time_left(Limit, default), fun(Open) ->
+                Native = given_or(Chosen, hstreamdb_nif:native_option(Open)),
+                TimeoutMs = hstreamdb_append_options:time_left(Limit, nil),
+                Started = hstreamdb_nif:query(Open, Text, Parameters, is_native(Native, Codec), Call, TimeoutMs),
+                case hstreamdb_reply:call(Started, bound_ms(Call, Limit)) of
+                    {ok, Handle} ->
+                        _ = is_pid(Owner) andalso Call =/= execute andalso hstreamdb_nif:own_query(Handle, Owner),
+                        {ok, #rows{handle = Handle, on_warning = given_or(OnWarning, fun log/1), native = Native, codec = Codec, limit = Limit}};
+                    {error, _} = Error ->
+                        Error
+                end
+            end);
         {error, _} = Error ->
             Error
     end.
 
+%% `execute' replies after its last row, and the client's timeouts do not limit a scan.
+bound_ms(execute, Limit) -> hstreamdb_append_options:time_left(Limit, 16#FFFFFFFF);
+bound_ms(_Call, Limit) -> hstreamdb_append_options:time_left(Limit, 0).
+
+given_or(undefined, Default) -> Default;
+given_or(Value, _Default) -> Value.
+
 %% An option may stand among the named parameters, unless the statement has a placeholder with its name.
 split_parameters(Sql, Given) when is_map(Given), not is_map_key('__struct__', Given) ->
-    IsOption = fun(Name, Value) ->
-        is_valid(Name, Value) andalso re:run(Sql, ["[$:]", atom_to_list(Name), "\\b"], [caseless, {capture, none}]) =:= nomatch
-    end,
+    IsOption = fun(Name, Value) -> is_valid(Name, Value) andalso not has_placeholder(Sql, Name) end,
     Options = maps:filter(IsOption, maps:with(?OPTIONS, Given)),
-    case maps:without(maps:keys(Options), Given) of
-        Rest when map_size(Rest) =:= 0, map_size(Options) > 0 -> {[], Options};
-        Rest -> {Rest, Options}
+    Rest = maps:without(maps:keys(Options), Given),
+    case maps:keys(Rest) =:= [params] andalso not has_placeholder(Sql, params) of
+        true -> {hstreamdb_options:parameters(maps:get(params, Rest)), Options};
+        false when map_size(Rest) =:= 0, map_size(Options) > 0 -> {[], Options};
+        false -> {Rest, Options}
     end;
 split_parameters(_Sql, Given) ->
     {Given, #{}}.
 
-%% Runs a statement. In place of the options, it also takes a list of positional parameters.
--spec execute(reference(), [{atom(), term()}], term()) -> {ok, [hstreamdb:row()]} | {error, hstreamdb:error()}.
-execute(Client, Placed, Given) ->
+has_placeholder(Sql, Name) -> re:run(Sql, ["[$:]\\Q", hstreamdb_term:text(Name), "\\E\\b"], [caseless, {capture, none}]) =:= match.
+
+%% Collects the result of `execute'. Its statement has taken effect, and all its rows have arrived.
+-spec outcome({ok, t()} | failed()) -> {ok, hstreamdb:outcome()} | failed().
+outcome({ok, #rows{handle = Handle, native = Native} = Rows}) ->
+    case collect(Rows#rows{limit = #{}}, []) of
+        {ok, All} ->
+            Count =
+                case hstreamdb_nif:row_count(Handle) of
+                    nil when Native =/= elixir -> undefined;
+                    Other -> Other
+                end,
+            {ok, (maps:with([columns, warnings], info(Rows)))#{rows => All, row_count => Count}};
+        Error ->
+            applied(Error)
+    end;
+outcome(Error) ->
+    Error.
+
+applied({error, #{message := Message} = Error}) ->
+    {error, Error#{message := <<"the statement has run, but its rows cannot be read: ", Message/binary>>, may_have_been_applied := true}};
+applied(Result) ->
+    Result.
+
+%% Runs a statement. In place of the options, it also takes its parameters.
+-spec execute_query(reference(), [{sql, binary()}], term()) -> {ok, [term()]} | failed().
+execute_query(Client, [{sql, Sql}] = Placed, Given) ->
     Options =
         case hstreamdb_options:parameters(Given) of
             [_ | _] = Positional -> #{params => Positional};
-            Named -> Named
+            Other -> Other
         end,
-    {[Params, Native], Others} = hstreamdb_core:split_options([params, native], Options),
-    Arguments = [{params, hstreamdb_options:parameters(Params)} || Params =/= undefined] ++ Placed,
-    case options([native], #{native => Native}) of
-        {ok, _} -> without_labels(hstreamdb_core:manage(Client, execute_query, Arguments, named, Others), Native);
-        {error, _} = Error -> Error
+    {[Params, Chosen, Codec], Others} = hstreamdb_core:split_options([params, native, codec], Options),
+    Named = maps:filter(fun(Name, _) -> Params =:= undefined andalso has_placeholder(Sql, Name) end, Others),
+    Arguments = [{params, hstreamdb_options:parameters(given_or(Params, Named))} || Params =/= undefined orelse Named =/= #{}] ++ Placed,
+    case options([native, codec], #{native => Chosen, codec => Codec}) of
+        {ok, _} ->
+            Result = hstreamdb_core:manage(Client, execute_query, Arguments, named, maps:without(maps:keys(Named), Others)),
+            without_labels(Result, given_or(Chosen, hstreamdb_nif:native_option(Client)), Codec);
+        {error, _} = Error ->
+            Error
     end.
 
-without_labels({ok, Rows}, Native) when Native =:= true; Native =:= elixir ->
+without_labels({ok, Rows}, Native, Codec) when Native =/= false; Codec =/= undefined ->
     Convert = fun(_Column, Stored) ->
         case hstreamdb_hrecord:read_back(Stored) of
             {ok, Value} -> hstreamdb_elixir:without_precision(Value);
             error -> Stored
         end
     end,
-    converted({ok, [maps:map(Convert, Row) || Row <- Rows]}, Native);
-without_labels(Result, _Native) ->
+    applied(converted({ok, [maps:map(Convert, Row) || Row <- Rows]}, Native, Codec));
+without_labels(Result, _Native, _Codec) ->
     Result.
 
-started({error, _} = Error, _OnWarning, _Owner, _Native) ->
-    Error;
-started(Started, undefined, Owner, Native) ->
-    started(Started, fun log/1, Owner, Native);
-started({ok, Handle}, OnWarning, Owner, Native) ->
-    _ = is_pid(Owner) andalso hstreamdb_nif:own_query(Handle, Owner),
-    {ok, #rows{handle = Handle, on_warning = OnWarning, native = Native}}.
+is_native(Native, Codec) -> Native =/= false orelse Codec =/= undefined.
 
-is_native(Native) -> Native =:= true orelse Native =:= elixir.
+converted({ok, Rows}, elixir, undefined) -> {ok, hstreamdb_elixir:from_native(Rows)};
+converted({ok, Rows}, Native, Codec) when Codec =/= undefined -> decoded(Rows, Native, Codec, []);
+converted(Result, _Native, _Codec) -> Result.
 
-converted({ok, Rows}, elixir) -> {ok, hstreamdb_elixir:from_native(Rows)};
-converted(Result, _Native) -> Result.
+decoded([Row | Rows], Native, Codec, Values) ->
+    case hstreamdb_codec:decode_row(Codec, Native, Row) of
+        {ok, Value} -> decoded(Rows, Native, Codec, [Value | Values]);
+        {error, _} = Error -> Error
+    end;
+decoded([], _Native, _Codec, Values) ->
+    {ok, lists:reverse(Values)}.
 
 log(#{message := Message, reason := Reason, rows := Count}) ->
     ?LOG_WARNING("~ts", [Message], #{domain => [hstreamdb], reason => Reason, rows => Count}).
 
--spec read(t(), timeout()) -> {ok, [hstreamdb:row()]} | eof | {error, hstreamdb:error()}.
-read(#rows{handle = Handle, on_warning = OnWarning} = Rows, Timeout) ->
+-spec read(t(), timeout()) -> {ok, [term()]} | eof | {error, hstreamdb:error()}.
+read(Rows, Timeout) ->
+    case read_or_warn(Rows, Timeout) of
+        warnings -> read(Rows, Timeout);
+        Read -> Read
+    end.
+
+read_or_warn(#rows{handle = Handle, on_warning = OnWarning} = Rows, Timeout) ->
     %% The handle is used after the wait, so garbage collection cannot end the query during it.
     case hstreamdb_reply:read(fun(TimeoutMs) -> hstreamdb_nif:read_rows(Handle, TimeoutMs) end, Timeout) of
         warnings ->
             lists:foreach(OnWarning, hstreamdb_nif:take_warnings(Handle)),
-            read(Rows, Timeout);
+            warnings;
         Read ->
-            converted(Read, Rows#rows.native)
+            converted(Read, Rows#rows.native, Rows#rows.codec)
     end.
 
 %% Collects the rows of a query that has started, and closes it.
--spec all({ok, t()} | {error, hstreamdb:error()}) -> {ok, [hstreamdb:row()]} | {error, hstreamdb:error()}.
+-spec all({ok, t()} | {error, hstreamdb:error()}) -> {ok, [term()]} | {error, hstreamdb:error()}.
 all({error, _} = Error) ->
     Error;
 all({ok, #rows{handle = Handle} = Rows}) ->
@@ -99,11 +160,15 @@ all({ok, #rows{handle = Handle} = Rows}) ->
         ok -> collect(Rows, []);
         {error, _} = Error -> Error
     after
-        close(Rows)
+        %% A server that does not respond must not extend the time limit.
+        hstreamdb_reply:call_within(hstreamdb_nif:close_query(Handle), hstreamdb_append_options:time_left(Rows#rows.limit, infinity))
     end.
 
 collect(Rows, Batches) ->
-    case read(Rows, infinity) of
+    Timeout = hstreamdb_append_options:time_left(Rows#rows.limit, infinity),
+    case Timeout =/= 0 andalso read_or_warn(Rows, Timeout) of
+        false -> hstreamdb_reply:failed(timeout, <<"the query did not end within timeout_ms, and was cancelled">>, false);
+        warnings -> collect(Rows, Batches);
         {ok, Batch} -> collect(Rows, [Batch | Batches]);
         eof -> {ok, lists:append(lists:reverse(Batches))};
         {error, _} = Error -> Error
@@ -122,26 +187,35 @@ info(#rows{handle = Handle}) ->
 close(#rows{handle = Handle}) -> hstreamdb_reply:call(hstreamdb_nif:close_query(Handle)).
 
 -spec row(hstreamdb:received(), hstreamdb:options()) -> {ok, hstreamdb:row()} | {error, hstreamdb:error()}.
-row(#{kind := Kind, payload := Payload}, Options) ->
+row(#{kind := Kind, payload := Payload} = Record, Options) ->
     case options([native], Options) of
-        {ok, [Native]} -> converted(hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, Kind =:= hrecord, is_native(Native))), Native);
-        {error, _} = Error -> Error
+        {ok, [Chosen]} ->
+            Native = given_or(Chosen, maps:get(native, Record, false)),
+            converted(hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, Kind =:= hrecord, Native =/= false)), Native, undefined);
+        {error, _} = Error ->
+            Error
     end.
 
 %% Returns the values of the named options, and refuses any other option.
 options(Names, Options) ->
     {Values, Unknown} = hstreamdb_core:split_options(Names, Options),
     case {maps:keys(Unknown), [Name || {Name, Value} <- lists:zip(Names, Values), not is_valid(Name, Value)]} of
-        {[], []} -> {ok, Values};
+        {[], []} -> checked(hstreamdb_codec:check(proplists:get_value(codec, lists:zip(Names, Values)), decode), Values);
         {[], [Name | _]} -> hstreamdb_reply:invalid("the option ~0tp takes ~s", [Name, expected(Name)]);
         {[Name | _], _} -> hstreamdb_reply:invalid("unknown option ~0tp; the options are ~0tp", [Name, Names])
     end.
 
+checked(ok, Values) -> {ok, Values};
+checked(Error, _Values) -> Error.
+
 is_valid(_Name, undefined) -> true;
+is_valid(codec, _Value) -> true;
+is_valid(timeout_ms, Value) -> Value =:= infinity orelse is_integer(Value) andalso Value > 0 andalso Value < 1 bsl 32;
 is_valid(native, Value) -> is_boolean(Value) orelse Value =:= elixir;
 is_valid(on_warning, Value) -> is_function(Value, 1);
 is_valid(owner, Value) -> is_pid(Value) andalso node(Value) =:= node().
 
 expected(native) -> "a boolean or elixir";
+expected(timeout_ms) -> "a positive number of milliseconds, or infinity";
 expected(on_warning) -> "a fun of one argument";
 expected(owner) -> "a pid of this node".

@@ -2,7 +2,7 @@
 %% left with no stray message.
 -module(hstreamdb_reply).
 
--export([call/1, call/2, read/2, await/2, await/3, ignore/1, failed/3, invalid/2, mailbox/0]).
+-export([call/1, call/2, call_within/2, read/2, await/2, await/3, ignore/1, failed/3, invalid/2, mailbox/0]).
 
 %% The core limits the duration of every call. This margin only guards against a reply that a bug has lost.
 -define(SPARE_MS, 300000).
@@ -20,6 +20,11 @@ call(Reference, BoundMs) when is_reference(Reference) ->
     answer(wait(Reference, min(BoundMs + ?SPARE_MS, ?MAX_TIMEOUT_MS)), fun timed_out/0);
 call({error, _} = Error, _BoundMs) ->
     Error.
+
+%% @doc Like {@link call/1}, but stops waiting at the timeout. The call continues.
+-spec call_within(reference() | {error, hstreamdb:error()}, timeout()) -> term().
+call_within(Reference, TimeoutMs) when is_reference(Reference), is_integer(TimeoutMs) -> answer(wait(Reference, TimeoutMs), fun timed_out/0);
+call_within(Started, _Timeout) -> call(Started).
 
 %% @doc Runs a read that takes its timeout in milliseconds and loses nothing when it times out.
 -spec read(fun((non_neg_integer()) -> reference() | {error, hstreamdb:error()}), timeout()) -> term().

@@ -15,6 +15,7 @@
     record/1,
     id_to_binary/1,
     reason/1,
+    format_error/2,
     is_nothing/1
 ]).
 
@@ -149,7 +150,11 @@ record({Key, #{header := #{flag := Flag}, payload := Payload}}) -> {key(Key), fl
 record({Key, Payload}) -> {key(Key), payload(Payload)};
 record({Key, Payload, Attributes}) when is_map(Attributes); is_list(Attributes) ->
     {key(Key), payload(Payload), attributes(Attributes)};
-record(Other) -> error({no_record, Other}).
+record(Other) -> error({no_record, Other}, [Other], [{error_info, #{module => ?MODULE}}]).
+
+%% The shell and Elixir print this with the exception.
+-spec format_error(term(), [tuple()]) -> #{1 := string()}.
+format_error(_Reason, _Stack) -> #{1 => "a record is {Key, Payload}; its key may be undefined or nil"}.
 
 attributes(Attributes) when is_map(Attributes) -> attributes(maps:to_list(Attributes));
 attributes(Pairs) -> lists:map(fun attribute/1, Pairs).
@@ -174,6 +179,12 @@ id_to_binary(#record_id{shard_id = Shard, batch_id = Batch, batch_index = Index}
 -spec reason(term()) -> binary().
 reason(#{kind := _, message := Message, may_have_been_applied := _}) ->
     reason(Message);
+reason(#{'__exception__' := true} = Exception) ->
+    try hstreamdb_optional:call('Elixir.Exception', format_banner, [error, Exception]) of
+        <<"** ", Banner/binary>> -> reason(Banner)
+    catch
+        error:_ -> reason(maps:remove('__exception__', Exception))
+    end;
 reason(Reason) ->
     Text =
         case is_string(Reason) of

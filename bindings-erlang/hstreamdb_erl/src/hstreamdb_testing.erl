@@ -27,9 +27,11 @@
 %% `port' is the client port (default 0: a free port). `data_dir' is the data folder, which is kept when the server
 %% stops (default: a temporary folder). `args' are additional flags for `hstream-server'.
 %% `binary' is the executable (default: `HSTREAM_SERVER_BINARY', then `hstream-server' on the `PATH').
+%% `edition' sets the server's own flags; pass it to {@link hstreamdb:connect/2} too.
 -type options() :: [{atom(), term()}] | #{
     port => inet:port_number(),
     data_dir => file:name_all(),
+    edition => pos_integer(),
     args => [unicode:chardata()],
     binary => file:name_all()
 }.
@@ -46,7 +48,7 @@ start() -> start(#{}).
 -spec start(options()) -> {ok, server()} | {error, binary()}.
 start(Given) ->
     Options = hstreamdb_options:to_map(Given),
-    ok = hstreamdb_options:warn_unknown(?MODULE, [port, data_dir, args, binary], Options),
+    ok = hstreamdb_options:warn_unknown(?MODULE, [port, data_dir, edition, args, binary], Options),
     case gen_server:start(?MODULE, Options, [{timeout, ?ANSWER_TIMEOUT_MS}]) of
         {ok, Server} -> {ok, Server};
         {error, {shutdown, Text}} -> {error, Text}
@@ -157,7 +159,8 @@ init(Options) ->
             {stop, {shutdown, unicode:characters_to_binary(Text)}};
         Program ->
             Folder = [["--data-dir", Path] || #{data_dir := Path} <- [Options]],
-            Arguments = ["--for-tests", "--port", integer_to_list(maps:get(port, Options, 0))] ++ lists:append(Folder) ++ maps:get(args, Options, []),
+            Edition = [["--edition", integer_to_list(Year)] || #{edition := Year} <- [Options]],
+            Arguments = ["--for-tests", "--port", integer_to_list(maps:get(port, Options, 0))] ++ lists:append(Folder ++ Edition) ++ maps:get(args, Options, []),
             %% Errors on stderr, from the loader or about an unknown flag, become part of the returned error.
             Port = open_port({spawn_executable, Program}, [
                 {args, [unicode:characters_to_binary(Argument) || Argument <- Arguments]},

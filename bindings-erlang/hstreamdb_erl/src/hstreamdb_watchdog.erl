@@ -34,8 +34,8 @@ handle_call(_Request, _From, State) -> {reply, {error, unknown_call}, State}.
 handle_cast({adopt, Worker}, {Owner, Workers}) -> {noreply, {Owner, Workers#{Worker => monitor(process, Worker)}}}.
 
 -spec handle_info(term(), state()) -> {noreply, state()} | {stop, normal, state()}.
-handle_info({hstreamdb_overdue, Process, Call}, {Owner, _} = State) ->
-    ok = log(Process, process_info(Process, current_stacktrace)),
+handle_info({hstreamdb_overdue, Process, Call, Note}, {Owner, _} = State) ->
+    ok = log(Process, Note, process_info(Process, current_stacktrace)),
     _ = Process =:= Owner andalso ?LOG_WARNING("an overdue handler call ends its consumer; to fail only the call, set on_crash to continue"),
     Monitor = monitor(process, Process),
     exit(Process, kill),
@@ -51,11 +51,13 @@ handle_info({'DOWN', _, process, Worker, _}, {Owner, Workers}) ->
 handle_info(_Message, State) ->
     {noreply, State}.
 
-log(Process, {current_stacktrace, Stack}) ->
+log(Process, Note, {current_stacktrace, Stack}) ->
     #{subscription := Subscription} = logger:get_process_metadata(),
     ?LOG_ERROR(
-        "killing process ~p: its handler of subscription ~ts has exceeded call_timeout_ms, max_ack_extension_ms or the timeout of a stop~n~ts",
-        [Process, Subscription, hstreamdb_exception:format(exit, killed, Stack)]
+        "killing process ~p: its handler of subscription ~ts has exceeded call_timeout_ms, max_ack_extension_ms or the timeout of a stop~ts~n~ts",
+        [Process, Subscription, [[" (", Note, ")"] || Note =/= nil], hstreamdb_exception:format(exit, killed, Stack)]
     );
-log(_Process, undefined) ->
-    ok.
+log(_Process, nil, undefined) ->
+    ok;
+log(Process, Note, undefined) ->
+    log(Process, Note, {current_stacktrace, []}).

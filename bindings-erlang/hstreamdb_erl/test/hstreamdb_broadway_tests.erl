@@ -14,6 +14,7 @@ broadway_test_() ->
     {setup, fun load_message/0, fun(_) -> code:delete(?MESSAGE) end,
         hstreamdb_queue:suite([
             {"messages follow the demand, and are settled by their status", fun settled/1},
+            {"a native client gives the values of structured records", fun native/1},
             {"a record that the codec refuses takes no demand", fun invalid/1},
             {"a job queue gets an invalid record as a dead letter at once", fun invalid_job/1},
             {"handle_failed decides about an invalid record on request", fun invalid_handled/1},
@@ -86,6 +87,13 @@ settled(Url) ->
     ?assertEqual([{<<"b">>, 2}, {<<"e">>, 1}], counts(Again)),
     ?assertError({wrong_option, on_failure, skip, _}, failed(A, ok, skip)),
     stop(Queue, Last).
+
+native(Url) ->
+    Queue = hstreamdb_queue:new(Url, #{native => elixir}, #{}),
+    append(Queue, [<<"raw">>, #{n => nil}]),
+    {Messages, State} = take(2, start(Queue, [], 2)),
+    ?assertEqual([<<"raw">>, #{<<"n">> => nil}], data(Messages)),
+    stop(Queue, State).
 
 invalid(Url) ->
     Queue = new(Url, #{}),

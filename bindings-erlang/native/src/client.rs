@@ -8,21 +8,35 @@ use crate::{
     report::{client_event, fields_term, metrics},
     value::value_term,
 };
-use hstreamdb::{Client, ClientEvent, Events, bindings::Value};
-use rustler::{Encoder, Env, Resource, ResourceArc, Term};
+use hstreamdb::{
+    Client, ClientEvent, Events,
+    bindings::{Value, is_native},
+};
+use rustler::{Atom, Encoder, Env, Resource, ResourceArc, Term};
 use std::time::Duration;
 
 mod atoms {
-    rustler::atoms! { ok }
+    rustler::atoms! { ok, native, elixir, yes = "true", no = "false" }
 }
 
-/// A client on the Erlang heap, and its option `tracing`.
-pub struct ClientResource(pub Client, bool);
+/// A client on the Erlang heap, and its options `tracing` and `native`.
+pub struct ClientResource(pub Client, bool, pub Native);
+
+/// The value of a client's option `native`, unless it is false.
+#[derive(Clone, Copy)]
+pub struct Native(Option<Atom>);
+
+impl Native {
+    /// The pair that the client's records get.
+    pub fn pair(self, env: Env<'_>) -> Option<(Atom, Term<'_>)> {
+        self.0.map(|value| (atoms::native(), value.encode(env)))
+    }
+}
 
 #[rustler::resource_impl]
 impl Resource for ClientResource {}
 
-/// `tokens`, `names` and `events` are processes, or `undefined`.
+/// `tokens`, `names` and `events` are processes, or `undefined`. `flags` is `{Tracing, IsElixir}`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn connect<'a>(
     env: Env<'a>,
@@ -31,8 +45,9 @@ fn connect<'a>(
     tokens: Term<'a>,
     names: Term<'a>,
     events: Term<'a>,
-    tracing: bool,
+    flags: (bool, bool),
 ) -> Term<'a> {
+    let (tracing, is_elixir) = flags;
     let options = options_from(options);
     let (tokens, names) = (ListenerSender::from_term(tokens), ListenerSender::from_term(names));
     let events = ListenerSender::from_term(events);
@@ -52,7 +67,9 @@ fn connect<'a>(
         Ok(client)
     };
     start(env, connect, move |env, client| {
-        (atoms::ok(), ResourceArc::new(ClientResource(client, tracing))).encode(env)
+        let native =
+            Native(is_native(&client).then(|| if is_elixir { atoms::elixir() } else { atoms::yes() }));
+        (atoms::ok(), ResourceArc::new(ClientResource(client, tracing, native))).encode(env)
     })
 }
 
@@ -79,6 +96,16 @@ fn is_closed(client: ResourceArc<ClientResource>) -> bool {
 #[rustler::nif]
 fn is_tracing(client: ResourceArc<ClientResource>) -> bool {
     client.1
+}
+
+#[rustler::nif]
+fn native_option(client: ResourceArc<ClientResource>) -> Atom {
+    client.2.0.unwrap_or_else(atoms::no)
+}
+
+#[rustler::nif]
+fn is_client(handle: Term<'_>) -> bool {
+    handle.decode::<ResourceArc<ClientResource>>().is_ok()
 }
 
 /// Returns the known nodes without a request.

@@ -1,7 +1,7 @@
 //! Consumer NIFs. Batches are sent to the owner process as messages, on demand.
 
 use crate::{
-    client::ClientResource,
+    client::{ClientResource, Native},
     errors::{error_map, error_term},
     ids::{id_from, ids_from},
     listener::ListenerSender,
@@ -101,6 +101,7 @@ pub struct Owner {
     pub resource: ResourceArc<ConsumerResource>,
     /// The option `codec` in the external term format.
     codec: Option<Arc<[u8]>>,
+    pub native: Native,
 }
 
 impl Owner {
@@ -120,10 +121,10 @@ impl Owner {
         let ids = batch.ids().get(part.clone()).unwrap_or_default().to_vec();
         let handle = ResourceArc::new(BatchResource { ids, delivery: bindings::delivery_number(batch) });
         let (count, deliveries) = (part.len(), delivery_count(env, batch.delivery_count()));
-        let records = match self.codec.as_ref().and_then(|codec| env.binary_to_term(codec)) {
-            Some((codec, _)) => part_terms(env, batch, part, &[deliveries, (atoms::codec(), codec)]),
-            None => part_terms(env, batch, part, &[deliveries]),
-        };
+        let codec = self.codec.as_ref().and_then(|codec| env.binary_to_term(codec));
+        let shared =
+            [Some(deliveries), codec.map(|(codec, _)| (atoms::codec(), codec)), self.native.pair(env)];
+        let records = part_terms(env, batch, part, &shared);
         let pairs = [
             (atoms::consumer(), consumer),
             (atoms::handle(), handle.encode(env)),
@@ -219,10 +220,10 @@ fn subscribe<'a>(
     codec: Binary<'a>,
     is_queued: bool,
 ) -> Term<'a> {
-    let client = client.0.clone();
+    let (native, client) = (client.2, client.0.clone());
     let options = options_from(options);
     let events = ListenerSender::from_term(events);
-    attach(env, &codec, move |owner| async move {
+    attach(env, &codec, native, move |owner| async move {
         let mut builder = client.consumer(&subscription);
         if is_queued {
             builder = handlers::with_queued_sink(builder);
@@ -240,7 +241,7 @@ fn subscribe<'a>(
 /// Starts a consumer that the calling process owns. The reply is `{ok, Consumer}`.
 ///
 /// `codec` is empty, or the external format of a term that the records of every batch get.
-pub fn attach<'a, F>(env: Env<'a>, codec: &[u8], begin: impl FnOnce(Owner) -> F) -> Term<'a>
+pub fn attach<'a, F>(env: Env<'a>, codec: &[u8], native: Native, begin: impl FnOnce(Owner) -> F) -> Term<'a>
 where
     F: Future<Output = Result<Consumer>> + Send + 'static,
 {
@@ -251,7 +252,8 @@ where
     let resource = ConsumerResource::owned_by(env);
     let (reply, tag) = Reply::new(env);
     let codec = (!codec.is_empty()).then(|| codec.into());
-    let begun = begin(Owner { process: env.pid(), tag: reply.tag(), resource: resource.clone(), codec });
+    let begun =
+        begin(Owner { process: env.pid(), tag: reply.tag(), resource: resource.clone(), codec, native });
     runtime.spawn(&CancelToken::new(), begun, move |result| match result {
         Ok(consumer) => {
             resource.started(consumer);
@@ -316,6 +318,11 @@ fn is_paused(consumer: ResourceArc<ConsumerResource>) -> bool {
 #[rustler::nif]
 fn is_job_queue(consumer: ResourceArc<ConsumerResource>) -> bool {
     consumer.get().is_ok_and(|consumer| handlers::is_job_queue(&consumer))
+}
+
+#[rustler::nif]
+fn nacks_by_default(consumer: ResourceArc<ConsumerResource>) -> bool {
+    consumer.get().is_ok_and(|consumer| handlers::nacks_by_default(&consumer))
 }
 
 /// Sets the demand to `batches`; -1 means unlimited.

@@ -19,7 +19,7 @@ mod atoms {
 }
 
 /// The structs whose value is text.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scalar {
     Date,
     Time,

@@ -32,6 +32,8 @@ pub enum Form {
     /// Native values, with each time and timestamp as `{precise, Value, Digits}`. `Digits` is the length of its
     /// fraction.
     Precise,
+    /// With `nil` for null. A record that may have labels is `{precise, Fields}`, which the caller converts.
+    Elixir,
 }
 
 /// Returns the length of the fraction in the text of a time.
@@ -46,6 +48,10 @@ pub fn fraction_digits(text: &str) -> usize {
 pub fn decode_map<'a>(env: Env<'a>, payload: &[u8], form: Form) -> hstreamdb::Result<Term<'a>> {
     let decode = |decoder: &mut StructDecoder| {
         decoder.decode(NO_ID, payload, |tokens| match tokens {
+            [Token::Object(fields), rest @ ..] if form == Form::Elixir && rest.iter().any(may_be_label) => {
+                (Form::Precise, object_term::<true>(env, Form::Precise, *fields, &mut rest.iter()))
+                    .encode(env)
+            }
             // The record itself is never a label.
             [Token::Object(fields), rest @ ..] if form != Form::Plain => {
                 object_term::<true>(env, form, *fields, &mut rest.iter())
@@ -57,6 +63,10 @@ pub fn decode_map<'a>(env: Env<'a>, payload: &[u8], form: Form) -> hstreamdb::Re
         return decode(&mut StructDecoder::default());
     }
     DECODER.with_borrow_mut(decode)
+}
+
+fn may_be_label(token: &Token<'_>) -> bool {
+    matches!(token, Token::Name(name) if name.starts_with('$'))
 }
 
 fn object_term<'a, const NATIVE: bool>(
@@ -98,6 +108,7 @@ fn next_term<'a, const NATIVE: bool>(env: Env<'a>, form: Form, tokens: &mut Iter
         Some(Token::Integer(number)) => number.encode(env),
         Some(Token::Unsigned(number)) => number.encode(env),
         Some(Token::Float(number)) => number.encode(env),
+        Some(Token::Null) if form == Form::Elixir => atom::nil().encode(env),
         Some(Token::Null) | None => atom::undefined().encode(env),
     }
 }

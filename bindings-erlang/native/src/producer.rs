@@ -37,6 +37,8 @@ pub struct ProducerResource {
     /// Number of large appends in progress, which hold the producer's lock for a long time.
     large: AtomicUsize,
     unconfirmed: Unconfirmed,
+    /// The client's option `native`.
+    is_native: bool,
 }
 
 #[rustler::resource_impl]
@@ -82,6 +84,7 @@ fn producer<'a>(
     let client = client.0.clone();
     let options = options_from(options);
     let (reports, results) = (ListenerSender::from_term(reports), ListenerSender::of_all(results));
+    let is_native = bindings::is_native(&client);
     let build = async move {
         let mut builder = client.producer(&stream);
         if let Some(reports) = reports {
@@ -89,12 +92,13 @@ fn producer<'a>(
         }
         set_all(builder, options, |builder, name, value| builder.set(name, value))?.build().await
     };
-    start(env, build, |env, producer| {
+    start(env, build, move |env, producer| {
         let resource = ProducerResource {
             producer,
             results,
             large: AtomicUsize::new(0),
             unconfirmed: Unconfirmed::default(),
+            is_native,
         };
         (atoms::ok(), ResourceArc::new(resource)).encode(env)
     })
@@ -155,7 +159,9 @@ fn append_converted<'a>(
     annotations: Term<'a>,
     asks: bool,
 ) -> Term<'a> {
-    let batch = match batch_from(records).and_then(|batch| with_annotations(batch, annotations)) {
+    let batch = match batch_from(records, producer.is_native)
+        .and_then(|batch| with_annotations(batch, annotations))
+    {
         Ok(batch) => batch,
         Err(error) => return error_term(env, &error),
     };
@@ -226,6 +232,12 @@ fn outcome_term(env: Env<'_>, outcome: AppendOutcome) -> Term<'_> {
     }
 }
 
+/// Returns the names of the options of `append_batch`.
+#[rustler::nif]
+fn append_option_names() -> Vec<&'static str> {
+    AppendOptions::NAMES.to_vec()
+}
+
 /// Appends without a producer.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_batch<'a>(
@@ -237,7 +249,8 @@ fn append_batch<'a>(
     options: Term<'a>,
     timeout_ms: Option<u64>,
 ) -> Term<'a> {
-    let batch = batch_from(records).and_then(|batch| with_annotations(batch, annotations));
+    let batch = batch_from(records, bindings::is_native(&client.0))
+        .and_then(|batch| with_annotations(batch, annotations));
     let options = options_from(options);
     let client = client.0.clone();
     let append = async move {
@@ -252,7 +265,7 @@ fn append_batch<'a>(
 /// each record.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_no_reply<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, records: Term<'a>) -> Term<'a> {
-    match batch_from(records) {
+    match batch_from(records, producer.is_native) {
         Ok(batch) => post_no_reply(env, &producer, |done| {
             producer.post_large(|| post_batch(&producer.producer, batch, done))
         }),

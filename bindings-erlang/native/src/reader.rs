@@ -1,7 +1,7 @@
 //! NIFs for streaming and polled readers. If the caller stops waiting, the next read returns its batch.
 
 use crate::{
-    client::ClientResource,
+    client::{ClientResource, Native},
     errors::error_term,
     options::{options_from, set_all},
     received::{received_terms, records_term},
@@ -20,24 +20,24 @@ mod atoms {
 }
 
 /// A reader on the Erlang heap; it ends with its last reference.
-pub struct ReaderResource(CancelSafe<Reader>);
+pub struct ReaderResource(CancelSafe<Reader>, Native);
 
 #[rustler::resource_impl]
 impl Resource for ReaderResource {}
 
 /// A polled, server-side reader.
-pub struct PolledResource(CancelSafe<PolledReader>);
+pub struct PolledResource(CancelSafe<PolledReader>, Native);
 
 #[rustler::resource_impl]
 impl Resource for PolledResource {}
 
-fn open<'a>(env: Env<'a>, builder: ReaderBuilder, options: Term<'a>) -> Term<'a> {
+fn open<'a>(env: Env<'a>, native: Native, builder: ReaderBuilder, options: Term<'a>) -> Term<'a> {
     let options = options_from(options);
     let open = async move {
         set_all(builder, options, |builder, name, value| builder.set(name, value))?.open().await
     };
-    start(env, open, |env, reader| {
-        (atoms::ok(), ResourceArc::new(ReaderResource(CancelSafe::new(reader)))).encode(env)
+    start(env, open, move |env, reader| {
+        (atoms::ok(), ResourceArc::new(ReaderResource(CancelSafe::new(reader), native))).encode(env)
     })
 }
 
@@ -49,7 +49,7 @@ fn shard_reader<'a>(
     shard_id: u64,
     options: Term<'a>,
 ) -> Term<'a> {
-    open(env, client.0.shard_reader(&stream, shard_id), options)
+    open(env, client.2, client.0.shard_reader(&stream, shard_id), options)
 }
 
 #[rustler::nif(schedule = "DirtyCpu")]
@@ -59,7 +59,7 @@ fn stream_reader<'a>(
     stream: String,
     options: Term<'a>,
 ) -> Term<'a> {
-    open(env, client.0.stream_reader(&stream), options)
+    open(env, client.2, client.0.stream_reader(&stream), options)
 }
 
 #[rustler::nif(schedule = "DirtyCpu")]
@@ -69,7 +69,7 @@ fn single_shard_reader<'a>(
     stream: String,
     options: Term<'a>,
 ) -> Term<'a> {
-    open(env, client.0.single_shard_reader(&stream), options)
+    open(env, client.2, client.0.single_shard_reader(&stream), options)
 }
 
 #[rustler::nif(schedule = "DirtyCpu")]
@@ -80,7 +80,7 @@ fn key_reader<'a>(
     key: String,
     options: Term<'a>,
 ) -> Term<'a> {
-    open(env, client.0.key_reader(&stream, &key), options)
+    open(env, client.2, client.0.key_reader(&stream, &key), options)
 }
 
 #[rustler::nif(schedule = "DirtyCpu")]
@@ -91,13 +91,13 @@ fn polled_reader<'a>(
     shard_id: u64,
     options: Term<'a>,
 ) -> Term<'a> {
-    let builder = client.0.polled_reader(&stream, shard_id);
+    let (builder, native) = (client.0.polled_reader(&stream, shard_id), client.2);
     let options = options_from(options);
     let open = async move {
         set_all(builder, options, |builder, name, value| builder.set(name, value))?.open().await
     };
-    start(env, open, |env, reader| {
-        (atoms::ok(), ResourceArc::new(PolledResource(CancelSafe::new(reader)))).encode(env)
+    start(env, open, move |env, reader| {
+        (atoms::ok(), ResourceArc::new(PolledResource(CancelSafe::new(reader), native))).encode(env)
     })
 }
 
@@ -105,7 +105,7 @@ fn polled_reader<'a>(
 fn give<'a>(
     env: Env<'a>,
     next: impl Future<Output = Result<PendingDelivery>> + Send + 'static,
-    encode: for<'b> fn(Env<'b>, &PendingDelivery) -> Term<'b>,
+    encode: impl for<'b> FnOnce(Env<'b>, &PendingDelivery) -> Term<'b> + Send + 'static,
 ) -> Term<'a> {
     let runtime = match runtime() {
         Ok(runtime) => runtime,
@@ -124,16 +124,16 @@ fn give<'a>(
 /// The records of the next batch.
 #[rustler::nif]
 fn read<'a>(env: Env<'a>, reader: ResourceArc<ReaderResource>, timeout_ms: u64) -> Term<'a> {
-    let reader = reader.0.clone();
+    let (native, reader) = (reader.1, reader.0.clone());
     // A timeout loses nothing: the next call returns the batch.
     let in_time = async move {
         reader.next_within(Duration::from_millis(timeout_ms)).await.ok_or_else(|| {
             Error::new(ErrorKind::Timeout, "read").with_message(format!("no batch within {timeout_ms} ms"))
         })
     };
-    give(env, in_time, |env, handed| match handed.result() {
+    give(env, in_time, move |env, handed| match handed.result() {
         Ok([]) => atoms::eof().encode(env),
-        Ok([batch, ..]) => match received_terms(env, batch) {
+        Ok([batch, ..]) => match received_terms(env, batch, native) {
             Ok(records) => (atoms::ok(), records).encode(env),
             Err(error) => error_term(env, &error),
         },
@@ -141,17 +141,17 @@ fn read<'a>(env: Env<'a>, reader: ResourceArc<ReaderResource>, timeout_ms: u64) 
     })
 }
 
-fn batches_term<'a>(env: Env<'a>, batches: &[ReceivedBatch]) -> Term<'a> {
-    let batches: Vec<_> = batches.iter().map(|batch| records_term(env, batch)).collect();
+fn batches_term<'a>(env: Env<'a>, batches: &[ReceivedBatch], native: Native) -> Term<'a> {
+    let batches: Vec<_> = batches.iter().map(|batch| records_term(env, batch, native)).collect();
     (atoms::ok(), batches).encode(env)
 }
 
 /// Replies with up to `max_batches` batches, each a list of records.
 #[rustler::nif]
 fn read_polled<'a>(env: Env<'a>, reader: ResourceArc<PolledResource>, max_batches: u32) -> Term<'a> {
-    let reader = reader.0.clone();
-    give(env, async move { Ok(reader.read(max_batches).await) }, |env, handed| match handed.result() {
-        Ok(batches) => batches_term(env, batches),
+    let (native, reader) = (reader.1, reader.0.clone());
+    give(env, async move { Ok(reader.read(max_batches).await) }, move |env, handed| match handed.result() {
+        Ok(batches) => batches_term(env, batches, native),
         Err(error) => error_term(env, error),
     })
 }
@@ -209,9 +209,9 @@ fn read_shard_reader<'a>(
     max_batches: u32,
     wait_ms: u64,
 ) -> Term<'a> {
-    let client = client.0.clone();
+    let (native, client) = (client.2, client.0.clone());
     let read = async move {
         client.read_shard_reader(&reader_id, max_batches, Duration::from_millis(wait_ms)).await
     };
-    start(env, read, |env, batches| batches_term(env, &batches))
+    start(env, read, move |env, batches| batches_term(env, &batches, native))
 }

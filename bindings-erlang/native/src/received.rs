@@ -2,6 +2,7 @@
 
 use crate::{
     binaries::binary_term,
+    client::Native,
     errors::error_term,
     ids::{Ids, id_term},
     maps::map,
@@ -23,8 +24,8 @@ const ON_HEAP: usize = 64;
 const SHARED: usize = 8;
 
 /// A list of records, or `{error, Map}` for a batch that cannot be decoded.
-pub fn records_term<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Term<'a> {
-    match received_terms(env, batch) {
+pub fn records_term<'a>(env: Env<'a>, batch: &ReceivedBatch, native: Native) -> Term<'a> {
+    match received_terms(env, batch, native) {
         Ok(records) => records.encode(env),
         Err(error) => error_term(env, &error),
     }
@@ -34,8 +35,8 @@ pub fn records_term<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Term<'a> {
 ///
 /// # Errors
 /// `Codec` for a batch that cannot be decoded.
-pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch) -> Result<Vec<Term<'a>>> {
-    part_terms(env, batch, 0..batch.len(), &[])
+pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch, native: Native) -> Result<Vec<Term<'a>>> {
+    part_terms(env, batch, 0..batch.len(), &[native.pair(env)])
 }
 
 /// Like [`received_terms`], for the records at some indexes. Each record also has the pairs of `shared`.
@@ -43,7 +44,7 @@ pub fn part_terms<'a>(
     env: Env<'a>,
     batch: &ReceivedBatch,
     part: Range<usize>,
-    shared: &[(Atom, Term<'a>)],
+    shared: &[Option<(Atom, Term<'a>)>],
 ) -> Result<Vec<Term<'a>>> {
     let content = batch.content()?;
     let records = content.records().get(part.clone()).unwrap_or_default();
@@ -57,7 +58,8 @@ pub fn part_terms<'a>(
         (atoms::payload(), none),
         (atoms::publish_time_ms(), batch.publish_time_ms().encode(env)),
     ];
-    let mut template = map(env, first.iter().chain(shared).map(|(name, value)| (name.encode(env), *value)));
+    let mut template =
+        map(env, first.iter().chain(shared.iter().flatten()).map(|(name, value)| (name.encode(env), *value)));
     let (mut last_key, mut last_kind) = ("".as_bytes(), PayloadKind::Raw);
     let mut last_time = batch.publish_time_ms();
     let mut times = part.clone().map(|position| batch.publish_time_ms_at(position));
@@ -87,7 +89,11 @@ pub fn part_terms<'a>(
 }
 
 /// The term of one record, with the further pairs of `extra`.
-pub fn record_term<'a>(env: Env<'a>, record: &ReceivedRecord, extra: &[(Atom, Term<'a>)]) -> Term<'a> {
+pub fn record_term<'a>(
+    env: Env<'a>,
+    record: &ReceivedRecord,
+    extra: &[Option<(Atom, Term<'a>)>],
+) -> Term<'a> {
     let attributes = record.attributes.iter().map(|(name, value)| (name.encode(env), value.encode(env)));
     let pairs = [
         (atoms::attributes(), map(env, attributes)),
@@ -97,7 +103,7 @@ pub fn record_term<'a>(env: Env<'a>, record: &ReceivedRecord, extra: &[(Atom, Te
         (atoms::payload(), binary_term(env, &record.payload)),
         (atoms::publish_time_ms(), record.publish_time_ms.encode(env)),
     ];
-    map(env, pairs.iter().chain(extra).map(|(name, value)| (name.encode(env), *value)))
+    map(env, pairs.iter().chain(extra.iter().flatten()).map(|(name, value)| (name.encode(env), *value)))
 }
 
 fn kind_atom(kind: PayloadKind) -> Atom {

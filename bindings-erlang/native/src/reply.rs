@@ -130,7 +130,11 @@ impl Reply {
 
 impl Reply {
     /// Replies with a reader's batches. They count as read only if delivered; otherwise the next call returns them.
-    pub fn hand(self, handed: PendingDelivery, encode: for<'a> fn(Env<'a>, &PendingDelivery) -> Term<'a>) {
+    pub fn hand(
+        self,
+        handed: PendingDelivery,
+        encode: impl for<'a> FnOnce(Env<'a>, &PendingDelivery) -> Term<'a>,
+    ) {
         let to = {
             let mut state = self.0.state.lock();
             // The caller has stopped waiting, so the batches are left for the next call.

@@ -5,7 +5,7 @@ use crate::{
     client::ClientResource,
     errors::error_term,
     parameters::Given,
-    reply::{Reply, ok, runtime, start},
+    reply::{Reply, ok, runtime, start, start_within},
     report::{Fields, fields_term},
     row_values::{plain_term, typed_term},
 };
@@ -15,7 +15,7 @@ use hstreamdb::{
         CancelToken, PendingDelivery, QueryDelivery, plain_payload, rows_of, typed_payload, typed_rows_of,
     },
 };
-use rustler::{Binary, Encoder, Env, LocalPid, Monitor, Resource, ResourceArc, Term};
+use rustler::{Binary, Encoder, Env, LocalPid, Monitor, NifUnitEnum, Resource, ResourceArc, Term};
 use std::time::Duration;
 
 mod atoms {
@@ -56,6 +56,14 @@ impl RowsResource {
     }
 }
 
+/// The function of `hstreamdb` that runs a statement.
+#[derive(Clone, Copy, PartialEq, Eq, NifUnitEnum)]
+enum SqlCall {
+    Query,
+    Select,
+    Execute,
+}
+
 #[rustler::nif(schedule = "DirtyCpu")]
 fn query<'a>(
     env: Env<'a>,
@@ -63,11 +71,18 @@ fn query<'a>(
     sql: String,
     parameters: Term<'a>,
     native: bool,
-    stored: bool,
+    call: SqlCall,
+    timeout_ms: Option<u64>,
 ) -> Term<'a> {
     let (client, given) = (client.0.clone(), Given::of(parameters));
-    let starting = async move { QueryDelivery::open(&client, &sql, &given.encode()?, stored).await };
-    start(env, starting, move |env, query| {
+    let starting = async move {
+        let parameters = given.encode()?;
+        match call {
+            SqlCall::Execute => QueryDelivery::execute(&client, &sql, &parameters).await,
+            _ => QueryDelivery::open(&client, &sql, &parameters, call == SqlCall::Select).await,
+        }
+    };
+    start_within(env, timeout_ms.map(Duration::from_millis), starting, move |env, query| {
         (atoms::ok(), ResourceArc::new(RowsResource { query, native })).encode(env)
     })
 }
@@ -97,8 +112,7 @@ fn read_rows<'a>(env: Env<'a>, rows: ResourceArc<RowsResource>, timeout_ms: u64)
     };
     let (reply, tag) = Reply::new(env);
     runtime.spawn(&CancelToken::new(), in_time, move |result| match result {
-        Ok(Some(handed)) if native => reply.hand(handed, |env, handed| rows_term(env, handed, true)),
-        Ok(Some(handed)) => reply.hand(handed, |env, handed| rows_term(env, handed, false)),
+        Ok(Some(handed)) => reply.hand(handed, move |env, handed| rows_term(env, handed, native)),
         Ok(None) => _ = reply.answer(|env| atoms::warnings().encode(env)),
         Err(error) => _ = reply.answer(move |env| error_term(env, &error)),
     });
@@ -138,6 +152,11 @@ fn query_info(env: Env<'_>, rows: ResourceArc<RowsResource>) -> Term<'_> {
     let query = rows.query.query();
     let progress = query.progress().map(|read| (read.records, read.bytes, read.total_records));
     (query.columns(), warning_terms(env, query.warnings()), progress).encode(env)
+}
+
+#[rustler::nif]
+fn row_count(rows: ResourceArc<RowsResource>) -> Option<u64> {
+    rows.query.query().row_count()
 }
 
 /// Returns the warnings that no earlier call has returned.

@@ -4,7 +4,7 @@ use crate::{
     client::ClientResource,
     consumer::{Owner, OwnerSink, attach, delivery_count},
     errors::error_term,
-    failure::with_process_failures,
+    failure::ProcessRules,
     options::{options_from, set_all},
     received::record_term,
     reply::runtime,
@@ -22,8 +22,8 @@ mod atoms {
 }
 
 /// Starts a consumer that sends `{hstreamdb_handle, Consumer, Task, BatchOrRecord, Tries}`. The process completes each
-/// task with `handled/1` or `failed/3`. `options` are the consumer options and `handling` the handler options. See
-/// [`attach`] for `codec`. `watchdog` is `nil` or `{Pid, Workers}`; see [`Watchdog`].
+/// task with `handled/1` or `failed/5`. `options` are the consumer options and `handling` the handler options. See
+/// [`attach`] for `codec`. `watchdog` is `nil` or `{Pid, Workers, HasOnFailure}`; see [`Watchdog`].
 #[rustler::nif(schedule = "DirtyCpu")]
 #[allow(clippy::too_many_arguments)]
 fn run<'a>(
@@ -34,13 +34,14 @@ fn run<'a>(
     handling: Term<'a>,
     codec: Binary<'a>,
     per_record: bool,
-    watchdog: Option<(LocalPid, usize)>,
+    watchdog: Option<(LocalPid, usize, bool)>,
 ) -> Term<'a> {
-    let client = client.0.clone();
+    let (native, client) = (client.2, client.0.clone());
     let (options, handling) = (options_from(options), options_from(handling));
-    attach(env, &codec, move |owner| async move {
+    attach(env, &codec, native, move |owner| async move {
         let handling = set_all(RunOptions::new(), handling, |to, name, value| to.set(name, value))?;
-        let handling = with_process_failures(with_reported_calls(handling));
+        let rules = ProcessRules::of(&handling);
+        let handling = rules.apply_to(with_reported_calls(handling));
         let builder = client.consumer(&subscription);
         let sink = Arc::new(OwnerSink::new(owner.clone()));
         let events = sink.clone();
@@ -49,9 +50,10 @@ fn run<'a>(
             .start()
             .await?;
         let running = consumer.clone();
-        let watchdog = watchdog
-            .map(|(process, workers)| Arc::new(Watchdog { process, workers, consumer: consumer.clone() }));
-        let caller = Caller { owner, watchdog };
+        let watchdog = watchdog.map(|(process, workers, has_on_failure)| {
+            Arc::new(Watchdog { process, workers, has_on_failure, consumer: consumer.clone() })
+        });
+        let caller = Caller { owner, rules, watchdog };
         runtime()?.spawn_detached(async move {
             let ended = if per_record {
                 run_records(&running, handling, caller).await
@@ -83,7 +85,12 @@ async fn run_records(consumer: &Consumer, options: RunOptions, caller: Caller) -
     let handler = move |record, context: HandlerContext| {
         let count = context.delivery_count();
         caller.hand_over(context, |env, consumer| {
-            record_term(env, &record, &[(atoms::consumer(), consumer), delivery_count(env, count)])
+            let native = caller.owner.native.pair(env);
+            record_term(
+                env,
+                &record,
+                &[Some((atoms::consumer(), consumer)), Some(delivery_count(env, count)), native],
+            )
         })
     };
     consumer.run_records_with(options, handler).await
@@ -92,6 +99,7 @@ async fn run_records(consumer: &Consumer, options: RunOptions, caller: Caller) -
 /// Sends the handler calls of a run to its owner.
 struct Caller {
     owner: Owner,
+    rules: ProcessRules,
     watchdog: Option<Arc<Watchdog>>,
 }
 
@@ -103,7 +111,7 @@ impl Caller {
         input: impl for<'a> FnOnce(Env<'a>, Term<'a>) -> Term<'a>,
     ) -> AwaitedTask {
         let tries = context.tries();
-        let (task, awaited) = Task::queue(context, self.watchdog.clone());
+        let (task, awaited) = Task::queue(context, self.rules, self.watchdog.clone());
         self.owner.notify(|env, consumer| {
             (atoms::hstreamdb_handle(), consumer, task, input(env, consumer), tries).encode(env)
         });

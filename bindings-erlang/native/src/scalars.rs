@@ -1,6 +1,6 @@
 //! Converts the terms of values that JSON lacks: tagged tuples, large integers, and Elixir's times and decimals.
 
-use crate::{digits::integer_digits, elixir::Scalar, tags};
+use crate::{digits::integer_digits, elixir::Scalar, map_decoder::fraction_digits, tags};
 use hstreamdb::{
     Interval, SqlValue,
     bindings::{
@@ -10,6 +10,7 @@ use hstreamdb::{
     },
 };
 use rustler::{Atom, Binary, Term};
+use serde_json::Value as Json;
 
 pub fn refuse(reason: impl Into<String>) -> Converted {
     Err((FieldPath::default(), reason.into()))
@@ -33,6 +34,28 @@ pub fn struct_of(scalar: Scalar, text: &str) -> Converted {
         Scalar::DateTime => text.parse().map(SqlValue::Timestamp),
     };
     parsed.or_else(|_| refuse(format!("{text} is not a valid date or time")))
+}
+
+/// Like [`struct_of`], as a type label.
+pub fn label_of(scalar: Scalar, text: &str) -> Result<Json, (FieldPath, String)> {
+    let value = struct_of(scalar, text)?;
+    Ok(match scalar {
+        Scalar::Time | Scalar::DateTime => with_precision(&value, fraction_digits(text)),
+        _ => value.to_labelled(),
+    })
+}
+
+/// The label of a time or a timestamp, with this many digits in its fraction. Elixir compares the precision too.
+fn with_precision(value: &SqlValue, digits: usize) -> Json {
+    let mut label = value.to_labelled();
+    if let Some(Json::String(text)) = label.as_object_mut().and_then(|fields| fields.values_mut().next()) {
+        let (time, zone) = text.strip_suffix('Z').map_or((text.as_str(), ""), |time| (time, "Z"));
+        let (whole, fraction) = time.split_once('.').unwrap_or((time, ""));
+        if digits > 0 {
+            *text = format!("{whole}.{fraction:0<digits$.digits$}{zone}");
+        }
+    }
+    label
 }
 
 /// Converts a tagged value, or a `calendar:datetime()`.

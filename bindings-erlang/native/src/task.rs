@@ -1,11 +1,11 @@
 //! One handler call, whose begin and end an Erlang process reports.
 
 use crate::{
-    failure::{Cause, HandlerError},
+    failure::{Cause, Chosen, HandlerError, ProcessRules},
     reply::send,
 };
 use hstreamdb::{
-    Consumer, HandlerContext, HandlerResult,
+    Consumer, FailureAction, FailureReason, HandlerContext, HandlerResult,
     bindings::{
         decide_interruption,
         handlers::{self, Cancellation, UnendedCall},
@@ -30,6 +30,7 @@ pub struct Watchdog {
     pub process: LocalPid,
     /// The number of workers. With 0, the handlers run in the process that owns the consumer.
     pub workers: usize,
+    pub has_on_failure: bool,
     pub consumer: Consumer,
 }
 
@@ -39,14 +40,31 @@ enum Progress {
     /// The call is in a mailbox.
     Queued(oneshot::Sender<Outcome>),
     Running(oneshot::Sender<Outcome>, LocalPid),
-    /// The watchdog was told to kill the process.
-    Overdue,
+    /// The watchdog was told to kill the process. With a sender, the core waits for the action of `on_failure`.
+    Overdue(Option<(oneshot::Sender<Outcome>, HandlerError)>),
     Ended,
 }
 
 struct CallState {
     progress: Mutex<Progress>,
     context: HandlerContext,
+    rules: ProcessRules,
+}
+
+impl CallState {
+    fn next_step(&self, cause: Cause, chosen: FailureAction) -> Option<String> {
+        let action = self.rules.action(cause, chosen, self.context.tries());
+        handlers::next_step(&self.context, FailureReason::Error, action)
+    }
+
+    /// Ends an overdue call that waits for its action.
+    fn end_overdue(&self, chosen: FailureAction) {
+        if let Progress::Overdue(waiting) = &mut *self.progress.lock()
+            && let Some((sender, error)) = waiting.take()
+        {
+            let _ = sender.send(Err(HandlerError { chosen, ..error }));
+        }
+    }
 }
 
 /// The Erlang side of a call. If its process exits, it fails when its last reference is dropped.
@@ -62,11 +80,12 @@ impl Task {
     /// Creates a queued call, and the future that the core awaits.
     pub fn queue(
         context: HandlerContext,
+        rules: ProcessRules,
         watchdog: Option<Arc<Watchdog>>,
     ) -> (ResourceArc<Task>, AwaitedTask) {
         handlers::queue_call(&context);
         let (sender, outcome) = oneshot::channel();
-        let call = Arc::new(CallState { progress: Mutex::new(Progress::Queued(sender)), context });
+        let call = Arc::new(CallState { progress: Mutex::new(Progress::Queued(sender)), context, rules });
         (ResourceArc::new(Task(Arc::clone(&call))), AwaitedTask { call, outcome, watchdog })
     }
 
@@ -86,10 +105,16 @@ impl Task {
 
 impl Drop for Task {
     fn drop(&mut self) {
+        self.0.end_overdue(FailureAction::Default);
         self.end(|context| {
             // The records may have crashed the process, so their attempt counts although its exit stops the consumer.
             decide_interruption(context, false);
-            Err(HandlerError { cause: Cause::Stopped, text: "its process is gone".into() })
+            Err(HandlerError {
+                cause: Cause::Stopped,
+                text: "its process is gone".into(),
+                chosen: FailureAction::Default,
+                is_logged: true,
+            })
         });
     }
 }
@@ -102,17 +127,49 @@ pub struct AwaitedTask {
 }
 
 impl AwaitedTask {
-    /// Sends `{hstreamdb_overdue, Pid, DoomedCall}` if the handler is running.
-    fn kill(&self, watchdog: &Watchdog) {
+    /// Sends `{hstreamdb_overdue, Pid, DoomedCall, Note}` if the handler is running, and fails the call.
+    /// If it `waits`, the call lasts until `timed_out/2`. Returns whether the call is overdue.
+    fn kill(&self, watchdog: &Watchdog, note: Option<String>, cause: Cause, waits: bool) -> bool {
         let mut progress = self.call.progress.lock();
-        let Progress::Running(_, handler) = *progress else { return };
+        let (sender, handler) = match std::mem::replace(&mut *progress, Progress::Overdue(None)) {
+            Progress::Running(sender, handler) => (sender, handler),
+            other => {
+                *progress = other;
+                return matches!(*progress, Progress::Overdue(_));
+            }
+        };
         if watchdog.workers == 0 {
             watchdog.consumer.stop_delivery();
         }
-        *progress = Progress::Overdue;
-        let call = ResourceArc::new(DoomedCall(Mutex::new(Some(handlers::keep_call(&self.call.context)))));
-        send(&watchdog.process, |env| (atoms::hstreamdb_overdue(), handler, call).encode(env));
+        let kept = (!waits).then(|| handlers::keep_call(&self.call.context));
+        let error = killed_error(cause, true);
+        if waits {
+            *progress = Progress::Overdue(Some((sender, error)));
+        } else {
+            let _ = sender.send(Err(error));
+        }
+        let call = ResourceArc::new(DoomedCall(Mutex::new(kept)));
+        send(&watchdog.process, |env| (atoms::hstreamdb_overdue(), handler, call, note).encode(env));
+        true
     }
+
+    /// Kills a handler that has timed out. The watchdog logs the failure, with the stack trace.
+    fn time_out(&self, watchdog: &Watchdog, cause: Cause) -> bool {
+        // Without workers, no process is left to call `on_failure`.
+        let waits = watchdog.has_on_failure && watchdog.workers > 0;
+        let step = if waits {
+            Some("on_failure decides".to_owned())
+        } else {
+            self.call.next_step(cause, FailureAction::Default)
+        };
+        let error = handlers::timeout_error(&self.call.context);
+        let note = step.map(|step| format!("{}; {step}", error.message()));
+        self.kill(watchdog, note, cause, waits)
+    }
+}
+
+fn killed_error(cause: Cause, is_logged: bool) -> HandlerError {
+    HandlerError { cause, text: "its process was killed".into(), chosen: FailureAction::Default, is_logged }
 }
 
 impl Future for AwaitedTask {
@@ -126,18 +183,24 @@ impl Future for AwaitedTask {
         if handlers::cancellation(context) != Some(Cancellation::Timeout) {
             return Poll::Pending;
         }
-        self.watchdog.iter().for_each(|watchdog| self.kill(watchdog));
         let is_sole_worker = self.watchdog.as_ref().is_some_and(|watchdog| watchdog.workers == 1);
         let is_last_try = handlers::exceeded_limit(context) == "max_ack_extension_ms";
-        let cause = if is_sole_worker && is_last_try { Cause::Killed } else { Cause::Returned };
-        Poll::Ready(Err(HandlerError { cause, text: "its process was killed".into() }.boxed()))
+        let cause = if is_sole_worker && is_last_try { Cause::Killed } else { Cause::Failed };
+        if self.watchdog.as_ref().is_some_and(|watchdog| self.time_out(watchdog, cause)) {
+            return Pin::new(&mut self.outcome)
+                .poll(task)
+                .map(|outcome| outcome?.map_err(HandlerError::boxed));
+        }
+        Poll::Ready(Err(killed_error(cause, false).boxed()))
     }
 }
 
 impl Drop for AwaitedTask {
     /// A stop has timed out. Without workers, the owner's supervisor decides how long the handler may still run.
     fn drop(&mut self) {
-        self.watchdog.iter().filter(|watchdog| watchdog.workers > 0).for_each(|watchdog| self.kill(watchdog));
+        if let Some(watchdog) = self.watchdog.as_ref().filter(|watchdog| watchdog.workers > 0) {
+            self.kill(watchdog, None, Cause::Failed, false);
+        }
     }
 }
 
@@ -171,12 +234,31 @@ fn handled(task: ResourceArc<Task>) -> Atom {
 
 /// Ends a call with a short error text. One that has not begun uses no attempt.
 #[rustler::nif]
-fn failed(task: ResourceArc<Task>, cause: Cause, text: String) -> Atom {
+fn failed(task: ResourceArc<Task>, cause: Cause, text: String, chosen: Chosen, is_logged: bool) -> Atom {
     task.end(|context| {
         // The failure may stop the consumer before the core sees it, and must still count.
         decide_interruption(context, context.is_cancelled());
-        Err(HandlerError { cause, text })
+        Err(HandlerError { cause, text, chosen: chosen.0, is_logged })
     });
+    atoms::ok()
+}
+
+/// Says what follows if the call fails, or returns `nil`.
+#[rustler::nif]
+fn next_step(task: ResourceArc<Task>, cause: Cause, chosen: Chosen) -> Option<String> {
+    task.0.next_step(cause, chosen.0)
+}
+
+/// Returns whether an overdue call waits for `timed_out/2`.
+#[rustler::nif]
+fn awaits_action(task: ResourceArc<Task>) -> bool {
+    matches!(*task.0.progress.lock(), Progress::Overdue(Some(_)))
+}
+
+/// Passes on the action for an overdue call.
+#[rustler::nif]
+fn timed_out(task: ResourceArc<Task>, chosen: Chosen) -> Atom {
+    task.0.end_overdue(chosen.0);
     atoms::ok()
 }
 
@@ -192,7 +274,7 @@ fn progress(task: ResourceArc<Task>) -> Atom {
     match *task.0.progress.lock() {
         Progress::Queued(_) => atoms::queued(),
         Progress::Running(..) => atoms::running(),
-        Progress::Overdue => atoms::overdue(),
+        Progress::Overdue(_) => atoms::overdue(),
         Progress::Ended => atoms::ended(),
     }
 }

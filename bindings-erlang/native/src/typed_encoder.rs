@@ -4,10 +4,9 @@ use crate::{
     budget::{Budget, Declined},
     digits::is_huge,
     elixir::{self, Content, Scalar},
-    map_decoder::fraction_digits,
     map_encoder::{AtomTexts, MAX_RETAINED_BYTES, text},
     parameters::scalar_of,
-    scalars::{integer_of, struct_of},
+    scalars::{integer_of, label_of},
 };
 use hstreamdb::{
     SqlValue,
@@ -142,10 +141,7 @@ impl TypedEncoder<'_> {
             }
             TermType::Map => match elixir::content(term).transpose().map_err(Refusal::of)? {
                 Some(Content::Text(Scalar::NaiveDateTime, text)) => self.scalar(&SqlValue::Text(text)),
-                Some(Content::Text(scalar @ (Scalar::Time | Scalar::DateTime), text)) => {
-                    self.label(&with_precision(&struct_of(scalar, &text)?, fraction_digits(&text)))
-                }
-                Some(Content::Text(scalar, text)) => self.scalar(&struct_of(scalar, &text)?),
+                Some(Content::Text(scalar, text)) => self.label(&label_of(scalar, &text)?),
                 Some(Content::Items(entries)) => self.list(entries.map(|(item, _)| item)),
                 None => self.check_depth().and_then(|()| self.object(term)),
             },
@@ -190,19 +186,6 @@ impl TypedEncoder<'_> {
         self.wire.end();
         Ok(())
     }
-}
-
-/// The label of a time or a timestamp, with this many digits in its fraction. Elixir compares the precision too.
-fn with_precision(value: &SqlValue, digits: usize) -> Json {
-    let mut label = value.to_labelled();
-    if let Some(Json::String(text)) = label.as_object_mut().and_then(|fields| fields.values_mut().next()) {
-        let (time, zone) = text.strip_suffix('Z').map_or((text.as_str(), ""), |time| (time, "Z"));
-        let (whole, fraction) = time.split_once('.').unwrap_or((time, ""));
-        if digits > 0 {
-            *text = format!("{whole}.{fraction:0<digits$.digits$}{zone}");
-        }
-    }
-    label
 }
 
 /// The work for a term without its items, in bytes.

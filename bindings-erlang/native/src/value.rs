@@ -1,16 +1,16 @@
 //! Converts the core's values to and from terms.
 
 use crate::{
-    elixir::{self, Content},
+    elixir::{self, Content, Scalar},
     errors::error_map,
     ids::id_term,
     maps::map,
-    scalars::{integer_of, tuple_of},
+    scalars::{integer_of, label_of, tuple_of},
 };
 use bytes::Bytes;
 use hstreamdb::{
     Error, ErrorKind, RecordId,
-    bindings::{FieldPath, Value},
+    bindings::{FieldPath, Value, label::MAX_PLAIN_INTEGER},
 };
 use rustler::{
     Atom, Binary, Encoder, Env, ListIterator, MapIterator, Term, TermType, types::tuple::get_tuple,
@@ -27,6 +27,16 @@ const MAX_DEPTH: usize = 32;
 /// The tags of atoms in the external term format.
 const UTF8_ATOM: u8 = 118;
 const SMALL_UTF8_ATOM: u8 = 119;
+
+/// The terms that get a type label.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Labels {
+    None,
+    /// Tagged values, and integers that are not accepted otherwise.
+    Tagged,
+    /// Also Elixir's times and decimals, and all large integers.
+    All,
+}
 
 /// Encodes a value. Struct field names and words become atoms, and strings become binaries.
 pub fn value_term<'a>(env: Env<'a>, value: Value) -> Term<'a> {
@@ -94,15 +104,16 @@ fn float_term(env: Env<'_>, number: f64) -> Term<'_> {
 /// # Errors
 /// `InvalidArgument`, with the field, for an unsupported term such as a pid.
 pub fn value_from(term: Term<'_>) -> Result<Value, Error> {
-    nested::<false>(term, 0).map_err(|refusal| error_of("call", &refusal))
+    nested(Labels::None, term, 0).map_err(|refusal| error_of("call", &refusal))
 }
 
-/// The JSON of a structured record. Tagged values, and integers that are not accepted otherwise, get type labels.
+/// The JSON of a structured record. `is_native` is the client's option, with which all values keep their types.
 ///
 /// # Errors
 /// As [`value_from`], and for values that JSON would change, such as a binary that is not UTF-8.
-pub fn json_from(term: Term<'_>) -> Result<Json, Error> {
-    let checked = nested::<true>(term, 0).and_then(|value| value.check_json().map(|()| value.into()));
+pub fn json_from(term: Term<'_>, is_native: bool) -> Result<Json, Error> {
+    let labels = if is_native { Labels::All } else { Labels::Tagged };
+    let checked = nested(labels, term, 0).and_then(|value| value.check_json().map(|()| value.into()));
     checked.map_err(|refusal| error_of("encode hrecord", &refusal))
 }
 
@@ -113,33 +124,40 @@ fn error_of(operation: &'static str, (path, reason): &Refusal) -> Error {
     Error::new(ErrorKind::InvalidArgument, operation).with_message(path.describe(reason))
 }
 
-fn nested<const LABELS: bool>(term: Term<'_>, depth: usize) -> Result<Value, Refusal> {
+fn nested(labels: Labels, term: Term<'_>, depth: usize) -> Result<Value, Refusal> {
     if depth > MAX_DEPTH {
         return Err(refuse(format!("lists and maps are nested deeper than {MAX_DEPTH}")));
     }
     match term.get_type() {
         TermType::Atom => atom_value(term),
-        TermType::Integer if LABELS => {
+        TermType::Integer if labels == Labels::All => match term.decode::<i64>() {
+            Ok(number) if number.unsigned_abs() <= MAX_PLAIN_INTEGER => Ok(Value::Integer(number)),
+            _ => Ok(Value::Json(integer_of(term)?.to_labelled())),
+        },
+        TermType::Integer if labels != Labels::None => {
             integer_value(term).or_else(|_| Ok(Value::Json(integer_of(term)?.to_labelled())))
         }
         TermType::Integer => integer_value(term),
         TermType::Float => term.decode().map(Value::Number).map_err(|_| refuse("a float is malformed")),
         TermType::Binary => match text_value(term)? {
-            Value::Bytes(_) if LABELS => {
+            Value::Bytes(_) if labels != Labels::None => {
                 Err(refuse("the binary is not UTF-8; write {bytes, Binary} for a BYTEA"))
             }
             value => Ok(value),
         },
         TermType::List => {
             let items = term.list_length().and_then(|_| term.decode::<ListIterator<'_>>());
-            list_value::<LABELS>(items.map_err(|_| refuse("a list is improper"))?, depth)
+            list_value(labels, items.map_err(|_| refuse("a list is improper"))?, depth)
         }
         TermType::Map => match elixir::content(term).transpose().map_err(refuse)? {
+            Some(Content::Text(scalar, text)) if labels == Labels::All && scalar != Scalar::NaiveDateTime => {
+                label_of(scalar, &text).map(Value::Json)
+            }
             Some(Content::Text(_, text)) => Ok(Value::Text(text)),
-            Some(Content::Items(entries)) => list_value::<LABELS>(entries.map(|(member, _)| member), depth),
-            None => map_value::<LABELS>(term, depth),
+            Some(Content::Items(entries)) => list_value(labels, entries.map(|(member, _)| member), depth),
+            None => map_value(labels, term, depth),
         },
-        TermType::Tuple if LABELS => {
+        TermType::Tuple if labels != Labels::None => {
             tuple_value(term).or_else(|_| Ok(Value::Json(tuple_of(term)?.to_labelled())))
         }
         TermType::Tuple => tuple_value(term),
@@ -147,32 +165,32 @@ fn nested<const LABELS: bool>(term: Term<'_>, depth: usize) -> Result<Value, Ref
     }
 }
 
-fn list_value<'a, const LABELS: bool>(
+fn list_value<'a>(
+    labels: Labels,
     items: impl Iterator<Item = Term<'a>>,
     depth: usize,
 ) -> Result<Value, Refusal> {
     let mut values = Vec::new();
     for item in items {
         values.push(
-            nested::<LABELS>(item, depth + 1)
-                .map_err(|(path, reason)| (path.in_item(values.len()), reason))?,
+            nested(labels, item, depth + 1).map_err(|(path, reason)| (path.in_item(values.len()), reason))?,
         );
     }
     Ok(Value::List(values))
 }
 
-fn map_value<const LABELS: bool>(map: Term<'_>, depth: usize) -> Result<Value, Refusal> {
+fn map_value(labels: Labels, map: Term<'_>, depth: usize) -> Result<Value, Refusal> {
     let mut pairs = Vec::new();
     for (key, value) in MapIterator::new(map).into_iter().flatten() {
-        let key = match nested::<false>(key, depth + 1)? {
+        let key = match nested(Labels::None, key, depth + 1)? {
             // As a key, `nil` is a name like any other.
             Value::Null => atom_text(key)?,
             key => key,
         };
-        if LABELS {
+        if labels == Labels::Tagged {
             warn_of_decimal(&key, value);
         }
-        match nested::<LABELS>(value, depth + 1) {
+        match nested(labels, value, depth + 1) {
             Ok(value) => pairs.push((key, value)),
             Err((path, reason)) => {
                 let name = Json::from(key);
