@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use hstreamdb::{
-    Client, ClientEvent, Node, RecordBatch,
-    bindings::{AppendOptions, CancelSafe, QueryDelivery, Value, append_batch},
+    Client, ClientEvent, Node,
+    bindings::{AppendOptions, CancelSafe, QueryDelivery, Value, append_batch, is_native},
 };
 use napi::bindgen_prelude::{BigInt, Env, Result};
 use napi_derive::napi;
@@ -13,12 +13,13 @@ use crate::batch::Batch;
 use crate::callbacks::Callback;
 use crate::consumer::{NativeConsumer, event_json};
 use crate::errors::to_napi;
+use crate::outcomes::Appended;
 use crate::parameters::parameters_of;
 use crate::port::{Limits, NativePort, Port, milliseconds};
 use crate::producer::{NativeProducer, Observer};
 use crate::reader::{NativeReader, Source};
-use crate::records::{Appended, InvalidRecord, Records};
-use crate::rows::NativeRows;
+use crate::records::{InvalidRecord, Records};
+use crate::rows::{NativeRows, collect};
 use crate::runtime::runtime;
 use crate::value::{event, named, set_all, text_of, unsigned};
 
@@ -63,6 +64,12 @@ pub fn connect(
         inner,
         port: of_client,
     })
+}
+
+/// The producer options that `client.append` takes.
+#[napi]
+pub fn append_options() -> Vec<&'static str> {
+    AppendOptions::NAMES.to_vec()
 }
 
 /// The outcome of `client.append`.
@@ -111,6 +118,12 @@ impl NativeClient {
         self.inner.is_closed()
     }
 
+    /// The resolved option `native`.
+    #[napi(getter)]
+    pub fn has_native_values(&self) -> bool {
+        is_native(&self.inner)
+    }
+
     /// Sends every future event to `to`, as text.
     #[napi]
     pub fn events(&self, to: f64) -> Result<()> {
@@ -151,13 +164,13 @@ impl NativeClient {
         records: Records,
         options: String,
     ) -> Result<()> {
-        let (batch, invalid): (RecordBatch, _) =
-            records.show(|records, batch| batch.unwrap_or_else(|| records.iter().copied().collect()))?;
+        let (batch, invalid) = records.show(|records| records.batch(records.all()))?;
         let options =
             set_all(AppendOptions::new(), &options, |options, name, value| options.set(name, value))?;
         let client = self.inner.clone();
         let append = async move { append_batch(&client, &stream, batch, options).await };
-        self.port.run(env, to, limits, append, |outcome| Written { invalid, appended: outcome.into() })
+        self.port
+            .run(env, to, limits, append, |outcome| Written { invalid, appended: Appended::of([outcome]) })
     }
 
     /// Opens a producer. `observer` receives batch reports as text once they are enabled.
@@ -264,6 +277,25 @@ impl NativeClient {
         let (client, port, parameters) = (self.inner.clone(), self.port.clone(), parameters_of(&parameters)?);
         let start = async move { QueryDelivery::open(&client, &sql, &parameters, stored).await };
         self.port.run(env, to, limits, start, move |query| NativeRows::new(query, native, port))
+    }
+
+    /// Runs a statement, and responds with its whole result.
+    #[napi]
+    pub fn execute(
+        &self,
+        env: &Env,
+        to: f64,
+        limits: Option<&Limits>,
+        sql: String,
+        parameters: String,
+        native: bool,
+    ) -> Result<()> {
+        let (client, parameters) = (self.inner.clone(), parameters_of(&parameters)?);
+        let execute = async move {
+            let result = QueryDelivery::execute(&client, &sql, &parameters).await?;
+            collect(&result, native).await
+        };
+        self.port.run(env, to, limits, execute, |result| result)
     }
 
     /// Polls a server-side reader once.

@@ -14,6 +14,7 @@ mod errors;
 mod logs;
 mod numbers;
 mod objects;
+mod outcomes;
 mod parameters;
 mod port;
 mod producer;

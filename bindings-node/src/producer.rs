@@ -1,18 +1,20 @@
 //! The native producer. Each call appends many records and has one response.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hstreamdb::{
-    BatchReport, Posted, Producer, ProducerBuilder,
+    AppendOutcome, BatchReport, Posted, Producer, ProducerBuilder,
     bindings::{Value, drain, mark_seen, post_views, stop_if_named},
 };
 use napi::bindgen_prelude::{BigInt, Env, Result};
 use napi_derive::napi;
 
+use crate::outcomes::Response;
 use crate::port::{Limits, Port};
-use crate::records::{Appended, InvalidRecord, Records};
+use crate::records::{InvalidRecord, Records, ValidRecords};
 use crate::value::event;
 
 #[napi]
@@ -93,21 +95,30 @@ impl NativeProducer {
 
 #[napi]
 impl NativeProducer {
-    /// Appends records in call order. `to` receives the outcomes of the valid ones.
+    /// Appends records in call order. `to` receives the outcomes of the valid ones. A `revocable` append has the
+    /// records of only one call.
     #[napi]
     pub fn append(&self, to: f64, records: Records, revocable: bool) -> Result<SubmittedAppend> {
-        let port = self.port.clone();
-        let done = Box::new(move |outcome| {
-            // Each failure rejects a promise. Node.js reports a rejection that the program does not handle.
-            mark_seen(&outcome);
-            port.notify(to, move || Appended::from(outcome));
-        });
-        let (posted, invalid) = records.show(|records, batch| match batch {
-            None => post_views(&self.inner, records, done),
-            Some(batch) => self.inner.post(batch, done),
+        let (last, invalid) = records.show(|records| {
+            let response = Arc::new(Response::new(self.port.clone(), to));
+            if let Some(merging) = self.inner.for_merged_calls() {
+                return Some(post(&merging, records, records.all(), false, response));
+            }
+            let mut last = None;
+            for (call, stops) in records.calls() {
+                last = Some(post(&self.inner, records, call, stops, response.clone()));
+            }
+            last
         })?;
-        let waits = posted.accepted().is_none();
-        Ok(SubmittedAppend { invalid, waits, posted: revocable.then(|| NativePosted(posted)) })
+        // Posts are accepted in order.
+        let waits = last.as_ref().is_some_and(|posted| posted.accepted().is_none());
+        Ok(SubmittedAppend { invalid, waits, posted: last.filter(|_| revocable).map(NativePosted) })
+    }
+
+    /// Whether a misfit can fail its whole call.
+    #[napi]
+    pub fn may_refuse_calls(&self) -> bool {
+        self.inner.for_merged_calls().is_none()
     }
 
     /// Stops a named producer, because valid records were refused.
@@ -168,6 +179,29 @@ impl NativeProducer {
     #[napi]
     pub fn observe(&self) {
         self.observer.is_wanted.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Posts a range of the records. With `stops`, their failure stops a named producer before it takes the next post.
+fn post(
+    producer: &Producer,
+    records: &ValidRecords<'_>,
+    range: Range<usize>,
+    stops: bool,
+    response: Arc<Response>,
+) -> Posted {
+    let (first, stopping) = (range.start, stops.then(|| producer.clone()));
+    let done = Box::new(move |outcome: AppendOutcome| {
+        // Each failure rejects a promise. Node.js reports a rejection that the program does not handle.
+        mark_seen(&outcome);
+        if let Some((producer, (_, error))) = stopping.zip(outcome.errors.first()) {
+            stop_if_named(&producer, error.to_string());
+        }
+        response.add(first, outcome);
+    });
+    match records.views(range.clone()) {
+        Some(views) => post_views(producer, views, done),
+        None => producer.post(records.batch(range), done),
     }
 }
 

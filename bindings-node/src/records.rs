@@ -1,13 +1,22 @@
-//! The memory layout of records appended from JavaScript, and their outcomes.
+//! The memory layout of records appended from JavaScript.
 
+use std::ops::Range;
 use std::time::Duration;
 
-use hstreamdb::{AppendOutcome, PayloadKind, Record, RecordBatch, bindings::RecordView};
+use hstreamdb::{PayloadKind, Record, RecordBatch, bindings::RecordView};
 use napi::bindgen_prelude::{BigUint64Array, Buffer, Float64Array, Result, Uint8Array, Uint32Array};
 use napi_derive::napi;
 
-use crate::errors::{invalid_argument, to_json, to_napi};
-use crate::numbers::Numbers;
+use crate::errors::{invalid_argument, to_napi};
+
+/// The bits of a record's flags, as in `ts/outbox.ts`.
+mod flag {
+    pub const HRECORD: u8 = 1;
+    /// The record belongs to the same call of the application as the previous one.
+    pub const CONTINUES_CALL: u8 = 2;
+    /// A refusal of the record stops a named producer.
+    pub const STOPS_IF_REFUSED: u8 = 4;
+}
 
 /// Concatenated byte strings and the end offset of each.
 #[napi(object, object_to_js = false)]
@@ -33,7 +42,7 @@ impl Column {
 pub struct Records {
     pub payloads: Column,
     pub keys: Column,
-    /// For every record, 1 if it is an HRecord and 0 if it is raw.
+    /// For every record, its kind and the other bits of [`flag`].
     pub kinds: Uint8Array,
     pub extras: Vec<RecordExtra>,
     /// For a named producer, the sequence number of each record.
@@ -50,17 +59,81 @@ pub struct Annotations {
     pub numbers: Float64Array,
 }
 
+/// The annotations of the valid record at `index`.
+struct Annotation<'a> {
+    index: usize,
+    key: &'a str,
+    time: f64,
+    delay: f64,
+}
+
 impl Annotations {
-    /// Sets the annotations in a batch that lacks the `invalid` records.
-    fn apply(&self, batch: &mut RecordBatch, invalid: &[InvalidRecord]) -> Result<()> {
+    /// Returns the annotations of all but the `invalid` records.
+    fn of_valid(&self, invalid: &[InvalidRecord]) -> Result<Vec<Annotation<'_>>> {
+        let mut annotations = Vec::new();
         for (key, &[index, time, delay]) in self.idempotency_keys.items().zip(self.numbers.as_chunks::<3>().0)
         {
             let Err(left_out) = invalid.binary_search_by_key(&(index as u32), |invalid| invalid.index) else {
                 continue;
             };
-            let index = (index as usize).saturating_sub(left_out);
             let key =
                 std::str::from_utf8(key?).map_err(|_| invalid_argument("an idempotency key is not UTF-8"))?;
+            annotations.push(Annotation {
+                index: (index as usize).saturating_sub(left_out),
+                key,
+                time,
+                delay,
+            });
+        }
+        Ok(annotations)
+    }
+}
+
+/// The valid records of a native call, which can merge many calls of the application.
+pub struct ValidRecords<'a> {
+    views: Vec<RecordView<'a>>,
+    sequences: Vec<u64>,
+    annotations: Vec<Annotation<'a>>,
+    /// Also of the invalid records.
+    flags: &'a [u8],
+    invalid: &'a [InvalidRecord],
+}
+
+impl ValidRecords<'_> {
+    pub fn all(&self) -> Range<usize> {
+        0..self.views.len()
+    }
+
+    /// Returns the records of each call of the application, and whether their refusal stops a named producer.
+    pub fn calls(&self) -> impl Iterator<Item = (Range<usize>, bool)> {
+        let valid_before = |end: usize| {
+            end.saturating_sub(self.invalid.partition_point(|invalid| (invalid.index as usize) < end))
+        };
+        let mut end = 0;
+        self.flags.chunk_by(|_, next| next & flag::CONTINUES_CALL != 0).filter_map(move |flags| {
+            let records = valid_before(end)..valid_before(end + flags.len());
+            end += flags.len();
+            let stops = flags.first().is_some_and(|flags| flags & flag::STOPS_IF_REFUSED != 0);
+            (!records.is_empty()).then_some((records, stops))
+        })
+    }
+
+    /// Returns records without a copy, unless there are sequence numbers or annotations.
+    pub fn views(&self, range: Range<usize>) -> Option<&[RecordView<'_>]> {
+        self.views.get(range).filter(|_| self.sequences.is_empty() && self.annotations.is_empty())
+    }
+
+    /// Copies records with their sequence numbers and annotations.
+    pub fn batch(&self, range: Range<usize>) -> RecordBatch {
+        let views = self.views.get(range.clone()).unwrap_or_default();
+        let sequences = self.sequences.get(range.clone()).unwrap_or_default();
+        let mut batch =
+            RecordBatch::from_iter(views.iter().copied()).with_sequences(sequences.iter().copied());
+        let first = self.annotations.partition_point(|annotation| annotation.index < range.start);
+        let own =
+            self.annotations.iter().skip(first).take_while(|annotation| range.contains(&annotation.index));
+        for &Annotation { index, key, time, delay } in own {
+            let index = index - range.start;
             if !key.is_empty() {
                 batch.set_idempotency_key(index, key);
             }
@@ -71,7 +144,7 @@ impl Annotations {
                 batch.set_delay(index, Duration::from_millis(delay as u64));
             }
         }
-        Ok(())
+        batch
     }
 }
 
@@ -95,21 +168,17 @@ pub struct InvalidRecord {
 }
 
 impl Records {
-    /// Passes the valid records to `take`: as views, and also as a batch if they have sequence numbers or annotations.
-    /// Returns its result and the invalid records, in ascending order.
-    pub fn show<T>(
-        self,
-        take: impl FnOnce(&[RecordView<'_>], Option<RecordBatch>) -> T,
-    ) -> Result<(T, Vec<InvalidRecord>)> {
-        let Records { payloads, keys, kinds, extras, sequences, annotations } = self;
+    /// Passes the valid records to `take`. Returns its result and the invalid records, in ascending order.
+    pub fn show<T>(self, take: impl FnOnce(&ValidRecords<'_>) -> T) -> Result<(T, Vec<InvalidRecord>)> {
+        let Records { payloads, keys, kinds: flags, extras, sequences, annotations } = self;
         let mut sequences = sequences.map(|sequences| sequences.to_vec()).unwrap_or_default();
-        if payloads.ends.len() != keys.ends.len() || payloads.ends.len() != kinds.len() {
+        if payloads.ends.len() != keys.ends.len() || payloads.ends.len() != flags.len() {
             return Err(invalid_argument("as many keys and kinds as payloads are needed"));
         }
-        let mut views: Vec<RecordView<'_>> = Vec::with_capacity(kinds.len());
-        for ((payload, key), kind) in payloads.items().zip(keys.items()).zip(kinds.iter()) {
+        let mut views: Vec<RecordView<'_>> = Vec::with_capacity(flags.len());
+        for ((payload, key), flags) in payloads.items().zip(keys.items()).zip(flags.iter()) {
             let key = std::str::from_utf8(key?).map_err(|_| invalid_argument("a key is not UTF-8"))?;
-            let kind = if *kind == 0 { PayloadKind::Raw } else { PayloadKind::HRecord };
+            let kind = if flags & flag::HRECORD == 0 { PayloadKind::Raw } else { PayloadKind::HRecord };
             views.push(RecordView { kind, ..RecordView::raw(key, payload?) });
         }
         let make = |extra: RecordExtra| {
@@ -133,14 +202,9 @@ impl Records {
             remove_invalid(&mut sequences, &invalid);
             remove_invalid(&mut views, &invalid);
         }
-        if sequences.is_empty() && annotations.is_none() {
-            return Ok((take(&views, None), invalid));
-        }
-        let mut batch = RecordBatch::from_iter(views.iter().copied()).with_sequences(sequences);
-        if let Some(annotations) = annotations {
-            annotations.apply(&mut batch, &invalid)?;
-        }
-        Ok((take(&views, Some(batch)), invalid))
+        let annotations = annotations.as_ref().map_or(Ok(Vec::new()), |all| all.of_valid(&invalid))?;
+        let taken = take(&ValidRecords { views, sequences, annotations, flags: &flags, invalid: &invalid });
+        Ok((taken, invalid))
     }
 }
 
@@ -175,40 +239,4 @@ fn record(&RecordView { key, payload, kind, .. }: &RecordView<'_>, extra: Record
 pub fn hrecord_payload(json: String) -> Result<Buffer> {
     let record = Record::hrecord_json_of_doubles(&json).map_err(|error| to_napi(&error))?;
     Ok(record.payload.to_vec().into())
-}
-
-/// An error of the records `start..end` of a call.
-#[napi(object, object_from_js = false)]
-pub struct RangeError {
-    pub start: u32,
-    pub end: u32,
-    /// JSON as in `errors.rs`.
-    pub error: String,
-}
-
-/// The outcome of every record of a call.
-#[napi(object, object_from_js = false)]
-pub struct Appended {
-    /// Three numbers per record; zeros where an error covers the record.
-    pub ids: Numbers<u64>,
-    pub errors: Vec<RangeError>,
-}
-
-impl From<AppendOutcome> for Appended {
-    fn from(outcome: AppendOutcome) -> Self {
-        let mut ids = Vec::with_capacity(outcome.ids.len() * 3);
-        for id in &outcome.ids {
-            match id {
-                Some(id) => ids.extend([id.shard_id, id.batch_id, u64::from(id.batch_index)]),
-                None => ids.extend([0; 3]),
-            }
-        }
-        let to_u32 = |offset| u32::try_from(offset).unwrap_or(u32::MAX);
-        let errors = outcome.errors.iter().map(|(range, error)| RangeError {
-            start: to_u32(range.start),
-            end: to_u32(range.end),
-            error: to_json(error),
-        });
-        Appended { errors: errors.collect(), ids: ids.into() }
-    }
 }

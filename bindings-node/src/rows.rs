@@ -9,6 +9,38 @@ use crate::errors::to_napi;
 use crate::port::{Limits, Port};
 use crate::row_values::batches_text;
 
+/// Keeps each part of a result below the maximum length of a JavaScript string.
+const PART_BATCHES: usize = 8;
+
+/// The whole result of a statement.
+#[napi(object, object_from_js = false)]
+pub struct StatementResult {
+    /// The rows as text, in parts.
+    pub parts: Vec<String>,
+    pub row_count: Option<f64>,
+    pub columns: Vec<String>,
+    /// As JSON.
+    pub warnings: String,
+}
+
+/// Reads a finite result to its end.
+pub async fn collect(result: &QueryDelivery, native: bool) -> hstreamdb::Result<StatementResult> {
+    let (query, mut parts) = (result.query(), Vec::new());
+    loop {
+        let batches = query.next_batches(PART_BATCHES).await?;
+        if batches.is_empty() {
+            break;
+        }
+        parts.push(batches_text(&batches, native)?);
+    }
+    Ok(StatementResult {
+        parts,
+        row_count: query.row_count().map(|count| count as f64),
+        columns: query.columns(),
+        warnings: json!(query.warnings()).to_string(),
+    })
+}
+
 #[napi]
 pub struct NativeRows {
     query: QueryDelivery,

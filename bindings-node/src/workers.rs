@@ -14,13 +14,13 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use hstreamdb::bindings::handlers::{
-    Cancellation, UnendedCall, begin_call, cancellation, cause_chain, exceeded_limit, keep_call, queue_call,
-    timeout_error, with_reported_calls,
+    Cancellation, UnendedCall, begin_call, cancellation, cause_chain, exceeded_limit, keep_call, next_step,
+    queue_call, timeout_error, with_reported_calls,
 };
 use hstreamdb::bindings::{
     InvalidRecord, decide_interruption, delivery_number, run_positions, with_worker_spawner,
 };
-use hstreamdb::{Consumer, FailureAction, HandlerContext, ReceivedBatch, RunOptions};
+use hstreamdb::{Consumer, FailureAction, FailureReason, HandlerContext, ReceivedBatch, RunOptions};
 use napi::bindgen_prelude::{Either, Env, Function, Result, Unknown};
 use napi_derive::napi;
 use parking_lot::Mutex;
@@ -291,6 +291,19 @@ impl NativeWorker {
         self.0.borrow().call.as_ref().is_none_or(|Call { context, .. }| {
             decide_interruption(context, is_run_aborted || cancellation(context).is_some())
         })
+    }
+
+    /// Says what the options make of a failure of the call.
+    #[napi]
+    pub fn next_step(&self, is_invalid_record: bool) -> Option<String> {
+        let worker = self.0.borrow();
+        let context = &worker.call.as_ref()?.context;
+        let reason = match cancellation(context) {
+            Some(Cancellation::Timeout) => FailureReason::Timeout,
+            _ if is_invalid_record => FailureReason::Invalid,
+            _ => FailureReason::Error,
+        };
+        next_step(context, reason, FailureAction::Default)
     }
 
     /// Sets the exception with which the call ends. `action` is an action name, or a retry delay in milliseconds.

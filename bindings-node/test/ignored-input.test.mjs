@@ -70,6 +70,22 @@ test('an unknown option gets one warning, and the call goes on', async () => {
   )
 })
 
+test('every form of append names the option that was meant', async () => {
+  await queue('misspelled')
+  const producer = await client.producer('misspelled')
+  const [options, message] = [{ delay: 1 }, /unknown option "delay".* the closest is delayMs; .*deliverAt/]
+  await assert.rejects(producer.append('a', options), message)
+  await assert.rejects(client.append('misspelled', 'a', options), message)
+  await assert.rejects(client.appendMany('misspelled', ['a'], null, options), message)
+  assert.match((await warningsOf(() => producer.appendMany(['a'], null, options))).join(), message)
+})
+
+test('bytes that become a long list get a warning with their field', async () => {
+  await queue('listed')
+  const warnings = await warningsOf(() => client.append('listed', { id: Buffer.of(1), photo: Buffer.alloc(1024) }))
+  assert.match(warnings.join(), /^field "photo" has bytes.*native: true/)
+})
+
 test('an option among the parameters of a query gets a warning', async () => {
   const warnings = await warningsOf(async () => {
     await client.select('SELECT 1', { nativ: true }).all()

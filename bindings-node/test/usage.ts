@@ -191,4 +191,14 @@ export async function typedCalls(client: HStreamClient): Promise<void> {
   })
 }
 
+export async function statements(client: HStreamClient): Promise<void> {
+  const codec = z.object({ km: z.number() })
+  const { rows, rowCount } = await client.execute('SELECT $1 AS km', [1], { codec })
+  use(rows[0]?.km.toFixed(), rowCount?.toFixed(), (await client.execute<Ride>('SELECT 1 AS km')).rows[0]?.km.toFixed())
+  // @ts-expect-error without a type, a column is unknown
+  use((await client.execute('SELECT 1 AS km')).rows[0]?.km.toFixed())
+  use((await client.executeQuery('DELETE FROM t RETURNING km', [], { codec }))[0]?.km.toFixed())
+  for await (const { value } of (await client.streamReader('s', { codec })).records()) use(value.km.toFixed())
+}
+
 function use(..._anything: unknown[]): void {}

@@ -464,9 +464,9 @@ export abstract class Calls extends Emitter<ClientEvents> {
 
   /**
    * Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW
-   * … AS SELECT …`. Prefer `executeQuery`, unless you need to choose the query's name or a
+   * … AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a
    * `namespace`, which is a prefix for the names in the statement. The query runs until it is
-   * terminated. It processes new records, or all records with `WITH (START = EARLIEST)`.
+   * terminated. It processes new records, or all records with an edition or `WITH (START = EARLIEST)`.
    *
    * Rejects with `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or the statement;
    * `UnimplementedError`; `OutcomeUnknownError`.
@@ -535,12 +535,12 @@ export abstract class Calls extends Emitter<ClientEvents> {
 
   /**
    * Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-   * and times have type labels such as `{"$numberLong": "22"}`. For a `SELECT`, prefer `select`, which
-   * returns plain values and results of any size. `params` has the values for the placeholders of an
+   * and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which
+   * returns plain values and the outcome of a change. `params` has the values for the placeholders of an
    * `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with
    * `WITH (WAIT = TRUE)` returns one row with its `rowCount`. With `RETURNING`, it returns the changed rows.
    *
-   * With `native: true` the rows have numbers, `Date` and other native values instead of labels.
+   * With an edition or `native: true`, the rows have numbers, `Date` and other native values instead of labels.
    *
    * Rejects with `InvalidArgumentError` if the server rejects the statement; `NotFoundError`; `AlreadyExistsError`;
    * `InternalError` if execution fails; `UnimplementedError`; `OutcomeUnknownError`.
@@ -593,10 +593,10 @@ export abstract class Calls extends Emitter<ClientEvents> {
 
   /**
    * Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-   * `select`, which returns plain values and results of any size. Use this call if you need the
+   * `execute`, which returns plain values and results of any size. Use this call if you need the
    * labels, or `namespace`, which is a prefix for the names in the statement.
    *
-   * With `native: true` the rows have numbers, `Date` and other native values instead of labels.
+   * With an edition or `native: true`, the rows have numbers, `Date` and other native values instead of labels.
    *
    * Rejects with `InvalidArgumentError` if the statement is not a `SELECT`; `NotFoundError` if it does not name a view;
    * `InternalError` if execution fails; `UnimplementedError`.

@@ -1,5 +1,6 @@
-/** The client: `connect`, management calls, and methods that create producers, consumers and readers. */
+/** The client: management calls, and methods that create producers, consumers and readers. */
 import { addBulkAnnotations, addAnnotations, type AppendAnnotations, type BulkAnnotations } from './annotations.js'
+import { checkDirectOptions } from './append-options.js'
 import { AppendQueue, DirectAppends } from './append-queue.js'
 import { ReceivedBatch } from './batch.js'
 import { Calls, type CallOptions } from './calls.js'
@@ -7,20 +8,11 @@ import { conversionsOf, type CodecOption } from './codec.js'
 import { Consumer } from './consumer.js'
 import { native } from './errors.js'
 import { eventOf, type ClientEvents } from './events.js'
+import { decodeResult, execute, type StatementResult } from './execute.js'
 import { callingHandler } from './handler-call.js'
 import { nativeRowOf } from './labels.js'
-import { startLogging } from './logger.js'
-import {
-  binding,
-  type Appended,
-  type InvalidRecord,
-  type NativeBatch,
-  type NativeClient,
-  type NativeReader,
-  type Question,
-  type ReadTarget,
-} from './native.js'
-import type { ClientOptions, ConsumerOptions, PolledReaderOptions, ProducerOptions, ReaderOptions } from './options.js'
+import type { Appended, InvalidRecord, NativeBatch, NativeClient, NativeReader, ReadTarget } from './native.js'
+import type { ConsumerOptions, PolledReaderOptions, ProducerOptions, ReaderOptions } from './options.js'
 import {
   Outbox,
   readyMany,
@@ -33,50 +25,28 @@ import {
 } from './outbox.js'
 import { type Outcome, idOf, outcomesOf, storedIds } from './outcome.js'
 import { parametersText, type QueryParameters } from './parameters.js'
-import { KeepAlive, afterwards, ask, listen, port, serve } from './port.js'
+import { afterwards, ask, listen, type KeepAlive } from './port.js'
 import { Producer } from './producer.js'
 import { KeyReader, PolledReader, Reader, ShardReader, StreamReader } from './reader.js'
 import type { RecordId } from './record-id.js'
-import type { ReceivedRecord } from './record.js'
+import type { ReceivedRecord, ValueOptions } from './record.js'
 import type { Node, Row } from './resources.js'
-import { Rows, type PendingRows, type QueryOptions } from './rows.js'
-import { Tracing, type TracerProvider } from './tracing.js'
-import { describe, fromText, messageOf, refuse, toText } from './values.js'
+import type { RowOptions } from './row-values.js'
+import { Rows, type PendingRows } from './rows.js'
+import { statementOf, type QueryOptions } from './statement.js'
+import type { Tracing } from './tracing.js'
+import { describe, fromText, refuse, toText } from './values.js'
 import { warnOfUnknown } from './warnings.js'
 
 /** Default timeout of `close`, in milliseconds. */
 const CLOSE_TIMEOUT_MS = 30_000
 
-/** An authentication token and its lifetime. */
-export interface Token {
-  /** Sent as `Basic <token>`. A token that starts with `Basic ` or `Bearer ` is sent unchanged. */
-  token: string
-  /**
-   * Lifetime in milliseconds. The client renews the token shortly before it expires. Default: until a server rejects
-   * it.
-   */
-  validForMs?: number | undefined
-}
-
-/** Options of `connect`: the client options, two callbacks and tracing. */
-export interface ConnectOptions extends ClientOptions, CallOptions {
-  /**
-   * Returns the token for the `authorization` header. Called before the first call, shortly before the token expires,
-   * and when a server rejects it.
-   */
-  tokenProvider?: (() => string | Token | Promise<string | Token>) | undefined
-  /** Returns the addresses of a host, instead of the system resolver. Called for every new connection. */
-  nameResolver?: ((host: string) => readonly string[] | Promise<readonly string[]>) | undefined
-  /**
-   * Creates OpenTelemetry spans for appends and handlers, and passes the trace context in the attributes of records.
-   * `true` uses the global tracer provider. Needs the package `@opentelemetry/api`. Default: false.
-   */
-  tracing?: boolean | TracerProvider | undefined
-}
-
 /** Options of `client.append` and `client.appendMany`. */
 export type DirectOptions = Omit<AppendOptions, keyof CallOptions | 'sequence'> &
-  Pick<ProducerOptions, 'compression' | 'compressionLevel' | 'retryMaxAttempts'> &
+  Pick<
+    ProducerOptions,
+    'compression' | 'compressionLevel' | 'retryMaxAttempts' | 'deliveryTimeoutMs' | 'onMisfit' | 'convert'
+  > &
   CallOptions
 
 type BulkOptions = Omit<DirectOptions, 'key' | 'attributes' | keyof AppendAnnotations> &
@@ -86,61 +56,13 @@ type Keys = string | null | readonly (string | null)[]
 /** A value of a codec, or a record to forward. The index keeps TypeScript from inferring `T` from the value. */
 type Given<T> = [T][T extends unknown ? 0 : never] | ReceivedRecord
 
-/**
- * Connects to a cluster.
- *
- * @param url `hstream://host:6570,host2`, or `hstreams://...` for TLS. One reachable node is enough.
- * @param options see `ConnectOptions`. `signal` aborts the attempt.
- */
-export async function connect(url: string, options: ConnectOptions = {}): Promise<HStreamClient> {
-  const { signal, timeoutMs, tokenProvider, nameResolver, tracing: traced, ...settings } = options
-  const tracing = Tracing.of(traced)
-  startLogging()
-  const text = toText(settings)
-  const functions = {
-    tokenProvider: answering('tokenProvider', tokenProvider, async (provide) => {
-      const token = await provide()
-      return typeof token === 'string' ? { token } : token
-    }),
-    nameResolver: answering('nameResolver', nameResolver, (resolve, { text: host }) => resolve(host!)),
-  }
-  const stop = () => Object.values(functions).forEach((served) => served?.stop())
-  const numbers = { tokenProvider: functions.tokenProvider?.to, nameResolver: functions.nameResolver?.to }
-  const keepAlive = new KeepAlive()
-  try {
-    const inner = await ask<NativeClient>(keepAlive, `connect to ${url}`, { signal, timeoutMs }, (...to) =>
-      binding.connect(port, ...to, url, text, numbers),
-    )
-    return HStreamClient.of(inner, keepAlive, tracing, stop)
-  } catch (error) {
-    stop()
-    throw error
-  }
-}
-
-/** Serves the core's requests to an application callback. */
-function answering<F extends (...args: never[]) => unknown>(
-  option: string,
-  provide: F | undefined,
-  answer: (provide: F, question: Question) => unknown,
-): ReturnType<typeof serve> | undefined {
-  if (provide === undefined || provide === null) return undefined
-  if (typeof provide !== 'function') throw refuse(`${option} is a function, not ${describe(provide)}`)
-  return serve(async (question: Question) => {
-    try {
-      question.reply.give(JSON.stringify((await answer(provide, question)) ?? null))
-    } catch (error) {
-      question.reply.fail(messageOf(error), error)
-    }
-  })
-}
-
 /** A client of a cluster, returned by `connect`. A closed client never keeps the process alive. */
 export class HStreamClient extends Calls implements AsyncDisposable {
   #native: NativeClient
   #keepAlive: KeepAlive
   #tracing: Tracing | undefined
   #stopServing: () => void
+  #hasNativeValues: boolean
   #isHeard = false
   #directAppends = new DirectAppends()
 
@@ -152,6 +74,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   ) {
     super()
     this.#native = inner
+    this.#hasNativeValues = inner.hasNativeValues
     this.#keepAlive = keepAlive
     this.#tracing = tracing
     this.#stopServing = stopServing
@@ -181,14 +104,13 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /**
    * Appends one record without a producer and resolves with its id once it is stored.
    *
-   * Prefer `producer.append`, which has more options and pipelines its appends. Use this call for an occasional record,
-   * where keeping a producer is not worthwhile.
+   * For many records, prefer `producer.append`, which keeps their order without a wait for each.
    */
   append(stream: string, payload: Payload | Fields, options?: DirectOptions & { codec?: undefined }): Promise<RecordId>
   /**
    * Appends one value of a codec without a producer.
    *
-   * Prefer `producer.append`. Use this call for an occasional record.
+   * For many records, prefer `producer.append`.
    */
   append<T>(stream: string, value: Given<T>, options: DirectOptions & CodecOption<T>): Promise<RecordId>
   async append(
@@ -197,7 +119,9 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     options: DirectOptions & CodecOption<unknown> = {},
   ): Promise<RecordId> {
     const { key, attributes, codec, idempotencyKey, deliverAt, delayMs, ...rest } = options
-    const records = [readyWith(conversionsOf(codec)?.encode)(payload as Payload, key, attributes)]
+    const records = [
+      readyWith(conversionsOf(codec)?.encode, this.#hasNativeValues)(payload as Payload, key, attributes),
+    ]
     addAnnotations(records[0]!, { idempotencyKey, deliverAt, delayMs })
     return await this.#send(stream, records, false, rest, (outcomes) => idOf(outcomes[0]!))
   }
@@ -231,7 +155,12 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     options: BulkOptions & CodecOption<unknown> = {},
   ): Promise<RecordId[]> {
     const { attributes, codec, idempotencyKeys, deliverAt, delayMs, ...rest } = options
-    const records = readyMany(payloads as Iterable<Payload>, keys, attributes, readyWith(conversionsOf(codec)?.encode))
+    const records = readyMany(
+      payloads as Iterable<Payload>,
+      keys,
+      attributes,
+      readyWith(conversionsOf(codec)?.encode, this.#hasNativeValues),
+    )
     addBulkAnnotations(records, { idempotencyKeys, deliverAt, delayMs })
     return await this.#send(stream, records, true, rest, storedIds)
   }
@@ -244,7 +173,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     idsOf: (outcomes: Outcome[]) => Ids,
   ): Promise<Ids> {
     const submit = (left: CallOptions) => {
-      const write = async () => idsOf(await this.#write(stream, records, { ...options, ...left }))
+      const write = async () => idsOf(await this.#write(stream, records, isBulk, { ...options, ...left }))
       return this.#tracing?.send(stream, records, isBulk, write) ?? write()
     }
     if (!records.some((record) => record.pending !== undefined)) return await submit({})
@@ -254,8 +183,10 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async #write(
     stream: string,
     records: Ready[],
+    isBulk: boolean,
     { signal, timeoutMs, ...settings }: Omit<DirectOptions, 'key' | 'attributes'>,
   ): Promise<Outcome[]> {
+    checkDirectOptions(settings, isBulk)
     const outbox = new Outbox()
     records.forEach((record) => outbox.push(record))
     const columns = outbox.take()
@@ -280,7 +211,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /** Starts a consumer of a subscription. Aborting `signal` stops the consumer. */
   consumer<T = unknown>(
     subscription: string,
-    options?: ConsumerOptions & CodecOption<T> & CallOptions,
+    options?: ConsumerOptions & ValueOptions & CodecOption<T> & CallOptions,
   ): Promise<Consumer<T>> {
     return Consumer.start(this.#native, this.#keepAlive, this.#tracing, subscription, options)
   }
@@ -294,15 +225,15 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async shardReader<T = unknown>(
     stream: string,
     shard: bigint,
-    options?: ReaderOptions & CodecOption<T> & Signal,
+    options?: ReaderOptions & ValueOptions & CodecOption<T> & Signal,
   ): Promise<ShardReader<T>> {
     return this.#reader<ShardReader<T>>(ShardReader, stream, { shard, onlyShard: false }, options)
   }
 
-  /** Opens a reader for all shards of a stream. This is the recommended way to replay a stream. */
+  /** Opens a reader for all shards of a stream. This is the recommended way to replay a stream: loop over its `records()`. */
   async streamReader<T = unknown>(
     stream: string,
-    options?: ReaderOptions & CodecOption<T> & Signal,
+    options?: ReaderOptions & ValueOptions & CodecOption<T> & Signal,
   ): Promise<StreamReader<T>> {
     return this.#reader<StreamReader<T>>(StreamReader, stream, { onlyShard: false }, options)
   }
@@ -315,7 +246,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    */
   async singleShardReader<T = unknown>(
     stream: string,
-    options?: ReaderOptions & CodecOption<T> & Signal,
+    options?: ReaderOptions & ValueOptions & CodecOption<T> & Signal,
   ): Promise<ShardReader<T>> {
     return this.#reader<ShardReader<T>>(ShardReader, stream, { onlyShard: true }, options)
   }
@@ -328,7 +259,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async keyReader<T = unknown>(
     stream: string,
     key: string,
-    options?: ReaderOptions & CodecOption<T> & Signal,
+    options?: ReaderOptions & ValueOptions & CodecOption<T> & Signal,
   ): Promise<KeyReader<T>> {
     return this.#reader<KeyReader<T>>(KeyReader, stream, { key, onlyShard: false }, options)
   }
@@ -337,14 +268,14 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     Class: { prototype: R },
     stream: string,
     of: ReadTarget,
-    { signal, codec, ...settings }: ReaderOptions & { codec?: unknown } & Signal = {},
+    { signal, codec, native: isNative, ...settings }: ReaderOptions & ValueOptions & { codec?: unknown } & Signal = {},
   ): Promise<R> {
     const decode = conversionsOf(codec)?.decode
     const text = toText(settings)
     const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.reader(...to, stream, of, text),
     )
-    return Reader.of(Class, inner, this.#keepAlive, { decode }, signal)
+    return Reader.of(Class, inner, this.#keepAlive, { decode, isNative: isNative ?? this.#hasNativeValues }, signal)
   }
 
   /**
@@ -356,15 +287,21 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async polledReader<T = unknown>(
     stream: string,
     shard: bigint,
-    options: PolledReaderOptions & CodecOption<T> & Signal = {},
+    options: PolledReaderOptions & ValueOptions & CodecOption<T> & Signal = {},
   ): Promise<PolledReader<T>> {
-    const { signal, codec, ...settings } = options
+    const { signal, codec, native: isNative, ...settings } = options
     const decode = conversionsOf(codec)?.decode
     const text = toText(settings)
     const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.polledReader(...to, stream, shard, text),
     )
-    return PolledReader.of<PolledReader<T>>(PolledReader, inner, this.#keepAlive, { decode }, signal)
+    return PolledReader.of<PolledReader<T>>(
+      PolledReader,
+      inner,
+      this.#keepAlive,
+      { decode, isNative: isNative ?? this.#hasNativeValues },
+      signal,
+    )
   }
 
   /**
@@ -386,17 +323,70 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     const batches = await ask<NativeBatch[]>(this.#keepAlive, `read shard reader "${readerId}"`, options, (...to) =>
       this.#native.readShardReader(...to, readerId, maxBatches, waitMs),
     )
-    return batches.map((batch) => ReceivedBatch.of(batch))
+    return batches.map((batch) => ReceivedBatch.of(batch, { isNative: this.#hasNativeValues }))
+  }
+
+  /**
+   * Runs any SQL statement that ends: a `SELECT` over stored data, a change, a definition or a `SHOW`. Resolves with its
+   * rows and their count once it has taken effect. For `EMIT CHANGES`, use `query`.
+   *
+   * The option `codec` validates and converts each row. Without it, `T` is only an assertion.
+   *
+   * Rejects with the statement's error, which has a `sqlstate`. After `OutcomeUnknownError`, a change may have been
+   * applied. After a `CodecError` for one of its rows, it has been.
+   */
+  execute<T = Row>(sql: string, options?: QueryOptions & CodecOption<T>): Promise<StatementResult<T>>
+  /** Runs a statement with values for its placeholders: an array for `$1` and `?`, an object for `$name` and `:name`. */
+  execute<T = Row>(
+    sql: string,
+    params: QueryParameters | null | undefined,
+    options?: QueryOptions & CodecOption<T>,
+  ): Promise<StatementResult<T>>
+  async execute<T = Row>(
+    sql: string,
+    params?: QueryParameters | null,
+    options?: QueryOptions & CodecOption<T>,
+  ): Promise<StatementResult<T>> {
+    return await execute(this.#native, this.#keepAlive, sql, statementOf(this.#native, 'execute', sql, params, options))
+  }
+
+  /** Runs a statement with a list of parameters. Prefer `execute`. */
+  override executeQuery<T = Row>(sql: string, params: readonly unknown[]): Promise<T[]>
+  /** Runs a statement with parameters and options, such as a codec for its rows. Prefer `execute`. */
+  override executeQuery<T = Row>(
+    sql: string,
+    params: QueryParameters | null | undefined,
+    options: RowOptions & CodecOption<T> & CallOptions,
+  ): Promise<T[]>
+  /**
+   * Runs a statement and returns the server's reply. Unless `native` applies, its rows have type labels such as
+   * `{ $numberLong: '22' }`.
+   *
+   * Prefer `execute`, which also runs a `SELECT`, and returns the outcome of every change.
+   */
+  override executeQuery(
+    sql: string,
+    options?: { params?: QueryParameters | undefined } & RowOptions & CallOptions,
+  ): Promise<Row[]>
+  override async executeQuery(
+    sql: string,
+    params?: object | null,
+    options?: RowOptions & CodecOption<unknown> & CallOptions,
+  ): Promise<unknown[]> {
+    if (options === undefined && !Array.isArray(params)) return await super.executeQuery(sql, params as CallOptions)
+    const { codec, ...others } = { ...options, params: params ?? undefined }
+    const decode = conversionsOf(codec)?.decode
+    if (decode === undefined) return await super.executeQuery(sql, others)
+    return await decodeResult(decode, await super.executeQuery(sql, { ...others, native: false }))
   }
 
   /**
    * Follows a `SELECT … EMIT CHANGES`. Iterate over the result with `for await`. For a result that ends, prefer
-   * `select`.
+   * `execute`.
    *
    * A `SELECT` from a stream is a push query. It sees the records that are appended after the promise resolves, or all
    * records with `WITH (START = EARLIEST)`. It ends at its `LIMIT`, or when you leave the loop, call `close` or abort
-   * `signal`. Without `EMIT CHANGES`, a `SELECT` from a view or without `FROM` ends after its last row. Use
-   * `executeQuery` for other statements.
+   * `signal`. Without `EMIT CHANGES`, a `SELECT` from a view or without `FROM` ends after its last row.
    *
    * The server binds `params` to the placeholders, so the values need no quoting. The option `codec` validates and
    * converts each row. Without it, `T` is only an assertion.
@@ -409,7 +399,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /**
    * Starts a `SELECT` with values for its placeholders: an array for `$1` and `?`, an object for `$name` and `:name`.
    *
-   * For a result that ends, prefer `select`.
+   * For a result that ends, prefer `execute`.
    */
   query<T = Row>(
     sql: string,
@@ -425,8 +415,9 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   }
 
   /**
-   * Runs a `SELECT` over stored data, so the rows always end. This is the recommended way to query once. `all()`
-   * collects the rows. The arguments and the rows are those of `query`.
+   * Streams the rows of a `SELECT` over stored data. The arguments and the rows are those of `query`.
+   *
+   * Prefer `execute`, unless the result is too large for memory.
    *
    * The `SELECT` reads the records that its streams hold when it starts, and the current rows of its views. Leaving the
    * loop, `close` and `signal` cancel it on the server.
@@ -434,7 +425,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    * Rejects with `InvalidArgumentError` if the statement has `EMIT CHANGES` or exceeds its memory limit.
    */
   select<T = Row>(sql: string, options?: QueryOptions & CodecOption<T>): PendingRows<T>
-  /** Reads stored data, with values for the statement's placeholders. */
+  /** Reads stored data, with values for the statement's placeholders. Prefer `execute`, unless the result is large. */
   select<T = Row>(
     sql: string,
     params: QueryParameters | null | undefined,
@@ -510,10 +501,12 @@ export class HStreamClient extends Calls implements AsyncDisposable {
 
   /** @internal */
   protected override async callForRows(name: string, placed: object, last?: { native?: unknown }): Promise<Row[]> {
-    if (last?.native === undefined) return this.call(name, placed, last)
-    const { native: isNative, ...others } = last
-    const rows = await this.call<Row[]>(name, placed, others)
-    return isNative ? rows.map(nativeRowOf) : rows
+    const rows = await this.call<Row[]>(
+      name,
+      placed,
+      last?.native === undefined ? last : { ...last, native: undefined },
+    )
+    return (last?.native ?? this.#hasNativeValues) ? rows.map(nativeRowOf) : rows
   }
 
   /** @internal */

@@ -15,7 +15,7 @@ import type { NativeBatch, NativeClient, NativeConsumer } from './native.js'
 import type { ConsumerOptions } from './options.js'
 import { ask, listen, onAbort, KeepAlive } from './port.js'
 import { idColumn, type RecordId } from './record-id.js'
-import { BatchRecord, type ReceivedRecord } from './record.js'
+import { BatchRecord, type ReceivedRecord, type ValueOptions } from './record.js'
 import { onSignal } from './signals.js'
 import { readableOf, type ReadableOptions } from './streams.js'
 import type { Tracing } from './tracing.js'
@@ -102,9 +102,9 @@ export class Consumer<T = unknown>
     keepAlive: KeepAlive,
     tracing: Tracing | undefined,
     subscription: string,
-    options: ConsumerOptions & CodecOption<T> & CallOptions = {},
+    options: ConsumerOptions & ValueOptions & CodecOption<T> & CallOptions = {},
   ): Promise<Consumer<T>> {
-    const { signal, timeoutMs, codec, ...settings } = options
+    const { signal, timeoutMs, codec, native, ...settings } = options
     const decode = conversionsOf(codec)?.decode
     const consumer = new Consumer<T>(subscription, keepAlive, tracing)
     const listener = listen(consumer, (consumer, text: string) => consumer.#hear(text))
@@ -117,7 +117,11 @@ export class Consumer<T = unknown>
     )
     consumer.#native = inner
     consumer.#forgetExit = leaveAtExit(inner)
-    consumer.#source = { acker: wrapAcker(inner.acker(), noteRejection), decode }
+    consumer.#source = {
+      acker: wrapAcker(inner.acker(), noteRejection),
+      decode,
+      isNative: native ?? client.hasNativeValues,
+    }
     // It may have been aborted while the consumer started.
     if (signal?.aborted) consumer.#abort()
     else if (signal) consumer.#forgetSignal = onAbort(signal, consumer.#abort)
@@ -169,7 +173,7 @@ export class Consumer<T = unknown>
    * ended the consumer. If a handler failure stopped it, the error's `cause` is the handler's exception.
    *
    * The options set the concurrency and the failure policy. By default one handler runs at a time, and a failed batch
-   * is logged and redelivered after the ack timeout, or on a job queue after its back-off.
+   * is logged and redelivered: after a back-off with an edition or on a job queue, otherwise after the ack timeout.
    * Handlers see the `AsyncLocalStorage` context of this call.
    *
    * A handler that could never run, such as a generator function, is refused with `InvalidArgumentError`.
@@ -201,15 +205,15 @@ export class Consumer<T = unknown>
       keepAlive: this.#keepAlive,
       source: this.#source,
       tracing: this.#tracing,
-      report: (failure) => this.#report(failure),
+      report: (failure, nextStep) => this.#report(failure, nextStep),
     }
   }
 
-  #report(failure: HandlerFailure): void {
+  #report(failure: HandlerFailure, nextStep: string | undefined): void {
     try {
-      if (!this.emit('failure', failure)) logFailure('the handler', this.subscription, failure)
+      if (!this.emit('failure', failure)) logFailure('the handler', this.subscription, failure, nextStep)
     } catch (error) {
-      logFailure('the handler', this.subscription, failure)
+      logFailure('the handler', this.subscription, failure, nextStep)
       logFailure('a failure listener', this.subscription, { ...failure, error })
     }
   }

@@ -22,12 +22,21 @@ const MAX_CAUSES = 16
  */
 export type FailureAction = 'skip' | 'acknowledge' | 'nack' | 'reject' | 'stop' | number
 
-/** Logs an exception of the application's function `actor`, with its stack and causes. */
-export function logFailure(actor: string, subscription: string, { error, batch, tries }: HandlerFailure): void {
+/** Logs an exception of the application's function `actor`, with its stack and causes, and what happens next. */
+export function logFailure(
+  actor: string,
+  subscription: string,
+  { error, batch, tries }: HandlerFailure,
+  nextStep?: string,
+): void {
   const [first] = batch.ids
   const subject = batch.length === 1 ? `record ${first}` : `${batch.length} records from ${first}`
   const attempt = `${(batch.deliveryCount ?? 1) > 1 ? `delivery ${batch.deliveryCount}, ` : ''}attempt ${tries}`
-  log('error', `${actor} of subscription "${subscription}" failed on ${subject} (${attempt}): ${inspect(error)}`)
+  const outcome = nextStep === undefined ? '' : `\n(${nextStep})`
+  log(
+    'error',
+    `${actor} of subscription "${subscription}" failed on ${subject} (${attempt}): ${inspect(error)}${outcome}`,
+  )
 }
 
 /** Returns the messages of an exception's causes, including the errors of an `AggregateError`, the nearest first. */

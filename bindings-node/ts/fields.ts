@@ -6,14 +6,16 @@ import { types } from 'node:util'
 import { Decimal } from './decimal.js'
 import { HStreamError } from './errors.js'
 import { SqlText } from './sql-times.js'
-import { exactTextOf, isReadBytes, storedBinary, storedInteger } from './stored-forms.js'
+import { exactTextOf, isReadBytes, nativeLabelOf, storedBinary, storedInteger } from './stored-forms.js'
 import { encodeStruct } from './struct-encoder.js'
 import { withoutJsonForRow } from './to-json.js'
-import { describe, isFieldKey, isOpaque, isPlain, refuse } from './values.js'
+import { describe, isBytes, isFieldKey, isOpaque, isPlain, refuse } from './values.js'
 import { warn } from './warnings.js'
 
 /** Exceeds the maximum depth of an HRecord, and ends the check of a cycle. */
 const MAX_DEPTH = 32
+/** From this size, bytes that become a list of numbers get a warning. */
+const LARGE_BYTES = 1024
 
 /** The payload of a record. */
 export interface Encoded {
@@ -30,12 +32,13 @@ export function encodeFields(stored: unknown): Encoded {
   return { payload: encodeStruct(stored) ?? hrecordJson(stored), hrecord: true }
 }
 
-export function hrecordJson(payload: object): string {
+/** With `isNative`, times, decimals and bytes get their type labels. */
+export function hrecordJson(payload: object, isNative = false): string {
   let text: string | undefined
   try {
-    text = isJson(payload, 0) ? JSON.stringify(payload) : undefined
+    text = isJson(payload, 0, isNative) ? JSON.stringify(payload) : undefined
     // Only half a surrogate pair is written as such an escape.
-    if (text === undefined || text.includes('\\ud')) text = JSON.stringify(payload, converter())
+    if (text === undefined || text.includes('\\ud')) text = JSON.stringify(payload, converter(isNative))
   } catch (error) {
     if (error instanceof HStreamError) throw error
     throw refuse(`the payload cannot be written as JSON: ${(error as Error).message}`)
@@ -44,21 +47,22 @@ export function hrecordJson(payload: object): string {
 }
 
 /** Whether a value needs no conversion. Most do not, and `JSON.stringify` is faster without a replacer. */
-function isJson(value: unknown, depth: number): boolean {
+function isJson(value: unknown, depth: number, isNative: boolean): boolean {
   if (typeof value === 'number') return Number.isFinite(value)
   if (typeof value === 'string' || typeof value === 'boolean' || value === undefined || value === null) return true
   if (typeof value !== 'object' || depth > MAX_DEPTH) return false
-  if ('toJSON' in value) return types.isDate(value) && !Number.isNaN(value.getTime()) && !exactTextOf(value)
-  if (Array.isArray(value)) return value.every((item) => isJson(item, depth + 1))
+  if ('toJSON' in value)
+    return !isNative && types.isDate(value) && !Number.isNaN(value.getTime()) && !exactTextOf(value)
+  if (Array.isArray(value)) return value.every((item) => isJson(item, depth + 1, isNative))
   if (!isPlain(value)) return false
   for (const name in value) {
-    if (!isJson(value[name], depth + 1)) return false
+    if (!isJson(value[name], depth + 1, isNative)) return false
   }
   return true
 }
 
 /** A replacer for one call of `JSON.stringify`, which has applied `toJSON` to each value already. */
-function converter(): (this: Record<string, unknown>, name: string, value: unknown) => unknown {
+function converter(isNative: boolean): (this: Record<string, unknown>, name: string, value: unknown) => unknown {
   const paths = new Map<unknown, string>()
   // The same result for the same source, so that `JSON.stringify` finds cycles.
   const converted = new Map<object, unknown>()
@@ -71,9 +75,12 @@ function converter(): (this: Record<string, unknown>, name: string, value: unkno
     }
     const original = this[name]
     if (types.isDate(original) && Number.isNaN(original.getTime())) fail('the Date is invalid')
-    if (original instanceof Decimal) warnOfDecimal(path)
-    const exact = typeof original === 'object' ? exactFormOf(original) : undefined
-    if (exact !== undefined) return exact
+    if (typeof original === 'object') {
+      const exact = (isNative ? nativeLabelOf(original) : undefined) ?? exactFormOf(original)
+      if (exact !== undefined) return exact
+      if (original instanceof Decimal) warnOfField(path, DECIMAL_AS_STRING)
+      if (isBytes(original) && original.length >= LARGE_BYTES) warnOfField(path, BYTES_AS_LIST)
+    }
     if (given === undefined && original !== undefined) fail('its toJSON gives nothing')
     const value: unknown = withoutJsonForRow(original) ?? (types.isBoxedPrimitive(given) ? given.valueOf() : given)
     if (!name.isWellFormed() || (typeof value === 'string' && !value.isWellFormed()))
@@ -90,14 +97,16 @@ function converter(): (this: Record<string, unknown>, name: string, value: unkno
   }
 }
 
-let hasWarnedOfDecimal = false
+const DECIMAL_AS_STRING = 'a Decimal, which is stored as a string without a codec, so SQL does not read it as a number'
+const BYTES_AS_LIST = 'bytes, which are stored as a list of numbers without a codec, at 11 times their size'
+const reported = new Set<string>()
 
-function warnOfDecimal(path: string): void {
-  if (hasWarnedOfDecimal) return
-  hasWarnedOfDecimal = true
+/** Warns about the first field with this problem. */
+function warnOfField(path: string, problem: string): void {
+  if (reported.has(problem)) return
+  reported.add(problem)
   warn(
-    `field ${JSON.stringify(path)} has a Decimal, which is stored as a string without a codec, so SQL does not read it ` +
-      'as a number; append with a codec, or convert it to a string first',
+    `field ${JSON.stringify(path)} has ${problem}; connect with native: true, append with a codec, or convert it to a string first`,
   )
 }
 

@@ -24,7 +24,7 @@ export interface Runner {
   keepAlive: KeepAlive
   source: Source
   tracing: Tracing | undefined
-  report(failure: HandlerFailure): void
+  report(failure: HandlerFailure, nextStep: string | undefined): void
 }
 
 /** What the calls of a run share. @internal */
@@ -119,9 +119,9 @@ export class HandlerCall extends AsyncResource {
   }
 
   /** Reports an exception, unless the handler has only followed a signal. */
-  report(error: unknown): void {
+  report(error: unknown, nextStep?: string): void {
     if ([this.#controller?.signal, this.#run.signal].some((signal) => signal && isAbortBy(signal, error))) return
-    this.#enter(() => this.#run.report(this.#failure(error)))
+    this.#enter(() => this.#run.report(this.#failure(error), nextStep))
   }
 
   /** Asks `onFailure` for the action. That counts as part of the handler, so it can time out too. */

@@ -1,12 +1,21 @@
 /**
- * HStreamDB client. Start with {@link connect}.
+ * HStreamDB client. Start with {@link connect} and the option `edition: 2027`.
+ *
+ * A new program needs these calls of {@link HStreamClient}:
+ *
+ * - `createStream`, `createSubscription` and `createQueue` create resources.
+ * - `append` writes a record, and a `producer` writes many.
+ * - A `consumer` processes them with `runRecords` or `run`.
+ * - A `streamReader` replays them with `records`.
+ * - `execute` runs a SQL statement, and `query` follows one with `EMIT CHANGES`.
  *
  * @module hstreamdb
  */
 export { ReceivedBatch } from './batch.js'
 export type * from './calls.js'
-export { HStreamClient, connect, type ConnectOptions, type DirectOptions, type Token } from './client.js'
+export { HStreamClient, type DirectOptions } from './client.js'
 export { lenientCodec, storeDefaults, strictCodec, type Codec, type CodecOption, type ProtobufType } from './codec.js'
+export { connect, type ConnectOptions, type Token } from './connect.js'
 export { Consumer, type ConsumerStats, type StopReport } from './consumer.js'
 export { Decimal } from './decimal.js'
 export {
@@ -37,6 +46,7 @@ export type {
   HandlerFailure,
   ProducerEvents,
 } from './events.js'
+export type { StatementResult } from './execute.js'
 export type { FailureAction } from './failures.js'
 export type { HandlerContext } from './handler-context.js'
 export type { RunOptions } from './handlers.js'
@@ -48,11 +58,12 @@ export type { QueryParameters } from './parameters.js'
 export { StreamPosition } from './position.js'
 export { Producer, type CloseReport } from './producer.js'
 export { KeyReader, PolledReader, Reader, ShardReader, StreamReader, type ReadGap } from './reader.js'
-export { RecordId, type ReceivedRecord } from './record.js'
+export { RecordId, type ReceivedRecord, type ValueOptions } from './record.js'
 export type * from './resources.js'
 export type { RowOptions } from './row-values.js'
-export { Rows, type PendingRows, type QueryOptions, type QueryWarning, type ScanProgress } from './rows.js'
+export { Rows, type PendingRows, type ScanProgress } from './rows.js'
 export { SqlDate, SqlInterval, SqlTime } from './sql-times.js'
 export type { StandardSchema } from './standard-schema.js'
+export type { QueryOptions, QueryWarning } from './statement.js'
 export type { ReadableOptions, WritableOptions } from './streams.js'
 export type { TracerProvider } from './tracing.js'

@@ -12,8 +12,9 @@ import { binding } from './native.js'
 import { rowsOf } from './row-values.js'
 import { SqlText } from './sql-times.js'
 import { textOfPath, type Path } from './standard-schema.js'
-import { parseDate, readBytes, storedBinary, storedDate, storedInteger } from './stored-forms.js'
-import { hasHiddenContent, isBytes, isPlain, refuse } from './values.js'
+import { nativeLabelOf, parseDate, readBytes, storedInteger } from './stored-forms.js'
+import { withJsonForRow } from './to-json.js'
+import { hasHiddenContent, isPlain, refuse } from './values.js'
 
 /** Maximum nesting depth of an HRecord. It also ends a cycle. */
 const MAX_DEPTH = 30
@@ -24,13 +25,9 @@ export function withLabels(value: unknown, path: Path = []): unknown {
   if (typeof value !== 'object' || value === null) return value
   if (isPlain(value)) return labelFields(value, 'toJSON' in value ? { ...value } : undefined, path)
   if (Array.isArray(value)) return labelItems(value, path)
-  if (value instanceof Decimal) return { $numberDecimal: value.digits }
-  if (value instanceof SqlText) return value.stored()
-  if (types.isDate(value)) {
-    if (Number.isNaN(value.getTime())) throw unstorable(path, 'the Date is invalid')
-    return storedDate(value)
-  }
-  if (isBytes(value)) return storedBinary(value)
+  const label = value instanceof SqlText ? value.stored() : nativeLabelOf(value)
+  if (label !== undefined) return label
+  if (types.isDate(value)) throw unstorable(path, 'the Date is invalid')
   if (typeof (value as { toJSON?: unknown }).toJSON === 'function') return value
   if (types.isSet(value)) return labelItems([...value], path)
   if (types.isMap(value)) return new Map(Array.from(value, ([key, item]) => [key, inner(item, String(key), path)]))
@@ -113,6 +110,21 @@ export function nativeContentOf(stored: unknown): unknown {
   if (Array.isArray(stored)) return mapItems(stored, nativeOf)
   if (isPlain(stored)) return mapFields(stored, nativeOf)
   return stored instanceof LongNumber ? stored.native() : stored
+}
+
+/** Like `nativeContentOf`, for a record without a codec. As with a row, `JSON.stringify` takes its large integers. */
+export function nativeRecordOf(stored: unknown): unknown {
+  const record = nativeContentOf(stored)
+  allowJson(record)
+  return record
+}
+
+function allowJson(holder: unknown): void {
+  if (!Array.isArray(holder) && !isPlain(holder)) return
+  for (const part of Object.values(holder)) {
+    if (typeof part === 'object') allowJson(part)
+    else if (typeof part === 'bigint' && !('toJSON' in holder)) withJsonForRow(holder)
+  }
 }
 
 /** Gives a row with labels the values that `select` returns with the option `native`. */

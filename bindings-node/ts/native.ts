@@ -38,7 +38,7 @@ export interface NativeBatch {
 export interface NativeRecords {
   payloads: NativeColumn
   keys: NativeColumn
-  /** 1 for an HRecord, 0 for a raw record. */
+  /** For each record, the bits of `Flag` in `outbox.ts`. */
   kinds: Uint8Array
   extras: { index: number; isJson: boolean; attributes: string[][]; refusal: string | undefined }[]
   /** For a named producer, the sequence number of each record. */
@@ -90,6 +90,7 @@ export interface NativeWorker {
   begin(): boolean
   keep(): OverdueCall
   isInterrupted(isRunAborted: boolean): boolean
+  nextStep(isInvalid: boolean): string | null
   fail(causes: string[], exception: unknown, action: number | string | undefined, isInvalid: boolean): void
 }
 
@@ -105,6 +106,7 @@ export interface NativeProducer {
     records: NativeRecords,
     revocable: boolean,
   ): { invalid: InvalidRecord[]; waits: boolean; posted?: { withdraw(): boolean } }
+  mayRefuseCalls(): boolean
   stopIfNamed(reason: string): void
   drain(to: number): void
   flush(...call: [...CallTarget, key?: string]): void
@@ -166,6 +168,13 @@ export interface NativeRows {
   close(to: number): void
 }
 
+export interface NativeStatementResult {
+  parts: string[]
+  rowCount?: number
+  columns: string[]
+  warnings: string
+}
+
 export interface NativePosition {
   readonly text: string
   readonly shards: bigint[]
@@ -182,6 +191,7 @@ export interface ReadTarget {
 export interface NativeClient {
   readonly nodes: string
   readonly isClosed: boolean
+  readonly hasNativeValues: boolean
   call(...call: [...CallTarget, name: string, args: string]): void
   events(to: number): void
   metrics(): [string, number][]
@@ -191,6 +201,7 @@ export interface NativeClient {
   reader(...call: [...CallTarget, stream: string, of: ReadTarget, options: string]): void
   polledReader(...call: [...CallTarget, stream: string, shard: bigint, options: string]): void
   query(...call: [...CallTarget, sql: string, parameters: string, native: boolean, stored: boolean]): void
+  execute(...call: [...CallTarget, sql: string, parameters: string, native: boolean]): void
   readShardReader(...call: [...CallTarget, readerId: string, maxBatches: number, waitMs: number]): void
   close(to: number, timeoutMs: number): void
 }
@@ -201,6 +212,7 @@ export interface NativePort {
 
 interface Binding {
   coreVersion(): string
+  appendOptions(): string[]
   payloadRow(payload: Buffer, isHrecord: boolean, native: boolean): string
   hrecordPayload(json: string): Buffer
   errorKinds(): { name: string; className: string; number: number; doc: string }[]

@@ -1,5 +1,7 @@
 /** Creates the objects of received HRecords from the values that `src/objects.rs` has decoded. */
+import { nativeRecordOf } from './labels.js'
 import type { NativeObjects } from './native.js'
+import { parseDate } from './stored-forms.js'
 
 /** The type of a value, as in `src/objects.rs`. */
 const enum Type {
@@ -22,9 +24,14 @@ export class BatchObjects {
   #shapes: string[][] = []
   /** An object for each shape. Its copies get all fields at once, and as own properties whatever their names. */
   #templates: (object | undefined)[] = []
+  #start = 0
   #next = 0
+  readonly #isNative: boolean
+  /** Whether the current record needs a second pass for native values. */
+  #mayHaveLabel = false
 
-  constructor({ starts, values, tables }: NativeObjects) {
+  constructor({ starts, values, tables }: NativeObjects, isNative: boolean) {
+    this.#isNative = isNative
     this.#starts = starts
     this.#values = values
     this.#tables = tables
@@ -42,8 +49,10 @@ export class BatchObjects {
       this.#templates = this.#shapes.map(() => undefined)
       this.#tables = undefined
     }
-    this.#next = this.#starts[index]!
-    return this.#value()
+    this.#start = this.#next = this.#starts[index]!
+    this.#mayHaveLabel = false
+    const stored = this.#value()
+    return this.#mayHaveLabel ? nativeRecordOf(stored) : stored
   }
 
   #value(): unknown {
@@ -64,8 +73,17 @@ export class BatchObjects {
       case Type.Object:
         return this.#object(operand)
       case Type.Json:
+        this.#mayHaveLabel = this.#isNative && this.#texts[operand]!.includes('{"$')
         return JSON.parse(this.#texts[operand]!)
     }
+  }
+
+  /** Takes the next value if it is the text of a time in UTC. This most common label thus needs no second pass. */
+  #time(): Date | undefined {
+    const text = this.#values[this.#next] === Type.Text ? this.#texts[this.#values[this.#next + 1]!] : undefined
+    const time = text?.endsWith('Z') ? parseDate(text) : undefined
+    if (time !== undefined) this.#next += 2
+    return time
   }
 
   #list(length: number): unknown[] {
@@ -76,6 +94,12 @@ export class BatchObjects {
 
   #object(shape: number): object {
     const names = this.#shapes[shape]!
+    // A whole record is never a label.
+    if (this.#isNative && names.length === 1 && names[0]!.startsWith('$') && this.#next > this.#start + 2) {
+      const time = names[0] === '$timestamp' ? this.#time() : undefined
+      if (time !== undefined) return time
+      this.#mayHaveLabel = true
+    }
     const object: Record<string, unknown> = { ...(this.#templates[shape] ??= templateOf(names)) }
     for (let field = 0; field < names.length; field += 1) object[names[field]!] = this.#value()
     return object

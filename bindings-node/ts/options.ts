@@ -11,12 +11,10 @@ export type Offset = 'earliest' | 'latest' | RecordId | Date | number | (string 
 
 /** Options of `connect`. */
 export interface ClientOptions {
-  /** More URLs, in addition to url. */
-  urls?: string[] | undefined
-  /** Hosts without a scheme, such as host, host:6570 or [::1]:6570, in addition to url and urls. */
-  hosts?: string[] | undefined
-  /** Use TLS when only hosts are given. For url and urls, the scheme decides. */
-  tls?: boolean | undefined
+  /** Year of a set of better defaults: 2027. Options that you set take precedence. Default: none. */
+  edition?: number | undefined
+  /** Return the client without contacting a server. Its first call connects, and waits for a server until the total timeout. Default: false. */
+  lazyConnect?: boolean | undefined
   /** CA certificates (PEM) that the client trusts. Default: the system's root certificates. */
   tlsCaPem?: string | Uint8Array | undefined
   /** Client certificate chain (PEM) for mutual TLS. Requires `tlsKeyPem`. */
@@ -43,47 +41,57 @@ export interface ClientOptions {
   metadata?: Record<string, string> | undefined
   /** Maps the addresses that the cluster advertises to the addresses to connect to, for NAT and containers. Keys and values are host:port, or just a host. */
   hostMapping?: Record<string, string> | undefined
-  /** Timeout of one attempt of a call. A SQL statement that only reads gets at least 25 s, because the server may wait for a view. Unit: milliseconds. Default: 5000. */
-  requestTimeoutMs?: number | undefined
-  /** How long a SQL statement other than a read or a plain INSERT can take while its node responds. 0: the request and total timeouts apply. Unit: milliseconds. Default: 0. */
-  statementTimeoutMs?: number | undefined
   /** Timeout of a whole call, including retries and back-off. Unless it is set, calls that wait for a connector program time out after an hour. Unit: milliseconds. Default: 30000. */
   totalTimeoutMs?: number | undefined
-  /** Timeout for opening a connection, and for finding the first node that responds. Unit: milliseconds. Default: 5000. */
+  /** Tuning. Timeout of one attempt of a call. A SQL statement that only reads gets at least 25 s, because the server may wait for a view. Unit: milliseconds. Default: 5000. */
+  requestTimeoutMs?: number | undefined
+  /** Tuning. How long a SQL statement other than a read or a plain INSERT can take while its node responds. 0: the request and total timeouts apply. Unit: milliseconds. Default: 0. */
+  statementTimeoutMs?: number | undefined
+  /** Tuning. Timeout for opening a connection, and for finding the first node that responds. Unit: milliseconds. Default: 5000. */
   connectTimeoutMs?: number | undefined
-  /** If a reader or a push query reaches no server for this long, it fails. 0: no limit. Consumers always keep reconnecting. Unit: milliseconds. Default: 60000. */
+  /** Tuning. If a reader or a push query reaches no server for this long, it fails. 0: no limit. Consumers always keep reconnecting. Unit: milliseconds. Default: 60000. */
   maxOutageMs?: number | undefined
-  /** If a node with an outstanding request sends no data for this long, retryable calls move to another node, if there is one. The client sends the node a liveness probe first. 0: only the request and total timeouts apply. Unit: milliseconds. Default: 500. */
+  /** Tuning. If a node with an outstanding request sends no data for this long, retryable calls move to another node, if there is one. The client sends the node a liveness probe first. 0: only the request and total timeouts apply. Unit: milliseconds. Default: 500. */
   silenceTimeoutMs?: number | undefined
-  /** If a node with consumers or readers sends no data for this long, the client sends it a liveness probe. There is one probe per node, regardless of the number of consumers. 0: only `probeIntervalMs` applies. Unit: milliseconds. Default: 2000. */
+  /** Tuning. If a node with consumers or readers sends no data for this long, the client sends it a liveness probe. There is one probe per node, regardless of the number of consumers. 0: only `probeIntervalMs` applies. Unit: milliseconds. Default: 2000. */
   nodeCheckIntervalMs?: number | undefined
-  /** Attempts per call, including the first. 1: no retries. Default: 5. */
+  /** Tuning. Attempts per call, including the first. 1: no retries. Default: 5. */
   retryMaxAttempts?: number | undefined
-  /** Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off. Unit: milliseconds. Default: 100. */
+  /** Tuning. Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off. Unit: milliseconds. Default: 100. */
   retryBaseMs?: number | undefined
-  /** Maximum back-off between attempts. Unit: milliseconds. Default: 5000. */
+  /** Tuning. Maximum back-off between attempts. Unit: milliseconds. Default: 5000. */
   retryMaxMs?: number | undefined
-  /** Interval between background refreshes of the node list. Unit: milliseconds. Default: 30000. */
+  /** Tuning. Interval between background refreshes of the node list. Unit: milliseconds. Default: 30000. */
   discoveryIntervalMs?: number | undefined
-  /** Maximum size of a message that the client accepts from a server. Unit: bytes. Default: 33554432. */
+  /** Tuning. Maximum size of a message that the client accepts from a server. Unit: bytes. Default: 33554432. */
   maxReceiveBytes?: number | undefined
-  /** Connections per node. Calls and appends use them round-robin. Each consumer and reader has its own connection. Unit: connections. Default: 1. */
+  /** Tuning. Connections per node. Calls and appends use them round-robin. Each consumer and reader has its own connection. Unit: connections. Default: 1. */
   channelsPerNode?: number | undefined
-  /** Interval between HTTP/2 pings, which are sent even when no call is open. 0: no pings; TCP detects dead peers. Upstream servers close connections that ping more often than every 300000 ms during a call, or every 7200000 ms without one. Unit: milliseconds. Default: 0. */
+  /** Tuning. Interval between HTTP/2 pings, which are sent even when no call is open. 0: no pings; TCP detects dead peers. Upstream servers close connections that ping more often than every 300000 ms during a call, or every 7200000 ms without one. Unit: milliseconds. Default: 0. */
   http2KeepaliveMs?: number | undefined
+  /** Compatibility. More URLs, in addition to url. */
+  urls?: string[] | undefined
+  /** Compatibility. Hosts without a scheme, such as host, host:6570 or [::1]:6570, in addition to url and urls. */
+  hosts?: string[] | undefined
+  /** Compatibility. Return times, decimals, bytes and large integers in records and SQL rows as the language's own values, unless a call says otherwise. In Rust, the type that you read into decides. Default: true in edition 2027, otherwise false. */
+  native?: boolean | undefined
+  /** Compatibility. Python: in a forked process, the client opens connections of its own. Inherited producers, consumers and readers stay closed. Default: true in edition 2027, otherwise false. */
+  reconnectAfterFork?: boolean | undefined
+  /** Compatibility. Use TLS when only hosts are given. For url and urls, the scheme decides. */
+  tls?: boolean | undefined
 }
 
 /** Options of `createStream`. */
 export interface StreamOptions {
   /** Number of replicas of each record. Default: the server decides; upstream servers keep one. */
   replicationFactor?: number | undefined
-  /** Retention time: how long the server keeps records. 0: no limit. Unit: seconds. Default: 86400. */
+  /** Retention time: how long the server keeps records. 0: no limit. Unit: seconds. Default: 0 in edition 2027, otherwise 86400. */
   backlogDurationSecs?: number | undefined
   /** Number of shards. Each shard stores the records of one range of key hashes. Default: 1. */
   shardCount?: number | undefined
   /** Size of the whole stream above which its oldest records are deleted. 0: no limit. Requires server support. Unit: bytes. Default: 0. */
   retentionBytes?: number | undefined
-  /** Succeed if the stream exists, and leave it unchanged. If a given `shardCount` differs, the call fails. If another given option differs, the client logs a warning. Default: false. */
+  /** Succeed if the stream exists, and leave it unchanged. If a given `shardCount` differs, the call fails. If another given option differs, the client logs a warning. Default: true in edition 2027, otherwise false. */
   ifNotExists?: boolean | undefined
   /** Time for which the stream remembers an idempotency key; at most the retention time. Default: 120. Requires server support. Unit: seconds. */
   idempotencyWindowSecs?: number | undefined
@@ -93,12 +101,8 @@ export interface StreamOptions {
 export interface SubscriptionOptions {
   /** If a delivered record is not acknowledged within this time, the server redelivers it. Unit: seconds. Default: 600. */
   ackTimeoutSecs?: number | undefined
-  /** Maximum number of delivered, unacknowledged records across all consumers. The server splits larger batches. 0: nothing is delivered. Unit: records. Default: 10000. */
-  maxUnackedRecords?: number | undefined
-  /** Start position of a new subscription. earliest: the oldest record of the stream; latest: the next record that is appended. Default: latest. */
+  /** Start position of a new subscription. earliest: the oldest record of the stream; latest: the next record that is appended. Default: earliest in edition 2027, otherwise latest. */
   offset?: 'earliest' | 'latest' | undefined
-  /** When a consumer leaves or loses its connection, redeliver its unacknowledged records to other consumers immediately instead of after the ack timeout. Requires server support. Default: false. */
-  redeliverOnDisconnect?: boolean | undefined
   /** After this many deliveries without an acknowledgement, the server moves a record to `deadLetterStream`, which must be set. 0: no limit. Requires server support. Unit: deliveries. Default: 0. */
   maxDeliveries?: number | undefined
   /** Stream for records that are rejected or have reached `maxDeliveries`. It must exist. */
@@ -113,46 +117,54 @@ export interface SubscriptionOptions {
   shared?: boolean | undefined
   /** Keep the stream's records until the subscription has acknowledged them, beyond the retention time and the size limit. A trim of held records needs force. Requires server support, and the right to manage the stream. Default: false. */
   holdRecords?: boolean | undefined
-  /** Succeed if the subscription exists, and leave it unchanged. If its stream, or a given `strictOrder` or shared, differs, the call fails. If another given option differs, the client logs a warning. Default: false. */
+  /** Succeed if the subscription exists, and leave it unchanged. If its stream, or a given `strictOrder` or shared, differs, the call fails. If another given option differs, the client logs a warning. Default: true in edition 2027, otherwise false. */
   ifNotExists?: boolean | undefined
+  /** Tuning. Maximum number of delivered, unacknowledged records across all consumers. The server splits larger batches. 0: nothing is delivered. Unit: records. Default: 10000. */
+  maxUnackedRecords?: number | undefined
+  /** Compatibility. When a consumer leaves or loses its connection, redeliver its unacknowledged records to other consumers immediately instead of after the ack timeout. Requires server support. Default: false. */
+  redeliverOnDisconnect?: boolean | undefined
 }
 
 /** Options of `client.producer`. */
 export interface ProducerOptions {
-  /** Maximum number of records in a batch. The producer sends a batch when it is full. Unit: records. Default: 5000. */
-  batchMaxRecords?: number | undefined
-  /** Maximum encoded size of a batch. The producer sends a batch when it is full. By default, servers reject batches above 1 MiB. Unless the option is set, batches are smaller on a slow link. Unit: bytes. Default: 524288. */
-  batchMaxBytes?: number | undefined
-  /** Linger time: the producer sends a batch when its first record is this old. 0: as soon as the shard is below its in-flight limit. Default: not set; a record is then sent immediately if its shard has no batch in flight, and is otherwise batched with the records appended until the response arrives. Unit: milliseconds. */
-  batchMaxAgeMs?: number | undefined
   /** Compression of batches. All clients can read gzip. The upstream Python client cannot read zstd, and the upstream Java client cannot read a batch that zstd made smaller. Default: none. */
   compression?: 'none' | 'gzip' | 'zstd' | undefined
-  /** Compression level. gzip: 0 to 9 (default 6); zstd: -7 to 22 (default 3). */
-  compressionLevel?: number | undefined
-  /** Maximum total size of the records that the server has not yet acknowledged. Unit: bytes. Default: 104857600. */
-  flowControlBytes?: number | undefined
-  /** Maximum number of records that the server has not yet acknowledged. Unit: records. Default: 1000000. */
-  flowControlRecords?: number | undefined
   /** Behaviour of an append when `flowControlBytes` or `flowControlRecords` is reached. wait: wait for capacity; fail: fail with an overloaded error. Default: wait. */
   whenFull?: 'wait' | 'fail' | undefined
-  /** Maximum time that an append waits for capacity before it fails with an overloaded error. 0: no limit. Unit: milliseconds. Default: 0. */
-  whenFullTimeoutMs?: number | undefined
-  /** Maximum number of in-flight batches per shard. The client uses 1 if the server cannot keep batches in order. Unless the option is set, a long link gets as many full batches as it needs. Unit: batches. Default: 5. */
-  maxInflightPerShard?: number | undefined
   /** Maximum time from an append to its result, including retries. Unless the option is set, the wait behind earlier batches that pass a slow link does not count. Unit: milliseconds. Default: 120000. */
   deliveryTimeoutMs?: number | undefined
   /** Makes this a named producer, which skips the records that an earlier instance with this name has stored in the stream. Each record then needs an increasing sequence number. 1 to 128 bytes, no control characters. */
   name?: string | undefined
-  /** Retry a batch that may already be stored, even if the server cannot deduplicate batches. Records can then be stored twice. Default: false. */
-  allowDuplicates?: boolean | undefined
-  /** Timeout of one attempt to send a batch. Default: the client's setting. Unit: milliseconds. */
+  /** Action for a structured record with a value that does not fit its declared column. warn: store it, and log the first; refuse: fail its append; ignore: do not check. Fields without a column always pass. Default: refuse in edition 2027, otherwise warn. */
+  onMisfit?: 'warn' | 'refuse' | 'ignore' | undefined
+  /** Convert the values of structured records to the types of their declared columns. Default: false. */
+  convert?: boolean | undefined
+  /** Tuning. Maximum number of records in a batch. The producer sends a batch when it is full. Unit: records. Default: 5000. */
+  batchMaxRecords?: number | undefined
+  /** Tuning. Maximum encoded size of a batch. The producer sends a batch when it is full. By default, servers reject batches above 1 MiB. Unless the option is set, batches are smaller on a slow link. Unit: bytes. Default: 524288. */
+  batchMaxBytes?: number | undefined
+  /** Tuning. Linger time: the producer sends a batch when its first record is this old. 0: as soon as the shard is below its in-flight limit. Default: not set; a record is then sent immediately if its shard has no batch in flight, and is otherwise batched with the records appended until the response arrives. Unit: milliseconds. */
+  batchMaxAgeMs?: number | undefined
+  /** Tuning. Compression level. gzip: 0 to 9 (default 6); zstd: -7 to 22 (default 3). */
+  compressionLevel?: number | undefined
+  /** Tuning. Maximum total size of the records that the server has not yet acknowledged. Unit: bytes. Default: 104857600. */
+  flowControlBytes?: number | undefined
+  /** Tuning. Maximum number of records that the server has not yet acknowledged. Unit: records. Default: 1000000. */
+  flowControlRecords?: number | undefined
+  /** Tuning. Maximum time that an append waits for capacity before it fails with an overloaded error. 0: no limit. Unit: milliseconds. Default: 0. */
+  whenFullTimeoutMs?: number | undefined
+  /** Tuning. Maximum number of in-flight batches per shard. The client uses 1 if the server cannot keep batches in order. Unless the option is set, a long link gets as many full batches as it needs. Unit: batches. Default: 5. */
+  maxInflightPerShard?: number | undefined
+  /** Tuning. Timeout of one attempt to send a batch. Default: the client's setting. Unit: milliseconds. */
   requestTimeoutMs?: number | undefined
-  /** Attempts per batch, including the first. 1: no retries. Default: no limit within `deliveryTimeoutMs`, except that the client's setting applies to errors that the server reports. */
+  /** Tuning. Attempts per batch, including the first. 1: no retries. Default: no limit within `deliveryTimeoutMs`, except that the client's setting applies to errors that the server reports. */
   retryMaxAttempts?: number | undefined
-  /** Initial back-off before a retry. It doubles with each further retry. Default: the client's setting. Unit: milliseconds. */
+  /** Tuning. Initial back-off before a retry. It doubles with each further retry. Default: the client's setting. Unit: milliseconds. */
   retryBaseMs?: number | undefined
-  /** Maximum back-off between attempts. Default: the client's setting. Unit: milliseconds. */
+  /** Tuning. Maximum back-off between attempts. Default: the client's setting. Unit: milliseconds. */
   retryMaxMs?: number | undefined
+  /** Compatibility. Retry a batch that may already be stored, even if the server cannot deduplicate batches. Records can then be stored twice. Default: false. */
+  allowDuplicates?: boolean | undefined
 }
 
 /** Options of `client.consumer`. */
@@ -161,31 +173,35 @@ export interface ConsumerOptions {
   name?: string | undefined
   /** Behaviour of a new consumer whose name is still in use at the third attempt. suffix: add a random suffix; fail: stop with the error. A reconnecting consumer always adds the suffix, because its own lost session may hold the name. Default: suffix. */
   nameTaken?: 'suffix' | 'fail' | undefined
-  /** The consumer sends its acknowledgements as soon as this many are pending. Unit: records. Default: 100. */
-  ackMaxRecords?: number | undefined
-  /** Maximum time that an acknowledgement waits to be batched with others. 0: it is sent immediately, unless others were sent within the last few milliseconds. Unit: milliseconds. Default: 0. */
-  ackMaxAgeMs?: number | undefined
   /** Maximum number of records in a batch. With any of the three batch limits, the consumer merges and splits batches, also across shards. 0: batches follow the appends, or have up to 5000 records if another limit is set. Unit: records. Default: 0. */
   batchMaxRecords?: number | undefined
   /** Maximum size of the keys and payloads in a batch. A larger record is a batch of its own. 0: `prefetchBytes` if another batch limit is set. Unit: bytes. Default: 0. */
   batchMaxBytes?: number | undefined
   /** How long the first record of a batch that is not full waits for more, at most half of the ack timeout. 0: a batch has the records that have arrived. Unit: milliseconds. Default: 0. */
   batchMaxWaitMs?: number | undefined
-  /** Maximum size of the batches that the consumer prefetches. Memory use can exceed this by one batch and the data in transit: up to 2 MiB, or 16 MiB on a long link. Unit: bytes. Default: 16777216. */
+  /** Tuning. The consumer sends its acknowledgements as soon as this many are pending. Unit: records. Default: 100. */
+  ackMaxRecords?: number | undefined
+  /** Tuning. Maximum time that an acknowledgement waits to be batched with others. 0: it is sent immediately, unless others were sent within the last few milliseconds. Unit: milliseconds. Default: 0. */
+  ackMaxAgeMs?: number | undefined
+  /** Tuning. Maximum size of the batches that the consumer prefetches. Memory use can exceed this by one batch and the data in transit: up to 2 MiB, or 16 MiB on a long link. Unit: bytes. Default: 16777216. */
   prefetchBytes?: number | undefined
-  /** Maximum number of batches that the consumer prefetches. 0: 100, and more if the application takes them faster than a round trip can replace them. Without a lease, a prefetched batch is not given to another consumer, so use a small number for slow jobs. Unit: batches. Default: 0. */
+  /** Tuning. Maximum number of batches that the consumer prefetches. 0: 100, and more if the application takes them faster than a round trip can replace them. Without a lease, a prefetched batch is not given to another consumer, so use a small number for slow jobs. Unit: batches. Default: 0. */
   prefetchBatches?: number | undefined
-  /** After this many consecutive failed sessions, the consumer stops with the last error. 0: no limit. Default: 0. */
+  /** Tuning. After this many consecutive failed sessions, the consumer stops with the last error. 0: no limit. Default: 0. */
   reconnectMaxAttempts?: number | undefined
-  /** After this long without a working session, the consumer stops with the last error. 0: no limit. Unit: milliseconds. Default: 0. */
+  /** Tuning. After this long without a working session, the consumer stops with the last error. 0: no limit. Unit: milliseconds. Default: 0. */
   reconnectTimeoutMs?: number | undefined
-  /** If the server sends nothing for this long, the consumer checks that its session still exists. 0: never. Unit: milliseconds. Default: 15000. */
+  /** Tuning. If the server sends nothing for this long, the consumer checks that its session still exists. 0: never. Unit: milliseconds. Default: 15000. */
   probeIntervalMs?: number | undefined
-  /** Time after which the server gives the unstarted records of a silent consumer to others. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support. Unit: milliseconds. Default: 5000. */
+  /** Tuning. Time after which the server gives the unstarted records of a silent consumer to others. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support. Unit: milliseconds. Default: 5000. */
   leaseMs?: number | undefined
-  /** How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. On a job queue, the default is one hour. Requires server support. Unit: milliseconds. Default: 0. */
+  /** Tuning. Delay of a nack that names none, if the subscription has no back-off. It doubles with each delivery of the record, up to a minute. 0: the record returns at once. Unit: milliseconds. Default: 1000 in edition 2027, otherwise 0. */
+  nackBackoffMs?: number | undefined
+  /** Tuning. How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. On a job queue, the default is one hour. Requires server support. Unit: milliseconds. Default: 0. */
   autoExtendMs?: number | undefined
-  /** With tracing, name the spans of handlers after the subscription instead of the stream. Erlang creates no spans. Default: false. */
+  /** Compatibility. When the lease of this consumer ends, signal its handlers and give its started records to other consumers, instead of after the ack timeout. A job queue always does so. It has no effect without a lease. Requires server support. Default: true in edition 2027, otherwise false. */
+  redeliverOnLeaseEnd?: boolean | undefined
+  /** Compatibility. With tracing, name the spans of handlers after the subscription instead of the stream. Erlang creates no spans. Default: false. */
   subscriptionSpanNames?: boolean | undefined
 }
 
@@ -195,8 +211,8 @@ export interface HandlerOptions {
   concurrency?: number | undefined
   /** Handle the records of each shard, or of each key, in order and one at a time, even with concurrent handlers. Default: true. */
   ordered?: boolean | undefined
-  /** The records that ordered handlers process one at a time. key needs a per-record handler. A shared subscription has no order by shard. Default: shard. */
-  orderBy?: 'shard' | 'key' | undefined
+  /** The records that ordered handlers process one at a time. key needs a per-record handler. A shared subscription has no order by shard. auto: key for concurrent per-record handlers on an unshared subscription, otherwise shard. Default: auto in edition 2027, otherwise shard. */
+  orderBy?: 'shard' | 'key' | 'auto' | undefined
   /** Maximum number of records in a call of a batch handler, however they were appended. 0: the consumer's option of this name applies. Unit: records. Default: 0. */
   batchMaxRecords?: number | undefined
   /** Maximum size of the keys and payloads in a call of a batch handler. 0: the consumer's option of this name applies. Unit: bytes. Default: 0. */
@@ -205,34 +221,34 @@ export interface HandlerOptions {
   batchMaxWaitMs?: number | undefined
   /** Number of retries after the handler fails for a batch or record. Default: 0. */
   retries?: number | undefined
-  /** Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off. Unit: milliseconds. Default: 100. */
-  retryBaseMs?: number | undefined
-  /** Maximum back-off between retries. Unit: milliseconds. Default: 5000. */
-  retryMaxMs?: number | undefined
-  /** Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. On a job queue, the default is nack, and reject for an invalid record. Default: skip. */
+  /** Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. On a job queue, the default is nack, and reject for an invalid record. Default: nack in edition 2027, otherwise skip. */
   onError?: 'skip' | 'acknowledge' | 'stop' | 'nack' | 'reject' | undefined
-  /** Action for a batch that cannot be decoded. The choices are those of `onError`. On a job queue, the default is reject. Default: acknowledge. */
-  onUnreadable?: 'acknowledge' | 'skip' | 'stop' | 'nack' | 'reject' | undefined
-  /** Payload kind that a per-record handler accepts. A record of another kind counts as a failure. Default: any. */
-  expect?: 'any' | 'raw' | 'hrecord' | undefined
-  /** How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support. Unit: milliseconds. Default: 3600000. */
-  maxAckExtensionMs?: number | undefined
-  /** Cancel a handler that exceeds `maxAckExtensionMs`. false: it keeps running, and the server redelivers its records after the ack timeout. Default: true. */
-  cancelOverdue?: boolean | undefined
   /** Time limit of each call of the handler, from when its code begins. The handler is then cancelled, and retries apply as after an error. 0: no limit. Unit: milliseconds. Default: 0. */
   callTimeoutMs?: number | undefined
-  /** How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit under strict order. Unit: milliseconds. */
-  maxOverdueMs?: number | undefined
-  /** Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency, and 1000 more without a call timeout. Unit: handlers. */
-  maxOverdueHandlers?: number | undefined
-  /** Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends. Default: false. */
-  rerunAbandoned?: boolean | undefined
   /** End the run when the subscription has no lag: every record that is due is acknowledged or dead-lettered. Except on a job queue, `onError` then defaults to stop. Requires server support. Default: false. */
   untilCaughtUp?: boolean | undefined
   /** How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop. Unit: milliseconds. Default: 0. */
   stopGraceMs?: number | undefined
-  /** Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended. Unit: milliseconds. Default: 30000. */
+  /** Tuning. Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off. Unit: milliseconds. Default: 100. */
+  retryBaseMs?: number | undefined
+  /** Tuning. Maximum back-off between retries. Unit: milliseconds. Default: 5000. */
+  retryMaxMs?: number | undefined
+  /** Tuning. How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support. Unit: milliseconds. Default: 3600000. */
+  maxAckExtensionMs?: number | undefined
+  /** Tuning. Cancel a handler that exceeds `maxAckExtensionMs`. false: it keeps running, and the server redelivers its records after the ack timeout. Default: true. */
+  cancelOverdue?: boolean | undefined
+  /** Tuning. How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit under strict order. Unit: milliseconds. */
+  maxOverdueMs?: number | undefined
+  /** Tuning. Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency, and 1000 more without a call timeout. Unit: handlers. */
+  maxOverdueHandlers?: number | undefined
+  /** Tuning. Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends. Default: false. */
+  rerunAbandoned?: boolean | undefined
+  /** Tuning. Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended. Unit: milliseconds. Default: 30000. */
   stopTimeoutMs?: number | undefined
+  /** Compatibility. Action for a batch that cannot be decoded. The choices are those of `onError`. On a job queue, the default is reject. Default: nack in edition 2027, otherwise acknowledge. */
+  onUnreadable?: 'acknowledge' | 'skip' | 'stop' | 'nack' | 'reject' | undefined
+  /** Compatibility. Payload kind that a per-record handler accepts. A record of another kind counts as a failure. Default: any. */
+  expect?: 'any' | 'raw' | 'hrecord' | undefined
 }
 
 /** Options of the readers. */
@@ -251,13 +267,13 @@ export interface ReaderOptions {
   batchMaxBytes?: number | undefined
   /** How long the first record of a batch that is not full waits for more. 0: a batch has the records that have arrived. Unit: milliseconds. Default: 0. */
   batchMaxWaitMs?: number | undefined
-  /** Maximum size of the batches that the reader prefetches, across all shards. Memory use can exceed this by up to two messages per shard and the data in transit. Unit: bytes. Default: 16777216. */
+  /** Tuning. Maximum size of the batches that the reader prefetches, across all shards. Memory use can exceed this by up to two messages per shard and the data in transit. Unit: bytes. Default: 16777216. */
   prefetchBytes?: number | undefined
-  /** Maximum number of batches that the reader prefetches, across all shards. Unit: batches. Default: 100. */
+  /** Tuning. Maximum number of batches that the reader prefetches, across all shards. Unit: batches. Default: 100. */
   prefetchBatches?: number | undefined
-  /** If a connection carries no data for this long, the reader sends a liveness probe. 0: never. Unit: milliseconds. Default: 15000. */
+  /** Tuning. If a connection carries no data for this long, the reader sends a liveness probe. 0: never. Unit: milliseconds. Default: 15000. */
   probeIntervalMs?: number | undefined
-  /** Id of a polled reader on the server. Default: reader- followed by 16 random hexadecimal digits. */
+  /** Compatibility. Id of a polled reader on the server. Default: reader- followed by 16 random hexadecimal digits. */
   readerId?: string | undefined
 }
 

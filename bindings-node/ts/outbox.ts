@@ -1,5 +1,5 @@
 /** Validates appended records and buffers copies of them, to pass many to the core in one call. */
-import { ANNOTATIONS, type AppendAnnotations, type Annotations } from './annotations.js'
+import { type AppendAnnotations, type Annotations } from './annotations.js'
 import { isSchemaException, type Encoder } from './codec.js'
 import { InvalidArgumentError, native } from './errors.js'
 import { hrecordJson, type Encoded } from './fields.js'
@@ -57,6 +57,13 @@ export interface AppendOptions extends AppendAnnotations {
 /** Maximum number of records per native call. A call costs microseconds, so the exact value does not matter. */
 const MAX_RECORDS = 5_000
 const MAX_BYTES = 1 << 20
+
+/** What the native module learns about each record, as in `src/records.rs`. */
+const enum Flag {
+  HRecord = 1,
+  ContinuesCall = 2,
+  StopsIfRefused = 4,
+}
 
 /** A reusable, growing buffer with the end offset of each item. */
 class Column {
@@ -129,7 +136,8 @@ export class Outbox {
     return !this.isFull && this.#sequences.length === (record.sequence === undefined ? 0 : this.#length)
   }
 
-  push(record: Ready): void {
+  /** @param continuesCall whether the same call has appended the previous record. A misfit fails its whole call. */
+  push(record: Ready, continuesCall = false): void {
     const { payload, hrecord, attributes, refusal } = record
     const isJson = hrecord && typeof payload === 'string'
     if (isJson || attributes.length > 0 || refusal !== undefined) {
@@ -140,7 +148,10 @@ export class Outbox {
       longer.set(this.#kinds)
       this.#kinds = longer
     }
-    this.#kinds[this.#length] = hrecord ? 1 : 0
+    this.#kinds[this.#length] =
+      (hrecord ? Flag.HRecord : 0) |
+      (continuesCall ? Flag.ContinuesCall : 0) |
+      (record.stopsIfRefused ? Flag.StopsIfRefused : 0)
     this.#payloads.push(payload)
     this.#keys.push(record.key)
     if (record.sequence !== undefined) this.#sequences.push(record.sequence)
@@ -198,7 +209,12 @@ const CHANGED_VALUE =
   'write append(record.value, { key: record.key, attributes: record.attributes })'
 
 /** Validates a record's types and text. The core checks the rest. */
-export function ready(payload: Payload | Fields, givenKey: AppendOptions['key'], givenAttributes?: Attributes): Ready {
+export function ready(
+  payload: Payload | Fields,
+  givenKey: AppendOptions['key'],
+  givenAttributes?: Attributes,
+  isNative = false,
+): Ready {
   const isRaw = typeof payload === 'string' || isBytes(payload)
   const received = !isRaw && isReceived(payload) ? payload : undefined
   const key = (givenKey === undefined ? received?.key : givenKey) ?? ''
@@ -217,8 +233,8 @@ export function ready(payload: Payload | Fields, givenKey: AppendOptions['key'],
       if (BatchRecord.isChanged(received)) warn(CHANGED_VALUE)
       return { payload: received.payload, key, hrecord: received.type === 'hrecord', attributes }
     }
-    const encoded = encodeStruct(payload as Record<string, unknown>)
-    return { payload: encoded ?? hrecordJson(payload), key, hrecord: true, attributes }
+    const encoded = encodeStruct(payload as Record<string, unknown>, isNative)
+    return { payload: encoded ?? hrecordJson(payload, isNative), key, hrecord: true, attributes }
   } catch (error) {
     return refused(error)
   }
@@ -242,9 +258,11 @@ export function settle(record: Ready): string | undefined {
   return record.refusal
 }
 
-/** Like `ready`, for the values of a codec. A received record is forwarded as it is. */
-export function readyWith(encode: Encoder | undefined): typeof ready {
-  if (encode === undefined) return ready
+const readyNative: typeof ready = (payload, key, attributes) => ready(payload, key, attributes, true)
+
+/** Like `ready`, for the values of a codec or for native values. A received record is forwarded as it is. */
+export function readyWith(encode: Encoder | undefined, isNative: boolean): typeof ready {
+  if (encode === undefined) return isNative ? readyNative : ready
   return (value, key, attributes) => {
     if (isReceived(value)) return ready(value, key, attributes)
     let encoded: MaybeAsync<Encoded>
@@ -272,21 +290,6 @@ function fillLater(record: Ready, { promise }: AsyncValue<Encoded>): Promise<unk
     (error: unknown) => Object.assign(record, refused(error)),
   )
   return new AsyncValue<unknown>(filled).promise
-}
-
-const OPTIONS = ['key', 'attributes', 'signal', 'timeoutMs', 'sequence', ...ANNOTATIONS]
-
-/** Rejects unknown options. An ignored misspelling of `key` would affect the order of records. */
-export function checkOptions(options: AppendOptions | undefined): void {
-  if (options === undefined) return
-  if (typeof options !== 'object' || options === null) {
-    throw refuse(`options are an object such as { key: 'k' }, not ${describe(options)}`)
-  }
-  for (const name in options) {
-    if (name !== 'key' && !OPTIONS.includes(name) && Object.hasOwn(options, name)) {
-      throw refuse(`unknown option "${name}"; the options of a record are ${OPTIONS.join(', ')}`)
-    }
-  }
 }
 
 /** Validates many payloads, with one key and one set of attributes for all, or one per payload. */

@@ -2,7 +2,8 @@
 import type { Writable } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 
-import { BULK_ANNOTATIONS, addBulkAnnotations, addAnnotations, type BulkAnnotations } from './annotations.js'
+import { addBulkAnnotations, addAnnotations, type BulkAnnotations } from './annotations.js'
+import { checkBulkOptions, checkOptions } from './append-options.js'
 import { AppendQueue } from './append-queue.js'
 import type { CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
@@ -14,7 +15,6 @@ import type { ProducerOptions } from './options.js'
 import {
   Outbox,
   addSequences,
-  checkOptions,
   ready,
   readyMany,
   readyWith,
@@ -33,12 +33,10 @@ import { writableOf, type PayloadSink, type WritableOptions } from './streams.js
 import type { Tracing } from './tracing.js'
 import { countUnresolved } from './unresolved.js'
 import { messageOf, refuse, toText } from './values.js'
-import { CALL_OPTIONS, warnOfUnknown } from './warnings.js'
+import { warnOfUnknown } from './warnings.js'
 
 /** Default timeout of `close`, in milliseconds. */
 const CLOSE_TIMEOUT_MS = 30_000
-
-const BULK_OPTIONS = ['attributes', 'sequences', ...CALL_OPTIONS, ...BULK_ANNOTATIONS]
 
 type BulkOptions = BulkAttributes & BulkAnnotations & { sequences?: ArrayLike<number | bigint> | undefined }
 
@@ -97,7 +95,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   ): Promise<Producer<T>> {
     const { signal, timeoutMs, codec, ...settings } = options
     const producer = new Producer<T>(stream, keepAlive, tracing)
-    producer.#ready = readyWith(conversionsOf(codec)?.encode)
+    producer.#ready = readyWith(conversionsOf(codec)?.encode, client.hasNativeValues)
     const observer = listen(producer, (producer, text: string) =>
       producer.tell('batch', eventOf(text)[1] as BatchReport),
     )
@@ -193,7 +191,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     options?: CallOptions & BulkAttributes & BulkAnnotations & { sequences?: ArrayLike<number | bigint> | undefined },
   ): Promise<RecordId[]> {
     const append = async () => {
-      warnOfUnknown('appendMany', options, BULK_OPTIONS)
+      checkBulkOptions(options)
       const records = this.#readyMany(payloads as Iterable<Payload>, keys, options ?? {})
       if (records.length === 0) return []
       const submit = (left: CallOptions | undefined) => {
@@ -300,7 +298,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
    * Prefer `append` and `appendMany`, unless the source is a Node.js stream.
    *
    * It applies back-pressure while the buffer is full, finishes when all records are stored, and fails if one is not.
-   * The producer stays open. A named producer stops at a value that cannot be encoded.
+   * The producer stays open. A named producer stops at a value that is refused.
    */
   toWritable(options?: WritableOptions<Payload extends T ? Payload : T>): Writable
   /**
@@ -374,9 +372,9 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   }
 
   /** Adds a record to the outbox, after submitting the outbox if the record cannot join it. */
-  #push(record: Ready): void {
+  #push(record: Ready, continuesCall = false): void {
     if (!this.#outbox.takes(record)) this.#handOver()
-    this.#outbox.push(record)
+    this.#outbox.push(record, continuesCall)
     if (!this.#isScheduled) this.#schedule()
   }
 
@@ -392,11 +390,13 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   }
 
   async #pushMany(records: Ready[]): Promise<Outcome[]> {
+    // A misfit must fail the whole call, so a full outbox must not split it.
+    if (records.length > 1 && this.#native.mayRefuseCalls()) return this.#pushRevocable(records, {})
     const parts: Promise<Outcome[]>[] = []
     let crossing = this.#pendingAppends
     let count = 0
     for (const record of records) {
-      this.#push(record)
+      this.#push(record, count > 0)
       if (crossing !== this.#pendingAppends) {
         parts.push(crossing.many(count))
         crossing = this.#pendingAppends
@@ -418,7 +418,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
       throw error
     }
     this.#handOver()
-    records.forEach((record) => this.#outbox.push(record))
+    records.forEach((record, index) => this.#outbox.push(record, index > 0))
     const outcomes = this.#pendingAppends.many(records.length)
     const posted = this.#handOver(true)
     return new Promise((resolve) => {

@@ -7,7 +7,8 @@ import { HandleSignal } from './handle-signal.js'
 import type { NativeBatch, NativeReader } from './native.js'
 import { ask, type KeepAlive } from './port.js'
 import { StreamPosition } from './position.js'
-import { readableOf, type ReadableOptions } from './streams.js'
+import type { ReceivedRecord } from './record.js'
+import { readableOf, recordsIn, type ReadableOptions } from './streams.js'
 import { fromText, refuse } from './values.js'
 import { warnOfUnknown } from './warnings.js'
 
@@ -98,8 +99,17 @@ abstract class Reading<T> implements AsyncDisposable {
   }
 }
 
-/** An async iterable of batches. Leaving the loop closes it. */
+/** Loop over `records()`, or over the reader itself for whole batches. Leaving either loop closes the reader. */
 export abstract class Reader<T = unknown> extends Reading<T> implements AsyncIterable<ReceivedBatch<T>> {
+  /**
+   * Iterates over the records. The loop waits for new ones, unless the reader has an end such as `until: 'latest'`.
+   *
+   * `position` moves by whole batches. To resume later, loop over the batches and save it after each.
+   */
+  records(): AsyncIterableIterator<ReceivedRecord<T>> {
+    return recordsIn({ nextBatch: () => this.nextBatch(), end: () => this.close() })
+  }
+
   /** Resolves with the next batch, or `null` once `until` or `maxBatches` is reached or the reader is closed. */
   async nextBatch(options?: CallOptions): Promise<ReceivedBatch<T> | null> {
     const [batch] = await this.batches(1, options)

@@ -15,6 +15,15 @@ import { warn, warnOfUnknown } from './warnings.js'
 
 export { RecordId } from './record-id.js'
 
+/** Selects the values of records that have no codec. */
+export interface ValueOptions {
+  /**
+   * Gives times as a `Date`, decimals as a `Decimal`, bytes as a `Buffer` and large integers as a `bigint`, instead of
+   * type labels such as `{ $timestamp: … }`. Default: the client's `native`, which an edition sets.
+   */
+  native?: boolean | undefined
+}
+
 /** A record as the server delivered it. `T` is the type of its codec. */
 export interface ReceivedRecord<T = unknown> {
   /** The record's id, which is also used to acknowledge it. */
@@ -29,7 +38,7 @@ export interface ReceivedRecord<T = unknown> {
   readonly type: 'raw' | 'hrecord'
   /**
    * The value that the `codec` decodes on first access. Throws `CodecError` if the codec refuses the record. Without a
-   * codec, it is the object of an HRecord or the bytes of a raw record.
+   * codec, it is the object of an HRecord or the bytes of a raw record; see `ValueOptions`.
    */
   readonly value: T
   /** The server's count of deliveries, starting at 1. Undefined for readers, and for servers that do not report it. */
@@ -38,10 +47,11 @@ export interface ReceivedRecord<T = unknown> {
   readonly publishTime: Date
   /** Returns the value of an attribute, or `undefined` if the record has none of this name. */
   attribute(name: string): string | undefined
-  /** Returns the object of an HRecord, or parses a raw payload as JSON. */
+  /** Returns the object of an HRecord, or parses a raw payload as JSON. Prefer `value`, except for JSON text. */
   json(): unknown
   /**
    * Returns the fields as a row of `client.query`, without the type labels that SQL writes, such as `$numberLong`.
+   * Prefer `value`, unless you need exactly the values of a query.
    * Throws `CodecError` unless the record is an HRecord or a JSON object.
    */
   row(options?: RowOptions): Row
@@ -91,6 +101,7 @@ export interface Origin {
   objects: { has(index: number): boolean; create(index: number): unknown } | undefined
   acker: Acker | undefined
   decode: Decoder | undefined
+  isNative: boolean
   deliveryCount: number | undefined
   delivery: number
   publishTimeMs: number
@@ -208,7 +219,9 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
 
   row(options?: RowOptions): Row {
     warnOfUnknown('row', options, ['native'])
-    return rowsOf(native(() => binding.payloadRow(this.payload, this.type === 'hrecord', options?.native ?? false)))[0]!
+    return rowsOf(
+      native(() => binding.payloadRow(this.payload, this.type === 'hrecord', options?.native ?? this.#origin.isNative)),
+    )[0]!
   }
 
   ack(): void {

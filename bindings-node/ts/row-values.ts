@@ -8,7 +8,7 @@ export interface RowOptions {
   /**
    * Gives a `TIMESTAMP` or `DATE` as a `Date`, a `BYTEA` as a `Buffer`, and every `DECIMAL` as a string of its digits.
    * An unchanged `Date` keeps its SQL type and its microseconds as a parameter or in an append.
-   * Default: JSON values, with times as ISO 8601 strings and bytes as Base64.
+   * Otherwise, times are ISO 8601 strings and bytes are Base64. Default: the client's `native`, which an edition sets.
    */
   native?: boolean | undefined
 }

@@ -2,26 +2,16 @@
 import { performance } from 'node:perf_hooks'
 
 import type { CallOptions } from './calls.js'
-import { Undecoded, conversionsOf, decodeAll, type CodecOption, type Decoder } from './codec.js'
+import { Undecoded, type CodecOption, type Decoder } from './codec.js'
 import { native } from './errors.js'
 import { HandleSignal } from './handle-signal.js'
 import type { NativeClient, NativeRows } from './native.js'
-import { parametersText, type QueryParameters } from './parameters.js'
+import type { QueryParameters } from './parameters.js'
 import { ask, type KeepAlive } from './port.js'
 import type { Row } from './resources.js'
-import { labelledRowsOf, rowsOf, type RowOptions } from './row-values.js'
-import { describe, isPlain, refuse } from './values.js'
-import { warn, warnOfUnknown } from './warnings.js'
-
-/** A reason why the result of a query may be incomplete or out of date, such as dropped rows or a paused view. */
-export interface QueryWarning {
-  /** A short, stable category, such as `paused`. */
-  reason: string
-  /** The number of affected rows, or 0 if the warning is not about rows. */
-  rows: number
-  /** A sentence for the user. */
-  message: string
-}
+import { labelledRowsOf, rowsOf } from './row-values.js'
+import { decodeRows, statementOf, type QueryOptions, type QueryWarning, type Statement } from './statement.js'
+import { warnOfUnknown } from './warnings.js'
 
 /** The progress of a `SELECT` over stored records. */
 export interface ScanProgress {
@@ -33,53 +23,10 @@ export interface ScanProgress {
   totalRecords: number
 }
 
-/** Options of `client.query` and `client.select`. `timeoutMs` limits the start. Aborting `signal` ends the query at any time. */
-export interface QueryOptions extends CallOptions, RowOptions {
-  /** Called during a read, once for each reason. Default: `process.emitWarning`, with the type `QueryWarning`. */
-  onWarning?: ((warning: QueryWarning) => void) | undefined
-}
-
 /** A query that is starting. Await it for the `Rows`, or read from it directly. */
 export interface PendingRows<T = Row> extends Promise<Rows<T>>, AsyncIterable<T> {
   /** See `Rows.all`. */
   all(options?: CallOptions): Promise<T[]>
-}
-
-type Options = QueryOptions & CodecOption<unknown>
-
-const OPTION_NAMES: readonly string[] = [
-  'signal',
-  'timeoutMs',
-  'native',
-  'onWarning',
-  'codec',
-] satisfies (keyof Options)[]
-
-/** Whether the last of two arguments is the options: it has an option's name, and no name of a placeholder. */
-function isOptions(sql: string, argument: unknown): boolean {
-  if (!isPlain(argument) || !Object.keys(argument).some((name) => OPTION_NAMES.includes(name))) return false
-  return !placeholdersOf(sql).some((name) => Object.hasOwn(argument, name))
-}
-
-function placeholdersOf(sql: string): string[] {
-  return Array.from(String(sql).matchAll(/[$:](\w+)/g), ([, name]) => name!)
-}
-
-/** Warns about the names in a last argument of parameters that were probably meant as options. */
-function warnOfUnused(sql: string, params: unknown): void {
-  if (!isPlain(params)) return
-  const [used, names] = [placeholdersOf(sql), Object.keys(params)]
-  const hasParameter = names.some((name) => used.includes(name))
-  for (const name of names) {
-    if (used.includes(name) || /^\d+$/.test(name) || (hasParameter && !OPTION_NAMES.includes(name))) continue
-    warn(
-      `a query ignores the unused parameter "${name}"; its options, which follow the parameters, are ${OPTION_NAMES.join(', ')}`,
-    )
-  }
-}
-
-function emitWarning({ message, reason }: QueryWarning): void {
-  process.emitWarning(message, { type: 'QueryWarning', code: reason })
 }
 
 /**
@@ -101,17 +48,12 @@ export class Rows<T = Row> implements AsyncIterable<T>, AsyncDisposable {
   /** The row that has ended the query. */
   #invalid: Undecoded | undefined
 
-  private constructor(
-    inner: NativeRows,
-    keepAlive: KeepAlive,
-    decode: Decoder | undefined,
-    { signal, onWarning }: QueryOptions,
-  ) {
+  private constructor(inner: NativeRows, keepAlive: KeepAlive, { decode, onWarning, limits }: Statement) {
     this.#decode = decode
     this.#native = inner
     this.#keepAlive = keepAlive
-    this.#onWarning = onWarning ?? emitWarning
-    this.#signal = new HandleSignal('read rows', signal, () => this.#end())
+    this.#onWarning = onWarning
+    this.#signal = new HandleSignal('read rows', limits.signal, () => this.#end())
   }
 
   /** @internal */
@@ -121,13 +63,16 @@ export class Rows<T = Row> implements AsyncIterable<T>, AsyncDisposable {
     stored: boolean,
     sql: string,
     params: QueryParameters | null | undefined,
-    options: Options | undefined,
+    options: (QueryOptions & CodecOption<unknown>) | undefined,
   ): PendingRows<T> {
-    if (options === undefined) {
-      if (isOptions(sql, params)) [params, options] = [undefined, params as Options]
-      else warnOfUnused(sql, params)
+    const start = async () => {
+      const statement = statementOf(client, stored ? 'select' : 'query', sql, params, options)
+      const inner = await ask<NativeRows>(keepAlive, 'query', statement.limits, (...to) =>
+        client.query(...to, sql, statement.parameters, statement.isNative, stored),
+      )
+      return new Rows<T>(inner, keepAlive, statement)
     }
-    const started = Rows.#start<T>(client, keepAlive, stored, sql, params, options ?? {})
+    const started = start()
     return Object.assign(started, {
       all: async (limits?: CallOptions) => (await started).all(limits),
       [Symbol.asyncIterator]: (): AsyncIterator<T, undefined> => {
@@ -135,27 +80,6 @@ export class Rows<T = Row> implements AsyncIterable<T>, AsyncDisposable {
         return { next: async () => (await iterator).next(), return: async () => (await iterator).return!() }
       },
     })
-  }
-
-  static async #start<T>(
-    client: NativeClient,
-    keepAlive: KeepAlive,
-    stored: boolean,
-    sql: string,
-    params: QueryParameters | null | undefined,
-    options: Options,
-  ): Promise<Rows<T>> {
-    if (typeof options !== 'object') throw refuse(`options are an object, not ${describe(options)}`)
-    if (typeof (options.onWarning ?? emitWarning) !== 'function') {
-      throw refuse(`onWarning is a function, not ${describe(options.onWarning)}`)
-    }
-    warnOfUnknown(stored ? 'select' : 'query', options, OPTION_NAMES)
-    const decode = conversionsOf(options.codec)?.decode
-    const text = parametersText(params)
-    const inner = await ask<NativeRows>(keepAlive, 'query', options, (...to) =>
-      client.query(...to, sql, text, decode !== undefined || (options.native ?? false), stored),
-    )
-    return new Rows<T>(inner, keepAlive, decode, options)
   }
 
   /**
@@ -199,9 +123,7 @@ export class Rows<T = Row> implements AsyncIterable<T>, AsyncDisposable {
 
   /** Returns the values of the rows up to the first invalid one. */
   async #decoded(decode: Decoder, text: string): Promise<T[]> {
-    const rows = labelledRowsOf(text).map((row) => ({ type: 'hrecord' as const, json: () => row }))
-    const values = new Array<unknown>(rows.length)
-    await decodeAll(decode, rows, (index, value) => (values[index] = value))
+    const values = await decodeRows(decode, labelledRowsOf(text))
     const end = values.findIndex((value) => value instanceof Undecoded)
     if (end < 0) return values as T[]
     const invalid = (this.#invalid = values[end] as Undecoded)

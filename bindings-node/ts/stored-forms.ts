@@ -1,7 +1,12 @@
 /** Remembers the stored form of values that JavaScript cannot hold exactly, so that they can be written back. */
 import { types } from 'node:util'
 
+import { Decimal } from './decimal.js'
+
 const TIME = /^(\d{4}-\d\d-\d\d)(?:[T ]((?:[01]\d|2[0-3]):\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d)?)?$/
+/** The times that `Date` reads exactly, and whose day exists in every year. */
+const ORDINARY_TIME =
+  /^\d{4}-(?!02-(?:29|3)|(?:0[469]|11)-31)(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])T(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{3})?Z$/
 const SUBMILLISECONDS = /\.\d{3}(\d*[1-9]\d*)/
 
 /** The text of a `DATE`, of a time without a zone, or of a timestamp with more digits than milliseconds. */
@@ -30,6 +35,7 @@ export function readDate(date: Date, text: string): Date {
 
 /** Parses a date or a time of ISO 8601. As in SQL, a time without a zone is in UTC. */
 export function parseDate(text: string): Date | undefined {
+  if (ORDINARY_TIME.test(text)) return new Date(text)
   const [, day, time, fraction = '', zone] = TIME.exec(text) ?? []
   if (day === undefined) return undefined
   const dayOfMonth = Number(day.slice(8))
@@ -89,6 +95,13 @@ export function isReadBytes(value: unknown): value is Buffer {
 /** Returns bytes as a typed record stores them. */
 export function storedBinary(bytes: Uint8Array): object {
   return { $binary: { base64: Buffer.from(bytes).toString('base64'), subType: '00' } }
+}
+
+/** Returns the stored form of a valid `Date`, a `Decimal` or bytes, which JSON would give another type. */
+export function nativeLabelOf(value: unknown): object | string | undefined {
+  if (types.isDate(value)) return Number.isNaN(value.getTime()) ? undefined : storedDate(value)
+  if (value instanceof Decimal) return { $numberDecimal: value.digits }
+  return types.isUint8Array(value) ? storedBinary(value) : undefined
 }
 
 /** Returns an integer as a record stores it. */

@@ -73,9 +73,9 @@ export function writableOf(sink: PayloadSink, options: WritableOptions = {}): Wr
   return writable
 }
 
-/** The source of a `Readable`. */
-export interface BatchSource {
-  nextBatch(): Promise<ReceivedBatch | null>
+/** A source of records. */
+export interface BatchSource<T = unknown> {
+  nextBatch(): Promise<ReceivedBatch<T> | null>
   /** Closes the source and ends a pending `nextBatch`. */
   end(): Promise<unknown>
 }
@@ -83,11 +83,16 @@ export interface BatchSource {
 export function readableOf(source: BatchSource, options: ReadableOptions = {}): Readable {
   // `Readable.from` applies these.
   warnOfUnknown('toReadable', options, ['highWaterMark', 'signal', 'objectMode', 'autoDestroy', 'emitClose'])
-  let records: Iterator<ReceivedRecord> = [][Symbol.iterator]()
+  return Readable.from(recordsIn(source), { objectMode: true, ...options })
+}
+
+/** Iterates over the records of all batches. Leaving the loop ends the source. */
+export function recordsIn<T>(source: BatchSource<T>): AsyncIterableIterator<ReceivedRecord<T>> {
+  let records: Iterator<ReceivedRecord<T>> = [][Symbol.iterator]()
   // Not a generator, whose `return` would wait for a pending `next`.
   const iterator = {
     [Symbol.asyncIterator]: () => iterator,
-    async next(): Promise<IteratorResult<ReceivedRecord, undefined>> {
+    async next(): Promise<IteratorResult<ReceivedRecord<T>, undefined>> {
       for (;;) {
         const record = records.next()
         if (!record.done) return record
@@ -96,10 +101,10 @@ export function readableOf(source: BatchSource, options: ReadableOptions = {}): 
         records = batch[Symbol.iterator]()
       }
     },
-    async return(): Promise<IteratorResult<ReceivedRecord, undefined>> {
+    async return(): Promise<IteratorResult<ReceivedRecord<T>, undefined>> {
       await source.end()
       return { done: true, value: undefined }
     },
   }
-  return Readable.from(iterator, { objectMode: true, ...options })
+  return iterator
 }

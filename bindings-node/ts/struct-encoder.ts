@@ -4,7 +4,7 @@
  */
 import { types } from 'node:util'
 
-import { exactTextOf } from './stored-forms.js'
+import { exactTextOf, nativeLabelOf } from './stored-forms.js'
 import { MAX_BYTES_PER_UNIT, writeUtf8 } from './utf8.js'
 import { isPlain } from './values.js'
 
@@ -51,11 +51,13 @@ class StructEncoder {
   #isBusy = false
   #shapes: Shape[] = []
   #misses = 0
+  #isNative = false
 
-  encode(object: Record<string, unknown>): Uint8Array | undefined {
+  encode(object: Record<string, unknown>, isNative: boolean): Uint8Array | undefined {
     // A getter can append another record.
     if (this.#isBusy) return undefined
     this.#isBusy = true
+    this.#isNative = isNative
     let encoded: Uint8Array | undefined
     try {
       if (!('toJSON' in object) && this.#fields(object, 1)) {
@@ -111,6 +113,8 @@ class StructEncoder {
 
   #nested(value: object, depth: number): boolean {
     if ('toJSON' in value) {
+      const label = this.#isNative ? nativeLabelOf(value) : undefined
+      if (label !== undefined) return typeof label === 'object' && this.#nested(label, depth)
       const text: unknown =
         types.isDate(value) && value.toJSON === Date.prototype.toJSON && (exactTextOf(value) ?? value.toJSON())
       if (typeof text !== 'string' || !text.isWellFormed()) return false
@@ -200,8 +204,8 @@ const encoder = new StructEncoder()
 
 /**
  * Encodes an object of JSON values and dates. Returns `undefined` if anything in it must be converted or refused, which
- * `hrecordJson` and the core do.
+ * `hrecordJson` and the core do. With `isNative`, times, decimals and bytes get their type labels.
  */
-export function encodeStruct(object: Record<string, unknown>): Uint8Array | undefined {
-  return encoder.encode(object)
+export function encodeStruct(object: Record<string, unknown>, isNative = false): Uint8Array | undefined {
+  return encoder.encode(object, isNative)
 }

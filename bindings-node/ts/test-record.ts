@@ -3,7 +3,7 @@ import { LATEST_DELIVERY, reasonOf } from './acker.js'
 import { conversionsOf, type CodecOption } from './codec.js'
 import { native } from './errors.js'
 import { encodeFields, hrecordJson } from './fields.js'
-import { withLabels } from './labels.js'
+import { nativeRecordOf, withLabels } from './labels.js'
 import { binding } from './native.js'
 import { ready, type Attributes } from './outbox.js'
 import { RecordId } from './record-id.js'
@@ -13,6 +13,8 @@ import { warnOfUnknown } from './warnings.js'
 
 /** Options of `testRecord`. The `codec` only encodes the payload. */
 export interface TestRecordOptions<T> extends CodecOption<T> {
+  /** Whether `json` and `row` give native values, as with an edition. Default: false. */
+  native?: boolean | undefined
   /** Default: none. */
   key?: string | undefined
   /** Default: none. */
@@ -40,8 +42,13 @@ export interface TestRecord<T> extends ReceivedRecord<T> {
 
 /** Returns a received record with this `value`, to pass to a handler. Throws if the value cannot be stored. */
 export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): TestRecord<T> {
-  warnOfUnknown('testRecord', options, ['codec', 'key', 'attributes', 'id', 'deliveryCount', 'publishTime'])
-  const { id = new RecordId(0n, 0n, 0), deliveryCount = 1, publishTime = new Date() } = options
+  warnOfUnknown('testRecord', options, ['codec', 'native', 'key', 'attributes', 'id', 'deliveryCount', 'publishTime'])
+  const {
+    id = new RecordId(0n, 0n, 0),
+    deliveryCount = 1,
+    publishTime = new Date(),
+    native: isNative = false,
+  } = options
   const conversions = conversionsOf(options.codec)
   const isRaw = conversions === undefined && (typeof value === 'string' || isBytes(value))
   const stored = isRaw ? value : (conversions?.store ?? withLabels)(value)
@@ -56,7 +63,11 @@ export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): Tes
   const bytes = hrecord ? native(() => binding.hrecordPayload(json)) : Buffer.from(payload)
   const settlements: Settlement[] = []
   const origin: Origin = {
-    objects: { has: () => hrecord, create: () => JSON.parse(json) },
+    objects: {
+      has: () => hrecord,
+      create: () => (isNative && !conversions ? nativeRecordOf(JSON.parse(json)) : JSON.parse(json)),
+    },
+    isNative,
     acker: {
       ack: () => settlements.push({ action: 'ack' }),
       nack: (_ids, _delivery, delayMs) => settlements.push({ action: 'nack', delayMs }),

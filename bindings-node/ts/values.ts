@@ -104,7 +104,7 @@ function plain(this: Record<string, unknown>, name: string): unknown {
   const value = this[name]
   if (name === 'codec' && ('~standard' in Object(value) || typeof Object(value).decode === 'function')) {
     throw refuse(
-      'this call has no option "codec"; pass it to the client\'s producer, consumer, reader, append, select or query',
+      'this call has no option "codec"; pass it to the client\'s producer, consumer, reader, append, execute, select or query',
     )
   }
   switch (typeof value) {

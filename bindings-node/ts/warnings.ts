@@ -15,6 +15,15 @@ export function warn(message: string): void {
 /** The names in `CallOptions`. */
 export const CALL_OPTIONS = ['signal', 'timeoutMs'] as const
 
+/** Lists the options of a call, after the one that resembles an unknown name. */
+export function optionAdvice(name: string, known: readonly string[]): string {
+  const given = name.replaceAll('_', '').toLowerCase()
+  const similar = known.find(
+    (option) => option.toLowerCase().startsWith(given) || given.startsWith(option.toLowerCase()),
+  )
+  return `${similar === undefined ? '' : `the closest is ${similar}; `}its options are ${known.join(', ')}`
+}
+
 /** Warns about each option that the function `call` does not have. */
 export function warnOfUnknown(call: string, options: unknown, known: readonly string[] = CALL_OPTIONS): void {
   if (options === undefined || options === null) return
@@ -23,6 +32,6 @@ export function warnOfUnknown(call: string, options: unknown, known: readonly st
   }
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined || known.includes(name)) continue
-    warn(`${call} ignores the unknown option "${name}"; its options are ${known.join(', ')}`)
+    warn(`${call} ignores the unknown option "${name}"; ${optionAdvice(name, known)}`)
   }
 }

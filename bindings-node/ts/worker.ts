@@ -138,7 +138,7 @@ export class Worker {
       this.#call !== call ||
       call.isOverdue ||
       (!isInvalidRecord(error) && this.#native.isInterrupted(this.#run.signal?.aborted === true))
-    call.report(error)
+    call.report(error, isIgnored ? undefined : this.#nextStep(error))
     const action = isIgnored ? undefined : await call.decide(error)
     call.end()
     if (!call.isOverdue) this.#reportFailure(call, error, action)
@@ -148,8 +148,14 @@ export class Worker {
     const overdue = this.#native.keep()
     const error = fromJson(overdue.error)
     call.timeOut(`the handler has exceeded ${camel(overdue.limit)}`, overdue)
-    call.report(error)
+    call.report(error, this.#nextStep(error))
     this.#reportFailure(call, error, await call.decide(error))
+  }
+
+  /** Says what follows a failure. The report does not wait for `onFailure`, which can take any time. */
+  #nextStep(error: unknown): string | undefined {
+    const step = this.#native.nextStep(isInvalidRecord(error)) ?? undefined
+    return step && this.#run.onFailure ? `${step}, unless onFailure decides otherwise` : step
   }
 
   #reportFailure(call: HandlerCall, error: unknown, action: FailureAction | undefined): void {
