@@ -8,7 +8,7 @@ interface Event {
   amount: number
 }
 
-const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570')
+const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { edition: 2027 })
 await client.createQueue('events', { orderByKey: true })
 const consumer = await client.consumer('events')
 consumer.on('reconnecting', ({ error }) => console.error(`connection lost: ${error.message}`))
@@ -18,7 +18,7 @@ consumer.stopOnSignal()
 // growing delays, and the customer's later events wait for it.
 await consumer.runRecords(
   async (record) => {
-    const { amount } = record.json() as Event
+    const { amount } = record.value as Event
     console.log(`${record.key} owes ${amount}`)
   },
   { concurrency: 4, expect: 'hrecord' },
