@@ -8,7 +8,7 @@ export PIP_USER=0
 cd "$(dirname "$0")/.."
 for_every_version=('opentelemetry-sdk<2' 'protobuf<8' 'pydantic>=2,<3' 'uvloop<1')
 for_test=("${for_every_version[@]}" gevent 'msgspec<1' 'pandas<4' 'polars<3' 'pyarrow<28' tzdata)
-for_system=("${for_test[@]}" duckdb fastapi flask httpx tenacity uvicorn 'mypy>=1.20,<2' 'pytest>=8')
+for_system=("${for_test[@]}" asgiref duckdb fastapi flask httpx tenacity uvicorn 'mypy>=1.20,<2' 'pytest>=8')
 
 level=${1:-demo}
 others=""

@@ -2,7 +2,7 @@
 
 use crate::{
     codec::Codec, dict_encoder, durations::Timedelta, errors, gate, hrecord::HRecord, keys, listener,
-    position::StreamPosition, record::ReceivedRecord, record_id, utf8,
+    position::StreamPosition, record::ReceivedRecord, record_id, utf8, value_form::ValueForm,
 };
 use hstreamdb::{
     Error, ErrorKind, OptionValue, PayloadKind, RecordBatch,
@@ -197,7 +197,7 @@ fn text_pair(value: &Bound<'_, PyAny>) -> Option<(String, String)> {
 /// received record keeps its kind, and also its key and attributes unless they are overridden. A codec encodes
 /// everything except received records.
 fn with_view<R>(
-    codec: Option<&Codec>,
+    form: &ValueForm,
     key: Option<&str>,
     payload: &Bound<'_, PyAny>,
     attributes: Option<&[(String, String)]>,
@@ -208,7 +208,7 @@ fn with_view<R>(
         ..RecordView::raw(key.unwrap_or_default(), &[])
     };
     let structured = RecordView { kind: PayloadKind::HRecord, ..raw };
-    if let Some(codec) = codec
+    if let Some(codec) = &form.codec
         && !payload.is_exact_instance_of::<ReceivedRecord>()
     {
         return codec.encode(payload, |kind, payload| take(RecordView { payload, kind, ..raw }));
@@ -217,7 +217,7 @@ fn with_view<R>(
     if let Ok(bytes) = payload.cast_exact::<PyBytes>() {
         Ok(take(RecordView { payload: bytes.as_bytes(), ..raw }))
     } else if payload.is_exact_instance_of::<PyDict>() || payload.is_instance_of::<PyDict>() {
-        dict_encoder::with_payload(payload, |payload| take(RecordView { payload, ..structured }))
+        dict_encoder::with_payload(payload, form.native, |payload| take(RecordView { payload, ..structured }))
     } else if let Ok(text) = payload.cast::<PyString>() {
         Ok(take(RecordView { payload: text.encode_utf8()?.as_bytes(), ..raw }))
     } else if let Ok(received) = payload.cast_exact::<ReceivedRecord>() {
@@ -247,14 +247,16 @@ fn with_view<R>(
 
 fn wrong_payload(payload: &Bound<'_, PyAny>) -> PyErr {
     let given = payload.get_type().name().map_or_else(|_| "something else".into(), |name| name.to_string());
+    let is_model = matches!(Codec::of_or_model(None, Some(payload)), Ok(Some(_)));
+    let advice = if is_model { format!("; pass codec={given} to client.producer") } else { String::new() };
     PyTypeError::new_err(format!(
-        "payload: expected bytes, bytearray, memoryview, str, dict, HRecord or ReceivedRecord, got {given}"
+        "payload: expected bytes, bytearray, memoryview, str, dict, HRecord or ReceivedRecord, got {given}{advice}"
     ))
 }
 
 /// Passes a single record to `take`, without copying it.
 pub fn with_single<R>(
-    codec: Option<&Codec>,
+    form: &ValueForm,
     payload: &Bound<'_, PyAny>,
     key: Option<&Bound<'_, PyAny>>,
     attributes_of: Option<&Bound<'_, PyAny>>,
@@ -264,17 +266,17 @@ pub fn with_single<R>(
     let attributes = attributes(attributes_of)?;
     let key = key.map(keys::text_of).transpose()?;
     let key = key.as_ref().map(utf8::of).transpose()?;
-    with_view(codec, key.as_deref(), payload, attributes.as_deref(), take)?
+    with_view(form, key.as_deref(), payload, attributes.as_deref(), take)?
 }
 
 /// The batch of a single record.
 pub fn single(
-    codec: Option<&Codec>,
+    form: &ValueForm,
     payload: &Bound<'_, PyAny>,
     key: Option<&Bound<'_, PyAny>>,
     attributes: Option<&Bound<'_, PyAny>>,
 ) -> PyResult<RecordBatch> {
-    with_single(codec, payload, key, attributes, |view| Ok(std::iter::once(view).collect()))
+    with_single(form, payload, key, attributes, |view| Ok(std::iter::once(view).collect()))
 }
 
 /// The keys of `append_many`: none, one for all, or one per record.
@@ -334,7 +336,7 @@ impl Attributes {
 
 /// Builds the columnar batch of `append_many`.
 pub fn batch(
-    codec: Option<&Codec>,
+    form: &ValueForm,
     payloads: &Bound<'_, PyAny>,
     keys: Option<&Bound<'_, PyAny>>,
     attributes: Option<&Bound<'_, PyAny>>,
@@ -368,7 +370,7 @@ pub fn batch(
             },
         };
         let mut push = |key: Option<&str>| {
-            with_view(codec, key, &payload, attributes, |view| batch.push_view(view))
+            with_view(form, key, &payload, attributes, |view| batch.push_view(view))
                 .inspect_err(|error| errors::name_item(py, error, index))
         };
         match &keys {

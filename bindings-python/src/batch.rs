@@ -1,12 +1,12 @@
 //! `ReceivedBatch`: a lazily decoded batch, with access by column or by record.
 
 use crate::{
-    codec::Codec,
     dict_decoder::DictDecoder,
     errors, gate,
     record::{Keys, ReceivedRecord, Settler, attributes_of},
     record_id, row_values,
     settlement::Settlement,
+    value_form::ValueForm,
 };
 use hstreamdb::{
     Acker,
@@ -36,7 +36,7 @@ pub struct ReceivedBatch {
     inner: hstreamdb::ReceivedBatch,
     /// Set for a consumer's batch. It does not keep the consumer attached, because a batch can live indefinitely.
     acker: Option<Acker>,
-    codec: Option<Codec>,
+    form: ValueForm,
     records: PyOnceLock<Py<PyList>>,
     /// The records of a batch that a test constructed. Each has its own codec and outcome.
     constructed: Option<Vec<Py<ReceivedRecord>>>,
@@ -44,22 +44,25 @@ pub struct ReceivedBatch {
 
 impl ReceivedBatch {
     /// Wraps a batch. Acks go to `acker`.
-    pub fn new(inner: hstreamdb::ReceivedBatch, acker: Option<Acker>) -> Self {
-        ReceivedBatch { inner, acker, codec: None, records: PyOnceLock::new(), constructed: None }
+    pub fn new(inner: hstreamdb::ReceivedBatch, acker: Option<Acker>, form: ValueForm) -> Self {
+        ReceivedBatch { inner, acker, form, records: PyOnceLock::new(), constructed: None }
     }
 
     /// Creates a batch that no server has delivered.
-    pub fn constructed(py: Python<'_>, records: Vec<Bound<'_, ReceivedRecord>>) -> PyResult<Self> {
+    pub fn constructed(
+        py: Python<'_>,
+        records: Vec<Bound<'_, ReceivedRecord>>,
+        native: bool,
+    ) -> PyResult<Self> {
         let copies: Vec<_> = records.iter().map(|record| record.get().inner().clone()).collect();
         let count = records.first().and_then(|record| record.get().delivery_count());
         let inner = hstreamdb::ReceivedBatch::from_records(&copies, count);
-        let batch = ReceivedBatch::new(inner.map_err(|error| errors::raise(py, &error))?, None);
+        let batch = ReceivedBatch::new(
+            inner.map_err(|error| errors::raise(py, &error))?,
+            None,
+            ValueForm { codec: None, native },
+        );
         Ok(ReceivedBatch { constructed: Some(records.into_iter().map(Bound::unbind).collect()), ..batch })
-    }
-
-    /// Sets the codec of `values` and of the records.
-    pub fn with_codec(self, codec: Option<Codec>) -> Self {
-        ReceivedBatch { codec, ..self }
     }
 
     fn settle(&self, py: Python<'_>, settlement: &Settlement) -> PyResult<()> {
@@ -105,7 +108,7 @@ impl ReceivedBatch {
             let records: Vec<_> = decoded
                 .into_iter()
                 .map(|record| {
-                    Py::new(py, ReceivedRecord::new(record, settler.clone(), self.codec.clone(), count))
+                    Py::new(py, ReceivedRecord::new(record, settler.clone(), self.form.clone(), count))
                 })
                 .collect::<PyResult<_>>()?;
             PyResult::Ok(PyList::new(py, records)?.unbind())
@@ -148,8 +151,8 @@ impl ReceivedBatch {
     }
 
     /// Returns `ReceivedRecord.value` of every record.
-    #[pyo3(signature = (*, native = false))]
-    fn values<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyList>> {
+    #[pyo3(signature = (*, native = None))]
+    fn values<'py>(&self, py: Python<'py>, native: Option<bool>) -> PyResult<Bound<'py, PyList>> {
         if let Some(records) = &self.constructed {
             return column(py, records.iter().map(|record| record.get().value(py, native)));
         }
@@ -157,18 +160,21 @@ impl ReceivedBatch {
         let mut decoder = DictDecoder::new(py);
         let value = |(record, id): (&RecordLocation, &hstreamdb::RecordId)| {
             let payload = content.payload_of(record);
-            match &self.codec {
+            match &self.form.codec {
                 Some(codec) => codec.decode(&mut decoder, *id, record.kind(), payload),
-                None => decoder.value(*id, record.kind(), payload, native),
+                None => {
+                    self.form.check_raw(py, record.kind(), payload);
+                    decoder.value(*id, record.kind(), payload, native.unwrap_or(self.form.native))
+                }
             }
         };
         column(py, content.records().iter().zip(self.inner.ids()).map(value))
     }
 
     /// Returns `ReceivedRecord.row` of every record.
-    #[pyo3(signature = (*, native = false))]
-    fn rows<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyAny>> {
-        row_values::list_of(py, std::slice::from_ref(&self.inner), native)
+    #[pyo3(signature = (*, native = None))]
+    fn rows<'py>(&self, py: Python<'py>, native: Option<bool>) -> PyResult<Bound<'py, PyAny>> {
+        row_values::list_of(py, std::slice::from_ref(&self.inner), native.unwrap_or(self.form.native))
     }
 
     /// Id of the shard that holds the first record. Without batch limits, it holds all of them.

@@ -128,6 +128,14 @@ where
     ARRIVE.import(py, "hstreamdb._cancel_safe", "arrive")?.call1((handle, wanted))
 }
 
+/// Creates the named coroutine of `hstreamdb._cancel_safe` for an iterator.
+pub fn coroutine<'py>(iterator: &Bound<'py, PyAny>, name: &str) -> PyResult<Bound<'py, PyAny>> {
+    static ARRIVAL: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
+    let py = iterator.py();
+    let arrival = ARRIVAL.get_or_try_init(py, || py.import("hstreamdb._cancel_safe").map(Bound::unbind))?;
+    arrival.bind(py).call_method1(name, (iterator,))
+}
+
 /// Defines the methods that `hstreamdb._cancel_safe` calls to confirm or return the result of `_pull`.
 macro_rules! arrivals {
     ($base:ident) => {

@@ -211,7 +211,7 @@ fn unencodable() -> Error {
 fn write(fields: &Bound<'_, PyDict>) -> PyResult<Box<StructEncoder>> {
     let mut encoder = dict_encoder::take_encoder();
     match typed_encoder::write_record(&mut encoder, fields, ExactDoubles::Labelled) {
-        Ok(()) => Ok(encoder),
+        Ok(_) => Ok(encoder),
         Err(Refusal::Field(_, path, reason)) => {
             Err(errors::raise(fields.py(), &unencodable().with_message(path.describe(&reason))))
         }

@@ -1,11 +1,11 @@
 //! Decodes the payload of a structured record to a dict.
 
 use crate::{
+    advice::Advice,
     errors,
     field_names::FieldNames,
     gate,
     labels::{self, Tokens},
-    listener,
     lock::lock,
     row_values,
 };
@@ -18,10 +18,7 @@ use pyo3::{
     prelude::*,
     types::{PyBytes, PyDict, PyList, PyString},
 };
-use std::sync::{
-    Mutex,
-    atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::sync::Mutex;
 
 /// A dict with more fields has to grow while it is filled. Copying a template is cheaper.
 const MAX_SMALL_DICT_FIELDS: usize = 5;
@@ -36,11 +33,11 @@ static IDLE: Mutex<[Option<Box<State>>; IDLE_STATES]> = Mutex::new([const { None
 /// Without the GIL, threads decode at the same time.
 const IDLE_STATES: usize = if cfg!(Py_GIL_DISABLED) { 16 } else { 1 };
 
-/// Whether [`LABEL_WARNING`] has been logged.
-static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-const LABEL_WARNING: &str = "a record was read with type labels, such as {\"$timestamp\": ...}, in place of its times, \
-    decimals, bytes or large integers; to get the values, use value(native=True), values(native=True) or codec=dict. \
-    record.json() returns the labels without this warning";
+static LABELS: Advice = Advice::new(
+    "a record was read with type labels, such as {\"$timestamp\": ...}, in place of its times, decimals, bytes or \
+     large integers; to get the values, connect with an edition, or use value(native=True), values(native=True) or \
+     codec=dict. record.json() returns the labels without this warning",
+);
 
 #[derive(Default)]
 struct State {
@@ -129,7 +126,7 @@ impl<'py> DictDecoder<'py> {
                 let dict = self.native_dict(kind, payload);
                 dict.map_err(|error| errors::raise(py, &error.with_resource(format!("record {id}"))))?
             }
-            PayloadKind::HRecord if self.form == Form::Plain && !HAS_WARNED.load(Relaxed) => {
+            PayloadKind::HRecord if self.form == Form::Plain && !LABELS.is_given() => {
                 self.dict_in(Form::Watched, id, payload)
             }
             PayloadKind::HRecord => self.dict(id, payload),
@@ -270,11 +267,8 @@ impl Objects {
             Some(Token::Float(number)) => number.into_bound_py_any(py),
             Some(Token::Bool(truth)) => truth.into_bound_py_any(py),
             Some(Token::Object(count)) => {
-                if self.form == Form::Watched
-                    && labels::take(&mut unread).is_some()
-                    && !HAS_WARNED.swap(true, Relaxed)
-                {
-                    listener::log(py, "warning", LABEL_WARNING, None);
+                if self.form == Form::Watched && labels::take(&mut unread).is_some() {
+                    LABELS.give(py);
                 }
                 self.object(py, count, tokens)
             }

@@ -4,6 +4,7 @@
 //! general path of `typed_encoder`, which also reports every error.
 
 use crate::{
+    advice::Advice,
     errors, gate,
     typed_encoder::{self, ExactDoubles, Fault, Refusal},
     utf8,
@@ -21,6 +22,11 @@ use std::{cell::Cell, ptr::null_mut};
 const MAX_EXACT_INTEGER: u64 = 1 << 53;
 /// A thread keeps its encoder's buffers only after a payload of at most this size.
 const MAX_KEPT_BYTES: usize = 64 << 10;
+
+static NAIVE_TIME: Advice = Advice::new(
+    "a datetime without a time zone is stored as text, so value() returns a str; give it a zone, as in \
+     datetime.now(timezone.utc), or use a model as the codec",
+);
 
 thread_local! {
     /// Empty while in use, because a signal handler can re-enter the extension.
@@ -42,15 +48,15 @@ pub fn finish<R>(encoder: Box<StructEncoder>, take: impl FnOnce(&[u8]) -> R) -> 
     taken
 }
 
-/// Encodes a dict and passes the payload to `take`.
-pub fn with_payload<R>(dict: &Bound<'_, PyAny>, take: impl FnOnce(&[u8]) -> R) -> PyResult<R> {
+/// Encodes a dict and passes the payload to `take`. With `native`, the program expects its types back.
+pub fn with_payload<R>(dict: &Bound<'_, PyAny>, native: bool, take: impl FnOnce(&[u8]) -> R) -> PyResult<R> {
     if let Ok(dict) = dict.cast_exact::<PyDict>() {
         let mut encoder = take_encoder();
         if write_dict(&mut encoder, dict).is_some() {
             return Ok(finish(encoder, take));
         }
     }
-    Ok(finish(write_any_values(dict.cast()?)?, take))
+    Ok(finish(write_any_values(dict.cast()?, native)?, take))
 }
 
 /// Returns `None` if the dict needs the general path.
@@ -108,12 +114,18 @@ fn write_list<'py>(
     Some(())
 }
 
-fn write_any_values(dict: &Bound<'_, PyDict>) -> PyResult<Box<StructEncoder>> {
+fn write_any_values(dict: &Bound<'_, PyDict>, native: bool) -> PyResult<Box<StructEncoder>> {
     let py = dict.py();
     let _staying = gate::stay(py);
     let mut encoder = take_encoder();
-    match typed_encoder::write_record(&mut encoder, dict, ExactDoubles::Plain) {
-        Ok(()) => Ok(encoder),
+    let exact_doubles = if native { ExactDoubles::Labelled } else { ExactDoubles::Plain };
+    match typed_encoder::write_record(&mut encoder, dict, exact_doubles) {
+        Ok(has_naive_time) => {
+            if native && has_naive_time {
+                NAIVE_TIME.give(py);
+            }
+            Ok(encoder)
+        }
         Err(Refusal::Interrupt(error)) => Err(error),
         // The first two exceptions are those of `json.dumps`.
         Err(Refusal::Field(Fault::Type, path, reason)) => Err(PyTypeError::new_err(path.describe(&reason))),

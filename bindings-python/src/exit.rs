@@ -1,6 +1,6 @@
 //! Hooks for interpreter exit and `fork`.
 
-use crate::{child_exit, consumer_slot::ConsumerSlot, gate, lock::lock, logs, runtime, unseen};
+use crate::{consumer_slot::ConsumerSlot, gate, lock::lock, logs, query_start, runtime, unseen, unsent};
 use hstreamdb::bindings::handlers::leave_at_exit;
 use pyo3::prelude::*;
 use std::{
@@ -33,7 +33,10 @@ fn detach_consumers(py: Python<'_>) {
 #[pyfunction]
 pub fn _at_exit(py: Python<'_>) {
     gate::shut(py);
+    query_start::log_unread_errors(py);
+    logs::flush(py);
     detach_consumers(py);
+    unsent::send(py);
     // This fails the records that producers have not sent, so their report follows.
     runtime::stop(py);
     unseen::log_all(py);
@@ -57,6 +60,6 @@ pub fn _after_fork_in_parent() {
 pub fn _after_fork(py: Python<'_>) {
     gate::after_fork();
     lock(&CONSUMERS).clear();
-    child_exit::after_fork();
+    unsent::after_fork();
     logs::after_fork(py);
 }

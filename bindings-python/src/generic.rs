@@ -2,7 +2,7 @@
 
 use crate::{
     batch::ReceivedBatch, consumer::ConsumerBase, producer::ProducerBase, reader::ReaderBase,
-    record::ReceivedRecord, rows::RowsBase,
+    reader_records::ReaderRecords, record::ReceivedRecord, rows::RowsBase,
 };
 use pyo3::{prelude::*, types::PyType};
 
@@ -18,4 +18,4 @@ macro_rules! generic {
     )*};
 }
 
-generic!(ConsumerBase, ProducerBase, ReaderBase, ReceivedBatch, ReceivedRecord, RowsBase);
+generic!(ConsumerBase, ProducerBase, ReaderBase, ReaderRecords, ReceivedBatch, ReceivedRecord, RowsBase);

@@ -15,10 +15,10 @@ use crate::{
     settlement,
 };
 use hstreamdb::{
-    FailureAction, HandlerContext as CoreContext,
+    FailureAction, FailureReason, HandlerContext as CoreContext,
     bindings::{
         decide_interruption,
-        handlers::{Deferral, UnendedCall, begin_call, failed_append, queue_call, timeout_error},
+        handlers::{Deferral, UnendedCall, begin_call, failed_append, next_step, queue_call, timeout_error},
     },
 };
 use pyo3::{
@@ -58,11 +58,11 @@ impl HandlerCall {
         worker: Arc<Worker>,
         (work, context): Call,
     ) -> PyResult<Self> {
-        let (acker, codec) = (context.acker().clone(), run.codec.clone());
+        let (acker, form) = (context.acker().clone(), run.form.clone());
         let work = match work {
-            Work::Batch(batch) => ReceivedBatch::new(batch, Some(acker)).with_codec(codec).into_py_any(py)?,
+            Work::Batch(batch) => ReceivedBatch::new(batch, Some(acker), form).into_py_any(py)?,
             Work::Record(record) => {
-                ReceivedRecord::new(record, Settler::Consumer(acker), codec, context.delivery_count())
+                ReceivedRecord::new(record, Settler::Consumer(acker), form, context.delivery_count())
                     .into_py_any(py)?
             }
         };
@@ -185,6 +185,25 @@ impl HandlerCall {
         }
         let is_cancelled = is_shutdown || self.context.get().is_cancelled();
         decide_interruption(self.core(), is_cancelled && !codec::is_refusal(exception))
+    }
+
+    /// Says what follows if the call fails with these arguments of `fail`. Returns `None` if no failure action applies.
+    fn next_step(
+        &self,
+        exception: &Bound<'_, PyAny>,
+        action: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<Option<String>> {
+        let _staying = gate::stay(exception.py());
+        if !self.worker.is_same_process() || self.is_overdue() || self.core().is_stopping() {
+            return Ok(None);
+        }
+        let reason = match self.reports_timeout {
+            true => FailureReason::Timeout,
+            false if codec::is_refusal(exception) => FailureReason::Invalid,
+            false => FailureReason::Error,
+        };
+        let action = action.map_or(Ok(FailureAction::Default), failure_action)?;
+        Ok(gate::detach(exception.py(), || next_step(self.core(), reason, action)))
     }
 
     /// Leaves the outcome to these receipts. The worker's next call does not wait for them.

@@ -37,7 +37,7 @@ impl HRecord {
         if let Ok(encoded) = value.cast::<PyBytes>() {
             return Ok(HRecord(encoded.as_bytes().to_vec()));
         }
-        with_payload(value.cast::<PyDict>()?, |payload| HRecord(payload.to_vec()))
+        with_payload(value.cast::<PyDict>()?, false, |payload| HRecord(payload.to_vec()))
     }
 
     fn __bytes__<'py>(&self, py: Python<'py>) -> Bound<'py, PyBytes> {
@@ -58,7 +58,7 @@ impl HRecord {
 /// Raises `TypeError` or `InvalidArgumentError`, with the name of the field, if the dict cannot be stored.
 #[pyfunction]
 pub fn hrecord_encode<'py>(py: Python<'py>, value: &Bound<'py, PyDict>) -> PyResult<Bound<'py, PyBytes>> {
-    with_payload(value, |payload| PyBytes::new(py, payload))
+    with_payload(value, false, |payload| PyBytes::new(py, payload))
 }
 
 /// Decodes the result of `hrecord_encode`, or the payload of a received structured record, to a dict.

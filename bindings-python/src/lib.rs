@@ -3,7 +3,9 @@
 //! It converts arguments, runs calls on the core's runtime and converts results. Batching, routing and retries are in
 //! the core.
 
+mod advice;
 mod annotations;
+mod append_loop;
 mod arguments;
 mod arrow;
 mod batch;
@@ -11,7 +13,6 @@ mod blocking;
 mod bridge;
 mod caller;
 mod cancel_safe;
-mod child_exit;
 mod classes;
 mod client;
 mod codec;
@@ -54,6 +55,7 @@ mod providers;
 mod published;
 mod query_start;
 mod reader;
+mod reader_records;
 mod receipt;
 mod record;
 mod record_copy;
@@ -73,7 +75,9 @@ mod times;
 mod tracer;
 mod typed_encoder;
 mod unseen;
+mod unsent;
 mod utf8;
+mod value_form;
 
 use pyo3::prelude::*;
 
@@ -97,6 +101,7 @@ mod _native {
         producer::{Producer, SyncProducer},
         published::_published_records,
         reader::{Reader, SyncReader},
+        reader_records::ReaderRecords,
         receipt::Receipt,
         record::ReceivedRecord,
         record_id::_parse_record_id,

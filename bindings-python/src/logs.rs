@@ -100,6 +100,13 @@ pub fn after_fork(py: Python<'_>) {
     }
 }
 
+/// Logs the queued lines in the exiting thread, so that a short program gets the warnings about its last calls.
+pub fn flush(py: Python<'_>) {
+    if let Some(queue) = QUEUE.get(py) {
+        emit(py, &std::iter::from_fn(|| queue.try_next()).take(CAPACITY).collect::<Vec<_>>(), 0);
+    }
+}
+
 /// Stops forwarding once the gate is closed, and logs the queued errors in the exiting thread.
 pub fn stop(py: Python<'_>) {
     let Some(queue) = QUEUE.get(py) else { return };

@@ -135,7 +135,9 @@ impl Plan {
                 Err(_) => write_small_integer(encoder, value)?,
             },
             Plan::Scalar(class) => {
-                require(value.get_type().is(class) && typed_encoder::write_scalar(encoder, value)?)?;
+                require(
+                    value.get_type().is(class) && typed_encoder::write_scalar(encoder, value, &mut false)?,
+                )?;
             }
             Plan::Json => write_json(encoder, value)?,
             Plan::Choice(choices) => {

@@ -2,12 +2,10 @@
 
 use crate::{
     annotations::Annotations,
-    arguments,
+    append_loop, arguments,
     blocking::ResultSlot,
     bridge::Promise,
     caller::Caller,
-    child_exit,
-    codec::Codec,
     durations::{self, Seconds},
     errors,
     fork_guard::ForkGuard,
@@ -21,6 +19,8 @@ use crate::{
     sequences::{sequence_of, with_sequences},
     tracer::Append,
     unseen::Failures,
+    unsent,
+    value_form::ValueForm,
 };
 use hstreamdb::bindings::declared::TargetLookup;
 use hstreamdb::{
@@ -50,7 +50,7 @@ pub struct ProducerBase {
     pub(crate) caller: Caller,
     pub(crate) stream: String,
     pub(crate) declaration: ForkGuard<Arc<TargetLookup>>,
-    codec: Option<Codec>,
+    form: ValueForm,
     on_batch: Callback,
     /// Calls `on_batch`. Set when the producer opens.
     listener: OnceLock<Listener>,
@@ -93,7 +93,7 @@ impl ProducerBase {
         client: &hstreamdb::Client,
         caller: &Caller,
         stream: &str,
-        codec: Option<Codec>,
+        form: ValueForm,
         on_batch: Option<Py<PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let base = ProducerBase {
@@ -101,7 +101,7 @@ impl ProducerBase {
             caller: caller.clone(),
             stream: stream.to_owned(),
             declaration: ForkGuard::new(Arc::new(TargetLookup::new(client, stream))),
-            codec,
+            form,
             on_batch: Callback::new(on_batch),
             listener: OnceLock::new(),
             failures: ForkGuard::new(OnceLock::new()),
@@ -115,7 +115,7 @@ impl ProducerBase {
         let producer = self.slot.get().map_err(|error| errors::raise(py, &error))?;
         if self.failures.get().is_none() {
             self.failures.get_or_init(|| Failures::new(py, unseen_failures(&producer)));
-            child_exit::watch(py, &producer)?;
+            unsent::watch(py, &producer)?;
         }
         Ok(producer)
     }
@@ -249,11 +249,11 @@ impl ProducerBase {
         &self,
         py: Python<'py>,
         records: impl Post,
+        producer: &CoreProducer,
         convert: Convert,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let producer = self.core(py)?;
         let (answer, done) = self.answer(py, convert, true)?;
-        let posted = self.send(py, &producer, records, done)?;
+        let posted = self.send(py, producer, records, done)?;
         match answer {
             Answer::Receipt(receipt) => {
                 let waited = receipt.wait(py, None);
@@ -369,7 +369,7 @@ impl ProducerBase {
     /// minutes unless set. The id of a repeat has `is_duplicate`. Subscriptions deliver the record no earlier than the
     /// `datetime` in `deliver_at`, or than `delay` seconds after it is stored.
     ///
-    /// For throughput, call it many times before awaiting: records appended while others are in flight share a batch.
+    /// For throughput, use `append_many`, or append many times before awaiting: records in flight share batches.
     ///
     /// Within a shard, records are stored in call order. Cancellation withdraws the record unless it was already
     /// sent.
@@ -391,8 +391,9 @@ impl ProducerBase {
     ) -> PyResult<Bound<'py, PyAny>> {
         let sequence = self.sequence(sequence)?;
         let annotations = Annotations { idempotency_key, deliver_at, delay };
-        arguments::with_single(self.codec.as_ref(), payload, key, attributes, |record| {
-            self.submit(py, Single::new(record, sequence, annotations)?, only_id)
+        arguments::with_single(&self.form, payload, key, attributes, |record| {
+            append_loop::begin(py);
+            self.submit(py, Single::new(record, sequence, annotations)?, &self.core(py)?, append_loop::end)
         })
     }
 
@@ -413,7 +414,7 @@ impl ProducerBase {
         deliver_at: Option<&Bound<'py, PyAny>>,
         delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::single(self.codec.as_ref(), payload, key, attributes)?;
+        let batch = arguments::single(&self.form, payload, key, attributes)?;
         let batch = Annotations { idempotency_key, deliver_at, delay }.for_one(batch)?;
         let batch = batch.with_sequences(self.sequence(sequence)?);
         let producer = self.core(py)?;
@@ -459,9 +460,10 @@ impl ProducerBase {
         deliver_at: Option<&Bound<'py, PyAny>>,
         delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes);
+        let batch = arguments::batch(&self.form, payloads, keys, attributes);
         let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
-        self.submit(py, self.completed(batch, sequences, annotations)?, all_ids)
+        let batch = self.completed(batch, sequences, annotations)?;
+        self.submit(py, batch, &self.core_for(payloads)?, all_ids)
     }
 
     /// Sends all open batches and waits until every earlier record is stored or has failed.
@@ -508,7 +510,7 @@ impl ProducerBase {
         deliver_at: Option<&Bound<'py, PyAny>>,
         delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes);
+        let batch = arguments::batch(&self.form, payloads, keys, attributes);
         let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
         let batch = self.completed(batch, sequences, annotations)?.with_tag(tag);
         let producer = self.core(py)?;
@@ -598,7 +600,7 @@ impl SyncProducer {
         let (py, this) = (slf.py(), slf.as_super().get());
         let sequence = this.sequence(sequence)?;
         let annotations = Annotations { idempotency_key, deliver_at, delay };
-        arguments::with_single(this.codec.as_ref(), payload, key, attributes, |record| {
+        arguments::with_single(&this.form, payload, key, attributes, |record| {
             if this.caller.tracer().is_some() || sequence.is_some() || !annotations.is_empty() {
                 return this.submit_with_receipt(py, Single::new(record, sequence, annotations)?, only_id);
             }
@@ -625,7 +627,7 @@ impl SyncProducer {
         delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
         let this = slf.as_super().get();
-        let batch = arguments::batch(this.codec.as_ref(), payloads, keys, attributes);
+        let batch = arguments::batch(&this.form, payloads, keys, attributes);
         let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
         this.submit_with_receipt(slf.py(), this.completed(batch, sequences, annotations)?, all_ids)
     }

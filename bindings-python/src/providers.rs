@@ -56,8 +56,10 @@ struct Provider {
 }
 
 impl Provider {
-    fn new(py: Python<'_>, function: &Bound<'_, PyAny>, option: &str) -> PyResult<Arc<Provider>> {
-        if !function.is_callable() {
+    /// Returns `None` if the option is not set.
+    fn new(py: Python<'_>, callback: &Callback, option: &str) -> PyResult<Option<Arc<Provider>>> {
+        let Some(function) = callback.get(py) else { return Ok(None) };
+        if !function.bind(py).is_callable() {
             return Err(PyTypeError::new_err(format!("option {option}: expected a function")));
         }
         let event_loop = match py.import("asyncio")?.call_method0("get_running_loop") {
@@ -65,8 +67,7 @@ impl Provider {
             Err(_) => None,
         };
         let jobs = PROVIDERS.thread(py);
-        let function = Callback::new(Some(function.clone().unbind()));
-        Ok(Arc::new(Provider { function, event_loop, jobs }))
+        Ok(Some(Arc::new(Provider { function: callback.clone(), event_loop, jobs })))
     }
 
     /// Calls the provider and converts its result.
@@ -121,12 +122,10 @@ fn failed(py: Python<'_>, operation: &'static str, error: PyErr) -> Error {
 pub fn token_provider(
     py: Python<'_>,
     builder: ClientBuilder,
-    function: &Bound<'_, PyAny>,
-) -> PyResult<(ClientBuilder, Callback)> {
-    let provider = Provider::new(py, function, "token_provider")?;
-    let function = provider.function.clone();
-    let builder = builder.token_provider(move || provider.clone().ask(Vec::new(), "ask for a token", token));
-    Ok((builder, function))
+    function: &Callback,
+) -> PyResult<ClientBuilder> {
+    let Some(provider) = Provider::new(py, function, "token_provider")? else { return Ok(builder) };
+    Ok(builder.token_provider(move || provider.clone().ask(Vec::new(), "ask for a token", token)))
 }
 
 fn token(py: Python<'_>, value: Py<PyAny>) -> PyResult<AuthToken> {
@@ -141,18 +140,12 @@ fn token(py: Python<'_>, value: Py<PyAny>) -> PyResult<AuthToken> {
 }
 
 /// Sets `name_resolver`, which maps a host to IP addresses as strings.
-pub fn name_resolver(
-    py: Python<'_>,
-    builder: ClientBuilder,
-    function: &Bound<'_, PyAny>,
-) -> PyResult<(ClientBuilder, Callback)> {
-    let provider = Provider::new(py, function, "name_resolver")?;
-    let function = provider.function.clone();
-    let builder = builder.name_resolver(move |host| {
+pub fn name_resolver(py: Python<'_>, builder: ClientBuilder, function: &Callback) -> PyResult<ClientBuilder> {
+    let Some(provider) = Provider::new(py, function, "name_resolver")? else { return Ok(builder) };
+    Ok(builder.name_resolver(move |host| {
         let asked = provider.clone().ask(vec![host], "resolve host", addresses);
         async move { asked.await.map_err(io::Error::other) }
-    });
-    Ok((builder, function))
+    }))
 }
 
 fn addresses(py: Python<'_>, value: Py<PyAny>) -> PyResult<Vec<IpAddr>> {

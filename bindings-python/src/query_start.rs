@@ -1,17 +1,29 @@
 //! A query that starts in the background when it is called. Its first use waits for the outcome.
 
-use crate::{caller::Caller, lock::lock};
+use crate::{caller::Caller, fork_guard::ForkGuard, lock::lock};
 use hstreamdb::{
     Client, Error, ErrorKind, Parameters, Result,
-    bindings::{CancelToken, QueryDelivery, WriteBarrier, write_barrier},
+    bindings::{CancelToken, QueryDelivery, UnreadError, WriteBarrier, write_barrier},
 };
-use std::sync::{Arc, Mutex};
+use pyo3::Python;
+use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::watch;
+
+/// The queries of the program. Locked only while holding the GIL, and therefore never during a fork.
+static ALL: Mutex<Vec<ForkGuard<Weak<QueryStart>>>> = Mutex::new(Vec::new());
+
+/// Logs the unread errors of the rows that the program still holds at its exit.
+pub fn log_unread_errors(_py: Python<'_>) {
+    let all = std::mem::take(&mut *lock(&ALL));
+    for start in all.iter().filter(|start| start.is_same_process()).filter_map(|start| start.upgrade()) {
+        start.closing();
+    }
+}
 
 /// The start of one query. Dropping it cancels the start or ends the query.
 pub struct QueryStart {
     /// `None` while the query is starting.
-    outcome: watch::Sender<Option<Result<QueryDelivery>>>,
+    outcome: watch::Sender<Option<Result<QueryDelivery, UnreadError>>>,
     cancel: CancelToken,
     /// An asyncio caller can append before the query has started. A push query must still see those records.
     barrier: Mutex<Option<WriteBarrier>>,
@@ -42,9 +54,19 @@ impl QueryStart {
         start
     }
 
+    /// Registers the query for [`log_unread_errors`].
+    pub fn report_at_exit(self: &Arc<Self>, _py: Python<'_>) {
+        let mut all = lock(&ALL);
+        if all.len() == all.capacity() {
+            all.retain(|start| start.strong_count() > 0);
+        }
+        all.push(ForkGuard::new(Arc::downgrade(self)));
+    }
+
     /// Stores the outcome, unless the query was closed first.
     fn finish(&self, outcome: Result<QueryDelivery>) {
-        self.outcome.send_modify(|stored| _ = stored.get_or_insert(outcome));
+        self.outcome
+            .send_modify(|stored| _ = stored.get_or_insert_with(|| outcome.map_err(UnreadError::new)));
         drop(lock(&self.barrier).take());
     }
 
@@ -57,16 +79,23 @@ impl QueryStart {
     }
 
     /// Waits until the query has started or failed.
-    pub async fn wait(&self) -> Result<QueryDelivery> {
+    pub async fn finished(&self) {
         // It cannot fail, because `self` has the sender.
         let _ = self.outcome.subscribe().wait_for(Option::is_some).await;
+    }
+
+    /// Waits for the query, or for the error that the application then gets.
+    pub async fn wait(&self) -> Result<QueryDelivery> {
+        self.finished().await;
         self.get()
     }
 
     /// Returns the query if it has started.
     pub fn get(&self) -> Result<QueryDelivery> {
-        let outcome = self.outcome.borrow().clone();
-        outcome.unwrap_or_else(|| Err(closed("it is still starting: use `async with`, or `await rows`")))
+        match &*self.outcome.borrow() {
+            Some(outcome) => outcome.as_ref().cloned().map_err(UnreadError::read),
+            None => Err(closed("it is still starting: use `async with`, or `await rows`")),
+        }
     }
 
     /// Returns the query to close. A query that has not started is cancelled and marked as closed.
@@ -74,7 +103,7 @@ impl QueryStart {
         let mut started = None;
         self.outcome.send_modify(|stored| match stored {
             Some(Ok(query)) => started = Some(query.clone()),
-            _ => *stored = Some(Err(closed("it was closed; make a new one"))),
+            _ => *stored = Some(Err(UnreadError::new(closed("it was closed; make a new one")))),
         });
         self.cancel.cancel();
         started

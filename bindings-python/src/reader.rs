@@ -5,17 +5,19 @@ use crate::{
     batch::ReceivedBatch,
     caller::Caller,
     cancel_safe::{self, PendingBatches},
-    codec::Codec,
     durations::{self, Seconds},
     errors,
     fork_guard::ForkGuard,
     handle,
     lazy_handle::LazyHandle,
+    lock::lock,
     position::StreamPosition,
+    reader_records::UnreadRecords,
     resources,
+    value_form::ValueForm,
 };
 use hstreamdb::{
-    Client, Reader as CoreReader, ReaderBuilder,
+    Client, Error, ErrorKind, Reader as CoreReader, ReaderBuilder,
     bindings::{CancelSafe, client_of},
 };
 use pyo3::{
@@ -24,24 +26,28 @@ use pyo3::{
     prelude::*,
     types::{PyList, PyTuple},
 };
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 /// Base class of `Reader` and `SyncReader`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Reader")]
 pub struct ReaderBase {
-    slot: ForkGuard<Arc<LazyHandle<ReaderBuilder, CancelSafe<CoreReader>>>>,
+    pub(crate) slot: ForkGuard<Arc<LazyHandle<ReaderBuilder, CancelSafe<CoreReader>>>>,
     /// Looks up the declared columns for a table.
     client: ForkGuard<Client>,
     returned: ForkGuard<Arc<PendingBatches>>,
     pub(crate) caller: Caller,
     stream: String,
-    codec: Option<Codec>,
+    pub(crate) form: ValueForm,
+    pub(crate) unread: ForkGuard<Arc<Mutex<UnreadRecords>>>,
+    /// Whether the reader has no end, and no option that shows this to be intended.
+    pub(crate) follows_by_default: bool,
     is_bounded: bool,
     pub(crate) table: TableExport,
 }
 
 /// Reads a shard, stream or key from a position, without a subscription. Open it with `async with` or `await`.
 ///
+/// Loop over `records()`, or over the reader itself for whole batches.
 /// After a lost connection it resumes automatically, without duplicates or gaps.
 #[pyclass(frozen, extends = ReaderBase, module = "hstreamdb")]
 #[derive(Debug)]
@@ -49,6 +55,7 @@ pub struct Reader;
 
 /// Reads a shard, stream or key from a position, without a subscription. Open it with `with` or `open`.
 ///
+/// Loop over `records()`, or over the reader itself for whole batches.
 /// After a lost connection it resumes automatically, without duplicates or gaps.
 #[pyclass(frozen, extends = ReaderBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
@@ -61,7 +68,8 @@ impl ReaderBase {
         builder: ReaderBuilder,
         caller: &Caller,
         stream: &str,
-        codec: Option<Codec>,
+        form: ValueForm,
+        follows_by_default: bool,
     ) -> PyResult<Py<PyAny>> {
         let base = ReaderBase {
             is_bounded: builder.is_bounded(),
@@ -71,15 +79,29 @@ impl ReaderBase {
             returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
             stream: stream.to_owned(),
-            codec,
+            form,
+            unread: ForkGuard::new(Arc::default()),
+            follows_by_default,
         };
         handle::make(py, base, caller, Reader, SyncReader)
     }
 
     /// The source of this reader's table.
-    pub(crate) fn origin(&self) -> Origin {
+    pub(crate) fn origin(&self, py: Python<'_>) -> PyResult<Origin> {
+        self.check_between_batches(py)?;
         let (slot, client) = (self.slot.clone(), self.client.clone());
-        Origin::Reader { slot, client, stream: self.stream.clone(), is_bounded: self.is_bounded }
+        Ok(Origin::Reader { slot, client, stream: self.stream.clone(), is_bounded: self.is_bounded })
+    }
+
+    /// Fails if a read would skip the records that `records` has buffered.
+    fn check_between_batches(&self, py: Python<'_>) -> PyResult<()> {
+        self.caller.check(py)?;
+        if lock(&self.unread).position().is_none() {
+            return Ok(());
+        }
+        let message =
+            "a loop over records() has begun a batch; continue it, or create a reader from this position";
+        Err(errors::raise(py, &Error::new(ErrorKind::FailedPrecondition, "read").with_message(message)))
     }
 
     fn delivery_source(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreReader>> {
@@ -93,22 +115,22 @@ impl ReaderBase {
         timeout: Option<Seconds>,
         at_end: fn(Python<'_>) -> PyResult<Py<PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.caller.check(py)?;
+        self.check_between_batches(py)?;
         self.table.check_unused(py)?;
         let limit = durations::time_limit(timeout)?;
-        let (slot, stream, codec) = (Arc::clone(&self.slot), self.stream.clone(), self.codec.clone());
+        let (slot, stream, form) = (Arc::clone(&self.slot), self.stream.clone(), self.form.clone());
         let next = async move {
             let delivery_source = slot.get_or_open(open).await?;
             cancel_safe::within(limit, "read", stream, delivery_source.next_within(limit)).await
         };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
-            Some(batch) => ReceivedBatch::new(batch.clone(), None).with_codec(codec).into_py_any(py),
+            Some(batch) => ReceivedBatch::new(batch.clone(), None, form).into_py_any(py),
             None => at_end(py),
         })
     }
 }
 
-async fn open(builder: ReaderBuilder) -> hstreamdb::Result<CancelSafe<CoreReader>> {
+pub async fn open(builder: ReaderBuilder) -> hstreamdb::Result<CancelSafe<CoreReader>> {
     builder.open().await.map(CancelSafe::new)
 }
 
@@ -154,12 +176,13 @@ impl ReaderBase {
         )
     }
 
-    /// The position after the last batch returned. Pass it as `from_` to resume with another reader.
+    /// The position after the last batch or record returned. Pass it as `from_` to resume with another reader.
     ///
     /// The batch of a cancelled call does not count: the next call returns it.
     #[getter]
     fn position(&self, py: Python<'_>) -> PyResult<StreamPosition> {
-        Ok(StreamPosition::from_core(self.delivery_source(py)?.position()))
+        let (reader, unread) = (self.delivery_source(py)?, lock(&self.unread));
+        Ok(StreamPosition::from_core(unread.position().cloned().unwrap_or_else(|| reader.position())))
     }
 
     /// The last 100 gaps that the reader skipped, as `ReadGap`, oldest first.

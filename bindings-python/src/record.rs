@@ -2,7 +2,7 @@
 
 use crate::{
     codec::Codec, dict_decoder::DictDecoder, errors, gate, lock::lock, record_id, row_values,
-    settlement::Settlement,
+    settlement::Settlement, value_form::ValueForm,
 };
 use hstreamdb::{Acker, PayloadKind, bindings::RecordView};
 use pyo3::{
@@ -29,6 +29,7 @@ pub enum Settler {
 ///
 /// To test a handler, construct a record from a value: anything that `append` takes, or an instance of a class that
 /// works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack`, `postpone` or `reject`.
+/// With `native=True`, its values are those of a client with an edition.
 ///
 /// >>> record = hstreamdb.ReceivedRecord({"quantity": 0}, key="alice")
 /// >>> record.reject("the quantity must be positive")
@@ -38,7 +39,7 @@ pub enum Settler {
 pub struct ReceivedRecord {
     inner: hstreamdb::ReceivedRecord,
     settler: Settler,
-    codec: Option<Codec>,
+    form: ValueForm,
     delivery_count: Option<u32>,
     id: PyOnceLock<Py<PyAny>>,
     payload: PyOnceLock<Py<PyBytes>>,
@@ -51,11 +52,11 @@ impl ReceivedRecord {
     pub fn new(
         inner: hstreamdb::ReceivedRecord,
         settler: Settler,
-        codec: Option<Codec>,
+        form: ValueForm,
         delivery_count: Option<u32>,
     ) -> Self {
         let (id, payload, validated) = (PyOnceLock::new(), PyOnceLock::new(), Mutex::new(None));
-        ReceivedRecord { inner, settler, codec, delivery_count, id, payload, validated }
+        ReceivedRecord { inner, settler, form, delivery_count, id, payload, validated }
     }
 
     /// The core's record.
@@ -63,14 +64,14 @@ impl ReceivedRecord {
         &self.inner
     }
 
-    /// The codec of `value`.
-    pub fn codec(&self) -> Option<&Codec> {
-        self.codec.as_ref()
+    /// The form of `value`.
+    pub fn form(&self) -> &ValueForm {
+        &self.form
     }
 
     /// Raises `CodecError` if the codec refuses the record. Otherwise keeps the value, so that it is decoded once.
     pub fn validate(&self, py: Python<'_>) -> PyResult<()> {
-        if let Some(codec) = &self.codec {
+        if let Some(codec) = &self.form.codec {
             let value = self.decode(py, codec)?.unbind();
             // The replaced value is dropped outside the lock.
             let _replaced = lock(&self.validated).replace(value);
@@ -119,20 +120,24 @@ impl ReceivedRecord {
 
     /// Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a structured one.
     ///
-    /// The dict shows type labels, such as `{"$numberDecimal": "12.50"}`, and the first one logs a warning. With
-    /// `native=True` it has `Decimal`, `datetime` and other native values instead.
+    /// With an edition or `native=True`, the dict has `Decimal`, `datetime` and other native values. Otherwise it shows
+    /// type labels, such as `{"$numberDecimal": "12.50"}`, and the first one logs a warning. For JSON text, use `json`.
     ///
     /// Raises `CodecError` if a structured record is malformed or the codec refuses the record.
-    #[pyo3(signature = (*, native = false))]
-    pub fn value<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyAny>> {
-        if let Some(codec) = &self.codec {
+    #[pyo3(signature = (*, native = None))]
+    pub fn value<'py>(&self, py: Python<'py>, native: Option<bool>) -> PyResult<Bound<'py, PyAny>> {
+        if let Some(codec) = &self.form.codec {
             let validated = lock(&self.validated).take();
             return validated.map_or_else(|| self.decode(py, codec), |value| Ok(value.into_bound(py)));
         }
+        self.form.check_raw(py, self.inner.kind, &self.inner.payload);
         match self.inner.kind {
-            kind @ PayloadKind::HRecord => {
-                DictDecoder::new(py).value(self.inner.id, kind, &self.inner.payload, native)
-            }
+            kind @ PayloadKind::HRecord => DictDecoder::new(py).value(
+                self.inner.id,
+                kind,
+                &self.inner.payload,
+                native.unwrap_or(self.form.native),
+            ),
             _ => Ok(self.payload(py).into_any()),
         }
     }
@@ -168,7 +173,7 @@ impl ReceivedRecord {
         attributes_of(py, &self.inner)
     }
 
-    /// Returns the dict of a structured record, or parses a raw record as JSON.
+    /// Returns the dict of a structured record, with its type labels, or parses a raw record as JSON.
     ///
     /// Raises `InvalidArgumentError` for a raw record that is not JSON, `CodecError` for a damaged structured record.
     fn json<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
@@ -190,9 +195,9 @@ impl ReceivedRecord {
     /// Returns the fields as a row of `query`, without the type labels that SQL writes, such as `$numberLong`.
     ///
     /// Raises `CodecError` unless the record is structured or a JSON object.
-    #[pyo3(signature = (*, native = false))]
-    fn row<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyAny>> {
-        row_values::row_of(py, &self.inner, native)
+    #[pyo3(signature = (*, native = None))]
+    fn row<'py>(&self, py: Python<'py>, native: Option<bool>) -> PyResult<Bound<'py, PyAny>> {
+        row_values::row_of(py, &self.inner, native.unwrap_or(self.form.native))
     }
 
     /// Acknowledges this record. Never blocks.

@@ -8,6 +8,7 @@ use crate::{
     hrecord::HRecord,
     record::{ReceivedRecord, Settler},
     record_id,
+    value_form::ValueForm,
 };
 use hstreamdb::{PayloadKind, RecordId, bindings::RecordView};
 use pyo3::{
@@ -39,8 +40,10 @@ fn is_payload(value: &Bound<'_, PyAny>) -> bool {
 impl ReceivedRecord {
     #[new]
     #[pyo3(signature = (
-        value, key = None, attributes = None, *, codec = None, id = None, publish_time_ms = 0, delivery_count = 1
+        value, key = None, attributes = None, *, codec = None, id = None, publish_time_ms = 0, delivery_count = 1,
+        native = false
     ))]
+    #[allow(clippy::too_many_arguments)]
     fn construct(
         value: &Bound<'_, PyAny>,
         key: Option<&Bound<'_, PyAny>>,
@@ -49,14 +52,15 @@ impl ReceivedRecord {
         id: Option<&Bound<'_, PyAny>>,
         publish_time_ms: i64,
         delivery_count: u32,
+        native: bool,
     ) -> PyResult<Self> {
         let codec = codec.or_else(|| (!is_payload(value)).then(|| value.get_type().into_any()));
-        let codec = Codec::of(codec.as_ref())?;
+        let form = ValueForm { codec: Codec::of(codec.as_ref())?, native };
         let id = id.map_or(Ok(RecordId { shard_id: 0, batch_id: 0, batch_index: 0 }), record_id::argument)?;
-        let record = arguments::with_single(codec.as_ref(), value, key, attributes, |view| {
+        let record = arguments::with_single(&form, value, key, attributes, |view| {
             Ok(owned(view, id, publish_time_ms))
         })?;
-        Ok(ReceivedRecord::new(record, Settler::Test(Arc::default()), codec, Some(delivery_count)))
+        Ok(ReceivedRecord::new(record, Settler::Test(Arc::default()), form, Some(delivery_count)))
     }
 
     fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyTuple>> {
@@ -66,34 +70,48 @@ impl ReceivedRecord {
         let id = (id.shard_id, id.batch_id, id.batch_index);
         let header =
             (id, key, attributes, publish_time_ms, *kind == PayloadKind::HRecord, this.delivery_count());
-        let arguments = (header, PyBytes::new(py, payload), this.codec().map(Codec::option));
+        let (payload, codec) = (PyBytes::new(py, payload), this.form().codec.as_ref().map(Codec::option));
+        // Release 0.8 can load a record without `native`.
+        let arguments = if this.form().native {
+            (header, payload, codec, true).into_pyobject(py)?
+        } else {
+            (header, payload, codec).into_pyobject(py)?
+        };
         (slf.get_type().getattr("_unpickle")?, arguments).into_pyobject(py)
     }
 
     #[classmethod]
+    #[pyo3(signature = (header, payload, codec, native = false))]
     fn _unpickle(
         _class: &Bound<'_, PyType>,
         header: Header,
         payload: &[u8],
         codec: Option<&Bound<'_, PyAny>>,
+        native: bool,
     ) -> PyResult<Self> {
         let ((shard_id, batch_id, batch_index), key, attributes, time_ms, is_structured, delivery_count) =
             header;
         let kind = if is_structured { PayloadKind::HRecord } else { PayloadKind::Raw };
         let view = RecordView { key: &key, payload, kind, attributes: &attributes };
         let record = owned(view, RecordId { shard_id, batch_id, batch_index }, time_ms);
-        Ok(ReceivedRecord::new(record, Settler::None, Codec::of(codec)?, delivery_count))
+        Ok(ReceivedRecord::new(
+            record,
+            Settler::None,
+            ValueForm { codec: Codec::of(codec)?, native },
+            delivery_count,
+        ))
     }
 }
 
 #[pymethods]
 impl ReceivedBatch {
     #[new]
-    #[pyo3(signature = (values, *, codec = None, delivery_count = 1))]
+    #[pyo3(signature = (values, *, codec = None, delivery_count = 1, native = false))]
     fn construct<'py>(
         values: &Bound<'py, PyAny>,
         codec: Option<&Bound<'py, PyAny>>,
         delivery_count: u32,
+        native: bool,
     ) -> PyResult<Self> {
         let py = values.py();
         let _staying = gate::stay(py);
@@ -117,10 +135,11 @@ impl ReceivedBatch {
                     Some(&id),
                     0,
                     delivery_count,
+                    native,
                 )?;
                 Bound::new(py, record)?
             });
         }
-        ReceivedBatch::constructed(py, records)
+        ReceivedBatch::constructed(py, records, native)
     }
 }

@@ -4,8 +4,7 @@ use crate::{
     arrow::{Origin, TableExport},
     blocking,
     caller::Caller,
-    cancel_safe::{self, PendingBatches},
-    codec::Codec,
+    cancel_safe::{self, PendingBatches, coroutine},
     dict_decoder::DictDecoder,
     errors,
     fork_guard::ForkGuard,
@@ -13,6 +12,7 @@ use crate::{
     lock::lock,
     query_start::QueryStart,
     reports, row_codec, row_values,
+    value_form::ValueForm,
 };
 use hstreamdb::{
     Client, ErrorKind, Parameters,
@@ -22,7 +22,6 @@ use pyo3::{
     IntoPyObjectExt as _,
     exceptions::{PyException, PyStopAsyncIteration, PyStopIteration},
     prelude::*,
-    sync::PyOnceLock,
     types::{PyList, PyTuple},
 };
 use std::{
@@ -36,8 +35,7 @@ pub struct RowsBase {
     start: ForkGuard<Arc<QueryStart>>,
     returned: ForkGuard<Arc<PendingBatches>>,
     pub(crate) caller: Caller,
-    native: bool,
-    codec: Option<Codec>,
+    form: ValueForm,
     pub(crate) table: TableExport,
     /// The rows of the current batch that the iterator has not returned yet.
     left: Mutex<VecDeque<Py<PyAny>>>,
@@ -59,37 +57,33 @@ pub struct Rows;
 #[derive(Debug)]
 pub struct SyncRows;
 
-/// Selects the source of a query's rows and the form of their values.
-#[derive(Debug, Clone)]
-pub struct RowsOptions {
-    /// Whether rows have native values, such as `datetime`, instead of JSON values.
-    pub native: bool,
-    /// Whether the query reads stored records instead of following new ones.
-    pub stored: bool,
-    /// Decodes each row.
-    pub codec: Option<Codec>,
-}
-
 impl RowsBase {
     /// Starts the query. A blocking caller waits for the start. In both APIs, the first use raises its error.
+    ///
+    /// With `stored`, the query reads stored records instead of following new ones.
     pub fn make(
         py: Python<'_>,
         client: &Client,
         caller: &Caller,
         sql: &str,
         parameters: Parameters,
-        RowsOptions { native, stored, codec }: RowsOptions,
+        form: ValueForm,
+        stored: bool,
     ) -> PyResult<Py<PyAny>> {
         caller.check(py)?;
         let start =
             ForkGuard::new(gate::detach(py, || QueryStart::spawn(client, caller, sql, parameters, stored)));
+        start.report_at_exit(py);
         if caller.is_blocking() {
             let start = start.clone();
-            drop(blocking::run(py, caller.runtime(), async move { start.wait().await })?);
+            drop(blocking::run(py, caller.runtime(), async move {
+                start.finished().await;
+                Ok(())
+            })?);
         }
         let returned = ForkGuard::new(Arc::default());
         let (table, left) = (TableExport::default(), Mutex::default());
-        let base = RowsBase { start, returned, caller: caller.clone(), native, codec, table, left };
+        let base = RowsBase { start, returned, caller: caller.clone(), form, table, left };
         handle::make(py, base, caller, Rows, SyncRows)
     }
 
@@ -120,7 +114,7 @@ impl RowsBase {
     ) -> PyResult<Bound<'py, PyAny>> {
         self.caller.check(py)?;
         self.table.check_unused(py)?;
-        let (start, native, has_codec) = (self.start.clone(), self.native, self.codec.is_some());
+        let (start, native, has_codec) = (self.start.clone(), self.form.native, self.form.codec.is_some());
         let next = async move { Ok(start.wait().await?.read().await) };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches {
             [] => at_end(py),
@@ -163,14 +157,6 @@ impl RowsBase {
             closed
         }
     }
-}
-
-/// Creates the named coroutine of `hstreamdb._cancel_safe` for these rows.
-fn coroutine<'py>(rows: &Bound<'py, PyAny>, name: &str) -> PyResult<Bound<'py, PyAny>> {
-    static ARRIVAL: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
-    let py = rows.py();
-    let arrival = ARRIVAL.get_or_try_init(py, || py.import("hstreamdb._cancel_safe").map(Bound::unbind))?;
-    arrival.bind(py).call_method1(name, (rows,))
 }
 
 #[pymethods]
@@ -278,13 +264,13 @@ impl RowsBase {
 
     /// Applies the codec to a row.
     fn _value<'py>(&self, row: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        let Some(codec) = &self.codec else { return Ok(row) };
+        let Some(codec) = &self.form.codec else { return Ok(row) };
         row_codec::decode(codec, &mut DictDecoder::new(row.py()), &row)
     }
 
     /// Applies the codec to the rows before the first invalid one, or else raises its error. Buffers the others.
     fn _values<'py>(&self, rows: Bound<'py, PyList>) -> PyResult<Bound<'py, PyList>> {
-        let Some(codec) = &self.codec else { return Ok(rows) };
+        let Some(codec) = &self.form.codec else { return Ok(rows) };
         let py = rows.py();
         let (values, mut decoder) = (PyList::empty(py), DictDecoder::new(py));
         for row in &rows {

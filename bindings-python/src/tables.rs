@@ -2,13 +2,26 @@
 
 use crate::{
     arrow::{FitRequest, SampleSize, TableAppend, TableOptions},
+    caller::Caller,
     fork_guard::ForkGuard,
+    gate,
     producer::ProducerBase,
     reader::ReaderBase,
     rows::RowsBase,
 };
-use pyo3::{prelude::*, types::PyCapsule};
+use hstreamdb::{Producer, bindings::declared::OnMisfit};
+use pyo3::{
+    intern,
+    prelude::*,
+    types::{PyCapsule, PyList},
+};
 use std::borrow::Cow;
+
+fn frame_of<'py>(source: &Bound<'py, PyAny>, caller: &Caller) -> PyResult<Bound<'py, PyAny>> {
+    let _staying = gate::stay(source.py());
+    let function = if caller.is_blocking() { "read_frame" } else { "to_pandas" };
+    source.py().import("hstreamdb._tables")?.call_method1(function, (source,))
+}
 
 #[pymethods]
 impl ReaderBase {
@@ -39,6 +52,13 @@ impl ReaderBase {
         Ok(slf)
     }
 
+    /// Returns the remaining records as a pandas frame. Needs pandas and pyarrow. `as_table` sets the columns.
+    ///
+    /// Raises `InvalidArgumentError` unless the reader has an end, such as `until="latest"`.
+    fn to_pandas<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        frame_of(slf.as_any(), &slf.get().caller)
+    }
+
     /// Exports the remaining records as an Arrow stream, for `polars.DataFrame(reader)`, `pyarrow.table(reader)` or
     /// DuckDB. It opens the reader if necessary. It blocks the calling thread, also with asyncio.
     ///
@@ -50,7 +70,7 @@ impl ReaderBase {
         py: Python<'py>,
         requested_schema: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyCapsule>> {
-        self.table.stream(py, &self.caller, self.origin(), requested_schema)
+        self.table.stream(py, &self.caller, self.origin(py)?, requested_schema)
     }
 }
 
@@ -76,6 +96,13 @@ impl RowsBase {
         Ok(slf)
     }
 
+    /// Returns the remaining rows as a pandas frame. Needs pandas and pyarrow. `as_table` sets the columns.
+    ///
+    /// Raises `InvalidArgumentError` unless the result has an end.
+    fn to_pandas<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        frame_of(slf.as_any(), &slf.get().caller)
+    }
+
     /// Exports the remaining rows as an Arrow stream, for `polars.DataFrame(rows)`, `pyarrow.table(rows)` or DuckDB.
     /// It blocks the calling thread, also with asyncio.
     ///
@@ -91,12 +118,26 @@ impl RowsBase {
     }
 }
 
+impl ProducerBase {
+    /// Returns the core's handle for `payloads`. `hstreamdb._plain_rows.FrameRows` have their own check.
+    pub(crate) fn core_for(&self, payloads: &Bound<'_, PyAny>) -> PyResult<Producer> {
+        let (py, producer) = (payloads.py(), self.core(payloads.py())?);
+        let is_frame = !payloads.is_exact_instance_of::<PyList>()
+            && payloads.get_type().hasattr(intern!(py, "_has_column_check"))?;
+        Ok(if is_frame { producer.unchecked() } else { producer })
+    }
+}
+
 #[pymethods]
 impl ProducerBase {
     /// Internal: the check of a frame against the declared columns.
-    fn _fit_request(&self, convert: bool, on_misfit: Option<String>) -> FitRequest {
-        let lookup = ForkGuard::new(self.declaration.clone());
-        FitRequest { lookup, caller: self.caller.clone(), stream: self.stream.clone(), convert, on_misfit }
+    fn _fit_request(&self, py: Python<'_>, convert: bool, on_misfit: Option<String>) -> PyResult<FitRequest> {
+        let (producer, lookup) = (self.core(py)?, ForkGuard::new(self.declaration.clone()));
+        let on_misfit = on_misfit.as_deref().map(str::parse::<OnMisfit>).transpose();
+        let options = on_misfit
+            .map(|on_misfit| producer.fit_options(convert, on_misfit))
+            .map_err(|why| format!("on_misfit: {why}"));
+        Ok(FitRequest { lookup, caller: self.caller.clone(), stream: self.stream.clone(), options })
     }
 
     /// Appends each row of a table as a structured record, and returns the number of rows once all are stored.
@@ -107,9 +148,9 @@ impl ProducerBase {
     /// reader. `key` names the partition key column, which stays in the record. Times, decimals, bytes and large
     /// integers keep their types. NaN and infinities are an error, unless `nan` is `"keep"` or `"null"`.
     ///
-    /// Rows that do not fit the declared columns of the stream or table are stored with a logged warning. `convert`
-    /// converts the values to those columns, and stops at such a row. `on_misfit` is `"warn"`, `"refuse"` or
-    /// `"ignore"`.
+    /// With an edition, the call stops at a value that does not fit its declared column. Otherwise it stores the row
+    /// with a logged warning. `convert` converts the values to those columns, and also stops at such a row.
+    /// `on_misfit` is `"warn"`, `"refuse"` or `"ignore"`. Both default to the producer's options.
     ///
     /// A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`: the number
     /// of rows, with `stored`, `skipped` and `last_sequence`.
@@ -130,8 +171,9 @@ impl ProducerBase {
         let py = table.py();
         self.caller.check_loop(py)?;
         let first_sequence = self.sequence(first_sequence)?;
-        let (nan, fit) = (nan.into_owned(), self._fit_request(convert, on_misfit));
-        let append = TableAppend::new(py, self.core(py)?, &self.caller, fit, key, nan, first_sequence)?;
+        let (nan, fit) = (nan.into_owned(), self._fit_request(py, convert, on_misfit)?);
+        let append =
+            TableAppend::new(py, self.core(py)?.unchecked(), &self.caller, fit, key, nan, first_sequence)?;
         if self.caller.is_blocking() {
             return append.run(py, table);
         }

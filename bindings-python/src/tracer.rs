@@ -63,6 +63,12 @@ impl Tracer {
         Ok(Some(Tracer(Arc::new(TracerState { object, blocking, queued: AtomicUsize::new(0) }))))
     }
 
+    /// Returns a tracer without the parent's queued spans.
+    pub fn after_fork(&self, py: Python<'_>) -> Tracer {
+        let (object, blocking) = (self.0.object.clone_ref(py), self.0.blocking);
+        Tracer(Arc::new(TracerState { object, blocking, queued: AtomicUsize::new(0) }))
+    }
+
     /// The Python object, which also creates the spans of handlers.
     pub fn object(&self) -> &Py<PyAny> {
         &self.0.object

@@ -82,19 +82,20 @@ impl From<(FieldPath, String)> for Refusal {
 /// The stored form of an integer beyond 2^53 that a double represents exactly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExactDoubles {
-    /// A number, as in a record without a codec.
+    /// A number, as in a record without a codec or `native`.
     Plain,
     /// A label, like every other large integer.
     Labelled,
 }
 
-/// Writes a dict as a record. The caller holds `gate::stay`.
+/// Writes a dict as a record, and returns whether it has a `datetime` without a zone. The caller holds `gate::stay`.
 pub fn write_record(
     encoder: &mut StructEncoder,
     dict: &Bound<'_, PyDict>,
     exact_doubles: ExactDoubles,
-) -> Result<(), Refusal> {
-    Writer { encoder, exact_doubles, open: Vec::new() }.dict(dict)
+) -> Result<bool, Refusal> {
+    let mut writer = Writer { encoder, exact_doubles, open: Vec::new(), has_naive_time: false };
+    writer.dict(dict).map(|()| writer.has_naive_time)
 }
 
 struct Writer<'a> {
@@ -102,6 +103,7 @@ struct Writer<'a> {
     exact_doubles: ExactDoubles,
     /// The addresses of the containers that are being written.
     open: Vec<usize>,
+    has_naive_time: bool,
 }
 
 impl Writer<'_> {
@@ -163,7 +165,7 @@ impl Writer<'_> {
                 self.value(&item?, 0).map_err(|refusal| refusal.within(|path| path.in_item(index)))?;
             }
             self.leave();
-        } else if !write_scalar(self.encoder, value)? {
+        } else if !write_scalar(self.encoder, value, &mut self.has_naive_time)? {
             if simplified == MAX_SIMPLIFICATIONS {
                 let reason = format!("a value of type {} cannot be stored", value.get_type().name()?);
                 return Err(Refusal::Field(Fault::Type, FieldPath::default(), reason));
@@ -262,11 +264,15 @@ pub fn write_integer(
 }
 
 /// Writes a decimal, a time, a UUID, bytes, or a subclass of `str`. Returns `false` for other types.
-pub fn write_scalar(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Result<bool, Refusal> {
+pub fn write_scalar(
+    encoder: &mut StructEncoder,
+    value: &Bound<'_, PyAny>,
+    has_naive_time: &mut bool,
+) -> Result<bool, Refusal> {
     let py = value.py();
     let class = value.get_type();
     if class.is(py.get_type::<PyDateTime>()) {
-        write_datetime(encoder, value, 0)?;
+        write_datetime(encoder, value, 0, has_naive_time)?;
     } else if class.is_subclass(decimal_class(py)?)? {
         write_decimal(encoder, value)?;
     } else if class.is_subclass(uuid_class(py)?)? {
@@ -279,7 +285,7 @@ pub fn write_scalar(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Re
     } else if value.is_instance_of::<PyDateTime>() {
         // A timestamp of pandas has nanoseconds.
         let nanos = value.getattr_opt(intern!(py, "nanosecond"))?.map_or(Ok(0), |nanos| nanos.extract())?;
-        write_datetime(encoder, value, nanos)?;
+        write_datetime(encoder, value, nanos, has_naive_time)?;
     } else if value.is_instance_of::<PyBytes>()
         || value.is_instance_of::<PyByteArray>()
         || value.is_instance_of::<PyMemoryView>()
@@ -317,7 +323,12 @@ fn write_decimal(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Resul
 }
 
 /// `nanos` are the nanoseconds beyond the microseconds of the `datetime`.
-fn write_datetime(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>, nanos: u32) -> Result<(), Refusal> {
+fn write_datetime(
+    encoder: &mut StructEncoder,
+    value: &Bound<'_, PyAny>,
+    nanos: u32,
+    has_naive_time: &mut bool,
+) -> Result<(), Refusal> {
     let py = value.py();
     let mut offset_micros = 0;
     if !value.getattr(intern!(py, "tzinfo"))?.is(PyTzInfo::utc(py)?.as_any()) {
@@ -326,6 +337,7 @@ fn write_datetime(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>, nanos: 
             // Without a time zone it is not an instant. As text it is read back unchanged.
             let text = value.call_method0(intern!(py, "isoformat"))?.str()?;
             encoder.text(&utf8::of(&text)?);
+            *has_naive_time = true;
             return Ok(());
         }
         let seconds: f64 = offset.call_method0(intern!(py, "total_seconds"))?.extract()?;

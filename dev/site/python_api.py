@@ -21,7 +21,17 @@ PACKAGE = Path(__file__).resolve().parents[2] / "bindings-python/python/hstreamd
 #: `_options` lists the keywords behind `**options`.
 SUBMODULES = ["sync", "errors", "reports", "resources", "testing", "arrow", "frames", "progress", "_options"]
 #: The start of the package's page. Its other names follow.
-FIRST = ["connect", "Client", "Producer", "Consumer", "ReceivedRecord", "ReceivedBatch", "Reader", "Rows"]
+FIRST = [
+    "connect",
+    "Client",
+    "Producer",
+    "Consumer",
+    "ReceivedRecord",
+    "ReceivedBatch",
+    "Reader",
+    "QueryResult",
+    "Rows",
+]
 T = typing.TypeVar("T")
 
 

@@ -3,13 +3,13 @@
     import asyncio, hstreamdb
 
     async def main():
-        async with hstreamdb.connect("hstream://127.0.0.1:6570") as client:
-            await client.create_stream("orders", shard_count=4)
+        async with hstreamdb.connect("hstream://127.0.0.1:6570", edition=2027) as client:
+            await client.create_stream("orders")
             await client.create_subscription("billing", "orders")
             async with client.producer("orders") as producer:
                 record_id = await producer.append({"total": 12}, key="customer-1")
             async with client.consumer("billing") as consumer:
-                await consumer.run_records(lambda record: print(record.value(native=True)))
+                await consumer.run_records(lambda record: print(record.value()))
 
     asyncio.run(main())
 
@@ -18,7 +18,7 @@ Client errors are subclasses of :class:`HStreamError`, listed in :mod:`hstreamdb
 """
 
 from . import _interpreter  # noqa: F401  # isort: skip
-from . import _coroutine_methods, _futures, _patching  # noqa: F401  # isort: skip
+from . import _batch_attributes, _coroutine_methods, _futures, _patching  # noqa: F401  # isort: skip
 from . import sync as sync
 from ._connecting import connect
 from ._native import (
@@ -30,6 +30,7 @@ from ._native import (
     PolledReader,
     Producer,
     Reader,
+    ReaderRecords,
     ReceivedBatch,
     ReceivedRecord,
     Rows,
@@ -48,6 +49,7 @@ from .aio.producer import BufferedProducer
 from .codec import Codec, JsonCodec, StrictCodec
 from .errors import *  # noqa: F401,F403
 from .errors import __all__ as _errors
+from .query_result import QueryResult
 from .record_id import RecordId
 from .reports import *  # noqa: F401,F403
 from .reports import __all__ as _reports
@@ -81,7 +83,9 @@ __all__ += [
     "JsonCodec",
     "PolledReader",
     "Producer",
+    "QueryResult",
     "Reader",
+    "ReaderRecords",
     "ReceivedBatch",
     "ReceivedRecord",
     "RecordId",

@@ -32,12 +32,14 @@ class ClientCalls:
         Options:
         - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
           servers keep one.
-        - `backlog_duration_secs=86400`: Retention time: how long the server keeps records. 0: no limit.
+        - `backlog_duration_secs`: Retention time: how long the server keeps records. 0: no limit. Default:
+          0 in edition 2027, otherwise 86400.
         - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
         - `retention_bytes=0`: Size of the whole stream above which its oldest records are deleted. 0: no
           limit. Requires server support.
-        - `exist_ok=False`: Succeed if the stream exists, and leave it unchanged. If a given shard_count
-          differs, the call fails. If another given option differs, the client logs a warning.
+        - `exist_ok`: Succeed if the stream exists, and leave it unchanged. If a given shard_count differs,
+          the call fails. If another given option differs, the client logs a warning. Default: True in
+          edition 2027, otherwise False.
         - `idempotency_window_secs`: Time for which the stream remembers an idempotency key; at most the
           retention time. Default: 120. Requires server support.
         """
@@ -293,13 +295,9 @@ class ClientCalls:
         Options:
         - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
           redelivers it.
-        - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
-          consumers. The server splits larger batches. 0: nothing is delivered.
-        - `offset="latest"`: Start position of a new subscription. earliest: the oldest record of the
-          stream; latest: the next record that is appended. One of `"earliest"`, `"latest"`.
-        - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
-          unacknowledged records to other consumers immediately instead of after the ack timeout. Requires
-          server support.
+        - `offset`: Start position of a new subscription. earliest: the oldest record of the stream; latest:
+          the next record that is appended. Default: "earliest" in edition 2027, otherwise "latest". One of
+          `"earliest"`, `"latest"`.
         - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
           record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
         - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
@@ -318,9 +316,14 @@ class ClientCalls:
         - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
           beyond the retention time and the size limit. A trim of held records needs force. Requires server
           support, and the right to manage the stream.
-        - `exist_ok=False`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a
-          given strict_order or shared, differs, the call fails. If another given option differs, the client
-          logs a warning.
+        - `exist_ok`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a given
+          strict_order or shared, differs, the call fails. If another given option differs, the client logs
+          a warning. Default: True in edition 2027, otherwise False.
+        - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
+          consumers. The server splits larger batches. 0: nothing is delivered.
+        - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
+          unacknowledged records to other consumers immediately instead of after the ack timeout. Requires
+          server support.
         """
 
     def delete_subscription(
@@ -576,9 +579,9 @@ class ClientCalls:
         timeout: Optional[Seconds] = None,
     ) -> Future[resources.Query]:
         """Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW …
-        AS SELECT …`. Prefer `execute_query`, unless you need to choose the query's name or a `namespace`,
-        which is a prefix for the names in the statement. The query runs until it is terminated. It
-        processes new records, or all records with `WITH (START = EARLIEST)`.
+        AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a `namespace`, which
+        is a prefix for the names in the statement. The query runs until it is terminated. It processes new
+        records, or all records with an edition or `WITH (START = EARLIEST)`.
 
         Result: `Query`.
 
@@ -639,17 +642,18 @@ class ClientCalls:
         params: Optional[Union[Sequence[object], Mapping[str, object]]] = None,
         *,
         timeout: Optional[Seconds] = None,
-        native: bool = False,
+        native: Optional[bool] = None,
     ) -> Future[List[Dict[str, Any]]]:
         """Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-        and times have type labels such as `{"$numberLong": "22"}`. For a `SELECT`, prefer `select`, which
-        returns plain values and results of any size. `params` has the values for the placeholders of an
-        `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH
-        (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
+        and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which returns plain
+        values and the outcome of a change. `params` has the values for the placeholders of an `INSERT …
+        VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH (WAIT =
+        TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
 
         Result: `List[Dict[str, Any]]`.
 
-        With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.
+        With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
+        instead of labels.
 
         Raises `InvalidArgumentError` if the server rejects the statement; `NotFoundError`;
         `AlreadyExistsError`; `InternalError` if execution fails; `UnimplementedError`;
@@ -705,15 +709,16 @@ class ClientCalls:
         *,
         namespace: Optional[str] = None,
         timeout: Optional[Seconds] = None,
-        native: bool = False,
+        native: Optional[bool] = None,
     ) -> Future[List[Dict[str, Any]]]:
         """Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-        `select`, which returns plain values and results of any size. Use this call if you need the labels,
+        `execute`, which returns plain values and results of any size. Use this call if you need the labels,
         or `namespace`, which is a prefix for the names in the statement.
 
         Result: `List[Dict[str, Any]]`.
 
-        With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.
+        With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
+        instead of labels.
 
         Raises `InvalidArgumentError` if the statement is not a `SELECT`; `NotFoundError` if it does not
         name a view; `InternalError` if execution fails; `UnimplementedError`; or, like every call,
@@ -1177,12 +1182,14 @@ class SyncClientCalls:
         Options:
         - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
           servers keep one.
-        - `backlog_duration_secs=86400`: Retention time: how long the server keeps records. 0: no limit.
+        - `backlog_duration_secs`: Retention time: how long the server keeps records. 0: no limit. Default:
+          0 in edition 2027, otherwise 86400.
         - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
         - `retention_bytes=0`: Size of the whole stream above which its oldest records are deleted. 0: no
           limit. Requires server support.
-        - `exist_ok=False`: Succeed if the stream exists, and leave it unchanged. If a given shard_count
-          differs, the call fails. If another given option differs, the client logs a warning.
+        - `exist_ok`: Succeed if the stream exists, and leave it unchanged. If a given shard_count differs,
+          the call fails. If another given option differs, the client logs a warning. Default: True in
+          edition 2027, otherwise False.
         - `idempotency_window_secs`: Time for which the stream remembers an idempotency key; at most the
           retention time. Default: 120. Requires server support.
         """
@@ -1433,13 +1440,9 @@ class SyncClientCalls:
         Options:
         - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
           redelivers it.
-        - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
-          consumers. The server splits larger batches. 0: nothing is delivered.
-        - `offset="latest"`: Start position of a new subscription. earliest: the oldest record of the
-          stream; latest: the next record that is appended. One of `"earliest"`, `"latest"`.
-        - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
-          unacknowledged records to other consumers immediately instead of after the ack timeout. Requires
-          server support.
+        - `offset`: Start position of a new subscription. earliest: the oldest record of the stream; latest:
+          the next record that is appended. Default: "earliest" in edition 2027, otherwise "latest". One of
+          `"earliest"`, `"latest"`.
         - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
           record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
         - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
@@ -1458,9 +1461,14 @@ class SyncClientCalls:
         - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
           beyond the retention time and the size limit. A trim of held records needs force. Requires server
           support, and the right to manage the stream.
-        - `exist_ok=False`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a
-          given strict_order or shared, differs, the call fails. If another given option differs, the client
-          logs a warning.
+        - `exist_ok`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a given
+          strict_order or shared, differs, the call fails. If another given option differs, the client logs
+          a warning. Default: True in edition 2027, otherwise False.
+        - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
+          consumers. The server splits larger batches. 0: nothing is delivered.
+        - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
+          unacknowledged records to other consumers immediately instead of after the ack timeout. Requires
+          server support.
         """
 
     def delete_subscription(self, subscription: str, *, force: bool = False, timeout: Optional[Seconds] = None) -> None:
@@ -1700,9 +1708,9 @@ class SyncClientCalls:
         timeout: Optional[Seconds] = None,
     ) -> resources.Query:
         """Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW …
-        AS SELECT …`. Prefer `execute_query`, unless you need to choose the query's name or a `namespace`,
-        which is a prefix for the names in the statement. The query runs until it is terminated. It
-        processes new records, or all records with `WITH (START = EARLIEST)`.
+        AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a `namespace`, which
+        is a prefix for the names in the statement. The query runs until it is terminated. It processes new
+        records, or all records with an edition or `WITH (START = EARLIEST)`.
 
         Result: `Query`.
 
@@ -1763,17 +1771,18 @@ class SyncClientCalls:
         params: Optional[Union[Sequence[object], Mapping[str, object]]] = None,
         *,
         timeout: Optional[Seconds] = None,
-        native: bool = False,
+        native: Optional[bool] = None,
     ) -> List[Dict[str, Any]]:
         """Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-        and times have type labels such as `{"$numberLong": "22"}`. For a `SELECT`, prefer `select`, which
-        returns plain values and results of any size. `params` has the values for the placeholders of an
-        `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH
-        (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
+        and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which returns plain
+        values and the outcome of a change. `params` has the values for the placeholders of an `INSERT …
+        VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH (WAIT =
+        TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
 
         Result: `List[Dict[str, Any]]`.
 
-        With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.
+        With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
+        instead of labels.
 
         Raises `InvalidArgumentError` if the server rejects the statement; `NotFoundError`;
         `AlreadyExistsError`; `InternalError` if execution fails; `UnimplementedError`;
@@ -1823,15 +1832,16 @@ class SyncClientCalls:
         *,
         namespace: Optional[str] = None,
         timeout: Optional[Seconds] = None,
-        native: bool = False,
+        native: Optional[bool] = None,
     ) -> List[Dict[str, Any]]:
         """Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-        `select`, which returns plain values and results of any size. Use this call if you need the labels,
+        `execute`, which returns plain values and results of any size. Use this call if you need the labels,
         or `namespace`, which is a prefix for the names in the statement.
 
         Result: `List[Dict[str, Any]]`.
 
-        With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.
+        With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
+        instead of labels.
 
         Raises `InvalidArgumentError` if the statement is not a `SELECT`; `NotFoundError` if it does not
         name a view; `InternalError` if execution fails; `UnimplementedError`; or, like every call,

@@ -30,6 +30,17 @@ async def arrive(handle: Any, wanted: Any) -> Any:
 arrive.__qualname__ = "next_batch"
 
 
+async def next_record(records: Any) -> Any:
+    """Returns the next record of a reader, which buffers the rest of its batch."""
+    record, has_more = records._next(), True
+    while record is None and has_more:
+        has_more = await records._fill()
+        record = records._next()
+    if record is None:
+        raise StopAsyncIteration
+    return record
+
+
 async def _wait_for_rows(rows: Any, iterating: bool) -> Any:
     """Returns the next batch of rows. Issues the warnings that precede it, at the line of the application."""
     batch = await arrive(rows, iterating)
@@ -70,6 +81,6 @@ async def all_rows(rows: Any) -> Any:
         raise
 
 
-next_row.__qualname__ = "__anext__"
+next_record.__qualname__ = next_row.__qualname__ = "__anext__"
 next_rows.__qualname__ = "next_batch"
 all_rows.__qualname__ = "all"

@@ -1,6 +1,7 @@
 """Makes `inspect` report the asyncio methods as coroutine functions, although their calls start at once."""
 
 import asyncio
+import functools
 import inspect
 import sys
 from types import CodeType, FrameType, FunctionType, MethodType
@@ -17,7 +18,7 @@ _PLAIN_METHODS = {
     Events: "",
     PolledReader: "",
     Producer: "",
-    Reader: "as_table",
+    Reader: "as_table records",
     Rows: "as_table",
 }
 
@@ -37,9 +38,10 @@ class CoroutineMethod:
     __slots__ = ("__call__", "__dict__", "__weakref__")
     __defaults__ = __kwdefaults__ = __closure__ = None
 
-    def __init__(self, owner: type, method: Callable[..., Any]) -> None:
+    def __init__(self, owner: type, method: Callable[..., Any], without_loop: Any = None) -> None:
         # There is no `__wrapped__`, because mocks would judge the native method instead.
         self.__call__ = method
+        self._without_loop = without_loop or self
         self.__name__ = method.__name__
         self.__qualname__ = "%s.%s" % (owner.__name__, method.__name__)
         self.__module__ = owner.__module__
@@ -47,7 +49,15 @@ class CoroutineMethod:
         self.__annotations__ = getattr(method, "__annotations__", {})
 
     def __get__(self: Any, instance: object, owner: Optional[type] = None) -> Any:
-        return self if instance is None else MethodType(self, instance)
+        if instance is None:
+            return self
+        return MethodType(self if asyncio._get_running_loop() else self._without_loop, instance)
+
+    def __eq__(self, other: object) -> bool:
+        return type(other) is CoroutineMethod and self._without_loop is other._without_loop
+
+    def __hash__(self) -> int:
+        return hash(self.__qualname__)
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:  # pyright: ignore
@@ -69,6 +79,24 @@ class CoroutineMethod:
         return "<coroutine function %s>" % self.__qualname__
 
 
+def _deferring(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Supports Django's `async_to_sync`, which calls a method first and then starts the loop.
+
+    Any other call without a loop still raises, because the program may never await its result.
+    """
+
+    async def call_on_loop(*arguments: Any, **options: Any) -> Any:
+        return await method(*arguments, **options)
+
+    @functools.wraps(method)
+    def call(*arguments: Any, **options: Any) -> Any:
+        caller = sys._getframe().f_back
+        is_deferred = caller is not None and caller.f_globals.get("__name__") == "asgiref.sync"
+        return (call_on_loop if is_deferred else method)(*arguments, **options)
+
+    return call
+
+
 def _is_checking_callback(frame: FrameType) -> bool:
     """Whether an event loop is asking, as in `loop.add_signal_handler(SIGTERM, consumer.stop)`.
 
@@ -86,4 +114,4 @@ def _is_checking_callback(frame: FrameType) -> bool:
 for _class, _plain in _PLAIN_METHODS.items():
     for _name, _method in inspect.getmembers(_class, callable):
         if not _name.startswith("_") and _name not in _plain.split():
-            setattr(_class, _name, CoroutineMethod(_class, _method))
+            setattr(_class, _name, CoroutineMethod(_class, _method, CoroutineMethod(_class, _deferring(_method))))

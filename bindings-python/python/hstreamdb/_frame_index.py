@@ -1,4 +1,4 @@
-"""Restores the index of a pandas frame where pyarrow describes it only in the metadata of the schema."""
+"""Decides whether the index of a pandas frame is stored. pyarrow decides by its class, which depends on its values."""
 
 import importlib
 import logging
@@ -6,8 +6,32 @@ import sys
 from typing import Any, Iterator, Tuple
 
 
+def check_unnamed_index(table: Any, column: str, is_declared: bool) -> Any:
+    """Removes the index that pyarrow exports as `column` if the stream has declared columns, and otherwise warns."""
+    pd, pa = sys.modules.get("pandas"), sys.modules.get("pyarrow")
+    if pd is not None and isinstance(table, pd.DataFrame):
+        if list(table.index.names) != [None] or isinstance(table.index, pd.RangeIndex):
+            return table
+        has_row_numbers = table.index.dtype.kind in "iu"
+        table = table.reset_index(drop=True) if is_declared else table
+    elif pa is not None and isinstance(table, (pa.Table, pa.RecordBatch)) and column in table.schema.names:
+        described = (table.schema.pandas_metadata or {}).get("columns", [])
+        if [each.get("field_name") for each in described if each.get("name") is None] != [column]:
+            return table
+        has_row_numbers = pa.types.is_integer(table.schema.field(column).type)
+        table = table.select([name for name in table.schema.names if name != column]) if is_declared else table
+    else:
+        return table
+    if not (is_declared and has_row_numbers):
+        logging.getLogger("hstreamdb").warning(
+            "the pandas index has no name, and is %s; name it with rename_axis, or call reset_index(drop=True)",
+            "not stored" if is_declared else 'stored as the field "%s"' % column,
+        )
+    return table
+
+
 def with_index(table: Any) -> Any:
-    """Returns the table with a column for each such index. pandas chooses a range for any evenly spaced integers."""
+    """Returns the table with a column for each named range, which pyarrow describes only in the metadata."""
     frame: Any = getattr(sys.modules.get("pandas"), "DataFrame", ())
     is_frame = isinstance(table, frame)
     if is_frame and list(table.index.names) != [None]:

@@ -25,7 +25,7 @@ async def run_in_tasks(run: Any, handling: Handling) -> None:
         while True:
             messages = await run.next()
             if messages is None:
-                return
+                break
             if "timeout" in messages:
                 tasks.cancel_overdue()
             for message in messages:
@@ -33,6 +33,7 @@ async def run_in_tasks(run: Any, handling: Handling) -> None:
                     tasks.start(message)
     finally:
         await tasks.close()
+    handling.end()
 
 
 class _HandlerTasks:

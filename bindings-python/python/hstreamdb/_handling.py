@@ -5,6 +5,7 @@ import contextvars
 import inspect
 import logging
 import threading
+import warnings
 from types import CoroutineType
 from typing import Any, Callable, Optional
 
@@ -48,6 +49,7 @@ class Handling:
         self._returned = ReturnedWork(self._subscription, is_serial)
         #: Whether the next call on the event loop shows if `concurrency` can apply.
         self._checks_overlap = concurrency > 1
+        self._ignored_assertion: Optional[str] = None
 
     async def handle(self, call: Any) -> None:
         """Run it in a copy of the context."""
@@ -66,7 +68,7 @@ class Handling:
                 # A handler that has only awaited something cancelled has failed like any other.
                 if isinstance(error, asyncio.CancelledError) and was_cancelled(asyncio.current_task()):
                     raise
-                self._log(call, "the handler failed", error)
+                self._log_failure(call, error)
                 # If all tasks were cancelled, the error may be the handler's reaction. Let the run notice that first.
                 await asyncio.sleep(0)
                 action = self._action(call, error)
@@ -86,10 +88,19 @@ class Handling:
             # `handle` has reported any other exception.
             task.exception()
         except asyncio.CancelledError as error:
+            action = ("nack" if self._consumer._nacks_by_default() else "skip") if was_cancelled(task) else None
             if not call.is_interrupted_by(error):
-                self._log(call, "the handler was cancelled", error)
-            action = "nack" if self._consumer._is_job_queue() else "skip"
-            call.fail(error, action if was_cancelled(task) else None)
+                self._log(call, "the handler was cancelled", error, call.next_step(error, action))
+            call.fail(error, action)
+
+    def end(self) -> None:
+        """Follows a run that raises nothing. Test runners show the warnings of a passed test, but not its log."""
+        if self._ignored_assertion is not None:
+            text = (
+                "a handler's assertion failed while its consumer was stopping, so the run does not raise it; in a "
+                "test, pass until_caught_up=True instead of calling stop(): %s" % self._ignored_assertion
+            )
+            warnings.warn(text, RuntimeWarning, stacklevel=1)
 
     def handle_now(self, call: Any, signals: Optional[SignalBarrier] = None) -> None:
         """Makes the call in a copy of the thread's context."""
@@ -107,7 +118,7 @@ class Handling:
             except UnusableHandler as error:
                 self._stop(call, "the handler did not run", error)
             except Exception as error:
-                self._log(call, "the handler failed", error)
+                self._log_failure(call, error)
                 if signals is not None:
                     signals.wait()
                 call.fail(error, check_result("on_failure", self._action(call, error), True))
@@ -147,7 +158,7 @@ class Handling:
 
     def _stop(self, call: Any, event: str, error: Exception) -> None:
         """Stops the consumer because of a mistake in the program. The records stay unacknowledged."""
-        self._log(call, event, error)
+        self._log(call, event, error, call.next_step(error, "stop"))
         call.fail(error, "stop")
 
     def _exit(self, call: Any, error: BaseException) -> None:
@@ -156,12 +167,22 @@ class Handling:
         call.is_interrupted_by(error, is_ctrl_c)
         call.fail(error, "stop")
 
-    def _log(self, call: Any, event: str, error: BaseException) -> None:
+    def _log_failure(self, call: Any, error: BaseException) -> None:
+        """Logs before `on_failure` runs, which may block or end the process."""
+        if isinstance(error, AssertionError) and call.context.is_stopping:
+            self._ignored_assertion = repr(error)
+        next_step = call.next_step(error, None)
+        if next_step is not None and self._on_failure is not None:
+            next_step += ", unless on_failure decides otherwise"
+        self._log(call, "the handler failed", error, next_step)
+
+    def _log(self, call: Any, event: str, error: BaseException, next_step: Optional[str]) -> None:
         work = call.work
         if isinstance(work, ReceivedRecord):
             name = "record %s" % (work.id,)
         else:
             name = "the batch of record %s" % (work.ids[0],) if len(work) else "an empty batch"
         delivery = "delivery %d, " % work.delivery_count if (work.delivery_count or 1) > 1 else ""
-        text = '%s on %s of subscription "%s" (%sattempt %d)'
-        logger.error(text, event, name, self._subscription, delivery, call.context.tries, exc_info=error)
+        text = '%s on %s of subscription "%s" (%sattempt %d)%s'
+        sequel = "; " + next_step if next_step else ""
+        logger.error(text, event, name, self._subscription, delivery, call.context.tries, sequel, exc_info=error)

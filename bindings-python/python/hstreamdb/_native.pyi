@@ -40,6 +40,7 @@ from ._options import (
     ReaderOptions,
 )
 from .codec import Codec, JsonCodec, StrictCodec
+from .query_result import QueryResult
 from .record_id import RecordId
 from .reports import (
     BatchReport,
@@ -228,7 +229,7 @@ class ReceivedRecord(Generic[_T]):
 
     To test a handler, construct a record from a value: anything that `append` takes, or an instance of
     a class that works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack`,
-    `postpone` or `reject`.
+    `postpone` or `reject`. With `native=True`, its values are those of a client with an edition.
 
     >>> record = hstreamdb.ReceivedRecord({"quantity": 0}, key="alice")
     >>> record.reject("the quantity must be positive")
@@ -247,6 +248,7 @@ class ReceivedRecord(Generic[_T]):
         id: Optional[Id] = None,
         publish_time_ms: int = 0,
         delivery_count: int = 1,
+        native: bool = False,
     ) -> "ReceivedRecord[Any]": ...
     @overload
     def __new__(
@@ -259,6 +261,7 @@ class ReceivedRecord(Generic[_T]):
         id: Optional[Id] = None,
         publish_time_ms: int = 0,
         delivery_count: int = 1,
+        native: bool = False,
     ) -> "ReceivedRecord[_V]": ...
     @property
     def id(self) -> RecordId:
@@ -286,17 +289,18 @@ class ReceivedRecord(Generic[_T]):
     def publish_time_ms(self) -> int:
         """Time of the append in milliseconds since 1970, set by the server."""
 
-    def value(self, *, native: bool = ...) -> _T:
+    def value(self, *, native: Optional[bool] = None) -> _T:
         """Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a
         structured one.
 
-        The dict shows type labels, such as `{"$numberDecimal": "12.50"}`, and the first one logs a warning.
-        With `native=True` it has `Decimal`, `datetime` and other native values instead.
+        With an edition or `native=True`, the dict has `Decimal`, `datetime` and other native values.
+        Otherwise it shows type labels, such as `{"$numberDecimal": "12.50"}`, and the first one logs a
+        warning. For JSON text, use `json`.
 
         Raises `CodecError` if a structured record is malformed or the codec refuses the record.
         """
 
-    def row(self, *, native: bool = ...) -> Dict[str, Any]:
+    def row(self, *, native: Optional[bool] = None) -> Dict[str, Any]:
         """Returns the fields as a row of `query`, without the type labels that SQL writes, such as
         `$numberLong`.
 
@@ -304,7 +308,7 @@ class ReceivedRecord(Generic[_T]):
         """
 
     def json(self) -> Any:
-        """Returns the dict of a structured record, or parses a raw record as JSON.
+        """Returns the dict of a structured record, with its type labels, or parses a raw record as JSON.
 
         Raises `InvalidArgumentError` for a raw record that is not JSON, `CodecError` for a damaged
         structured record.
@@ -381,11 +385,11 @@ class ReceivedBatch(Generic[_T]):
 
     @overload
     def __new__(
-        cls, values: Iterable[Payload], *, codec: None = None, delivery_count: int = 1
+        cls, values: Iterable[Payload], *, codec: None = None, delivery_count: int = 1, native: bool = False
     ) -> "ReceivedBatch[Any]": ...
     @overload
     def __new__(
-        cls, values: Iterable[_V], *, codec: _Codec[_V] = None, delivery_count: int = 1
+        cls, values: Iterable[_V], *, codec: _Codec[_V] = None, delivery_count: int = 1, native: bool = False
     ) -> "ReceivedBatch[_V]": ...
     @property
     def records(self) -> List[ReceivedRecord[_T]]:
@@ -411,10 +415,10 @@ class ReceivedBatch(Generic[_T]):
     def kinds(self) -> List[str]:
         """`"raw"` or `"hrecord"` for each record."""
 
-    def rows(self, *, native: bool = ...) -> List[Dict[str, Any]]:
+    def rows(self, *, native: Optional[bool] = None) -> List[Dict[str, Any]]:
         """Returns `ReceivedRecord.row` of every record."""
 
-    def values(self, *, native: bool = ...) -> List[_T]:
+    def values(self, *, native: Optional[bool] = None) -> List[_T]:
         """Returns `ReceivedRecord.value` of every record."""
 
     @property
@@ -549,6 +553,9 @@ class Receipt:
 class Client(ClientCalls):
     """A connected client, returned by `hstreamdb.connect`. `async with` closes it.
 
+    Most programs need only `create_stream`, `create_subscription`, `create_queue`, `append`,
+    `producer`, `consumer`, `stream_reader`, `execute` and `query`.
+
     One client per process is enough: tasks, threads and event loops can share it.
 
     Management calls take `timeout`, a limit for the whole call, in seconds or as a `timedelta`. By
@@ -597,17 +604,20 @@ class Client(ClientCalls):
         idempotency_key: Optional[IdempotencyKey] = None,
         deliver_at: Optional[datetime] = None,
         delay: Optional[Seconds] = None,
+        timeout: Optional[Seconds] = None,
         **options: Unpack[AppendOptions],
     ) -> Future[RecordId]:
         """Appends one record and returns its id once it is stored.
 
-        Prefer `Producer.append`, which has more options and pipelines its appends. Use this call for an
-        occasional record, where keeping a producer is not worthwhile.
+        For many records, prefer a `producer`, which has more options and pipelines its appends.
+
+        While no server is available, the call retries for `timeout` seconds, by default 120.
 
         `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf
         class, needs none.
 
-        The other arguments are as for `Producer.append`. Options: `compression`, `compression_level`.
+        The other arguments are as for `Producer.append`. The options include `compression`, `on_misfit` and
+        `convert`.
 
         Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
         """
@@ -623,14 +633,15 @@ class Client(ClientCalls):
         idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
         deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
         delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
+        timeout: Optional[Seconds] = None,
         **options: Unpack[AppendOptions],
     ) -> Future[List[RecordId]]:
         """Appends records in order and returns their ids once all are stored.
 
         Prefer `Producer.append_many`. Use this call for an occasional batch.
 
-        Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. Options:
-        `compression`, `compression_level`.
+        Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit.
+        `timeout` and the options are as for `append`.
 
         Without `codec`, a list of models has the class of its first item as the codec.
 
@@ -711,7 +722,8 @@ class Client(ClientCalls):
 
     def stream_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Unpack[ReaderOptions]) -> "Reader[_T]":
         """Creates a reader for all shards of a stream, ordered within each shard. This is the recommended way
-        to replay a stream.
+        to replay a stream: loop over its `records()`. It follows new records, unless `until="latest"` ends
+        it after the stored ones.
 
         Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
         `from_` is `"earliest"`, `"latest"`, a `datetime`, milliseconds since 1970, a `timedelta` before
@@ -749,32 +761,50 @@ class Client(ClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def query(self, sql: str, params: Params = ..., *, native: bool = ..., codec: _Codec[_R] = None) -> "Rows[_R]":
+    def execute(
+        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
+    ) -> Future[QueryResult[_R]]:
+        """Runs any statement that ends, and returns a `QueryResult`: the list of its rows, with a `row_count`.
+
+        A `SELECT` reads the stored data. A change of a table waits for its outcome, and has rows only with
+        `RETURNING`. Use `query` for `EMIT CHANGES`, and `select` for a result that is too large for memory.
+
+        `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
+        server binds the values, so they need no quoting.
+
+        Each row is a `dict`, or the value of the `codec`. With an edition or `native=True`, a dict has
+        `datetime`, `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Otherwise it has JSON values.
+
+        Issues the server's warnings as `QueryWarning`. Raises the statement's error, which has a
+        `sqlstate`, `CodecError` for an invalid row, or `OutcomeUnknownError` if a change was sent and no
+        response arrived.
+        """
+
+    def query(
+        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
+    ) -> "Rows[_R]":
         """Follows a `SELECT … EMIT CHANGES` and returns an iterator over its rows. For a result that ends,
-        prefer `select`.
+        prefer `execute`.
 
         A `SELECT` from a stream is a push query. It sees the records that are appended after this call, or
         all records with `WITH (START = EARLIEST)`. It ends at its `LIMIT`, or when the iterator is closed
         or garbage-collected. Without `EMIT CHANGES`, a `SELECT` from a view or without `FROM` ends after
-        its last row. Use `execute_query` for other statements.
+        its last row.
 
-        `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
-        server binds the values, so they need no quoting. A `datetime` without a time zone means local time.
-
-        Rows have JSON values, with times as ISO 8601 strings. With `native=True` they have `datetime`,
-        `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Reading issues a `QueryWarning` if rows
-        were dropped.
-
-        With a `codec`, each row is decoded like a record, and `native` has no effect. An invalid row raises
-        `CodecError` after the rows before it.
+        `params`, `native` and `codec` are as for `execute`. An invalid row raises `CodecError` after the
+        rows before it. Reading issues a `QueryWarning` if rows were dropped.
 
         Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
         raises the errors of the statement.
         """
 
-    def select(self, sql: str, params: Params = ..., *, native: bool = ..., codec: _Codec[_R] = None) -> "Rows[_R]":
-        """Runs a `SELECT` over stored data, so the rows always end. This is the recommended way to query once.
-        `all` collects the rows. The arguments and the rows are those of `query`.
+    def select(
+        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
+    ) -> "Rows[_R]":
+        """Runs a `SELECT` over stored data, so the rows always end. The arguments and the rows are those of
+        `query`.
+
+        Prefer `execute`. Use this call for an Arrow table, or for a result that is too large for memory.
 
         The `SELECT` reads the records that its streams hold when it starts, and the current rows of its
         views. Closing the iterator cancels it on the server.
@@ -789,6 +819,9 @@ class Client(ClientCalls):
 @final
 class SyncClient(SyncClientCalls):
     """A connected client, returned by `hstreamdb.sync.connect`. `with` closes it.
+
+    Most programs need only `create_stream`, `create_subscription`, `create_queue`, `append`,
+    `producer`, `consumer`, `stream_reader`, `execute` and `query`.
 
     One client per process is enough: threads can share it.
 
@@ -838,17 +871,20 @@ class SyncClient(SyncClientCalls):
         idempotency_key: Optional[IdempotencyKey] = None,
         deliver_at: Optional[datetime] = None,
         delay: Optional[Seconds] = None,
+        timeout: Optional[Seconds] = None,
         **options: Unpack[AppendOptions],
     ) -> RecordId:
         """Appends one record and returns its id once it is stored.
 
-        Prefer `Producer.append`, which has more options and pipelines its appends. Use this call for an
-        occasional record, where keeping a producer is not worthwhile.
+        For many records, prefer a `producer`, which has more options and pipelines its appends.
+
+        While no server is available, the call retries for `timeout` seconds, by default 120.
 
         `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf
         class, needs none.
 
-        The other arguments are as for `Producer.append`. Options: `compression`, `compression_level`.
+        The other arguments are as for `Producer.append`. The options include `compression`, `on_misfit` and
+        `convert`.
 
         Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
         """
@@ -864,14 +900,15 @@ class SyncClient(SyncClientCalls):
         idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
         deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
         delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
+        timeout: Optional[Seconds] = None,
         **options: Unpack[AppendOptions],
     ) -> List[RecordId]:
         """Appends records in order and returns their ids once all are stored.
 
         Prefer `Producer.append_many`. Use this call for an occasional batch.
 
-        Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. Options:
-        `compression`, `compression_level`.
+        Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit.
+        `timeout` and the options are as for `append`.
 
         Without `codec`, a list of models has the class of its first item as the codec.
 
@@ -953,7 +990,8 @@ class SyncClient(SyncClientCalls):
         self, stream: str, *, codec: _Codec[_T] = None, **options: Unpack[ReaderOptions]
     ) -> "SyncReader[_T]":
         """Creates a reader for all shards of a stream, ordered within each shard. This is the recommended way
-        to replay a stream.
+        to replay a stream: loop over its `records()`. It follows new records, unless `until="latest"` ends
+        it after the stored ones.
 
         Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
         `from_` is `"earliest"`, `"latest"`, a `datetime`, milliseconds since 1970, a `timedelta` before
@@ -991,32 +1029,50 @@ class SyncClient(SyncClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def query(self, sql: str, params: Params = ..., *, native: bool = ..., codec: _Codec[_R] = None) -> "SyncRows[_R]":
+    def execute(
+        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
+    ) -> QueryResult[_R]:
+        """Runs any statement that ends, and returns a `QueryResult`: the list of its rows, with a `row_count`.
+
+        A `SELECT` reads the stored data. A change of a table waits for its outcome, and has rows only with
+        `RETURNING`. Use `query` for `EMIT CHANGES`, and `select` for a result that is too large for memory.
+
+        `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
+        server binds the values, so they need no quoting.
+
+        Each row is a `dict`, or the value of the `codec`. With an edition or `native=True`, a dict has
+        `datetime`, `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Otherwise it has JSON values.
+
+        Issues the server's warnings as `QueryWarning`. Raises the statement's error, which has a
+        `sqlstate`, `CodecError` for an invalid row, or `OutcomeUnknownError` if a change was sent and no
+        response arrived.
+        """
+
+    def query(
+        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
+    ) -> "SyncRows[_R]":
         """Follows a `SELECT … EMIT CHANGES` and returns an iterator over its rows. For a result that ends,
-        prefer `select`.
+        prefer `execute`.
 
         A `SELECT` from a stream is a push query. It sees the records that are appended after this call, or
         all records with `WITH (START = EARLIEST)`. It ends at its `LIMIT`, or when the iterator is closed
         or garbage-collected. Without `EMIT CHANGES`, a `SELECT` from a view or without `FROM` ends after
-        its last row. Use `execute_query` for other statements.
+        its last row.
 
-        `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
-        server binds the values, so they need no quoting. A `datetime` without a time zone means local time.
-
-        Rows have JSON values, with times as ISO 8601 strings. With `native=True` they have `datetime`,
-        `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Reading issues a `QueryWarning` if rows
-        were dropped.
-
-        With a `codec`, each row is decoded like a record, and `native` has no effect. An invalid row raises
-        `CodecError` after the rows before it.
+        `params`, `native` and `codec` are as for `execute`. An invalid row raises `CodecError` after the
+        rows before it. Reading issues a `QueryWarning` if rows were dropped.
 
         Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
         raises the errors of the statement.
         """
 
-    def select(self, sql: str, params: Params = ..., *, native: bool = ..., codec: _Codec[_R] = None) -> "SyncRows[_R]":
-        """Runs a `SELECT` over stored data, so the rows always end. This is the recommended way to query once.
-        `all` collects the rows. The arguments and the rows are those of `query`.
+    def select(
+        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
+    ) -> "SyncRows[_R]":
+        """Runs a `SELECT` over stored data, so the rows always end. The arguments and the rows are those of
+        `query`.
+
+        Prefer `execute`. Use this call for an Arrow table, or for a result that is too large for memory.
 
         The `SELECT` reads the records that its streams hold when it starts, and the current rows of its
         views. Closing the iterator cancels it on the server.
@@ -1081,8 +1137,8 @@ class Producer(Generic[_P]):
         is two minutes unless set. The id of a repeat has `is_duplicate`. Subscriptions deliver the record
         no earlier than the `datetime` in `deliver_at`, or than `delay` seconds after it is stored.
 
-        For throughput, call it many times before awaiting: records appended while others are in flight
-        share a batch.
+        For throughput, use `append_many`, or append many times before awaiting: records in flight share
+        batches.
 
         Within a shard, records are stored in call order. Cancellation withdraws the record unless it was
         already sent.
@@ -1177,9 +1233,10 @@ class Producer(Generic[_P]):
         decimals, bytes and large integers keep their types. NaN and infinities are an error, unless `nan`
         is `"keep"` or `"null"`.
 
-        Rows that do not fit the declared columns of the stream or table are stored with a logged warning.
-        `convert` converts the values to those columns, and stops at such a row. `on_misfit` is `"warn"`,
-        `"refuse"` or `"ignore"`.
+        With an edition, the call stops at a value that does not fit its declared column. Otherwise it
+        stores the row with a logged warning. `convert` converts the values to those columns, and also stops
+        at such a row. `on_misfit` is `"warn"`, `"refuse"` or `"ignore"`. Both default to the producer's
+        options.
 
         A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
         the number of rows, with `stored`, `skipped` and `last_sequence`.
@@ -1283,8 +1340,8 @@ class SyncProducer(Generic[_P]):
         is two minutes unless set. The id of a repeat has `is_duplicate`. Subscriptions deliver the record
         no earlier than the `datetime` in `deliver_at`, or than `delay` seconds after it is stored.
 
-        For throughput, call it many times before awaiting: records appended while others are in flight
-        share a batch.
+        For throughput, use `append_many`, or append many times before awaiting: records in flight share
+        batches.
 
         Within a shard, records are stored in call order. Cancellation withdraws the record unless it was
         already sent.
@@ -1379,9 +1436,10 @@ class SyncProducer(Generic[_P]):
         decimals, bytes and large integers keep their types. NaN and infinities are an error, unless `nan`
         is `"keep"` or `"null"`.
 
-        Rows that do not fit the declared columns of the stream or table are stored with a logged warning.
-        `convert` converts the values to those columns, and stops at such a row. `on_misfit` is `"warn"`,
-        `"refuse"` or `"ignore"`.
+        With an edition, the call stops at a value that does not fit its declared column. Otherwise it
+        stores the row with a logged warning. `convert` converts the values to those columns, and also stops
+        at such a row. `on_misfit` is `"warn"`, `"refuse"` or `"ignore"`. Both default to the producer's
+        options.
 
         A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
         the number of rows, with `stored`, `skipped` and `last_sequence`.
@@ -1534,12 +1592,16 @@ class Consumer(Generic[_T]):
         `Receipt`, a future or a collection of them, the batch is acknowledged only when that work has
         succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
-        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
-        `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
-        unacknowledged for redelivery), `on_unreadable`, `call_timeout_ms`, `max_ack_extension_ms`,
-        `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and
-        `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
-        `HandlerContext` as its second argument. Handlers see the caller's context variables.
+        With an edition, a failed batch returns after a growing delay, and concurrent record handlers keep
+        the order of each key. Without one, it waits for the ack timeout, and each shard has one handler at
+        a time. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored
+        records, and raises a handler's failure.
+
+        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered`, `order_by`,
+        `retries`, `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and
+        `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the
+        size of a batch. With `with_context`, the handler receives a `HandlerContext` as its second
+        argument. Handlers see the caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1589,12 +1651,16 @@ class Consumer(Generic[_T]):
         `Receipt`, a future or a collection of them, the record is acknowledged only when that work has
         succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
-        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
-        `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
-        unacknowledged for redelivery), `on_unreadable`, `call_timeout_ms`, `max_ack_extension_ms`,
-        `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and
-        `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
-        `HandlerContext` as its second argument. Handlers see the caller's context variables.
+        With an edition, a failed record returns after a growing delay, and concurrent record handlers keep
+        the order of each key. Without one, it waits for the ack timeout, and each shard has one handler at
+        a time. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored
+        records, and raises a handler's failure.
+
+        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered`, `order_by`,
+        `retries`, `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and
+        `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the
+        size of a batch. With `with_context`, the handler receives a `HandlerContext` as its second
+        argument. Handlers see the caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1768,12 +1834,16 @@ class SyncConsumer(Generic[_T]):
         `Receipt`, a future or a collection of them, the batch is acknowledged only when that work has
         succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
-        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
-        `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
-        unacknowledged for redelivery), `on_unreadable`, `call_timeout_ms`, `max_ack_extension_ms`,
-        `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and
-        `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
-        `HandlerContext` as its second argument. Handlers see the caller's context variables.
+        With an edition, a failed batch returns after a growing delay, and concurrent record handlers keep
+        the order of each key. Without one, it waits for the ack timeout, and each shard has one handler at
+        a time. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored
+        records, and raises a handler's failure.
+
+        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered`, `order_by`,
+        `retries`, `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and
+        `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the
+        size of a batch. With `with_context`, the handler receives a `HandlerContext` as its second
+        argument. Handlers see the caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1823,12 +1893,16 @@ class SyncConsumer(Generic[_T]):
         `Receipt`, a future or a collection of them, the record is acknowledged only when that work has
         succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
-        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
-        `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
-        unacknowledged for redelivery), `on_unreadable`, `call_timeout_ms`, `max_ack_extension_ms`,
-        `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and
-        `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
-        `HandlerContext` as its second argument. Handlers see the caller's context variables.
+        With an edition, a failed record returns after a growing delay, and concurrent record handlers keep
+        the order of each key. Without one, it waits for the ack timeout, and each shard has one handler at
+        a time. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored
+        records, and raises a handler's failure.
+
+        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered`, `order_by`,
+        `retries`, `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and
+        `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the
+        size of a batch. With `with_context`, the handler receives a `HandlerContext` as its second
+        argument. Handlers see the caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1937,12 +2011,21 @@ class Reader(Generic[_T]):
     """Reads a shard, stream or key from a position, without a subscription. Open it with `async with` or
     `await`.
 
-    After a lost connection it resumes automatically, without duplicates or gaps.
+    Loop over `records()`, or over the reader itself for whole batches. After a lost connection it
+    resumes automatically, without duplicates or gaps.
     """
 
     @property
     def stream(self) -> str:
         """Name of the stream."""
+
+    def records(self) -> "ReaderRecords[_T]":
+        """Returns an iterator over single records. A loop over the reader itself gives batches.
+
+        Unless the reader has an end, such as `until="latest"`, the loop then waits for new records. If you
+        leave it, `position` and the next loop continue after its last record. Raises the errors of
+        `next_batch`.
+        """
 
     def open(self) -> Future["Reader[_T]"]:
         """Opens the reader and returns it. `"latest"` and an end time are resolved at this point.
@@ -1964,7 +2047,8 @@ class Reader(Generic[_T]):
 
     @property
     def position(self) -> StreamPosition:
-        """The position after the last batch returned. Pass it as `from_` to resume with another reader.
+        """The position after the last batch or record returned. Pass it as `from_` to resume with another
+        reader.
 
         The batch of a cancelled call does not count: the next call returns it.
         """
@@ -1976,6 +2060,13 @@ class Reader(Generic[_T]):
     @property
     def gap_count(self) -> int:
         """Total number of gaps so far."""
+
+    async def to_pandas(self) -> Any:
+        """Returns the remaining records as a pandas frame. Needs pandas and pyarrow. `as_table` sets the
+        columns.
+
+        Raises `InvalidArgumentError` unless the reader has an end, such as `until="latest"`.
+        """
 
     def as_table(
         self,
@@ -2021,12 +2112,21 @@ class Reader(Generic[_T]):
 class SyncReader(Generic[_T]):
     """Reads a shard, stream or key from a position, without a subscription. Open it with `with` or `open`.
 
-    After a lost connection it resumes automatically, without duplicates or gaps.
+    Loop over `records()`, or over the reader itself for whole batches. After a lost connection it
+    resumes automatically, without duplicates or gaps.
     """
 
     @property
     def stream(self) -> str:
         """Name of the stream."""
+
+    def records(self) -> "ReaderRecords[_T]":
+        """Returns an iterator over single records. A loop over the reader itself gives batches.
+
+        Unless the reader has an end, such as `until="latest"`, the loop then waits for new records. If you
+        leave it, `position` and the next loop continue after its last record. Raises the errors of
+        `next_batch`.
+        """
 
     def open(self) -> "SyncReader[_T]":
         """Opens the reader and returns it. `"latest"` and an end time are resolved at this point.
@@ -2048,7 +2148,8 @@ class SyncReader(Generic[_T]):
 
     @property
     def position(self) -> StreamPosition:
-        """The position after the last batch returned. Pass it as `from_` to resume with another reader.
+        """The position after the last batch or record returned. Pass it as `from_` to resume with another
+        reader.
 
         The batch of a cancelled call does not count: the next call returns it.
         """
@@ -2060,6 +2161,13 @@ class SyncReader(Generic[_T]):
     @property
     def gap_count(self) -> int:
         """Total number of gaps so far."""
+
+    def to_pandas(self) -> Any:
+        """Returns the remaining records as a pandas frame. Needs pandas and pyarrow. `as_table` sets the
+        columns.
+
+        Raises `InvalidArgumentError` unless the reader has an end, such as `until="latest"`.
+        """
 
     def as_table(
         self,
@@ -2099,6 +2207,15 @@ class SyncReader(Generic[_T]):
     def __exit__(self, *_exception: object) -> None: ...
     def __iter__(self) -> "SyncReader[_T]": ...
     def __next__(self) -> ReceivedBatch[_T]: ...
+
+@final
+class ReaderRecords(Generic[_T]):
+    """The records of a reader, returned by its `records`. Use `async for`, or `for` with `hstreamdb.sync`."""
+
+    def __iter__(self) -> "ReaderRecords[_T]": ...
+    def __next__(self) -> ReceivedRecord[_T]: ...
+    def __aiter__(self) -> "ReaderRecords[_T]": ...
+    async def __anext__(self) -> ReceivedRecord[_T]: ...
 
 @final
 class PolledReader:
@@ -2279,6 +2396,12 @@ class Rows(Generic[_R]):
         after the cluster has been unreachable for `max_outage_ms`.
         """
 
+    async def to_pandas(self) -> Any:
+        """Returns the remaining rows as a pandas frame. Needs pandas and pyarrow. `as_table` sets the columns.
+
+        Raises `InvalidArgumentError` unless the result has an end.
+        """
+
     def as_table(
         self,
         schema: Optional[_ArrowSchema] = None,
@@ -2368,6 +2491,12 @@ class SyncRows(Generic[_R]):
         Raises the errors of `open`. An error that ends the query is raised by every read until `close`:
         `FailedPreconditionError` or `NotFoundError` if it has ended on the server, or `UnavailableError`
         after the cluster has been unreachable for `max_outage_ms`.
+        """
+
+    def to_pandas(self) -> Any:
+        """Returns the remaining rows as a pandas frame. Needs pandas and pyarrow. `as_table` sets the columns.
+
+        Raises `InvalidArgumentError` unless the result has an end.
         """
 
     def as_table(

@@ -12,9 +12,8 @@ from ._native import Offset, StreamPosition
 FailureAction = Literal["skip", "acknowledge", "stop", "nack", "reject"]
 
 class ClientOptions(TypedDict, total=False):
-    urls: Union[Sequence[str], None]
-    hosts: Union[Sequence[str], None]
-    tls: Union[bool, None]
+    edition: Union[int, None]
+    lazy_connect: Union[bool, None]
     tls_ca_pem: Union[bytes, str, None]
     tls_cert_pem: Union[bytes, str, None]
     tls_key_pem: Union[bytes, str, None]
@@ -27,11 +26,12 @@ class ClientOptions(TypedDict, total=False):
     username: Union[str, None]
     password: Union[str, None]
     metadata: Union[Mapping[str, str], None]
-    user_agent_lang: Union[str, None]
     host_mapping: Union[Mapping[str, str], None]
+    total_timeout_ms: Union[int, timedelta, None]
+    # Tuning
+    user_agent_lang: Union[str, None]
     request_timeout_ms: Union[int, timedelta, None]
     statement_timeout_ms: Union[int, timedelta, None]
-    total_timeout_ms: Union[int, timedelta, None]
     connect_timeout_ms: Union[int, timedelta, None]
     max_outage_ms: Union[int, timedelta, None]
     silence_timeout_ms: Union[int, timedelta, None]
@@ -43,70 +43,99 @@ class ClientOptions(TypedDict, total=False):
     max_receive_bytes: Union[int, None]
     channels_per_node: Union[int, None]
     http2_keepalive_ms: Union[int, timedelta, None]
+    # Compatibility
+    urls: Union[Sequence[str], None]
+    hosts: Union[Sequence[str], None]
+    #: Default: true in edition 2027, otherwise false.
+    native: Union[bool, None]
+    #: Default: true in edition 2027, otherwise false.
+    reconnect_after_fork: Union[bool, None]
+    tls: Union[bool, None]
 
 class ProducerOptions(TypedDict, total=False):
+    compression: Union[Literal["none", "gzip", "zstd"], None]
+    when_full: Union[Literal["wait", "fail"], None]
+    delivery_timeout_ms: Union[int, timedelta, None]
+    name: Union[str, None]
+    #: Default: refuse in edition 2027, otherwise warn.
+    on_misfit: Union[Literal["warn", "refuse", "ignore"], None]
+    convert: Union[bool, None]
+    # Tuning
     batch_max_records: Union[int, None]
     batch_max_bytes: Union[int, None]
     batch_max_age_ms: Union[int, timedelta, None]
-    compression: Union[Literal["none", "gzip", "zstd"], None]
     compression_level: Union[int, None]
     flow_control_bytes: Union[int, None]
     flow_control_records: Union[int, None]
-    when_full: Union[Literal["wait", "fail"], None]
     when_full_timeout_ms: Union[int, timedelta, None]
     max_inflight_per_shard: Union[int, None]
-    delivery_timeout_ms: Union[int, timedelta, None]
-    name: Union[str, None]
-    allow_duplicates: Union[bool, None]
     request_timeout_ms: Union[int, timedelta, None]
     retry_max_attempts: Union[int, None]
     retry_base_ms: Union[int, timedelta, None]
     retry_max_ms: Union[int, timedelta, None]
+    # Compatibility
+    allow_duplicates: Union[bool, None]
 
 class AppendOptions(TypedDict, total=False):
     compression: Union[Literal["none", "gzip", "zstd"], None]
+    delivery_timeout_ms: Union[int, timedelta, None]
+    #: Default: refuse in edition 2027, otherwise warn.
+    on_misfit: Union[Literal["warn", "refuse", "ignore"], None]
+    convert: Union[bool, None]
+    # Tuning
     compression_level: Union[int, None]
     retry_max_attempts: Union[int, None]
 
 class ConsumerOptions(TypedDict, total=False):
     name: Union[str, None]
     name_taken: Union[Literal["suffix", "fail"], None]
-    ack_max_records: Union[int, None]
-    ack_max_age_ms: Union[int, timedelta, None]
     batch_max_records: Union[int, None]
     batch_max_bytes: Union[int, None]
     batch_max_wait_ms: Union[int, timedelta, None]
+    # Tuning
+    ack_max_records: Union[int, None]
+    ack_max_age_ms: Union[int, timedelta, None]
     prefetch_bytes: Union[int, None]
     prefetch_batches: Union[int, None]
     reconnect_max_attempts: Union[int, None]
     reconnect_timeout_ms: Union[int, timedelta, None]
     probe_interval_ms: Union[int, timedelta, None]
     lease_ms: Union[int, timedelta, None]
+    #: Default: 1000 in edition 2027, otherwise 0.
+    nack_backoff_ms: Union[int, timedelta, None]
     auto_extend_ms: Union[int, timedelta, None]
+    # Compatibility
+    #: Default: true in edition 2027, otherwise false.
+    redeliver_on_lease_end: Union[bool, None]
     subscription_span_names: Union[bool, None]
 
 class HandlerOptions(TypedDict, total=False):
     concurrency: Union[int, None]
     ordered: Union[bool, None]
-    order_by: Union[Literal["shard", "key"], None]
+    #: Default: auto in edition 2027, otherwise shard.
+    order_by: Union[Literal["shard", "key", "auto"], None]
     batch_max_records: Union[int, None]
     batch_max_bytes: Union[int, None]
     batch_max_wait_ms: Union[int, timedelta, None]
     retries: Union[int, None]
+    #: Default: nack in edition 2027, otherwise skip.
+    on_error: Union[Literal["skip", "acknowledge", "stop", "nack", "reject"], None]
+    call_timeout_ms: Union[int, timedelta, None]
+    until_caught_up: Union[bool, None]
+    stop_grace_ms: Union[int, timedelta, None]
+    # Tuning
     retry_base_ms: Union[int, timedelta, None]
     retry_max_ms: Union[int, timedelta, None]
-    on_error: Union[Literal["skip", "acknowledge", "stop", "nack", "reject"], None]
-    on_unreadable: Union[Literal["acknowledge", "skip", "stop", "nack", "reject"], None]
-    expect: Union[Literal["any", "raw", "hrecord"], None]
     max_ack_extension_ms: Union[int, timedelta, None]
     cancel_overdue: Union[bool, None]
-    call_timeout_ms: Union[int, timedelta, None]
     max_overdue_ms: Union[int, timedelta, None]
     max_overdue_handlers: Union[int, None]
     rerun_abandoned: Union[bool, None]
-    until_caught_up: Union[bool, None]
-    stop_grace_ms: Union[int, timedelta, None]
     stop_timeout_ms: Union[int, timedelta, None]
+    # Compatibility
+    #: Default: nack in edition 2027, otherwise acknowledge.
+    on_unreadable: Union[Literal["acknowledge", "skip", "stop", "nack", "reject"], None]
+    expect: Union[Literal["any", "raw", "hrecord"], None]
 
 class ReaderOptions(TypedDict, total=False):
     from_: Union[Offset, StreamPosition, None]
@@ -116,6 +145,7 @@ class ReaderOptions(TypedDict, total=False):
     batch_max_records: Union[int, None]
     batch_max_bytes: Union[int, None]
     batch_max_wait_ms: Union[int, timedelta, None]
+    # Tuning
     prefetch_bytes: Union[int, None]
     prefetch_batches: Union[int, None]
     probe_interval_ms: Union[int, timedelta, None]
@@ -123,21 +153,23 @@ class ReaderOptions(TypedDict, total=False):
 class PolledReaderOptions(TypedDict, total=False):
     from_: Union[Offset, StreamPosition, None]
     timeout_ms: Union[int, timedelta, None]
+    # Compatibility
     reader_id: Union[str, None]
 
 class StreamOptions(TypedDict, total=False):
     replication_factor: Union[int, None]
+    #: Default: 0 in edition 2027, otherwise 86400.
     backlog_duration_secs: Union[int, timedelta, None]
     shard_count: Union[int, None]
     retention_bytes: Union[int, None]
+    #: Default: true in edition 2027, otherwise false.
     exist_ok: Union[bool, None]
     idempotency_window_secs: Union[int, timedelta, None]
 
 class SubscriptionOptions(TypedDict, total=False):
     ack_timeout_secs: Union[int, timedelta, None]
-    max_unacked_records: Union[int, None]
+    #: Default: earliest in edition 2027, otherwise latest.
     offset: Union[Literal["earliest", "latest"], None]
-    redeliver_on_disconnect: Union[bool, None]
     max_deliveries: Union[int, None]
     dead_letter_stream: Union[str, None]
     backoff_base_ms: Union[int, timedelta, None]
@@ -145,4 +177,9 @@ class SubscriptionOptions(TypedDict, total=False):
     strict_order: Union[bool, None]
     shared: Union[bool, None]
     hold_records: Union[bool, None]
+    #: Default: true in edition 2027, otherwise false.
     exist_ok: Union[bool, None]
+    # Tuning
+    max_unacked_records: Union[int, None]
+    # Compatibility
+    redeliver_on_disconnect: Union[bool, None]

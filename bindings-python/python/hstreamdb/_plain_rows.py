@@ -16,24 +16,37 @@ else:
     OnMisfit = Optional[str]
 
 
+class FrameRows(List[Dict[str, Any]]):
+    """Rows that `append_many` does not check a second time."""
+
+    _has_column_check = True
+
+
+def converts(producer: Any, convert: bool) -> bool:
+    """Whether the call or its producer asks for a conversion. The producer may be a test's substitute."""
+    return convert or (type(producer) in (Producer, SyncProducer) and producer._fit_request(False, None).converts)
+
+
 def append_rows(producer: Any, rows: List[Dict[str, Any]], keys: Any, convert: bool, on_misfit: OnMisfit) -> Any:
     """Returns the result of `producer.append_many`."""
     is_asyncio, is_blocking = type(producer) is Producer, type(producer) is SyncProducer
     checks_first = convert or on_misfit is not None
-    encoder = json.JSONEncoder(skipkeys=not convert, allow_nan=not checks_first)
+    if not checks_first and (is_asyncio or is_blocking):
+        checks_first = producer._fit_request(False, None).needs_declaration
+    encoder = json.JSONEncoder(skipkeys=not converts(producer, convert), allow_nan=not checks_first)
 
     def fitted() -> List[Any]:
         texts = (_encode(encoder, index, row) for index, row in enumerate(rows))
         converted = producer._fit_request(convert, on_misfit).run(texts)
-        return [json.loads(row) for row in converted] if convert else rows
+        return FrameRows(map(json.loads, converted) if converted else rows)
 
     async def append_fitted() -> Any:
         return await producer.append_many(await asyncio.get_running_loop().run_in_executor(None, fitted), keys)
 
     if checks_first:
         return asyncio.ensure_future(append_fitted()) if is_asyncio else producer.append_many(fitted(), keys)
-    # By default the check follows the append, which thus keeps its place among the caller's other appends.
-    result = producer.append_many(rows, keys)
+    # Otherwise the check follows the append, which thus keeps its place among the caller's other appends.
+    result = producer.append_many(FrameRows(rows) if is_asyncio or is_blocking else rows, keys)
     if is_asyncio:
         check = asyncio.get_running_loop().run_in_executor(None, fitted)
         # It fails only if the client has been closed.

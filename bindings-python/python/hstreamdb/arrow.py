@@ -9,7 +9,7 @@ import pyarrow as pa
 
 from ._frame_index import with_index
 from ._native import Producer, ReceivedBatch, SyncProducer
-from ._plain_rows import OnMisfit, append_rows
+from ._plain_rows import OnMisfit, append_rows, converts
 from .cells import values_of
 from .columns import names_of
 from .keys import key_of
@@ -91,6 +91,7 @@ def append(
     `ValueError` for duplicate column names, and `TypeError` with the field and row for an unsupported value.
     """
     table = with_index(table)
+    is_converted = converts(producer, convert)
     names = names_of(table.schema.names)
     if key is not None and key not in names:
         raise KeyError(key)
@@ -98,7 +99,7 @@ def append(
         for chunk in getattr(column, "chunks", [column]):
             _check_times(name, chunk)
     columns = [
-        values_of(name, column.to_pylist(), nan_is_missing=False, labels_bytes=convert and name != key)
+        values_of(name, column.to_pylist(), nan_is_missing=False, labels_bytes=is_converted and name != key)
         for name, column in zip(names, table.columns)
     ]
     rows = [dict(zip(names, row)) for row in zip(*columns)]

@@ -1,11 +1,12 @@
 """Conversion between batches and pandas data frames. Requires `pip install 'hstreamdb[pandas]'`."""
 
+import logging
 from typing import Any, Dict, Iterable, List, Optional, Union
 
 import pandas as pd
 
 from ._native import Producer, ReceivedBatch, SyncProducer
-from ._plain_rows import OnMisfit, append_rows
+from ._plain_rows import OnMisfit, append_rows, converts
 from .cells import values_of
 from .columns import names_of
 from .keys import key_of
@@ -47,6 +48,8 @@ def from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> "pd.
 def rows_from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> "pd.DataFrame":
     """Returns a frame of the structured records, with one column per field. Raw records are skipped.
 
+    For all records of a reader, prefer `reader.to_pandas()`.
+
     Raises `CodecError` if a batch cannot be decoded.
     """
     rows = [value for batch in _each(batches) for value in batch.values() if isinstance(value, dict)]
@@ -73,9 +76,14 @@ def append(
     Raises the errors of `append_many`. Before appending anything, it raises `KeyError` for an unknown column,
     `ValueError` for duplicate column names, and `TypeError` with the field and row for an unsupported value.
     """
+    is_converted = converts(producer, convert)
     names = names_of(frame.columns)
+    for level in frame.index.names:
+        if level is not None and level not in frame.columns:
+            text = 'frames.append omits the index "%s"; call reset_index() first, or use producer.append_table'
+            logging.getLogger("hstreamdb").warning(text, level)
     columns = {
-        name: values_of(name, _cells(frame[column]), nan_is_missing=True, labels_bytes=convert and column != key)
+        name: values_of(name, _cells(frame[column]), nan_is_missing=True, labels_bytes=is_converted and column != key)
         for name, column in zip(names, frame.columns)
     }
     keys = None if key is None else [None if cell is None else key_of(key, cell) for cell in _cells(frame[key])]

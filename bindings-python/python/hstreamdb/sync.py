@@ -1,12 +1,12 @@
 """Blocking HStreamDB client, whose `SyncClient` and so on have the methods of :mod:`hstreamdb`.
 
 >>> import hstreamdb.sync
->>> with hstreamdb.sync.connect(url) as client:
+>>> with hstreamdb.sync.connect(url, edition=2027) as client:
 ...     stream = client.create_stream("readings", shard_count=2)
 ...     with client.producer("readings") as producer:
 ...         ids = producer.append_many([b"1", b"2", b"3"], keys="sensor-7")
 ...     with client.stream_reader("readings", until="latest") as reader:
-...         print([record.payload for batch in reader for record in batch])
+...         print([record.payload for record in reader.records()])
 [b'1', b'2', b'3']
 
 Blocking calls release the GIL, and Ctrl-C interrupts them. Threads can share all handles.

@@ -8,7 +8,11 @@ use super::{
     mismatch::Mismatch,
     row_encoder::RowEncoder,
 };
-use crate::{blocking, caller::Caller, errors, fork_guard::ForkGuard, gate, lock::lock, tracer::SendSpan};
+use crate::{
+    advice::Advice, blocking, caller::Caller, errors, fork_guard::ForkGuard, gate, lock::lock,
+    tracer::SendSpan,
+};
+use arrow_schema::DataType;
 use hstreamdb::{
     AppendOutcome, Error, ErrorKind, Posted, Producer, RecordBatch,
     bindings::{CancelToken, stop_if_named},
@@ -22,6 +26,14 @@ const MAX_WINDOW_BYTES: usize = 8 << 20;
 const MAX_WINDOW_RECORDS: usize = 100_000;
 /// The end of the range of the rows that were not sent. The length of a stream is unknown.
 const UNKNOWN_END: usize = isize::MAX.unsigned_abs();
+/// pyarrow's column for a pandas index without a name.
+const UNNAMED_INDEX: &str = "__index_level_0__";
+
+static NAIVE_TIMES: Advice = Advice::new(
+    "without declared columns, a frame's times without a zone come back as text, its whole floats as integers, and \
+     its columns in alphabetical order; declare them, as in CREATE STREAM s (at TIMESTAMP, price DOUBLE), and read \
+     with as_table(exact=True)",
+);
 
 /// One call of `append_table`. It runs on the caller's thread, or on a thread of the event loop's executor.
 #[pyclass(frozen, module = "hstreamdb._native", name = "_TableAppend")]
@@ -239,10 +251,23 @@ impl TableAppend {
         }
         self.check_interrupts(py)?;
         let mut fitting = self.fit.begin(py, self.cancel.clone())?;
-        let table = py.import("hstreamdb._frame_index")?.call_method1("with_index", (table,))?;
+        let (index, mut table) = (py.import("hstreamdb._frame_index")?, table.clone());
+        let declares_index = |fitting: &Fitting| fitting.target.column(UNNAMED_INDEX.as_bytes()).is_some();
+        if self.key.as_deref() != Some(UNNAMED_INDEX) && !fitting.as_ref().is_some_and(declares_index) {
+            table = index.call_method1("check_unnamed_index", (table, UNNAMED_INDEX, fitting.is_some()))?;
+        }
+        let table = index.call_method1("with_index", (table,))?;
         let stream = capsule::stream(&table)?;
         let mut batches = gate::detach(py, || ImportedStream::new(stream))
             .map_err(|error| invalid(&format_args!("the table cannot be read: {error}")))?;
+        let has_naive_times = batches
+            .schema
+            .fields()
+            .iter()
+            .any(|field| matches!(field.data_type(), DataType::Timestamp(_, None)));
+        if has_naive_times && fitting.is_none() && self.caller.is_native() {
+            NAIVE_TIMES.give(py);
+        }
         let empty = arrow_array::RecordBatch::new_empty(batches.schema.clone());
         let stopped = match RowEncoder::new(&empty, self.key.as_deref(), &[], non_finite) {
             Ok(_) => self.post_rows(py, &mut batches, non_finite, &mut fitting, window),

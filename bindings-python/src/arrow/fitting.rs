@@ -7,7 +7,7 @@ use hstreamdb::{
     bindings::{
         CancelToken,
         declared::{
-            FitOptions, Fitter, InputKind, MisfitLog, OnMisfit, TargetLookup,
+            FitOptions, Fitter, InputKind, MisfitLog, OnMisfit, Target, TargetLookup,
             sql_value::{Value, struct_codec},
         },
     },
@@ -21,16 +21,14 @@ pub struct FitRequest {
     pub lookup: ForkGuard<Arc<TargetLookup>>,
     pub caller: Caller,
     pub stream: String,
-    pub convert: bool,
-    pub on_misfit: Option<String>,
+    /// An invalid argument is raised where it stops a named producer.
+    pub options: Result<FitOptions, String>,
 }
 
 impl FitRequest {
     /// Waits for the declaration. Returns `None` if there is nothing to check, or after a cancellation.
     pub fn begin(&self, py: Python<'_>, cancel: CancelToken) -> PyResult<Option<Fitting>> {
-        let on_misfit = self.on_misfit.as_deref().map(str::parse::<OnMisfit>).transpose();
-        let on_misfit = on_misfit.map_err(|why| self.invalid(py, format!("on_misfit: {why}")))?;
-        let (options, lookup) = (FitOptions::new(self.convert, on_misfit), Arc::clone(&self.lookup));
+        let (options, lookup) = (self.options(py)?, Arc::clone(&self.lookup));
         let found = blocking::run(py, self.caller.runtime(), async move {
             tokio::select! {
                 found = lookup.find(options) => found,
@@ -44,8 +42,9 @@ impl FitRequest {
             Err(error) => warn(py, &format!("the rows are not checked: {error}")).map(|()| None)?,
         };
         Ok(target.map(|target| Fitting {
-            fitter: Fitter::new(target, InputKind::Rows, options.converts),
-            on_misfit: options.on_misfit,
+            fitter: Fitter::new(Arc::clone(&target), InputKind::Rows, options.converts),
+            target,
+            options,
             log: MisfitLog::default(),
             warnings: Vec::new(),
             rows: 0,
@@ -55,14 +54,21 @@ impl FitRequest {
 
     /// Logs one warning about all rows that did not fit.
     pub fn end(&self, py: Python<'_>, fitting: Option<Fitting>) -> PyResult<()> {
-        let Some(Fitting { warnings, rows, misfits: misfits @ 1.., .. }) = fitting else { return Ok(()) };
+        let Some(Fitting { options, warnings, rows, misfits: misfits @ 1.., .. }) = fitting else {
+            return Ok(());
+        };
         let (stream, warnings) = (&self.stream, warnings.join("\n  "));
-        let convert = if self.convert { "" } else { "convert=True converts values by the declaration, and " };
+        let convert =
+            if options.converts { "" } else { "convert=True converts values by the declaration, and " };
         let message = format!(
             "{misfits} of {rows} rows do not fit the declared columns of {stream:?}, so SQL can miss rows or values; \
              {convert}on_misfit=\"refuse\" stops at such a row\n  {warnings}"
         );
         warn(py, &message)
+    }
+
+    fn options(&self, py: Python<'_>) -> PyResult<FitOptions> {
+        self.options.clone().map_err(|message| self.invalid(py, message))
     }
 
     fn invalid(&self, py: Python<'_>, message: String) -> PyErr {
@@ -73,16 +79,27 @@ impl FitRequest {
 
 #[pymethods]
 impl FitRequest {
-    /// Checks rows of JSON text, which it reads only if there is a declaration. Returns the converted rows.
+    #[getter]
+    fn converts(&self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.options(py)?.converts)
+    }
+
+    #[getter]
+    fn needs_declaration(&self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.options(py)?.needs_declaration())
+    }
+
+    /// Checks rows of JSON text, which it reads only if there is a declaration. Returns the converted rows, if any.
     fn run(&self, py: Python<'_>, rows: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
         self.caller.check(py)?;
         let (_staying, mut converted) = (gate::stay(py), Vec::new());
         let Some(mut fitting) = self.begin(py, CancelToken::new())? else { return Ok(converted) };
+        let converts = fitting.options.converts;
         for (index, row) in rows.try_iter()?.enumerate() {
             let row: String = row?.extract()?;
             let payload = fitting.apply(PayloadKind::Raw, row.as_bytes());
             let payload = payload.map_err(|mismatch| self.invalid(py, format!("row {index}: {mismatch}")))?;
-            if self.convert {
+            if converts {
                 converted.push(payload.and_then(json_of).unwrap_or(row));
             }
         }
@@ -101,7 +118,8 @@ fn json_of(payload: &[u8]) -> Option<String> {
 /// The check of one frame.
 pub struct Fitting {
     fitter: Fitter,
-    on_misfit: OnMisfit,
+    pub target: Arc<Target>,
+    options: FitOptions,
     log: MisfitLog,
     warnings: Vec<String>,
     rows: usize,
@@ -112,14 +130,14 @@ impl Fitting {
     /// Checks the next row. Returns its structured payload if it was converted.
     pub fn apply(&mut self, kind: PayloadKind, payload: &[u8]) -> Result<Option<&[u8]>, Mismatch> {
         self.fitter.fit(kind, payload);
-        match (self.fitter.misfits(), self.on_misfit) {
-            ([], _) | (_, OnMisfit::Ignore) => {}
-            ([first, ..], OnMisfit::Refuse) => return Err(Mismatch::new(&first.reason)),
-            (misfits, OnMisfit::Warn) => {
-                let reported = misfits.iter().filter(|misfit| self.log.admits(misfit));
-                self.warnings.extend(reported.map(|misfit| format!("row {}: {}", self.rows, misfit.reason)));
-                self.misfits += 1;
-            }
+        let misfits = self.fitter.misfits();
+        if let Some(refused) = misfits.iter().find(|misfit| self.options.refuses(misfit)) {
+            return Err(Mismatch::new(&refused.reason));
+        }
+        if !misfits.is_empty() && self.options.on_misfit != OnMisfit::Ignore {
+            let reported = misfits.iter().filter(|misfit| self.log.admits(misfit));
+            self.warnings.extend(reported.map(|misfit| format!("row {}: {}", self.rows, misfit.reason)));
+            self.misfits += 1;
         }
         self.rows += 1;
         Ok(self.fitter.converted())

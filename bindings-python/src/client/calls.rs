@@ -20,12 +20,14 @@ impl ClientBase {
     /// Options:
     /// - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
     ///   servers keep one.
-    /// - `backlog_duration_secs=86400`: Retention time: how long the server keeps records. 0: no limit.
+    /// - `backlog_duration_secs`: Retention time: how long the server keeps records. 0: no limit. Default:
+    ///   0 in edition 2027, otherwise 86400.
     /// - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
     /// - `retention_bytes=0`: Size of the whole stream above which its oldest records are deleted. 0: no
     ///   limit. Requires server support.
-    /// - `exist_ok=False`: Succeed if the stream exists, and leave it unchanged. If a given shard_count
-    ///   differs, the call fails. If another given option differs, the client logs a warning.
+    /// - `exist_ok`: Succeed if the stream exists, and leave it unchanged. If a given shard_count differs,
+    ///   the call fails. If another given option differs, the client logs a warning. Default: True in
+    ///   edition 2027, otherwise False.
     /// - `idempotency_window_secs`: Time for which the stream remembers an idempotency key; at most the
     ///   retention time. Default: 120. Requires server support.
     #[pyo3(signature = (name, *, timeout = None, **options))]
@@ -362,13 +364,9 @@ impl ClientBase {
     /// Options:
     /// - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
     ///   redelivers it.
-    /// - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
-    ///   consumers. The server splits larger batches. 0: nothing is delivered.
-    /// - `offset="latest"`: Start position of a new subscription. earliest: the oldest record of the
-    ///   stream; latest: the next record that is appended. One of `"earliest"`, `"latest"`.
-    /// - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
-    ///   unacknowledged records to other consumers immediately instead of after the ack timeout. Requires
-    ///   server support.
+    /// - `offset`: Start position of a new subscription. earliest: the oldest record of the stream; latest:
+    ///   the next record that is appended. Default: "earliest" in edition 2027, otherwise "latest". One of
+    ///   `"earliest"`, `"latest"`.
     /// - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
     ///   record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
     /// - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
@@ -387,9 +385,14 @@ impl ClientBase {
     /// - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
     ///   beyond the retention time and the size limit. A trim of held records needs force. Requires server
     ///   support, and the right to manage the stream.
-    /// - `exist_ok=False`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a
-    ///   given strict_order or shared, differs, the call fails. If another given option differs, the client
-    ///   logs a warning.
+    /// - `exist_ok`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a given
+    ///   strict_order or shared, differs, the call fails. If another given option differs, the client logs
+    ///   a warning. Default: True in edition 2027, otherwise False.
+    /// - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
+    ///   consumers. The server splits larger batches. 0: nothing is delivered.
+    /// - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
+    ///   unacknowledged records to other consumers immediately instead of after the ack timeout. Requires
+    ///   server support.
     #[pyo3(signature = (subscription, stream, *, timeout = None, **options))]
     fn create_subscription<'py>(
         &self,
@@ -747,9 +750,9 @@ impl ClientBase {
     }
 
     /// Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW …
-    /// AS SELECT …`. Prefer `execute_query`, unless you need to choose the query's name or a `namespace`,
-    /// which is a prefix for the names in the statement. The query runs until it is terminated. It
-    /// processes new records, or all records with `WITH (START = EARLIEST)`.
+    /// AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a `namespace`, which
+    /// is a prefix for the names in the statement. The query runs until it is terminated. It processes new
+    /// records, or all records with an edition or `WITH (START = EARLIEST)`.
     ///
     /// Result: `Query`.
     ///
@@ -852,26 +855,27 @@ impl ClientBase {
     }
 
     /// Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-    /// and times have type labels such as `{"$numberLong": "22"}`. For a `SELECT`, prefer `select`, which
-    /// returns plain values and results of any size. `params` has the values for the placeholders of an
-    /// `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH
-    /// (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
+    /// and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which returns plain
+    /// values and the outcome of a change. `params` has the values for the placeholders of an `INSERT …
+    /// VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH (WAIT =
+    /// TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///
-    /// With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.
+    /// With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
+    /// instead of labels.
     ///
     /// Raises `InvalidArgumentError` if the server rejects the statement; `NotFoundError`;
     /// `AlreadyExistsError`; `InternalError` if execution fails; `UnimplementedError`;
     /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (sql, params = None, *, timeout = None, native = false))]
+    #[pyo3(signature = (sql, params = None, *, timeout = None, native = None))]
     fn execute_query<'py>(
         &self,
         py: Python<'py>,
         sql: String,
         params: Option<Params>,
         timeout: Option<Seconds>,
-        native: bool,
+        native: Option<bool>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call_for_rows(py, "execute_query", timeout, native, named_values![sql, params])
     }
@@ -938,24 +942,25 @@ impl ClientBase {
     }
 
     /// Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-    /// `select`, which returns plain values and results of any size. Use this call if you need the labels,
+    /// `execute`, which returns plain values and results of any size. Use this call if you need the labels,
     /// or `namespace`, which is a prefix for the names in the statement.
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///
-    /// With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.
+    /// With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
+    /// instead of labels.
     ///
     /// Raises `InvalidArgumentError` if the statement is not a `SELECT`; `NotFoundError` if it does not
     /// name a view; `InternalError` if execution fails; `UnimplementedError`; or, like every call,
     /// `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (sql, *, namespace = None, timeout = None, native = false))]
+    #[pyo3(signature = (sql, *, namespace = None, timeout = None, native = None))]
     fn execute_view_query<'py>(
         &self,
         py: Python<'py>,
         sql: String,
         namespace: Option<String>,
         timeout: Option<Seconds>,
-        native: bool,
+        native: Option<bool>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call_for_rows(py, "execute_view_query", timeout, native, named_values![sql, namespace])
     }

@@ -2,17 +2,10 @@
 
 use super::ClientBase;
 use crate::{
-    arguments,
-    codec::Codec,
-    consumer::ConsumerBase,
-    keys::Key,
-    parameters::parameters_of,
-    polled_reader::PolledReaderBase,
-    producer::ProducerBase,
-    reader::ReaderBase,
-    rows::{RowsBase, RowsOptions},
+    arguments, consumer::ConsumerBase, keys::Key, parameters::parameters_of, polled_reader::PolledReaderBase,
+    producer::ProducerBase, reader::ReaderBase, rows::RowsBase,
 };
-use hstreamdb::{ConsumerBuilder, PolledReaderBuilder, ProducerBuilder, ReaderBuilder};
+use hstreamdb::{Client, ConsumerBuilder, PolledReaderBuilder, ProducerBuilder, ReaderBuilder};
 use pyo3::{prelude::*, types::PyDict};
 
 impl ClientBase {
@@ -20,12 +13,21 @@ impl ClientBase {
         &self,
         py: Python<'_>,
         stream: &str,
-        builder: ReaderBuilder,
+        builder: impl FnOnce(&Client) -> ReaderBuilder,
         codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        let builder = arguments::apply(py, builder, options, ReaderBuilder::set)?;
-        ReaderBase::make(py, builder, &self.caller, stream, Codec::of(codec)?)
+        let client = self.connection.get(py)?;
+        let builder = arguments::apply(py, builder(&client.core), options, ReaderBuilder::set)?;
+        let follows_by_default = !builder.is_bounded() && options.is_none_or(PyDictMethods::is_empty);
+        ReaderBase::make(
+            py,
+            builder,
+            &client.caller,
+            stream,
+            client.caller.form(codec, None)?,
+            follows_by_default,
+        )
     }
 }
 
@@ -49,8 +51,17 @@ impl ClientBase {
         on_batch: Option<Py<PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        let builder = arguments::apply(py, self.core.producer(stream), options, ProducerBuilder::set)?;
-        ProducerBase::make(py, builder, &self.core, &self.caller, stream, Codec::of(codec)?, on_batch)
+        let client = self.connection.get(py)?;
+        let builder = arguments::apply(py, client.core.producer(stream), options, ProducerBuilder::set)?;
+        ProducerBase::make(
+            py,
+            builder,
+            &client.core,
+            &client.caller,
+            stream,
+            client.caller.form(codec, None)?,
+            on_batch,
+        )
     }
 
     /// Creates a consumer for a subscription.
@@ -71,8 +82,17 @@ impl ClientBase {
         on_event: Option<Py<PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        let builder = arguments::apply(py, self.core.consumer(subscription), options, ConsumerBuilder::set)?;
-        ConsumerBase::make(py, builder, &self.caller, subscription, Codec::of(codec)?, on_event)
+        let client = self.connection.get(py)?;
+        let builder =
+            arguments::apply(py, client.core.consumer(subscription), options, ConsumerBuilder::set)?;
+        ConsumerBase::make(
+            py,
+            builder,
+            &client.caller,
+            subscription,
+            client.caller.form(codec, None)?,
+            on_event,
+        )
     }
 
     /// Creates a reader for one shard. Options and errors as for `stream_reader`.
@@ -88,11 +108,12 @@ impl ClientBase {
         codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        self.reader(py, stream, self.core.shard_reader(stream, shard_id), codec, options)
+        self.reader(py, stream, |core| core.shard_reader(stream, shard_id), codec, options)
     }
 
     /// Creates a reader for all shards of a stream, ordered within each shard. This is the recommended way to
-    /// replay a stream.
+    /// replay a stream: loop over its `records()`. It follows new records, unless `until="latest"` ends it after the
+    /// stored ones.
     ///
     /// Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
     /// `from_` is `"earliest"`, `"latest"`, a `datetime`, milliseconds since 1970, a `timedelta` before now,
@@ -108,7 +129,7 @@ impl ClientBase {
         codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        self.reader(py, stream, self.core.stream_reader(stream), codec, options)
+        self.reader(py, stream, |core| core.stream_reader(stream), codec, options)
     }
 
     /// Creates a reader for a stream that has exactly one shard. Options and errors as for `stream_reader`.
@@ -123,7 +144,7 @@ impl ClientBase {
         codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        self.reader(py, stream, self.core.single_shard_reader(stream), codec, options)
+        self.reader(py, stream, |core| core.single_shard_reader(stream), codec, options)
     }
 
     /// Creates a reader for the records of one key. It ends at the record that was newest when it opened. Options and
@@ -140,7 +161,7 @@ impl ClientBase {
         codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        self.reader(py, stream, self.core.key_reader(stream, &key.0), codec, options)
+        self.reader(py, stream, |core| core.key_reader(stream, &key.0), codec, options)
     }
 
     /// Creates a reader for one shard that polls a server-side reader.
@@ -157,62 +178,60 @@ impl ClientBase {
         shard_id: u64,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        let builder = self.core.polled_reader(stream, shard_id);
+        let client = self.connection.get(py)?;
+        let builder = client.core.polled_reader(stream, shard_id);
         let builder = arguments::apply(py, builder, options, PolledReaderBuilder::set)?;
-        PolledReaderBase::make(py, builder, &self.caller, stream, shard_id)
+        PolledReaderBase::make(py, builder, &client.caller, stream, shard_id)
     }
 
     /// Follows a `SELECT … EMIT CHANGES` and returns an iterator over its rows. For a result that ends,
-    /// prefer `select`.
+    /// prefer `execute`.
     ///
     /// A `SELECT` from a stream is a push query. It sees the records that are appended after this call, or
     /// all records with `WITH (START = EARLIEST)`. It ends at its `LIMIT`, or when the iterator is closed or
     /// garbage-collected. Without `EMIT CHANGES`, a `SELECT` from a view or without `FROM` ends after its
-    /// last row. Use `execute_query` for other statements.
+    /// last row.
     ///
-    /// `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The server
-    /// binds the values, so they need no quoting. A `datetime` without a time zone means local time.
-    ///
-    /// Rows have JSON values, with times as ISO 8601 strings. With `native=True` they have `datetime`, `date`,
-    /// `time`, `timedelta`, `Decimal` and `bytes` values. Reading issues a `QueryWarning` if rows were dropped.
-    ///
-    /// With a `codec`, each row is decoded like a record, and `native` has no effect. An invalid row raises
-    /// `CodecError` after the rows before it.
+    /// `params`, `native` and `codec` are as for `execute`. An invalid row raises `CodecError` after the rows before
+    /// it. Reading issues a `QueryWarning` if rows were dropped.
     ///
     /// Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator raises the
     /// errors of the statement.
-    #[pyo3(signature = (sql, params = None, *, native = false, codec = None))]
+    #[pyo3(signature = (sql, params = None, *, native = None, codec = None))]
     fn query(
         &self,
         py: Python<'_>,
         sql: &str,
         params: Option<&Bound<'_, PyAny>>,
-        native: bool,
+        native: Option<bool>,
         codec: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
-        let options = RowsOptions { native, stored: false, codec: Codec::of(codec)? };
-        RowsBase::make(py, &self.core, &self.caller, sql, parameters, options)
+        let client = self.connection.get(py)?;
+        let form = client.caller.form(codec, native)?;
+        RowsBase::make(py, &client.core, &client.caller, sql, parameters, form, false)
     }
 
-    /// Runs a `SELECT` over stored data, so the rows always end. This is the recommended way to query once.
-    /// `all` collects the rows. The arguments and the rows are those of `query`.
+    /// Runs a `SELECT` over stored data, so the rows always end. The arguments and the rows are those of `query`.
+    ///
+    /// Prefer `execute`. Use this call for an Arrow table, or for a result that is too large for memory.
     ///
     /// The `SELECT` reads the records that its streams hold when it starts, and the current rows of its views. Closing
     /// the iterator cancels it on the server.
     ///
     /// The iterator raises `InvalidArgumentError` if the statement has `EMIT CHANGES` or exceeds its memory limit.
-    #[pyo3(signature = (sql, params = None, *, native = false, codec = None))]
+    #[pyo3(signature = (sql, params = None, *, native = None, codec = None))]
     fn select(
         &self,
         py: Python<'_>,
         sql: &str,
         params: Option<&Bound<'_, PyAny>>,
-        native: bool,
+        native: Option<bool>,
         codec: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
-        let options = RowsOptions { native, stored: true, codec: Codec::of(codec)? };
-        RowsBase::make(py, &self.core, &self.caller, sql, parameters, options)
+        let client = self.connection.get(py)?;
+        let form = client.caller.form(codec, native)?;
+        RowsBase::make(py, &client.core, &client.caller, sql, parameters, form, true)
     }
 }

@@ -2,6 +2,8 @@
 
 mod call_arguments;
 mod calls;
+mod connection;
+mod execute;
 mod handles;
 mod records;
 mod shard_readers;
@@ -12,12 +14,12 @@ use crate::{
     durations::{self, Seconds},
     errors,
     events::EventsBase,
-    fork_guard::ForkGuard,
     gate, handle, handler_context,
     listener::Callback,
-    logs, providers, resources, row_values,
+    logs, resources, row_values,
     tracer::Tracer,
 };
+use connection::{Arguments, ConnectionSlot};
 use hstreamdb::{ClientBuilder, bindings::Value};
 use pyo3::{
     prelude::*,
@@ -31,13 +33,13 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Base class of `Client` and `SyncClient`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Client")]
 pub struct ClientBase {
-    core: ForkGuard<hstreamdb::Client>,
-    caller: Caller,
-    /// `token_provider` and `name_resolver`, which the core calls until the client is closed.
-    providers: Vec<Callback>,
+    connection: ConnectionSlot,
 }
 
 /// A connected client, returned by `hstreamdb.connect`. `async with` closes it.
+///
+/// Most programs need only `create_stream`, `create_subscription`, `create_queue`, `append`, `producer`, `consumer`,
+/// `stream_reader`, `execute` and `query`.
 ///
 /// One client per process is enough: tasks, threads and event loops can share it.
 ///
@@ -49,6 +51,9 @@ pub struct Client;
 
 /// A connected client, returned by `hstreamdb.sync.connect`. `with` closes it.
 ///
+/// Most programs need only `create_stream`, `create_subscription`, `create_queue`, `append`, `producer`, `consumer`,
+/// `stream_reader`, `execute` and `query`.
+///
 /// One client per process is enough: threads can share it.
 ///
 /// Management calls take `timeout`, a limit for the whole call, in seconds or as a `timedelta`. By default the client's
@@ -57,36 +62,23 @@ pub struct Client;
 #[derive(Debug)]
 pub struct SyncClient;
 
-fn builder(
-    py: Python<'_>,
-    url: &str,
-    options: Option<&Bound<'_, PyDict>>,
-) -> PyResult<(ClientBuilder, Vec<Callback>)> {
-    let mut builder = hstreamdb::Client::builder()
+fn arguments_of(py: Python<'_>, url: &str, options: Option<&Bound<'_, PyDict>>) -> PyResult<Arguments> {
+    let builder = hstreamdb::Client::builder()
         .url(url)
         .set("user_agent_lang", "python")
         .map_err(|error| errors::raise(py, &error))?;
-    let mut providers = Vec::new();
-    let Some(options) = options else { return Ok((builder, providers)) };
     // Callbacks and the tracer provider are not in the option table.
-    let plain = options.copy()?;
-    plain.call_method1("pop", ("tracing", py.None()))?;
-    for (name, set) in [
-        ("token_provider", providers::token_provider as fn(_, _, &Bound<'_, PyAny>) -> _),
-        ("name_resolver", providers::name_resolver),
-    ] {
-        if let Some(function) = plain.get_item(name)? {
-            plain.del_item(name)?;
-            if !function.is_none() {
-                let (with_it, provider) = set(py, builder, &function)?;
-                builder = with_it;
-                providers.push(provider);
-            }
-        }
-    }
-    let builder =
-        arguments::apply(py, builder, Some(&plain), |builder, name, value| builder.set(name, value))?;
-    Ok((builder, providers))
+    let plain = options.map_or_else(|| Ok(PyDict::new(py)), PyDictMethods::copy)?;
+    let take = |name: &str| {
+        let value = plain.call_method1("pop", (name, py.None()))?;
+        PyResult::Ok((!value.is_none()).then(|| value.unbind()))
+    };
+    take("tracing")?;
+    Ok(Arguments {
+        token_provider: Callback::new(take("token_provider")?),
+        name_resolver: Callback::new(take("name_resolver")?),
+        options: arguments::apply(py, builder, Some(&plain), ClientBuilder::set)?,
+    })
 }
 
 fn connect_as<'py>(
@@ -95,14 +87,15 @@ fn connect_as<'py>(
     options: Option<&Bound<'py, PyDict>>,
     blocking: bool,
 ) -> PyResult<Bound<'py, PyAny>> {
-    let (builder, providers) = builder(py, url, options)?;
+    let arguments = arguments_of(py, url, options)?;
+    let builder = arguments.builder(py)?;
     let tracing = options.map(|options| options.get_item("tracing")).transpose()?.flatten();
     let tracer = tracing.map(|option| Tracer::of(&option, blocking)).transpose()?.flatten();
     let caller = Caller::new(py, blocking, tracer)?;
     logs::start(py);
     let of_client = caller.clone();
     caller.call(py, async move { builder.connect().await }, move |py, core| {
-        let base = ClientBase { core: ForkGuard::new(core), caller: of_client.clone(), providers };
+        let base = ClientBase { connection: ConnectionSlot::new(arguments, core, of_client.clone()) };
         handle::make(py, base, &of_client, Client, SyncClient)
     })
 }
@@ -131,18 +124,19 @@ pub fn _connect_sync<'py>(
 
 impl ClientBase {
     fn close_within<'py>(&self, py: Python<'py>, timeout: Duration) -> PyResult<Bound<'py, PyAny>> {
-        let (core, providers) = (self.core.clone(), self.providers.clone());
+        let client = self.connection.get(py)?;
         let handler = handler_context::calling_handler(py)?;
-        self.caller.check(py)?;
-        self.caller.check_loop(py)?;
+        client.caller.check(py)?;
+        client.caller.check_loop(py)?;
+        let (core, providers) = (client.core.clone(), self.connection.closing());
         // Start here, not in the task, so that no handler is called after this method returns.
         let closing = gate::detach(py, || core.close(timeout));
         let close = async move {
             let closed = handler_context::within(handler, closing).await;
             Ok((closed, core.is_closed()))
         };
-        let caller = self.caller.clone();
-        self.caller.call(py, close, move |py, (closed, is_closed)| {
+        let caller = client.caller.clone();
+        client.caller.call(py, close, move |py, (closed, is_closed)| {
             caller.flush_spans(py)?;
             // They may be methods of the client's owner, which the core would keep alive.
             if is_closed {
@@ -160,7 +154,7 @@ impl ClientBase {
         timeout: Option<Seconds>,
         given: Vec<(String, Value)>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.call_for_rows(py, name, timeout, false, given)
+        self.call_for_rows(py, name, timeout, Some(false), given)
     }
 
     /// Like `call`. With `native`, the result is a list of rows whose type labels become native values.
@@ -169,23 +163,26 @@ impl ClientBase {
         py: Python<'py>,
         name: &'static str,
         timeout: Option<Seconds>,
-        native: bool,
+        native: Option<bool>,
         given: Vec<(String, Value)>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let timeout = durations::timeout(timeout)?;
+        let client = self.connection.get(py)?;
+        let native = native.unwrap_or(client.caller.is_native());
         let plain = resources::result_of(name, &given);
         let result = move |py: Python<'_>, value| match value {
             Value::List(rows) if native => row_values::of_labelled(py, &rows),
             value => plain(py, value),
         };
-        let call = self.core.prepare_call(timeout, name, given);
-        self.caller.call(py, call.map_err(|error| arguments::refusal(py, &error))?, result)
+        let call = client.core.prepare_call(timeout, name, given);
+        client.caller.call(py, call.map_err(|error| arguments::refusal(py, &error))?, result)
     }
 
-    /// Returns the core client for a local call. Fails after a fork and at exit.
-    fn check(&self, py: Python<'_>) -> PyResult<&hstreamdb::Client> {
-        self.caller.check(py)?;
-        Ok(&self.core)
+    /// Returns the core client for a local call. Fails at exit, and if it belongs to another process.
+    fn check(&self, py: Python<'_>) -> PyResult<hstreamdb::Client> {
+        let client = self.connection.get(py)?;
+        client.caller.check(py)?;
+        Ok(client.core.clone())
     }
 }
 
@@ -202,7 +199,7 @@ impl ClientBase {
     fn events(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let core = self.check(py)?;
         let (events, closed) = gate::detach(py, || (core.events(), core.is_closed()));
-        EventsBase::make(py, events, closed, &self.caller)
+        EventsBase::make(py, events, closed, &self.connection.get(py)?.caller)
     }
 
     /// Returns the metrics of this client and all its handles, by name.
@@ -227,7 +224,7 @@ impl ClientBase {
     /// Whether `close` has finished.
     #[getter]
     fn is_closed(&self) -> bool {
-        self.core.is_closed()
+        self.connection.is_closed()
     }
 
     /// Closes the client gracefully. Idempotent.
@@ -244,7 +241,7 @@ impl ClientBase {
     }
 
     fn __repr__(&self) -> &'static str {
-        if self.core.is_closed() { "<Client: closed>" } else { "<Client: open>" }
+        if self.connection.is_closed() { "<Client: closed>" } else { "<Client: open>" }
     }
 }
 
@@ -252,7 +249,12 @@ impl ClientBase {
 impl Client {
     fn __aenter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let (py, opened) = (slf.py(), slf.clone().unbind());
-        slf.as_super().get().caller.call(py, async { Ok(()) }, move |_, ()| Ok(opened.into_any()))
+        slf.as_super()
+            .get()
+            .connection
+            .get(py)?
+            .caller
+            .call(py, async { Ok(()) }, move |_, ()| Ok(opened.into_any()))
     }
 
     #[pyo3(signature = (*_exception))]

@@ -1,12 +1,14 @@
 //! Client methods that append without a producer.
 
-use super::ClientBase;
+use super::{ClientBase, connection::Connection};
 use crate::{
     annotations::Annotations,
-    arguments,
+    append_loop, arguments,
     codec::Codec,
-    receipt::{all_ids, only_id},
+    durations::{self, Seconds},
+    receipt::all_ids,
     tracer::Append,
+    value_form::ValueForm,
 };
 use hstreamdb::{
     RecordBatch,
@@ -17,16 +19,22 @@ use pyo3::{
     types::{PyDict, PyList, PyTuple},
 };
 
-impl ClientBase {
+impl Connection {
     fn append_records<'py>(
         &self,
         py: Python<'py>,
         stream: String,
         batch: RecordBatch,
+        timeout: Option<Seconds>,
         options: Option<&Bound<'py, PyDict>>,
         append: Append,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let options = arguments::apply(py, AppendOptions::new(), options, AppendOptions::set)?;
+        let mut options = arguments::apply(py, AppendOptions::new(), options, AppendOptions::set)?;
+        if let Some(timeout) = durations::timeout(timeout)? {
+            let millis = i64::try_from(timeout.as_micros().div_ceil(1000)).unwrap_or(i64::MAX);
+            options =
+                options.set("delivery_timeout_ms", millis).map_err(|error| arguments::refusal(py, &error))?;
+        }
         self.caller.check(py)?;
         let (batch, span) = match self.caller.tracer() {
             Some(tracer) => {
@@ -42,7 +50,8 @@ impl ClientBase {
             }
             outcome
         };
-        let result = self.caller.call(py, call, if append == Append::Single { only_id } else { all_ids });
+        let result =
+            self.caller.call(py, call, if append == Append::Single { append_loop::end } else { all_ids });
         self.caller.flush_spans(py)?;
         result
     }
@@ -53,16 +62,17 @@ impl ClientBase {
 impl ClientBase {
     /// Appends one record and returns its id once it is stored.
     ///
-    /// Prefer `Producer.append`, which has more options and pipelines its appends. Use this call for an
-    /// occasional record, where keeping a producer is not worthwhile.
+    /// For many records, prefer a `producer`, which has more options and pipelines its appends.
+    ///
+    /// While no server is available, the call retries for `timeout` seconds, by default 120.
     ///
     /// `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf class, needs
     /// none.
     ///
-    /// The other arguments are as for `Producer.append`. Options: `compression`, `compression_level`.
+    /// The other arguments are as for `Producer.append`. The options include `compression`, `on_misfit` and `convert`.
     ///
     /// Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
-    #[pyo3(signature = (stream, payload, key = None, attributes = None, *, codec = None, idempotency_key = None, deliver_at = None, delay = None, **options))]
+    #[pyo3(signature = (stream, payload, key = None, attributes = None, *, codec = None, idempotency_key = None, deliver_at = None, delay = None, timeout = None, **options))]
     fn append<'py>(
         &self,
         py: Python<'py>,
@@ -74,25 +84,29 @@ impl ClientBase {
         idempotency_key: Option<&Bound<'py, PyAny>>,
         deliver_at: Option<&Bound<'py, PyAny>>,
         delay: Option<&Bound<'py, PyAny>>,
+        timeout: Option<Seconds>,
         options: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let codec = Codec::of_or_model(codec, Some(payload))?;
-        let batch = arguments::single(codec.as_ref(), payload, key, attributes)?;
+        let client = self.connection.get(py)?;
+        let form = ValueForm { codec, native: client.caller.is_native() };
+        let batch = arguments::single(&form, payload, key, attributes)?;
         let batch = Annotations { idempotency_key, deliver_at, delay }.for_one(batch)?;
-        self.append_records(py, stream, batch, options, Append::Single)
+        append_loop::begin(py);
+        client.append_records(py, stream, batch, timeout, options, Append::Single)
     }
 
     /// Appends records in order and returns their ids once all are stored.
     ///
     /// Prefer `Producer.append_many`. Use this call for an occasional batch.
     ///
-    /// Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. Options:
-    /// `compression`, `compression_level`.
+    /// Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. `timeout` and the
+    /// options are as for `append`.
     ///
     /// Without `codec`, a list of models has the class of its first item as the codec.
     ///
     /// Raises the errors of `append`. The error of the first failed record has the attributes `ids` and `errors`.
-    #[pyo3(signature = (stream, payloads, keys = None, attributes = None, *, codec = None, idempotency_keys = None, deliver_at = None, delay = None, **options))]
+    #[pyo3(signature = (stream, payloads, keys = None, attributes = None, *, codec = None, idempotency_keys = None, deliver_at = None, delay = None, timeout = None, **options))]
     fn append_many<'py>(
         &self,
         py: Python<'py>,
@@ -104,13 +118,16 @@ impl ClientBase {
         idempotency_keys: Option<&Bound<'py, PyAny>>,
         deliver_at: Option<&Bound<'py, PyAny>>,
         delay: Option<&Bound<'py, PyAny>>,
+        timeout: Option<Seconds>,
         options: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let is_list = payloads.is_instance_of::<PyList>() || payloads.is_instance_of::<PyTuple>();
         let first = is_list.then(|| payloads.get_item(0).ok()).flatten();
         let codec = Codec::of_or_model(codec, first.as_ref())?;
-        let batch = arguments::batch(codec.as_ref(), payloads, keys, attributes)?;
+        let client = self.connection.get(py)?;
+        let form = ValueForm { codec, native: client.caller.is_native() };
+        let batch = arguments::batch(&form, payloads, keys, attributes)?;
         let batch = Annotations { idempotency_key: idempotency_keys, deliver_at, delay }.for_many(batch)?;
-        self.append_records(py, stream, batch, options, Append::Bulk)
+        client.append_records(py, stream, batch, timeout, options, Append::Bulk)
     }
 }

@@ -28,12 +28,13 @@ impl ClientBase {
         wait: Seconds,
     ) -> PyResult<Bound<'py, PyAny>> {
         let wait = wait.duration("wait")?;
-        let core = self.core.clone();
+        let client = self.connection.get(py)?;
+        let (core, form) = (client.core.clone(), client.caller.form(None, None)?);
         let read = async move { core.read_shard_reader(&reader_id, max_batches, wait).await };
-        self.caller.call(py, read, |py, batches| {
+        client.caller.call(py, read, move |py, batches| {
             let batches: Vec<_> = batches
                 .into_iter()
-                .map(|batch| Py::new(py, ReceivedBatch::new(batch, None)))
+                .map(|batch| Py::new(py, ReceivedBatch::new(batch, None, form.clone())))
                 .collect::<PyResult<_>>()?;
             PyList::new(py, batches)?.into_py_any(py)
         })

@@ -39,6 +39,10 @@ class Text:
 
 async def codecs(client: hstreamdb.Client) -> None:
     assert_type(client.producer("s", codec=Created), Producer[Created])
+    assert_type((await client.execute("SELECT 1", codec=Created))[0], Created)
+    assert_type((await client.execute("SELECT 1")).rows, List[Dict[str, Any]])
+    async for record in client.stream_reader("s", codec=Created).records():
+        assert_type(record.value(), Created)
     assert_type(client.producer("s", codec=Text()), Producer[str])
     assert_type(client.producer("s", codec=hstreamdb.StrictCodec(Created)), Producer[Created])
     assert_type(client.producer("s", codec=hstreamdb.JsonCodec(Created, library="msgspec")), Producer[Created])

@@ -6,11 +6,8 @@ use crate::{
     option_groups::{group, of_scope},
     output::GeneratedFile,
 };
-use hstreamdb::bindings::{OptionKind, OptionScope, OptionSpec};
+use hstreamdb::bindings::{AppendOptions, OptionKind, OptionScope, OptionSpec};
 use std::fmt::Write as _;
-
-/// The producer options that `Client.append` takes.
-const APPEND: &[&str] = &["compression", "compression_level", "retry_max_attempts"];
 
 const HEAD: &str = r#""""Types of the keyword options, for type checkers only. `None` selects the default."""
 
@@ -48,7 +45,7 @@ pub fn file() -> GeneratedFile {
     class("ProducerOptions", &mut of_scope(OptionScope::Producer));
     class(
         "AppendOptions",
-        &mut of_scope(OptionScope::Producer).filter(|option| APPEND.contains(&option.name)),
+        &mut of_scope(OptionScope::Producer).filter(|option| AppendOptions::NAMES.contains(&option.name)),
     );
     class("ConsumerOptions", &mut of_scope(OptionScope::Consumer));
     class("HandlerOptions", &mut of_scope(OptionScope::Handler));

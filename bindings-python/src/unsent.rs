@@ -1,12 +1,16 @@
-//! Waits for unsent records at the end of a `multiprocessing` child, which can exit without running `atexit`.
+//! Waits for unsent records when the process ends.
 //!
-//! It closes nothing, because the child's other threads may still be running.
+//! A `multiprocessing` child can exit without running `atexit`, so it gets a finalizer. That closes nothing, because
+//! the child's other threads may still be running.
 
 use crate::{gate, listener, lock::lock, unseen};
 use hstreamdb::{Producer, bindings::WeakProducer};
 use pyo3::{prelude::*, types::IntoPyDict as _};
 use std::{
-    sync::Mutex,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::{Duration, Instant},
 };
 
@@ -15,9 +19,14 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Locked only while holding the GIL, and therefore never during a fork.
 static PRODUCERS: Mutex<Vec<WeakProducer>> = Mutex::new(Vec::new());
+static HAS_FINALIZER: AtomicBool = AtomicBool::new(false);
 
-/// Registers a producer, if this process is such a child.
+/// Registers a producer.
 pub fn watch(py: Python<'_>, producer: &Producer) -> PyResult<()> {
+    let mut producers = lock(&PRODUCERS);
+    producers.retain(|other| !other.is_gone());
+    producers.push(WeakProducer::new(producer));
+    drop(producers);
     let _staying = gate::stay(py);
     let Ok(util) = py.import("sys")?.getattr("modules")?.get_item("multiprocessing.util") else {
         return Ok(());
@@ -27,12 +36,7 @@ pub fn watch(py: Python<'_>, producer: &Producer) -> PyResult<()> {
     if process.get_type().name()? == "_MainProcess" {
         return Ok(());
     }
-    let mut producers = lock(&PRODUCERS);
-    let is_first = producers.is_empty();
-    producers.retain(|other| !other.is_gone());
-    producers.push(WeakProducer::new(producer));
-    drop(producers);
-    if is_first {
+    if !HAS_FINALIZER.swap(true, SeqCst) {
         // The application's own finalizers run first.
         let options = [("exitpriority", i32::MIN)].into_py_dict(py)?;
         util.call_method("Finalize", (py.None(), wrap_pyfunction!(_wait_for_records, py)?), Some(&options))?;
@@ -43,16 +47,14 @@ pub fn watch(py: Python<'_>, producer: &Producer) -> PyResult<()> {
 /// Forgets the parent's producers.
 pub fn after_fork() {
     lock(&PRODUCERS).clear();
+    HAS_FINALIZER.store(false, SeqCst);
 }
 
-#[pyfunction]
-fn _wait_for_records(py: Python<'_>) {
+/// Sends the records of all producers, and returns the number of those that are unresolved after [`MAX_WAIT`].
+pub fn send(py: Python<'_>) -> usize {
     let producers = std::mem::take(&mut *lock(&PRODUCERS));
-    if gate::is_shut() {
-        return;
-    }
     let began = Instant::now();
-    let unresolved = gate::detach(py, move || {
+    gate::detach(py, move || {
         loop {
             let unresolved: usize = producers.iter().map(WeakProducer::send_pending).sum();
             if unresolved == 0 || began.elapsed() >= MAX_WAIT {
@@ -60,7 +62,16 @@ fn _wait_for_records(py: Python<'_>) {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-    });
+    })
+}
+
+#[pyfunction]
+fn _wait_for_records(py: Python<'_>) {
+    if gate::is_shut() {
+        return;
+    }
+    HAS_FINALIZER.store(false, SeqCst);
+    let unresolved = send(py);
     if unresolved > 0 {
         let text = format!(
             "a multiprocessing child exits with {unresolved} records that may not be stored; \
