@@ -87,7 +87,7 @@ def importable(stub: ast.Module) -> str:
         value = ast.unparse(node.value) if isinstance(node, ast.Assign) else ""
         if value.startswith("TypeVar("):
             # Without the default, which can be an alias.
-            body += ast.parse(re.sub(r", default=\w+", "", ast.unparse(node))).body
+            body += ast.parse(re.sub(r", default=.*", ")", ast.unparse(node))).body
         elif isinstance(node, ast.ImportFrom) and node.level and node.module != "_calls":
             deferred.append(node)
         else:
@@ -106,8 +106,9 @@ def copy_package(folder: Path) -> None:
         copy.write_text(text, encoding="utf-8")
     with (folder / "_native.py").open("a") as native:
         native.write("\n__version__ = ''\n")
-    # It adds methods that the stub has already, with more precise types.
-    (folder / "_handlers.py").write_text("")
+    # They add or wrap methods that the stub has already, with more precise types.
+    for name in ("_handlers.py", "_coroutine_methods.py"):
+        (folder / name).write_text("")
 
 
 class OptionalDependency(types.ModuleType):
