@@ -10,13 +10,13 @@
 -define(LAST_ORDER, 5).
 
 main([]) ->
-    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{edition => 2027}),
     %% A subscription remembers its acknowledgements. Recreate it so that every run starts at the first order.
     case hstreamdb:subscription_exists(Client, ?SUBSCRIPTION) of
         {ok, true} -> ok = hstreamdb:delete_subscription(Client, ?SUBSCRIPTION, #{force => true});
         {ok, false} -> ok
     end,
-    ok = hstreamdb:create_subscription(Client, ?SUBSCRIPTION, ?STREAM, #{offset => earliest}),
+    ok = hstreamdb:create_subscription(Client, ?SUBSCRIPTION, ?STREAM),
 
     %% An application would add hstreamdb_consumer:child_spec/1 to a supervisor instead.
     process_flag(trap_exit, true),

@@ -10,10 +10,10 @@
 
 main([]) ->
     %% With tracing, each invoice continues the trace of its order.
-    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{tracing => true}),
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{edition => 2027, tracing => true}),
     %% The queue retries a failed order. An invalid one becomes a dead letter at once.
     {ok, _} = hstreamdb:create_queue(Client, "shop_orders"),
-    ok = hstreamdb:create_stream(Client, "shop_invoices", #{if_not_exists => true}),
+    ok = hstreamdb:create_stream(Client, "shop_invoices"),
 
     %% An application would add hstreamdb_consumer:child_spec/1 to a supervisor instead.
     {ok, Consumer} = hstreamdb_consumer:start_link(#{

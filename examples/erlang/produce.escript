@@ -11,8 +11,8 @@
 ]).
 
 main([]) ->
-    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
-    ok = hstreamdb:create_stream(Client, ?STREAM, #{if_not_exists => true}),
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{edition => 2027}),
+    ok = hstreamdb:create_stream(Client, ?STREAM),
 
     {ok, Producer} = hstreamdb:producer(Client, ?STREAM),
     %% A record is {Key, Payload}. Records with the same key stay in order.

@@ -3,22 +3,15 @@
 -mode(compile).
 
 -define(STREAM, "example_orders").
--define(TIMEOUT_MS, 30000).
 
 main([]) ->
-    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{edition => 2027}),
     %% A reader needs no subscription. Without `until', it would wait for new records.
-    {ok, Reader} = hstreamdb:stream_reader(Client, ?STREAM, #{from => earliest, until => latest}),
-    Totals = replay(Reader, #{}),
+    {ok, Reader} = hstreamdb:stream_reader(Client, ?STREAM, #{until => latest}),
+    {ok, Totals} = hstreamdb:fold_records(Reader, fun add/2, #{}),
     ok = hstreamdb:close(Client),
 
     [io:format("~ts ordered ~b items~n", [Customer, Total]) || {Customer, Total} <- lists:sort(maps:to_list(Totals))].
-
-replay(Reader, Totals) ->
-    case hstreamdb:read(Reader, ?TIMEOUT_MS) of
-        {ok, Records} -> replay(Reader, lists:foldl(fun add/2, Totals, Records));
-        eof -> Totals
-    end.
 
 add(#{key := Customer} = Record, Totals) ->
     {ok, #{<<"quantity">> := Quantity}} = hstreamdb:value(Record),

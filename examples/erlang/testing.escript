@@ -2,12 +2,11 @@
 %% Starts a test server and checks that an order survives a crash.
 
 -define(STREAM, "example_orders").
--define(TIMEOUT_MS, 30000).
 
 main([]) ->
     %% The server uses a free port and a temporary directory.
     {ok, Server} = hstreamdb_testing:start(),
-    {ok, Client} = hstreamdb:connect(hstreamdb_testing:url(Server)),
+    {ok, Client} = hstreamdb:connect(hstreamdb_testing:url(Server), #{edition => 2027}),
     ok = hstreamdb:create_stream(Client, ?STREAM),
     {ok, Producer} = hstreamdb:producer(Client, ?STREAM),
     {ok, _Id} = hstreamdb:append(Producer, <<"alice">>, <<"2 apples">>),
@@ -17,8 +16,7 @@ main([]) ->
 
     %% The client reconnects automatically.
     {ok, Reader} = hstreamdb:stream_reader(Client, ?STREAM, #{until => latest}),
-    {ok, [#{payload := <<"2 apples">>}]} = hstreamdb:read(Reader, ?TIMEOUT_MS),
-    eof = hstreamdb:read(Reader, ?TIMEOUT_MS),
+    {ok, [#{payload := <<"2 apples">>}]} = hstreamdb:fold_records(Reader, fun(Record, Seen) -> [Record | Seen] end, []),
 
     ok = hstreamdb:close(Client),
     ok = hstreamdb_testing:stop(Server),

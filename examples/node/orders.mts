@@ -10,10 +10,10 @@ const Invoice = z.object({ order_id: z.uuid(), ...terms })
 
 const traces = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(new ConsoleSpanExporter())] })
 traces.register()
-const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { tracing: true })
+const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { edition: 2027, tracing: true })
 
 await client.createQueue('shop_orders')
-await client.createStream('shop_invoices', { ifNotExists: true })
+await client.createStream('shop_invoices')
 
 const invoices = await client.producer('shop_invoices', { codec: Invoice })
 const orders = await client.consumer('shop_orders', { codec: Order })

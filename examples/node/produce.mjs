@@ -11,8 +11,8 @@ const orders = [
   [5, 'bob', 'figs', 8],
 ]
 
-const client = await connect(url)
-await client.createStream(stream, { ifNotExists: true })
+const client = await connect(url, { edition: 2027 })
+await client.createStream(stream)
 
 const producer = await client.producer(stream)
 // `append` queues a record, so the producer can batch it with the next ones.

@@ -7,8 +7,9 @@ const totals = 'SELECT COUNT(*) AS orders, SUM(quantity) AS items FROM example_o
 const large =
   'SELECT item, quantity FROM example_orders WHERE quantity > $1 EMIT CHANGES LIMIT 3 WITH (START = EARLIEST)'
 
-const client = await connect(url)
-const [{ orders, items }] = await client.select(totals).all()
+const client = await connect(url, { edition: 2027 })
+const { rows } = await client.execute(totals)
+const [{ orders, items }] = rows
 console.log(`${orders} orders with ${items} items`)
 
 for await (const { item, quantity } of client.query(large, [5])) {

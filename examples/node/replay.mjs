@@ -4,13 +4,12 @@ import { connect } from 'hstreamdb'
 const url = process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570'
 const stream = 'example_orders'
 
-const client = await connect(url)
+const client = await connect(url, { edition: 2027 })
 const totals = new Map()
 // A reader needs no subscription. Without `until`, it would wait for new records.
-for await (const batch of await client.streamReader(stream, { from: 'earliest', until: 'latest' })) {
-  for (const record of batch) {
-    totals.set(record.key, (totals.get(record.key) ?? 0) + record.row({ native: true }).quantity)
-  }
+const reader = await client.streamReader(stream, { until: 'latest' })
+for await (const record of reader.records()) {
+  totals.set(record.key, (totals.get(record.key) ?? 0) + record.value.quantity)
 }
 await client.close()
 

@@ -7,7 +7,7 @@ const stream = 'example_orders'
 
 // The server uses a free port and a temporary directory.
 const server = await startServer()
-const client = await connect(server.url)
+const client = await connect(server.url, { edition: 2027 })
 await client.createStream(stream)
 const producer = await client.producer(stream)
 await producer.append('2 apples', { key: 'alice' })
@@ -17,9 +17,8 @@ await server.restart()
 
 // The client reconnects automatically.
 const payloads = []
-for await (const batch of await client.streamReader(stream, { until: 'latest' })) {
-  for (const record of batch) payloads.push(record.payload.toString())
-}
+const reader = await client.streamReader(stream, { until: 'latest' })
+for await (const record of reader.records()) payloads.push(record.payload.toString())
 assert.deepEqual(payloads, ['2 apples'])
 
 await client.close()

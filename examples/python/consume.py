@@ -9,16 +9,16 @@ STREAM = "example_orders"
 SUBSCRIPTION = "example_billing"
 LAST_ORDER = 5
 
-with hstreamdb.sync.connect(URL) as client:
+with hstreamdb.sync.connect(URL, edition=2027) as client:
     # A subscription remembers its acknowledgements. Recreate it so that every run starts at the first order.
     if client.subscription_exists(SUBSCRIPTION):
         client.delete_subscription(SUBSCRIPTION, force=True)
-    client.create_subscription(SUBSCRIPTION, STREAM, offset="earliest")
+    client.create_subscription(SUBSCRIPTION, STREAM)
 
     with client.consumer(SUBSCRIPTION) as consumer:
 
         def bill(record: hstreamdb.ReceivedRecord) -> None:
-            order = record.value(native=True)
+            order = record.value()
             print(f"billing {record.key} for {order['quantity']} {order['item']}")
             if order["number"] == LAST_ORDER:
                 consumer.stop()

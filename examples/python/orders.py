@@ -40,9 +40,10 @@ async def bill(record: hstreamdb.ReceivedRecord[Order], invoices: hstreamdb.Prod
 async def main() -> None:
     tracing = TracerProvider()
     tracing.add_span_processor(export.BatchSpanProcessor(export.ConsoleSpanExporter()))
-    async with hstreamdb.connect(os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570"), tracing=tracing) as client:
+    url = os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570")
+    async with hstreamdb.connect(url, edition=2027, tracing=tracing) as client:
         await client.create_queue(ORDERS)
-        await client.create_stream(INVOICES, exist_ok=True)
+        await client.create_stream(INVOICES)
         async with client.producer(INVOICES, codec=Invoice) as invoices:
             async with client.consumer(ORDERS, codec=Order) as orders:
                 orders.stop_on_signal()

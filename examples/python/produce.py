@@ -14,8 +14,8 @@ ORDERS = [
     (5, "bob", "figs", 8),
 ]
 
-with hstreamdb.sync.connect(URL) as client:
-    client.create_stream(STREAM, exist_ok=True)
+with hstreamdb.sync.connect(URL, edition=2027) as client:
+    client.create_stream(STREAM)
 
     with client.producer(STREAM) as producer:
         orders = [{"number": number, "item": item, "quantity": quantity} for number, _, item, quantity in ORDERS]

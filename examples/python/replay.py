@@ -9,12 +9,11 @@ URL = os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570")
 STREAM = "example_orders"
 
 totals: Counter[str] = Counter()
-with hstreamdb.sync.connect(URL) as client:
+with hstreamdb.sync.connect(URL, edition=2027) as client:
     # A reader needs no subscription. Without `until`, it would wait for new records.
-    with client.stream_reader(STREAM, from_="earliest", until="latest") as reader:
-        for batch in reader:
-            for record in batch:
-                totals[record.key] += record.value(native=True)["quantity"]
+    with client.stream_reader(STREAM, until="latest") as reader:
+        for record in reader.records():
+            totals[record.key] += record.value()["quantity"]
 
 for customer, total in sorted(totals.items()):
     print(f"{customer} ordered {total} items")

@@ -20,7 +20,8 @@ class OrderService(unittest.TestCase):
     def test_a_good_order_is_billed_and_bad_ones_become_dead_letters(self) -> None:
         order = Order(uuid4(), "alice", 2, Decimal("12.50"), datetime.now(timezone.utc))
         tracing = TracerProvider()
-        with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url, tracing=tracing) as client:
+        server = hstreamdb.testing.Server()
+        with server, hstreamdb.sync.connect(server.url, edition=2027, tracing=tracing) as client:
             client.create_queue(ORDERS)
             with client.producer(ORDERS, codec=Order) as producer:
                 with tracing.get_tracer("shop").start_as_current_span("checkout") as checkout:
@@ -43,7 +44,7 @@ class OrderService(unittest.TestCase):
             spans, log = service.communicate(timeout=120)
 
             with client.stream_reader(INVOICES, codec=Invoice, until="latest") as reader:
-                [invoice] = [record for batch in reader for record in batch]
+                [invoice] = reader.records()
 
         self.assertEqual(service.returncode, 0, log)
         self.assertEqual(invoice.value(), Invoice(order.id, 2, order.price, order.placed_at))

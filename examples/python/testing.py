@@ -6,7 +6,7 @@ import hstreamdb.testing
 STREAM = "example_orders"
 
 # The server uses a free port and a temporary directory.
-with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url) as client:
+with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url, edition=2027) as client:
     client.create_stream(STREAM)
     with client.producer(STREAM) as producer:
         producer.append(b"2 apples", key="alice")
@@ -16,7 +16,7 @@ with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url) as
 
     # The client reconnects automatically.
     with client.stream_reader(STREAM, until="latest") as reader:
-        payloads = [record.payload for batch in reader for record in batch]
+        payloads = [record.payload for record in reader.records()]
     assert payloads == [b"2 apples"]
 
 print("the order survived a crash")

@@ -113,12 +113,11 @@ async fn run(arguments: &Arguments) -> Result<()> {
 }
 
 async fn prepare(url: &str, names: &[&str]) -> Result<()> {
-    let client = Client::connect(url).await?;
+    let client = Client::builder().url(url).edition(2027).await?;
     client.create_stream(STREAM, StreamOptions::default().set("shard_count", i64::from(SHARDS))?).await?;
     view::create(&client, STREAM).await?;
     for name in names {
-        let options = SubscriptionOptions::default().set("offset", "earliest")?;
-        client.create_subscription(&subscription(name), STREAM, options).await?;
+        client.create_subscription(&subscription(name), STREAM, SubscriptionOptions::new()).await?;
     }
     client.close(Duration::from_secs(5)).await?;
     Ok(())

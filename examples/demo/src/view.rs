@@ -1,7 +1,7 @@
 //! A view with the number of flights and their total delay for each airport.
 
 use anyhow::{Context as _, Result};
-use hstreamdb::{Client, Parameters};
+use hstreamdb::Client;
 use serde::Deserialize;
 use serde_json::Value;
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
@@ -16,7 +16,7 @@ pub type Airports = BTreeMap<String, (i64, i64)>;
 pub async fn create(client: &Client, stream: &str) -> Result<()> {
     let select =
         format!("SELECT origin, COUNT(*) AS flights, SUM(delay) AS delay FROM {stream} GROUP BY origin");
-    client.execute_query(&format!("CREATE VIEW airports AS {select};")).await?;
+    client.execute(&format!("CREATE VIEW airports AS {select};"), ()).await?;
     Ok(())
 }
 
@@ -31,10 +31,9 @@ pub async fn read(url: &str) -> Result<Airports> {
         flights: i64,
         delay: i64,
     }
-    let client = Client::connect(url).await?;
+    let client = Client::builder().url(url).edition(2027).await?;
     let mut airports = Airports::new();
-    let mut rows =
-        client.select("SELECT origin, flights, delay FROM airports", &Parameters::default()).await?;
+    let mut rows = client.execute("SELECT origin, flights, delay FROM airports", ()).await?;
     while let Some(row) = rows.next().await? {
         let Airport { origin, flights, delay } = serde_json::from_value(Value::Object(row))?;
         airports.insert(origin, (flights, delay));

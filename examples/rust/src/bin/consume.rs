@@ -1,8 +1,6 @@
 //! Handles the first five orders through a subscription. Run `produce` first.
 
-use hstreamdb::{
-    Client, Consumer, DeleteSubscriptionOptions, ReceivedRecord, Result, StartFrom, SubscriptionOptions,
-};
+use hstreamdb::{Client, Consumer, DeleteSubscriptionOptions, ReceivedRecord, Result, SubscriptionOptions};
 use serde::Deserialize;
 use std::{env, time::Duration};
 
@@ -21,12 +19,11 @@ struct Order {
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::connect(&url).await?;
+    let client = Client::builder().url(url).edition(2027).await?;
     // A subscription remembers its acknowledgements. Recreate it so that every run starts at the first order.
     let in_any_case = DeleteSubscriptionOptions::new().force(true).ignore_missing(true);
     client.delete_subscription_with(SUBSCRIPTION, in_any_case).await?;
-    let options = SubscriptionOptions::new().offset(StartFrom::Earliest);
-    client.create_subscription(SUBSCRIPTION, STREAM, options).await?;
+    client.create_subscription(SUBSCRIPTION, STREAM, SubscriptionOptions::new()).await?;
 
     let consumer = client.consumer(SUBSCRIPTION).await?;
     let handle = consumer.clone();

@@ -23,9 +23,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     opentelemetry::global::set_tracer_provider(provider.clone());
 
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::builder().url(url).tracing(true).await?;
+    let client = Client::builder().url(url).edition(2027).tracing(true).await?;
     client.create_queue("shop_orders", QueueOptions::new()).await?;
-    client.create_stream("shop_invoices", StreamOptions::new().if_not_exists(true)).await?;
+    client.create_stream("shop_invoices", StreamOptions::new()).await?;
 
     let invoices = client.producer("shop_invoices").codec(Serde::<Invoice>::new()).await?;
     let orders = client.consumer("shop_orders").codec(Serde::<Order>::new()).await?;

@@ -10,11 +10,10 @@ const LARGE: &str = "SELECT item, quantity FROM example_orders WHERE quantity > 
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::connect(&url).await?;
+    let client = Client::builder().url(url).edition(2027).await?;
 
     // Each row is a JSON object.
-    let mut rows = client.select(TOTALS, &Parameters::default()).await?;
-    while let Some(row) = rows.next().await? {
+    for row in client.execute(TOTALS, ()).await?.all().await? {
         println!("{} orders with {} items", row["orders"], row["items"]);
     }
 

@@ -14,16 +14,15 @@ struct Order {
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::connect(&url).await?;
+    let client = Client::builder().url(url).edition(2027).await?;
 
     let mut totals = BTreeMap::<String, u32>::new();
     // A reader needs no subscription. Without `until`, it would wait for new records.
-    let reader = client.stream_reader(STREAM).from(Offset::Earliest).until(Offset::Latest).await?;
-    while let Some(batch) = reader.next_batch().await? {
-        for record in batch.records()? {
-            let order: Order = record.deserialize()?;
-            *totals.entry(record.key).or_default() += order.quantity;
-        }
+    let reader = client.stream_reader(STREAM).until(Offset::Latest).await?;
+    let mut records = reader.records();
+    while let Some(record) = records.next().await.transpose()? {
+        let order: Order = record.deserialize()?;
+        *totals.entry(record.key).or_default() += order.quantity;
     }
 
     for (customer, total) in totals {

@@ -1,6 +1,6 @@
 //! Starts a test server and checks that an order survives a crash.
 
-use hstreamdb::{Client, Offset, Record, StreamOptions, testing::Server};
+use hstreamdb::{Offset, Record, StreamOptions, testing::Server};
 use std::{error::Error, time::Duration};
 
 const STREAM: &str = "example_orders";
@@ -9,7 +9,7 @@ const STREAM: &str = "example_orders";
 async fn main() -> Result<(), Box<dyn Error>> {
     // The server uses a free port and a temporary directory.
     let mut server = Server::start().await?;
-    let client = Client::connect(server.url()).await?;
+    let client = server.client().edition(2027).await?;
     client.create_stream(STREAM, StreamOptions::new()).await?;
     let producer = client.producer(STREAM).await?;
     let receipt = producer.append(Record::raw("2 apples").with_key("alice")).await?;
@@ -21,8 +21,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // The client reconnects automatically.
     let reader = client.stream_reader(STREAM).until(Offset::Latest).await?;
     let mut payloads = Vec::new();
-    while let Some(batch) = reader.next_batch().await? {
-        payloads.extend(batch.records()?.into_iter().map(|record| record.payload));
+    let mut records = reader.records();
+    while let Some(record) = records.next().await.transpose()? {
+        payloads.push(record.payload);
     }
     assert_eq!(payloads, ["2 apples"]);
 
