@@ -2,9 +2,7 @@
 //!
 //! `cargo run -p hstreamdb --example quickstart`, with a server on this machine.
 
-use hstreamdb::{
-    Client, Consumer, ReceivedRecord, Record, Result, StartFrom, StreamOptions, SubscriptionOptions,
-};
+use hstreamdb::{Client, Consumer, ReceivedRecord, Record, Result, StreamOptions, SubscriptionOptions};
 use std::time::Duration;
 
 #[tokio::main]
@@ -13,10 +11,9 @@ async fn main() -> Result<()> {
 }
 
 pub async fn run(url: &str) -> Result<()> {
-    let client = Client::connect(url).await?;
-    client.create_stream("orders", StreamOptions::new().shard_count(4).if_not_exists(true)).await?;
-    let earliest = SubscriptionOptions::new().offset(StartFrom::Earliest).if_not_exists(true);
-    client.create_subscription("billing", "orders", earliest).await?;
+    let client = Client::builder().url(url).edition(2027).await?;
+    client.create_stream("orders", StreamOptions::new()).await?;
+    client.create_subscription("billing", "orders", SubscriptionOptions::new()).await?;
 
     let producer = client.producer("orders").await?;
     let record = Record::hrecord_json(r#"{"item": "apples", "count": 2}"#)?.with_key("customer-7");

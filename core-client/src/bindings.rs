@@ -94,6 +94,12 @@ pub fn is_native(client: &Client) -> bool {
     client.cluster.settings().native
 }
 
+/// Internal. Whether changes of tables wait for their outcome by default.
+#[doc(hidden)]
+pub fn waits_for_outcomes(client: &Client) -> bool {
+    client.cluster.settings().waits_for_outcomes()
+}
+
 /// Internal. Like [`is_native`], for `reconnect_after_fork`. Neither takes a lock, so a forked child may call them.
 #[doc(hidden)]
 pub fn reconnects_after_fork(client: &Client) -> bool {

@@ -44,6 +44,7 @@ pub use consumer::{
     Delivery, Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, OrderBy,
     RunOptions, StopReport, with_state,
 };
+pub use declared::OnMisfit;
 pub use error::{Error, ErrorKind, Result};
 pub use hstreamdb_proto::label::{Interval, SqlValue, TypedRow};
 pub use metrics::{DurationSummary, MetricKind, MetricSpec, MetricsRecorder, MetricsSnapshot, metric_table};

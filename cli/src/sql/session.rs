@@ -13,7 +13,7 @@ use crate::text::plain;
 use anyhow::{Context as _, Result};
 use hstreamdb::bindings::{Executed, StatementOptions};
 use hstreamdb::{Client, Parameters, Row, Rows, plain_row};
-use hstreamdb_proto::parse::sql::{code, unknown_outcome_warning, with_option};
+use hstreamdb_proto::parse::sql::{RowChange, code, unknown_outcome_warning, with_option};
 use serde_json::Value as Json;
 use std::io::{IsTerminal as _, stderr, stdout};
 use std::pin::pin;
@@ -37,6 +37,8 @@ pub(super) struct Session<'a> {
     pub options: StatementOptions,
     /// Set once the user has chosen whether to wait for outcomes, or has been warned.
     pub knows_of_wait: AtomicBool,
+    /// Whether `--wait=false` overrides the client's default. Only the text of a change can say so.
+    pub declines_wait: bool,
 }
 
 /// The outcome of a statement that did not fail.
@@ -106,6 +108,9 @@ impl Session<'_> {
 
     /// Runs a statement other than SELECT. For a table, listed views get the progress of their queries.
     async fn execute(&self, sql: &str) -> Result<Executed> {
+        let unawaited =
+            (self.declines_wait && RowChange::of(sql).is_some()).then(|| with_option(sql, "WAIT", "FALSE"));
+        let sql = unawaited.as_deref().unwrap_or(sql);
         let mut answer: Vec<Row> = match self.client.execute_statement(sql, self.options).await? {
             Executed::Reply(answer) => answer.into_iter().map(plain_row).collect(),
             returned => return Ok(returned),

@@ -310,6 +310,11 @@ impl Settings {
     ) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
         self.edition.into_iter().flat_map(move |edition| edition.values(scope))
     }
+
+    /// Whether `WAIT = TRUE` is a default of statements.
+    pub(crate) fn waits_for_outcomes(&self) -> bool {
+        self.defaults(Scope::Statement).any(|entry| entry == ("WAIT", "TRUE"))
+    }
 }
 
 impl fmt::Debug for Settings {

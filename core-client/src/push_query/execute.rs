@@ -115,8 +115,8 @@ impl Client {
         parameters: &Parameters,
         mut defaults: Defaults,
     ) -> Result<ExecuteResponse> {
-        // Every edition waits. The request says so too, for a node without editions.
-        defaults.needs_outcome |= self.cluster.settings().edition.is_some();
+        // The request says so too, for a node without editions.
+        defaults.needs_outcome |= self.cluster.settings().waits_for_outcomes();
         let spelled_out = defaults.strict.then(|| with_option(sql, "STRICT", "TRUE"));
         let send = |needs_edition| self.call_with_statement(sql, parameters, defaults, needs_edition);
         self.in_edition(OPERATION, Subject::sql(spelled_out.as_deref().unwrap_or(sql)), send).await
@@ -148,8 +148,11 @@ impl Client {
             response.into_inner()
         };
         let json = || if parameters.is_empty() { String::new() } else { parameters.json().to_owned() };
+        // Only `Execute` returns all warnings of a definition.
+        let is_definition = needs_outcome && code(sql).next().is_some_and(|verb| verb.is("CREATE"));
+        let prefers_execute = is_definition || change.is_some() && !is_append;
         // Statements may contain secrets, so errors and spans have no resource.
-        if wait || strict || change.is_some() && !is_append && cluster.has_seen(|node| node.execute) {
+        if wait || strict || prefers_execute && cluster.has_seen(|node| node.execute) {
             let request = ExecuteRequest { sql: sql.to_owned(), parameters: json(), wait, strict };
             match cluster.call_path(operation, None, target.clone(), EXECUTE, request).await {
                 Err(error) if is_unknown_call(&error) && strict => {
