@@ -38,7 +38,7 @@ impl UnreadRecords {
     }
 
     fn pop(&mut self) -> Option<hstreamdb::ReceivedRecord> {
-        self.records.pop_front().inspect(|record| _ = self.position.advance(record.id))
+        self.records.pop_front().inspect(|record| self.position.advance(record.id))
     }
 }
 

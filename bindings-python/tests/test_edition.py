@@ -118,7 +118,7 @@ class Programs(ScriptCase):
 
     def test_the_exit_reports_unread_errors_and_sends_submitted_records(self) -> None:
         printed, log = self.output("""
-            client = hstreamdb.sync.connect(url)
+            client = hstreamdb.sync.connect(url, edition=2027)
             client.query("DROP STREAM a")
             kept = client.query("CREATE STREAM a")
             try:

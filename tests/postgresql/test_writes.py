@@ -184,6 +184,8 @@ class Writes(Comparison):
                         seen.append(
                             endpoint.execute("SELECT k, n::text, rank() OVER (ORDER BY at) FROM w_kept ORDER BY k")
                         )
+                endpoint.execute("DROP TABLE w_kept")
+                self.assertRaises(errors.UndefinedTable, session.execute, insert, [9, 5])
             return seen
 
         self.same(program)

@@ -88,7 +88,7 @@ impl Sql {
             StatementOptions { wait: self.wait == Some(true), strict: self.strict, timeout: self.timeout };
         let knows_of_wait = self.wait.is_some().into();
         let declines_wait =
-            self.wait == Some(false) && !self.strict && hstreamdb::bindings::waits_for_outcomes(&client);
+            self.wait == Some(false) && !self.strict && hstreamdb::bindings::waits_for_outcomes(client);
         let mut session =
             Session { client, show, count: self.count, csv, options, knows_of_wait, declines_wait };
         let given = self.execute.iter().cloned().map(Input::Given);

@@ -21,6 +21,7 @@ impl Client {
     /// for one record before it accepts the next.
     ///
     /// While no server is available, the call retries for two minutes. Use `tokio::time::timeout` for a shorter wait.
+    /// The first append to a stream does so only with an edition or `retry_first_append`.
     ///
     /// The client uses an internal producer that sends immediately, so the guarantees of a producer apply, and
     /// concurrent appends share batches. It caches the 64 most recently used producers, one per stream and set of

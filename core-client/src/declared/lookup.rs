@@ -56,12 +56,7 @@ impl FitOptions {
     pub(crate) const PRODUCER: Self =
         FitOptions { converts: false, on_misfit: OnMisfit::Warn, is_strict: false };
 
-    /// By default, a writer that converts refuses misfits, and any other warns.
-    pub fn new(converts: bool, on_misfit: Option<OnMisfit>) -> Self {
-        FitOptions::PRODUCER.for_input(converts, on_misfit)
-    }
-
-    /// Applies the arguments of a file or a frame to the options of its producer.
+    /// Applies the arguments of a file or a frame to the options of its producer. Converting implies refusing.
     pub(crate) fn for_input(self, converts: bool, on_misfit: Option<OnMisfit>) -> Self {
         FitOptions {
             converts: converts || self.converts,

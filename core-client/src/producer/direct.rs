@@ -189,10 +189,7 @@ impl DirectProducers {
             .into_iter()
             .chain(cluster.end())
             .min();
-        // `end` enforces a shorter limit, so such calls share a producer.
-        let delivery_timeout = options.delivery_timeout.filter(|limit| *limit > DELIVERY_TIMEOUT);
-        let producer =
-            self.producer(cluster, stream, AppendOptions { delivery_timeout, ..options }, end).await?;
+        let producer = self.producer(cluster, stream, options, end).await?;
         let outcome = settled(&producer, accepted(&producer, &batch, end).await?, end).await?;
         let stale: Vec<usize> = outcome
             .errors
@@ -217,7 +214,7 @@ impl DirectProducers {
         }
     }
 
-    /// Returns the producer of a stream. Opening it outlasts an outage, as the delivery of a batch does.
+    /// Returns the producer of a stream. Opening it can outlast an outage, as the delivery of a batch does.
     async fn producer(
         &self,
         cluster: &Cluster,
@@ -225,13 +222,17 @@ impl DirectProducers {
         options: AppendOptions,
         end: Option<Instant>,
     ) -> Result<Producer> {
+        let retries = options.delivery_timeout.is_some() || cluster.settings().retry_first_append;
+        // `end` enforces a shorter limit, so such calls share a producer.
+        let delivery_timeout = options.delivery_timeout.filter(|limit| *limit > DELIVERY_TIMEOUT);
+        let options = AppendOptions { delivery_timeout, ..options };
         let started = Instant::now();
         let end = end.unwrap_or(started + DELIVERY_TIMEOUT);
         let mut delays = cluster.retry_policy().unlimited().backoff(|| cluster.random_unit());
         let (mut tries, mut cause) = (0_u32, None);
         while let Ok(opened) = timeout_at(end, self.open(cluster, stream, options)).await {
             let error = match opened {
-                Err(error) if is_outage(&error) => error,
+                Err(error) if retries && is_outage(&error) => error,
                 opened => return opened,
             };
             tries = tries.saturating_add(error.tries());

@@ -101,6 +101,7 @@ pub(super) struct ProducerSettings {
     pub delivery_timeout: Duration,
     pub adapts: Adapts,
     pub allow_duplicates: bool,
+    pub flush_at_exit: bool,
     pub request_timeout: Option<Duration>,
     pub retry_max_attempts: Option<u32>,
     pub retry_base: Option<Duration>,
@@ -128,6 +129,7 @@ impl Default for ProducerSettings {
             delivery_timeout: DELIVERY_TIMEOUT,
             adapts: Adapts { batch_size: true, max_inflight: true, delivery_timeout: true },
             allow_duplicates: false,
+            flush_at_exit: false,
             request_timeout: None,
             retry_max_attempts: None,
             retry_base: None,
@@ -194,6 +196,7 @@ impl ProducerSettings {
             }
             "on_misfit" => self.fit.on_misfit = on_misfit(setting)?,
             "convert" => self.fit.converts = setting.bool()?,
+            "flush_at_exit" => self.flush_at_exit = setting.bool()?,
             "allow_duplicates" => self.allow_duplicates = setting.bool()?,
             "request_timeout_ms" => self.request_timeout = Some(setting.millis()?),
             "retry_max_attempts" => self.retry_max_attempts = Some(setting.integer()?),

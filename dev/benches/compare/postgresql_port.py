@@ -14,7 +14,7 @@ import servers
 from postgres import program
 
 ROWS, QUICK_ROWS = 1_000_000, 100_000
-CLIENTS, SECONDS = 8, 5
+READERS, WRITERS, SECONDS = 8, 32, 5
 COLUMNS = "id BIGINT%s, customer INT, price NUMERIC(12,2), status TEXT, at TIMESTAMP"
 
 
@@ -56,8 +56,8 @@ class System:
             raise SystemExit("compare: %s at %s differs from the rows that were copied" % (name, self.url))
         return rate
 
-    def pgbench(self, script: str) -> float:
-        options = ["-n", "-M", "prepared", "-c", str(CLIENTS), "-T", str(SECONDS), "-f", "-", self.url]
+    def pgbench(self, script: str, clients: int = READERS) -> float:
+        options = ["-n", "-M", "prepared", "-c", str(clients), "-T", str(SECONDS), "-f", "-", self.url]
         script = "\\set id random(0, %d)\n%s" % (self.rows - 1, script)
         report = subprocess.check_output([str(program("pgbench")), *options], input=script, text=True)
         return float(re.findall(r"^tps = (\S+)", report, re.MULTILINE)[0])
@@ -69,6 +69,9 @@ CASES: Dict[str, Callable[[System], float]] = {
     "COPY FROM into a table, rows": lambda system: system.load("orders", True),
     "Fetch from a table, rows": lambda system: system.fetch("orders"),
     "Prepared reads by key": lambda system: system.pgbench("SELECT price FROM orders WHERE id = :id;\n"),
+    "Prepared updates by key": lambda system: system.pgbench(
+        "UPDATE orders SET customer = customer + 1 WHERE id = :id AND customer >= 0;\n", WRITERS
+    ),
 }
 
 

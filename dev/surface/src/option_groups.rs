@@ -77,9 +77,9 @@ const TUNING: Names = &[
 ];
 
 const COMPATIBILITY: Names = &[
-    (Client, &["urls", "hosts", "tls", "native", "reconnect_after_fork"]),
+    (Client, &["urls", "hosts", "tls", "native", "reconnect_after_fork", "retry_first_append"]),
     (Subscription, &["redeliver_on_disconnect"]),
-    (Producer, &["allow_duplicates"]),
+    (Producer, &["allow_duplicates", "flush_at_exit"]),
     (Consumer, &["subscription_span_names", "redeliver_on_lease_end"]),
     (Handler, &["expect", "on_unreadable"]),
     (Reader, &["reader_id"]),

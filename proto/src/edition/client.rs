@@ -7,7 +7,7 @@ pub(super) static E2027: &[Entry] = &[
         scope: Scope::Client,
         option: "native",
         value: "true",
-        with: "Times, decimals, bytes and large integers arrive as the language's own values.",
+        with: "Times, decimals, bytes and large integers are stored with their types, and arrive as the language's own values.",
         without: "They arrive as text, as floats or with type labels.",
     },
     Entry {
@@ -16,6 +16,13 @@ pub(super) static E2027: &[Entry] = &[
         value: "true",
         with: "A Python client works in a forked process.",
         without: "Its calls fail there.",
+    },
+    Entry {
+        scope: Scope::Client,
+        option: "retry_first_append",
+        value: "true",
+        with: "The client's first append to a stream outlasts an outage, as later ones do.",
+        without: "It fails after about a second.",
     },
     Entry {
         scope: Scope::Stream,
@@ -44,6 +51,13 @@ pub(super) static E2027: &[Entry] = &[
         value: "true",
         with: "Creating a subscription that exists succeeds, and changes nothing.",
         without: "It fails.",
+    },
+    Entry {
+        scope: Scope::Producer,
+        option: "flush_at_exit",
+        value: "true",
+        with: "Python's exit waits up to 5 s for submitted records.",
+        without: "They are lost unless the producer is closed, and the log says so.",
     },
     Entry {
         scope: Scope::Producer,

@@ -95,6 +95,8 @@ pub(super) struct Dispatcher<H> {
     signals: Arc<RunSignals>,
     tasks: Arc<Tasks>,
     queued: QueuedJobs,
+    /// Set until concurrent record handlers meet a record without a key.
+    checks_keys: AtomicBool,
     pool: Mutex<Pool>,
     pool_changed: Notify,
     /// If the run is dropped, its workers end later, and return their records then. A stop must wait for that.
@@ -121,6 +123,7 @@ impl<H> Dispatcher<H> {
         let run = Arc::new(Dispatcher {
             shared: Arc::clone(shared),
             demand: options.demand(W::IS_SINGLE),
+            checks_keys: (W::IS_SINGLE && options.concurrency > 1).into(),
             options,
             handler,
             signals: Arc::clone(signals),
@@ -160,25 +163,16 @@ impl<H> Dispatcher<H> {
 
     /// Assigns jobs until delivery ends. `spawn` starts another worker.
     async fn dispatch(&self, spawn: impl Fn()) {
-        let mut checks_keys = self.demand.is_single && self.options.concurrency > 1;
         loop {
             while self.free_workers() == 0 {
                 self.pool_changed.notified().await;
             }
             let signal = CallSignal::new(&self.signals);
-            let mut keyless = None;
-            let take = |deliveries: &mut Deliveries, now| {
-                keyless = match deliveries.terms() {
-                    Some(terms) if terms.is_job_queue && terms.has_strict_order => Some(Usage::KeylessJob),
-                    _ => self.chooses_keys(deliveries).then_some(Usage::KeylessRecord),
-                };
-                self.take_queued(deliveries, &signal, now)
-            };
-            match self.shared.take(take).await {
-                Ok(Some(taken)) if checks_keys && keyless.is_some() && lacks_key(&taken) => {
-                    checks_keys = false;
-                    keyless.into_iter().for_each(|usage| warnings::check(&self.shared, usage));
-                }
+            match self
+                .shared
+                .take(|deliveries: &mut Deliveries, now| self.take_queued(deliveries, &signal, now))
+                .await
+            {
                 Ok(Some(_)) => {}
                 Ok(None) => return,
                 Err(error) => return self.endings.send(Err(error)).unwrap_or_default(),
@@ -194,6 +188,19 @@ impl<H> Dispatcher<H> {
             }
             tokio::task::coop::consume_budget().await;
         }
+    }
+
+    /// Warns if the order by key makes records without a key run one at a time.
+    fn check_key(&self, taken: &Taken) {
+        if !self.checks_keys.load(Ordering::Relaxed) || !lacks_key(taken) {
+            return;
+        }
+        self.checks_keys.store(false, Ordering::Relaxed);
+        let usage = self.shared.with(|deliveries| match deliveries.terms() {
+            Some(terms) if terms.is_job_queue && terms.has_strict_order => Some(Usage::KeylessJob),
+            _ => self.chooses_keys(deliveries).then_some(Usage::KeylessRecord),
+        });
+        usage.into_iter().for_each(|usage| warnings::check(&self.shared, usage));
     }
 
     fn free_workers(&self) -> usize {
@@ -293,6 +300,7 @@ impl<H> Worker<H> {
                     None => return,
                 }
             };
+            run.check_key(&taken);
             if !W::IS_SINGLE {
                 (taken.batch, taken.positions) = (taken.to_batch(), 0..taken.positions.len());
             }

@@ -423,8 +423,14 @@ async fn without_deduplication_only_refused_streams_are_retried() {
 async fn the_first_append_to_a_stream_outlasts_an_outage_within_its_limits() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
-    let client = node.client().await;
+    let released = node.client().await;
+    let builder =
+        crate::node_under_test::client_builder().url(format!("hstream://{}", node.address())).edition(2027);
+    let client = builder.set("retry_max_ms", 300).unwrap().await.unwrap();
     node.stop().await;
+    let started = tokio::time::Instant::now();
+    released.append("s", Record::raw("lost")).await.unwrap_err();
+    assert!(started.elapsed() < Duration::from_secs(2));
     let options = AppendOptions::new();
     for (options, seconds) in [
         (options, 119..=120),
