@@ -121,7 +121,7 @@ impl Described {
         })
     }
 
-    /// Fails if the target of a change is missing. It is bound like an undeclared stream, so other errors would mislead.
+    /// Fails if the target of a change is missing. It is bound like an undeclared stream, so other errors mislead.
     pub(crate) async fn check_target(node: &Access, sql: &str) -> Result<()> {
         let queries = queries(node)?;
         match RowChange::of(sql).filter(|change| queries.view_as_source(&change.target).is_none()) {

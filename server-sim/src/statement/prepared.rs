@@ -76,6 +76,11 @@ impl Prepared {
         Prepared { node: node.clone(), command, parsed }
     }
 
+    /// Gives a statement that was bound earlier the current rights of its caller.
+    pub(crate) fn for_caller(self, node: &Access) -> Prepared {
+        Prepared { node: node.clone(), ..self }
+    }
+
     pub(crate) fn command(&self) -> &Command {
         &self.command
     }

@@ -6,7 +6,7 @@ use crate::postgres::errors::{pg_error, write_error};
 use crate::postgres::failover::Failover;
 use crate::postgres::reply::page;
 use crate::routing::call::Call;
-use crate::statement::{Described, Options, Reply};
+use crate::statement::{Described, Options, Prepared, Reply};
 use hstream_pgwire::{Error, Outcome, Page, Parameters, Result, code};
 use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{Holder, ParameterSet, Repetition, StateMemory, TypedParameters, Verb};
@@ -52,7 +52,7 @@ pub(in crate::postgres) async fn run_many(
             Ok(memory) => memory,
             Err(error) => return vec![Err(error)],
         };
-        match Box::pin(apply(node, statement, &parameters)).await {
+        match Box::pin(apply(node, statement, &parameters, None)).await {
             Ok(reply) => return outcomes(statement, reply),
             // Nothing was stored, and the record may be that of a later set.
             Err(Failure::Run(error)) if count > 1 && error.class() == Some(Class::InvalidRecordSize) => {
@@ -132,15 +132,23 @@ impl Failure {
 }
 
 /// Runs a change, and waits for the next owner if its table has none. The reply has one count for each statement.
+/// `bound` is the statement with these parameters, if the caller has it already.
 pub(super) async fn apply(
     node: &Access,
     statement: &Described,
     parameters: &TypedParameters,
+    mut bound: Option<Prepared>,
 ) -> Result<Reply, Failure> {
     let failover = Failover::begin();
     loop {
-        let bound = statement.bind(node, parameters).await.map_err(Failure::Bind)?;
-        let prepared = bound.ok_or(Failure::ResultChanged)?;
+        let prepared = match bound.take() {
+            Some(prepared) => prepared.for_caller(node),
+            None => statement
+                .bind(node, parameters)
+                .await
+                .map_err(Failure::Bind)?
+                .ok_or(Failure::ResultChanged)?,
+        };
         let appended = match (appended_rows(prepared.command()), appended_rows(&statement.command)) {
             // A stream has replaced the table, so the rows of one set are unknown.
             (Some(_), None) => {

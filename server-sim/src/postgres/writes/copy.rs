@@ -171,8 +171,12 @@ impl Load {
 
     /// Begins to store the buffered rows, with the rights that the token has now.
     async fn send(&mut self, is_last: bool) -> Result<()> {
+        let has_rows = self.progress.read > self.progress.sent;
+        if has_rows && self.storing.is_some() {
+            self.target.prepare(&self.node).await;
+        }
         self.settle().await?;
-        if self.progress.read > self.progress.sent {
+        if has_rows {
             let node = self.node.current().map_err(|error| pg_error(&error, ""))?;
             self.storing = Some(tokio::spawn(self.target.take(node, is_last && self.progress.sent == 0)));
             self.progress.sent = self.progress.read;

@@ -7,7 +7,8 @@ use crate::error::Class;
 use crate::node_state::access::Access;
 use crate::postgres::errors::pg_error;
 use crate::query::Settings;
-use crate::statement::Described;
+use crate::statement::{Described, Prepared};
+use async_trait::async_trait;
 use futures::future::BoxFuture;
 use hstream_pgwire::{Column, Error, Result};
 use hstream_query::internal::{ParameterSet, Repetition, TypedParameters, scaled};
@@ -23,6 +24,8 @@ pub(super) struct TableTarget {
     /// The `NOT NULL` columns, with their positions in a row. They are checked here, so that the error has a line.
     required: Vec<(usize, DeclaredColumn)>,
     rows: Vec<ParameterSet>,
+    /// The rows as a single part, with their bound statement unless binding has failed.
+    prepared: Option<(TypedParameters, Option<Prepared>)>,
     /// The number of rows in each part but the last.
     parts: Vec<usize>,
     /// The number of rows and the size of the last part.
@@ -54,6 +57,7 @@ impl TableTarget {
             insert: Arc::new(insert),
             required: required.collect(),
             rows: Vec::new(),
+            prepared: None,
             parts: Vec::new(),
             last_part: (0, 0),
             part_bytes: scaled(PART_BYTES),
@@ -61,8 +65,20 @@ impl TableTarget {
             row_overhead_bytes,
         })
     }
+
+    /// Returns the number of buffered rows in each part.
+    fn row_counts(&self) -> Vec<usize> {
+        let mut parts = self.parts.clone();
+        // A few rows beyond the size of a part are not worth a commit of their own.
+        match (self.last_part, parts.last_mut()) {
+            ((rows, bytes), Some(previous)) if bytes < self.part_bytes / 8 => *previous += rows,
+            ((rows, _), _) => parts.push(rows),
+        }
+        parts
+    }
 }
 
+#[async_trait]
 impl Target for TableTarget {
     fn push(&mut self, row: &[Value<'_>]) -> Result<()> {
         if let Some((_, column)) =
@@ -84,24 +100,32 @@ impl Target for TableTarget {
         self.bytes
     }
 
-    fn take(&mut self, node: Access, is_whole: bool) -> BoxFuture<'static, Result<Vec<String>, FailedPart>> {
-        let (insert, mut rows, mut parts) =
-            (self.insert.clone(), std::mem::take(&mut self.rows), std::mem::take(&mut self.parts));
-        // A few rows beyond the size of a part are not worth a commit of their own.
-        match (std::mem::take(&mut self.last_part), parts.last_mut()) {
-            ((rows, bytes), Some(previous)) if bytes < self.part_bytes / 8 => *previous += rows,
-            ((rows, _), _) => parts.push(rows),
+    async fn prepare(&mut self, node: &Access) {
+        if self.row_counts().len() == 1 {
+            let part = TypedParameters::new(Repetition::Rows, std::mem::take(&mut self.rows));
+            // An error is reported in its turn, after those of earlier rows.
+            let bound = self.insert.bind(node, &part).await.ok().flatten();
+            self.prepared = Some((part, bound));
         }
-        self.bytes = 0;
+    }
+
+    fn take(&mut self, node: Access, is_whole: bool) -> BoxFuture<'static, Result<Vec<String>, FailedPart>> {
+        let (insert, parts, prepared) = (self.insert.clone(), self.row_counts(), self.prepared.take());
+        let mut rows = std::mem::take(&mut self.rows);
+        (self.parts, self.last_part, self.bytes) = Default::default();
         Box::pin(async move {
             let failed = |failure: Failure, leading| FailedPart {
                 error: without_position(failure.into_error("")),
                 leading,
                 scattered: 0,
             };
+            if let Some((part, bound)) = prepared {
+                let outcome = apply(&node, &insert, &part, bound).await;
+                return outcome.map(|reply| reply.warnings).map_err(|failure| failed(failure, 0));
+            }
             if is_whole && parts.len() > 1 {
                 let all = TypedParameters::new(Repetition::Rows, rows);
-                match apply(&node, &insert, &all).await {
+                match apply(&node, &insert, &all, None).await {
                     // The owner has less memory, or runs release 0.8. Nothing was stored.
                     Err(Failure::Bind(error) | Failure::Run(error))
                         if matches!(
@@ -120,7 +144,10 @@ impl Target for TableTarget {
             for count in parts {
                 let part = TypedParameters::new(Repetition::Rows, Arc::from_iter(rows.by_ref().take(count)));
                 warnings.extend(
-                    apply(&node, &insert, &part).await.map_err(|failure| failed(failure, stored))?.warnings,
+                    apply(&node, &insert, &part, None)
+                        .await
+                        .map_err(|failure| failed(failure, stored))?
+                        .warnings,
                 );
                 stored += count as u64;
             }
