@@ -73,10 +73,12 @@ export interface ClientOptions {
   urls?: string[] | undefined
   /** Compatibility. Hosts without a scheme, such as host, host:6570 or [::1]:6570, in addition to url and urls. */
   hosts?: string[] | undefined
-  /** Compatibility. Return times, decimals, bytes and large integers in records and SQL rows as the language's own values, unless a call says otherwise. In Rust, the type that you read into decides. Default: true in edition 2027, otherwise false. */
+  /** Compatibility. Return times, decimals, bytes and large integers in records and SQL rows as the language's own values, unless a call says otherwise. Appends store such values with type labels, which programs without this option then see. In Rust, the type that you read into decides. Default: true in edition 2027, otherwise false. */
   native?: boolean | undefined
   /** Compatibility. Python: in a forked process, the client opens connections of its own. Inherited producers, consumers and readers stay closed. Default: true in edition 2027, otherwise false. */
   reconnectAfterFork?: boolean | undefined
+  /** Compatibility. While no server is available, the client's first append to a stream retries for two minutes, as later ones do. false: it fails after `retryMaxAttempts`, unless it has a delivery timeout. Default: true in edition 2027, otherwise false. */
+  retryFirstAppend?: boolean | undefined
   /** Compatibility. Use TLS when only hosts are given. For url and urls, the scheme decides. */
   tls?: boolean | undefined
 }
@@ -163,6 +165,8 @@ export interface ProducerOptions {
   retryBaseMs?: number | undefined
   /** Tuning. Maximum back-off between attempts. Default: the client's setting. Unit: milliseconds. */
   retryMaxMs?: number | undefined
+  /** Compatibility. Python: the interpreter's exit waits up to 5 s for the records of a producer that was not closed. Default: true in edition 2027, otherwise false. */
+  flushAtExit?: boolean | undefined
   /** Compatibility. Retry a batch that may already be stored, even if the server cannot deduplicate batches. Records can then be stored twice. Default: false. */
   allowDuplicates?: boolean | undefined
 }

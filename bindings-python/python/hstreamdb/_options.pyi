@@ -50,6 +50,8 @@ class ClientOptions(TypedDict, total=False):
     native: Union[bool, None]
     #: Default: true in edition 2027, otherwise false.
     reconnect_after_fork: Union[bool, None]
+    #: Default: true in edition 2027, otherwise false.
+    retry_first_append: Union[bool, None]
     tls: Union[bool, None]
 
 class ProducerOptions(TypedDict, total=False):
@@ -74,6 +76,8 @@ class ProducerOptions(TypedDict, total=False):
     retry_base_ms: Union[int, timedelta, None]
     retry_max_ms: Union[int, timedelta, None]
     # Compatibility
+    #: Default: true in edition 2027, otherwise false.
+    flush_at_exit: Union[bool, None]
     allow_duplicates: Union[bool, None]
 
 class AppendOptions(TypedDict, total=False):
