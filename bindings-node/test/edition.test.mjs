@@ -70,6 +70,17 @@ test('execute returns rows and a count, and it and executeQuery take parameters 
   assert.deepEqual(await client.executeQuery(take, [1], { codec }), [{ n: 5n }])
   const invalid = client.execute(take, [1], { codec: z.object({ n: z.boolean() }) })
   await assert.rejects(invalid, { name: 'CodecError', mayHaveBeenApplied: true })
+  assert.deepEqual([...(await client.execute('SELECT id FROM stock'))], [{ id: 1 }])
+  await assert.rejects(client.execute('INSERT INTO stock VALUES (1, 1)'), /ON CONFLICT/)
+  await assert.rejects(client.execute('SELECT n FROM stock WHERE id = %s', [1]), /as \$1/)
+})
+
+test('the errors of a first program name their remedy', async () => {
+  await assert.rejects(client.append('missing', 'a'), /createStream/)
+  await assert.rejects(client.append('missing', 'a', /** @type {any} */ ('bob')), /\{ key/)
+  const closed = await connect(server.url)
+  await closed.close()
+  await assert.rejects(closed.append('missing', 'a'), /await the append/)
 })
 
 test('execute issues the warnings that it returns', async () => {
@@ -102,8 +113,8 @@ test('a misfit fails its whole call, and no other call of the same turn', async 
 
 test('the writable stream of a named producer stops at a misfit, so a second run stores the correction', async () => {
   await client.execute('CREATE STREAM imported (n BIGINT)')
-  const load = async (numbers) => {
-    const producer = await client.producer('imported', { name: 'import' })
+  const load = async (numbers, options = {}) => {
+    const producer = await client.producer('imported', { name: 'import', ...options })
     const writable = producer.toWritable({ sequence: ({ n }) => numbers.indexOf(n) })
     await pipeline(
       numbers.map((n) => ({ n })),
@@ -111,6 +122,7 @@ test('the writable stream of a named producer stops at a misfit, so a second run
     ).finally(() => producer.close())
   }
   await assert.rejects(load([1, 'two', 3]), /does not fit/)
+  await assert.rejects(load([1, 'two', 3], { whenFull: 'fail' }), /does not fit/)
   await load([1, 2, 3])
   assert.deepEqual(await valuesOf('imported'), [{ n: 1 }, { n: 2 }, { n: 3 }])
 })

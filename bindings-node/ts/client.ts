@@ -1,6 +1,6 @@
 /** The client: management calls, and methods that create producers, consumers and readers. */
 import { addBulkAnnotations, addAnnotations, type AppendAnnotations, type BulkAnnotations } from './annotations.js'
-import { checkDirectOptions } from './append-options.js'
+import { checkDirectOptions, checkOptions } from './append-options.js'
 import { AppendQueue, DirectAppends } from './append-queue.js'
 import { ReceivedBatch } from './batch.js'
 import { Calls, type CallOptions } from './calls.js'
@@ -118,6 +118,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     payload: unknown,
     options: DirectOptions & CodecOption<unknown> = {},
   ): Promise<RecordId> {
+    if (typeof options === 'string' && options !== '') checkOptions(options)
     const { key, attributes, codec, idempotencyKey, deliverAt, delayMs, ...rest } = options
     const records = [
       readyWith(conversionsOf(codec)?.encode, this.#hasNativeValues)(payload as Payload, key, attributes),

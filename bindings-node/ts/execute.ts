@@ -7,8 +7,8 @@ import type { Row } from './resources.js'
 import { labelledRowsOf, rowsOf } from './row-values.js'
 import { decodeRows, type QueryWarning, type Statement } from './statement.js'
 
-/** The result of `client.execute`. */
-export interface StatementResult<T = Row> {
+/** The result of `client.execute`. Iterating over it yields its rows. */
+export interface StatementResult<T = Row> extends Iterable<T> {
   /** The rows of a `SELECT`, of `RETURNING`, or of a reply such as that of `SHOW`. */
   rows: T[]
   /** The number of rows that were selected, changed or appended. `null` if the statement has no count. */
@@ -40,7 +40,9 @@ export async function execute<T>(
   const warnings = JSON.parse(result.warnings) as QueryWarning[]
   for (const warning of warnings) onWarning(warning)
   const rows = decode ? await decodeResult(decode, parts.flatMap(labelledRowsOf)) : parts.flatMap(rowsOf)
-  return { rows: rows as T[], rowCount, columns, warnings }
+  const outcome = { rows: rows as T[], rowCount, columns, warnings }
+  // Not enumerable, so the result equals a plain object.
+  return Object.defineProperty(outcome, Symbol.iterator, { value: () => outcome.rows.values() }) as StatementResult<T>
 }
 
 /** Decodes the rows of a statement that has taken effect. @internal */

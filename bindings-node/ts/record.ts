@@ -15,6 +15,15 @@ import { warn, warnOfUnknown } from './warnings.js'
 
 export { RecordId } from './record-id.js'
 
+const JSON_AS_BYTES =
+  'value is a Buffer for a record that was appended as JSON text; use record.json() to parse it, or append the ' +
+  'object itself. record.payload has the bytes without this warning'
+
+/** Whether a value is bytes that start with `{"` and end with `}`. */
+function looksLikeJson(value: unknown): boolean {
+  return Buffer.isBuffer(value) && value[0] === 0x7b && value[1] === 0x22 && value.at(-1) === 0x7d
+}
+
 /** Selects the values of records that have no codec. */
 export interface ValueOptions {
   /**
@@ -158,6 +167,7 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
     }
     const value = values[this.#index]
     if (value instanceof Undecoded) throw value.error
+    if (this.#origin.isNative && this.#origin.decode === undefined && looksLikeJson(value)) warn(JSON_AS_BYTES)
     return value as T
   }
 

@@ -248,7 +248,13 @@ fn with_view<R>(
 fn wrong_payload(payload: &Bound<'_, PyAny>) -> PyErr {
     let given = payload.get_type().name().map_or_else(|_| "something else".into(), |name| name.to_string());
     let is_model = matches!(Codec::of_or_model(None, Some(payload)), Ok(Some(_)));
-    let advice = if is_model { format!("; pass codec={given} to client.producer") } else { String::new() };
+    let advice = if is_model {
+        format!("; pass codec={given} to client.producer")
+    } else if payload.is_instance_of::<PyList>() {
+        "; append_many takes a list of payloads".into()
+    } else {
+        String::new()
+    };
     PyTypeError::new_err(format!(
         "payload: expected bytes, bytearray, memoryview, str, dict, HRecord or ReceivedRecord, got {given}{advice}"
     ))

@@ -24,8 +24,8 @@ const MAX_EXACT_INTEGER: u64 = 1 << 53;
 const MAX_KEPT_BYTES: usize = 64 << 10;
 
 static NAIVE_TIME: Advice = Advice::new(
-    "a datetime without a time zone is stored as text, so value() returns a str; give it a zone, as in \
-     datetime.now(timezone.utc), or use a model as the codec",
+    "a datetime without a time zone is stored as text, so value() returns a str, and SQL reads it as UTC; \
+     give it a zone, as in datetime.now(timezone.utc), or use a model as the codec",
 );
 
 thread_local! {

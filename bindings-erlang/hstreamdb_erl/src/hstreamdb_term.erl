@@ -154,6 +154,7 @@ record(Other) -> error({no_record, Other}, [Other], [{error_info, #{module => ?M
 
 %% The shell and Elixir print this with the exception.
 -spec format_error(term(), [tuple()]) -> #{1 := string()}.
+format_error(badarg, _Stack) -> #{1 => "a payload is a map or iodata; convert a list of pairs to a map"};
 format_error(_Reason, _Stack) -> #{1 => "a record is {Key, Payload}; its key may be undefined or nil"}.
 
 attributes(Attributes) when is_map(Attributes) -> attributes(maps:to_list(Attributes));
@@ -165,6 +166,7 @@ attribute(Other) -> error({no_attribute, Other}).
 payload(Payload) when is_binary(Payload); is_map(Payload) -> Payload;
 %% A record may be converted twice.
 payload({Tag, Content} = Converted) when (Tag =:= hrecord orelse Tag =:= json), is_binary(Content) -> Converted;
+payload([{_, _} | _] = Pairs) -> error(badarg, [Pairs], [{error_info, #{module => ?MODULE}}]);
 payload(Payload) -> iolist_to_binary(Payload).
 
 %% A record built by `hstreamdb:to_record/3'.

@@ -50,8 +50,11 @@ impl Connection {
             }
             outcome
         };
-        let result =
-            self.caller.call(py, call, if append == Append::Single { append_loop::end } else { all_ids });
+        let in_progress = std::sync::Arc::downgrade(&self.appends);
+        let result = self.caller.call(py, call, move |py, outcome| {
+            drop(in_progress);
+            if append == Append::Single { append_loop::end(py, outcome) } else { all_ids(py, outcome) }
+        });
         self.caller.flush_spans(py)?;
         result
     }

@@ -1,6 +1,6 @@
 //! `--date-format`: reads CSV dates in a form that SQL does not accept.
 
-use chrono::format::{Item, Parsed, StrftimeItems, parse};
+use chrono::format::{Fixed, Item, Numeric, Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{DateTime, Datelike as _};
 use std::fmt::Write as _;
 use std::str::FromStr;
@@ -18,7 +18,13 @@ impl FromStr for DateFormat {
         if text.contains("%Z") {
             return Err("names of time zones are ambiguous; %z reads an offset");
         }
-        let format = DateFormat(StrftimeItems::new(text).parse_to_owned().map_err(|_| EXPECTED)?);
+        let items = StrftimeItems::new(text).parse_to_owned().map_err(|_| EXPECTED)?;
+        let has_half_day =
+            items.iter().any(|item| matches!(item, Item::Fixed(Fixed::LowerAmPm | Fixed::UpperAmPm)));
+        if !has_half_day && items.iter().any(|item| matches!(item, Item::Numeric(Numeric::Hour12, _))) {
+            return Err("%I needs %p for AM or PM; %H reads hours from 0 to 23");
+        }
+        let format = DateFormat(items);
         let mut sample = String::new();
         write!(sample, "{}", DateTime::UNIX_EPOCH.format_with_items(format.0.iter()))
             .map_err(|_| EXPECTED)?;
@@ -30,7 +36,31 @@ impl DateFormat {
     /// Returns a cell in ISO 8601, if it has this format.
     pub fn read(&self, cell: &str) -> Option<String> {
         let mut parsed = Parsed::new();
-        parse(&mut parsed, cell, self.0.iter()).ok()?;
+        let mut rest = cell;
+        for item in &self.0 {
+            rest = if matches!(item, Item::Numeric(Numeric::Nanosecond, _)) {
+                // %f is a fraction, as in Python. chrono would read a count of nanoseconds.
+                let (digits, rest) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+                digits.chars().next()?;
+                parsed.set_nanosecond(format!("{digits:0<9.9}").parse().ok()?).ok()?;
+                rest
+            } else {
+                parse_and_remainder(&mut parsed, rest, std::iter::once(item)).ok()?
+            };
+        }
+        if !rest.is_empty() {
+            return None;
+        }
+        if parsed.timestamp().is_some() {
+            return Some(parsed.to_datetime().ok()?.to_rfc3339());
+        }
+        // POSIX starts two-digit years at 1969, and chrono at 1970.
+        if parsed.year_mod_100() == Some(69) && parsed.year().or(parsed.year_div_100()).is_none() {
+            parsed.set_year_div_100(19).ok()?;
+        }
+        if parsed.hour_mod_12().is_some() && parsed.minute().or(parsed.second()).is_none() {
+            parsed.set_minute(0).ok()?;
+        }
         // %Y also reads the 24 of 3/14/24.
         let date = parsed.to_naive_date().ok().filter(|date| date.year() >= 100)?;
         Some(match (parsed.hour_mod_12().or(parsed.minute()), parsed.offset()) {
@@ -49,6 +79,9 @@ mod tests {
     fn only_complete_dates_are_read() {
         for (format, cell, expected) in [
             ("%m/%d/%Y", "3/14/2024", Some("2024-03-14")),
+            ("%F %T.%f", "2024-03-14 10:00:01.012", Some("2024-03-14T10:00:01.012")),
+            ("%m/%d/%y %H", "3/14/69 7", Some("1969-03-14T07:00:00")),
+            ("%s", "86401", Some("1970-01-02T00:00:01+00:00")),
             ("%m/%d/%Y", "14/3/2024", None),
             ("%m/%d/%Y", "3/14/24", None),
             ("%m/%d/%Y", "3/14/2024 10:00", None),

@@ -37,7 +37,11 @@ impl Cluster {
     pub(crate) async fn connect(settings: Settings) -> Result<Cluster> {
         let cluster = Cluster::new(settings)?;
         if !cluster.settings().lazy_connect {
-            cluster.finding_first_node().await?;
+            let remedy = "[if the server starts later, set {lazy_connect}]";
+            cluster
+                .finding_first_node()
+                .await
+                .map_err(|error| error.with_remedy_for(ErrorKind::Unavailable, remedy))?;
         }
         Ok(cluster)
     }

@@ -1,14 +1,14 @@
 //! The suggested remedy at the end of an error message.
 
-use super::ErrorKind;
+use super::{ErrorKind, Inner};
 use crate::spelling;
 use hstreamdb_proto::api::ErrorCode;
 
 /// Returns the remedy for an error, or `None` if the message needs none or there is none. `detail` is the server's
 /// explanation.
-pub(super) fn advice(kind: ErrorKind, code: Option<i32>, from_server: bool, detail: &str) -> Option<String> {
-    let code = code.and_then(|code| ErrorCode::try_from(code).ok());
-    let advice = match (kind, code) {
+pub(super) fn advice(error: &Inner, detail: &str) -> Option<String> {
+    let code = error.code.and_then(|code| ErrorCode::try_from(code).ok());
+    let advice = match (error.kind, code) {
         (ErrorKind::Unauthenticated, _) => Some("check {auth_token}[, or {username} and {password}]"),
         (ErrorKind::PermissionDenied, _) => Some("use credentials that allow it"),
         (ErrorKind::Unimplemented, _) => Some("use a server that offers it"),
@@ -24,11 +24,14 @@ pub(super) fn advice(kind: ErrorKind, code: Option<i32>, from_server: bool, deta
         }
         (_, Some(ErrorCode::SubscriptionCreationOnNonExistentStream)) => Some("create the stream first"),
         // The client rejected a single record before sending it.
-        (_, Some(ErrorCode::StreamInvalidRecordSize)) if !from_server => Some("split it"),
+        (_, Some(ErrorCode::StreamInvalidRecordSize)) if error.status.is_none() => Some("split it"),
         (_, Some(ErrorCode::StreamInvalidRecordSize)) => {
             Some("[lower {batch_max_bytes}, or ]raise the server's max-record-size")
         }
-        _ => None,
+        (_, Some(ErrorCode::SubscriptionNotFound)) if error.operation == "consume" => {
+            Some("[create it with {create_subscription}]")
+        }
+        _ => error.remedy,
     };
-    advice.map(spelling::advice)
+    advice.map(spelling::advice).filter(|advice| !advice.is_empty())
 }

@@ -47,6 +47,7 @@ struct Inner {
     extra: Option<Value>,
     sqlstate: Option<String>,
     position: Option<Position>,
+    remedy: Option<&'static str>,
     retryable: bool,
     may_have_been_applied: bool,
     transport: bool,
@@ -72,6 +73,7 @@ impl Error {
             extra: None,
             sqlstate: None,
             position: None,
+            remedy: None,
             retryable: matches!(kind, ErrorKind::Unavailable | ErrorKind::Routing | ErrorKind::Overloaded),
             may_have_been_applied: kind == ErrorKind::OutcomeUnknown,
             transport: false,
@@ -281,6 +283,15 @@ impl Error {
         self.0.transport
     }
 
+    /// Ends the text of an error of this kind with `remedy`, a template for [`crate::spelling::advice`].
+    #[must_use]
+    pub(crate) fn with_remedy_for(mut self, kind: ErrorKind, remedy: &'static str) -> Self {
+        if self.kind() == kind {
+            self.inner_mut().remedy = Some(remedy);
+        }
+        self
+    }
+
     fn inner_mut(&mut self) -> &mut Inner {
         Arc::make_mut(&mut self.0)
     }
@@ -327,7 +338,7 @@ impl fmt::Display for Error {
                 f.write_str(if is_said { "; " } else { "; it may have been applied, " })?;
                 f.write_str(CHECK)?;
             }
-        } else if let Some(advice) = advice::advice(inner.kind, inner.code, inner.status.is_some(), detail) {
+        } else if let Some(advice) = advice::advice(inner, detail) {
             write!(f, "; {advice}")?;
         }
         Ok(())

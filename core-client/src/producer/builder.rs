@@ -11,7 +11,7 @@ use super::{
 use crate::{
     cluster::{BoundCall, Closable, Cluster},
     declared::{ColumnCheck, OnMisfit, TargetLookup},
-    error::Result,
+    error::{ErrorKind, Result},
     options::OptionValue,
 };
 use hstreamdb_proto::edition::Scope;
@@ -237,7 +237,9 @@ impl ProducerBuilder {
         let request_timeout = settings.request_timeout.unwrap_or(cluster.settings().request_timeout);
         let transport =
             ClusterTransport { cluster: cluster.clone(), stream: stream.clone(), request_timeout };
-        let (node, map) = transport.list_shards().await?;
+        let (node, map) = transport.list_shards().await.map_err(|error| {
+            error.with_remedy_for(ErrorKind::NotFound, "[create it with {create_stream}]")
+        })?;
         let stamps = cluster.capabilities(&node).await?.producer_sequence;
         settings.check = ColumnCheck::open(TargetLookup::in_cluster(&cluster, &stream), settings.fit).await?;
         let identity = match &settings.name {

@@ -169,7 +169,7 @@ impl ProducerCache {
 impl DirectProducers {
     pub(crate) async fn append(&self, cluster: &Cluster, stream: &str, record: Record) -> Result<RecordId> {
         let producer = self.producer(cluster, stream, AppendOptions::default(), None).await?;
-        match producer.append_one(&record).await?.await {
+        match producer.append_one(&record).await.map_err(with_close_remedy)?.await {
             // The stream was recreated since the last use, and the producer now has the new shards.
             Err(error) if is_stale(&error) => producer.append_one(&record).await?.await,
             result => result,
@@ -190,7 +190,8 @@ impl DirectProducers {
             .chain(cluster.end())
             .min();
         let producer = self.producer(cluster, stream, options, end).await?;
-        let outcome = settled(&producer, accepted(&producer, &batch, end).await?, end).await?;
+        let receipt = accepted(&producer, &batch, end).await.map_err(with_close_remedy)?;
+        let outcome = settled(&producer, receipt, end).await?;
         let stale: Vec<usize> = outcome
             .errors
             .iter()
@@ -233,7 +234,7 @@ impl DirectProducers {
         while let Ok(opened) = timeout_at(end, self.open(cluster, stream, options)).await {
             let error = match opened {
                 Err(error) if retries && is_outage(&error) => error,
-                opened => return opened,
+                opened => return opened.map_err(with_close_remedy),
             };
             tries = tries.saturating_add(error.tries());
             // An attempt that the deadline has cut short does not show the cause.
@@ -244,7 +245,7 @@ impl DirectProducers {
                 break;
             };
             tokio::select! {
-                () = cluster.closed() => return Err(cluster.closed_error("append")),
+                () = cluster.closed() => return Err(with_close_remedy(cluster.closed_error("append"))),
                 () = sleep(delay) => {}
             }
         }
@@ -279,6 +280,10 @@ impl DirectProducers {
         }
         built
     }
+}
+
+fn with_close_remedy(error: Error) -> Error {
+    error.with_remedy_for(ErrorKind::Closed, "await the append before closing, or use a producer")
 }
 
 impl fmt::Debug for DirectProducers {

@@ -2,10 +2,16 @@
 
 use super::execute::{Defaults, RECORD_ID, decode_row, page_of, warning_in};
 use super::{IntoParameters, Parameters, PushQuery, Rows, handle::Streams};
-use crate::{client::Client, cluster::BoundCall, error::Result, warning::warn};
+use crate::{
+    client::Client,
+    cluster::BoundCall,
+    error::{Error, ErrorKind, Result},
+    warning::warn,
+};
 use hstreamdb_proto::{
     extension::ExecuteResponse,
     parse::sql::{StatementKind, sets_option},
+    sql_error::SqlState,
 };
 
 impl Client {
@@ -30,7 +36,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// - The statement's error, with its [`sqlstate`](crate::Error::sqlstate).
+    /// - The statement's error, with its [`sqlstate`](Error::sqlstate).
     /// - `InvalidArgument` for `EMIT CHANGES`, or if the values do not match the placeholders.
     /// - `Unimplemented` if the server lacks something that the statement needs. Nothing was applied.
     /// - `OutcomeUnknown` if a change was sent and no response arrived. The client does not repeat it.
@@ -56,9 +62,27 @@ impl Client {
             PushQuery::of_page(self, page_of(response), row_count)
                 .map_err(|error| error.with_may_have_been_applied(true))
         };
-        self.cluster
-            .on_client_runtime(async { outcome.await.map_err(|error| error.with_operation("execute")) })
+        self.cluster.on_client_runtime(async {
+            outcome.await.map_err(|error| with_remedy(error, sql).with_operation("execute"))
+        })
     }
+}
+
+/// Adds the remedy for a duplicate key, or for a placeholder in the style of `printf`.
+fn with_remedy(error: Error, sql: &str) -> Error {
+    let at = |(line, column): (usize, usize)| {
+        sql.lines().nth(line.checked_sub(1)?)?.chars().nth(column.checked_sub(1)?)
+    };
+    let remedy = match error.sqlstate().and_then(SqlState::of_code) {
+        Some(SqlState::UniqueViolation) if StatementKind::of(sql) == StatementKind::Insert => {
+            "to skip or update such a row, use ON CONFLICT"
+        }
+        Some(SqlState::SyntaxError) if error.position().and_then(at) == Some('%') => {
+            "write a parameter as $1 or :name"
+        }
+        _ => return error,
+    };
+    error.with_remedy_for(ErrorKind::InvalidArgument, remedy)
 }
 
 /// Names the columns of a response without `RETURNING`, and takes the count and the warnings out of its rows.

@@ -294,7 +294,11 @@ impl Rows {
 
 fn deserialize<T: DeserializeOwned>(row: &ReceivedRecord) -> Result<T> {
     let decoded = decode_labelled(row.kind, &row.payload, false).map(|(value, _)| value);
-    decoded.map_err(|reason| Error::new(ErrorKind::Codec, "read row").with_message(reason.to_string()))
+    decoded.map_err(|reason| {
+        let is_tuple = std::any::type_name::<T>().starts_with('(');
+        let remedy = if is_tuple { "; use a struct with a field for each column, or next_typed" } else { "" };
+        Error::new(ErrorKind::Codec, "read row").with_message(format!("{reason}{remedy}"))
+    })
 }
 
 impl Stream for Rows {
