@@ -111,6 +111,12 @@ async fn existing_resources_keep_their_options() {
         assert_eq!(rows[0]["stream_query_id"], "r");
     }
     assert!(old.text("SHOW CREATE QUERY r").await.contains("EARLIEST"));
+    assert_eq!(new.run(&fill.to_lowercase()).await[0]["stream_query_id"], "r");
+    new.run("CREATE TABLE filled (n INT PRIMARY KEY)").await;
+    let load = "INSERT INTO filled SELECT n FROM s";
+    new.run(load).await;
+    assert!(new.run(load).await.to_string().contains("for a single copy"));
+    assert!(!new.run(&format!("{load} WITH (IF_NOT_EXISTS = TRUE)")).await.to_string().contains("warning"));
     let second = new.run(&format!("{fill} WHERE n > 1")).await;
     assert!(second.to_string().contains("query r also writes"), "{second}");
     let id = second[0]["stream_query_id"].as_str().unwrap();

@@ -26,6 +26,11 @@ pub(super) fn given<'de, D: Deserializer<'de>, T: TryFrom<i64>>(
     whole(deserializer).map(Some)
 }
 
+/// Deserialises a boolean that may be omitted, but not null.
+pub(super) fn given_flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<bool>, D::Error> {
+    bool::deserialize(deserializer).map(Some)
+}
+
 /// New limits of a stream. An omitted limit is unchanged.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

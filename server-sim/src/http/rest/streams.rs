@@ -4,7 +4,7 @@ use super::calls::{Calls, Client};
 use super::existing::accept_existing;
 use super::input::{JsonBody, PathParams, QueryParams, bad_request};
 use super::offset::Position;
-use super::stream_changes::given;
+use super::stream_changes::{given, given_flag};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
@@ -66,7 +66,7 @@ struct NewStream {
     idempotency_window_secs: Option<u32>,
     /// Succeed if the stream exists, and leave it unchanged. Another `shard_count` is an error, and other given
     /// settings that differ are reported in `warning`.
-    #[serde(default, deserialize_with = "given")]
+    #[serde(default, deserialize_with = "given_flag")]
     #[schema(value_type = bool, required = false)]
     if_not_exists: Option<bool>,
     /// Ignored.

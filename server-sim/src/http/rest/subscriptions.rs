@@ -4,7 +4,7 @@ use super::calls::{Calls, Client};
 use super::existing::accept_existing;
 use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, QueryParams, whole};
-use super::stream_changes::given;
+use super::stream_changes::{given, given_flag};
 use super::streams::{Done, done, done_with, format_time};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
@@ -103,7 +103,7 @@ struct NewSubscription {
     hold_records: Option<bool>,
     /// Succeed if the subscription exists, and leave it unchanged. Another stream, `strict_order` or `shared` is an
     /// error, and other given settings that differ are reported in `warning`.
-    #[serde(default, deserialize_with = "given")]
+    #[serde(default, deserialize_with = "given_flag")]
     #[schema(value_type = bool, required = false)]
     if_not_exists: Option<bool>,
     /// Ignored.

@@ -1,5 +1,6 @@
 //! Writes the defaults of `START` and `DURATION` into the text of a definition, so that it means the same on any node.
 
+use super::dialects::with_dialect_of;
 use super::existing::{is_same_text, split_head};
 use super::parsed::{Parsed, SqlText, rendered};
 use crate::auth::Principal;
@@ -72,9 +73,7 @@ impl Queries {
             // The owner compares texts, and would rebuild a view for another spelling of the option.
             let text = [split_head(&new.sql).0, split_head(&stored.sql).1].concat();
             let text = rendered(&text, ServerOptions::default(), parsed.options);
-            let dialect =
-                parsed.outline.dialect.map(|dialect| with_option(&text, "DIALECT", &dialect.0.to_string()));
-            return dialect.or(Some(text));
+            return Some(with_dialect_of(&parsed.outline, text));
         }
         // A query that writes to a stream never reads a source again, and can be refused for the option.
         let from_earliest = !share_stream(stored, new) || (stored.is_view && self.is_from_earliest(stored));

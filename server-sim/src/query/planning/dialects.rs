@@ -19,8 +19,18 @@ use crate::query::definitions::versions::fields::DefaultDialect;
 use crate::query::running::manager::Queries;
 use hstream_query::engine::{Command, Context, Dialect, Engine, Query, SqlError, Statement};
 use hstream_query::internal::{Cause, Outline, ServerOptions};
-use hstreamdb_proto::parse::sql::RowChange;
+use hstreamdb_proto::parse::sql::{RowChange, with_option};
 use std::sync::Arc;
+
+/// Whether the dialect that a statement or its node has chosen has a strict mode.
+pub(super) fn has_strict_mode(outline: &Outline, settings: Settings) -> bool {
+    outline.dialect.or(settings.default_dialect) != Some(Dialect::FIRST)
+}
+
+/// Gives another text the option `DIALECT` of a statement.
+pub(super) fn with_dialect_of(outline: &Outline, text: String) -> String {
+    outline.dialect.map(|dialect| with_option(&text, "DIALECT", &dialect.0.to_string())).unwrap_or(text)
+}
 
 impl Queries {
     /// Returns the dialect that this node's configuration gives to statements.

@@ -21,7 +21,10 @@ impl Queries {
             match new.into {
                 _ if stored.is_deleted() => false,
                 QueryTarget::Stream => {
-                    has_result && !stored.is_view && !stored.terminated && is_same_text(&stored.sql, &new.sql)
+                    has_result
+                        && !stored.is_view
+                        && !stored.terminated
+                        && is_same_apart_from_case(stored, new)
                 }
                 _ => new.replaces(stored) || (has_result && new.creates_result_of(stored)),
             }
@@ -56,8 +59,13 @@ impl Queries {
             QueryTarget::Stream => "TERMINATE QUERY ends it",
             _ => "CREATE OR REPLACE changes it",
         };
+        let may_mean_copy = self.context.filled_table(&stored).is_some()
+            && given.if_not_exists.is_none()
+            && !parsed.settings.creates_query
+            && !parsed.outline.words.has("EMIT");
         let difference = match (is_same, stored.terminated) {
-            (true, false) => None,
+            (true, false) if may_mean_copy => Some("and fills the table continuously, so no earlier record was copied again; add WITH (STRICT = TRUE) for a single copy, or WITH (IF_NOT_EXISTS = TRUE) to end this warning".to_owned()),
+(true, false) => None,
             (true, true) => Some("and is terminated; RESUME QUERY continues it".to_owned()),
             (false, _) => {
                 Some(format!("with another definition, and is unchanged; SHOW CREATE shows it, and {remedy}"))
@@ -82,6 +90,16 @@ pub(super) fn split_head(sql: &str) -> (&str, &str) {
 /// Whether two statements are the same apart from their first words, spaces, comments and the option `START`.
 pub(super) fn is_same_text(one: &str, other: &str) -> bool {
     compared_tokens(one) == compared_tokens(other)
+}
+
+/// A formatter changes the case of keywords, which must not start a second query that writes the same results.
+fn is_same_apart_from_case(stored: &Definition, new: &NewStatement) -> bool {
+    let fold = |token: &str| {
+        if token.ends_with(['\'', '"', '`', '$']) { token.to_owned() } else { token.to_ascii_uppercase() }
+    };
+    let is_source = |name: &str| new.query.sources.iter().any(|source| source == name);
+    compared_tokens(&stored.sql).into_iter().map(fold).eq(compared_tokens(&new.sql).into_iter().map(fold))
+        && stored.named_sources().into_iter().all(|(name, _)| is_source(name))
 }
 
 fn compared_tokens(sql: &str) -> Vec<&str> {

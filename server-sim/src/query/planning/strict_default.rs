@@ -1,11 +1,12 @@
 //! Chooses strict mode for the statements over only tables: the setting `strict_over_tables`.
 
+use super::dialects::has_strict_mode;
 use super::parsed::Parsed;
 use super::schemas::KnownNames;
 use super::settings::Settings;
 use crate::error::Result;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, Dialect, Query, Statement};
+use hstream_query::engine::{Command, Query, Statement};
 use hstream_query::internal::{CatalogCommand, Outline, StatementRead};
 
 /// The words with which `INSERT … SELECT` asks for a continuous query.
@@ -26,7 +27,7 @@ impl Queries {
             && outline.options.strict.or(settings.strict).is_none()
             // Strict mode would override these choices.
             && outline.options.wait != Some(false)
-            && outline.dialect.or(settings.default_dialect) != Some(Dialect::FIRST);
+            && has_strict_mode(outline, settings);
         if !is_open {
             return parse(settings);
         }

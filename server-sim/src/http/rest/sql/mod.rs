@@ -7,7 +7,7 @@ use super::calls::Calls;
 use super::grpc_status::{sql_problem, status_to_problem};
 use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
-use super::stream_changes::given;
+use super::stream_changes::given_flag;
 use crate::api::response;
 use crate::http::context::HttpContext;
 use crate::http::memory::ResponseMemory;
@@ -55,11 +55,11 @@ struct Sql {
     warnings: bool,
     /// A change of a table waits for its outcome, and returns `[{"row_count": n}]` or its error.
     /// `WITH (WAIT = …)` in the statement takes precedence.
-    #[serde(default, deserialize_with = "given")]
+    #[serde(default, deserialize_with = "given_flag")]
     #[schema(value_type = bool, required = false)]
     wait: Option<bool>,
     /// Run the statement in strict mode, unless it has `WITH (STRICT = …)`.
-    #[serde(default, deserialize_with = "given")]
+    #[serde(default, deserialize_with = "given_flag")]
     #[schema(value_type = bool, required = false)]
     strict: Option<bool>,
     /// Fail with 504 if the response has not begun after this many milliseconds. A change may still be applied.
