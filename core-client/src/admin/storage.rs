@@ -177,17 +177,16 @@ impl Client {
 
     /// Warns if a new subscription starts after stored records by default. It exists already, so nothing fails.
     pub(super) async fn warn_of_skipped_records(&self, subscription: &str, stream: &str) {
-        // A node before 0.8 may lack the call.
-        if !self.cluster.has_seen(|node| node.holds) {
+        let cure =
+            advice("[; seek it to earliest to receive them, or create it with an {edition} or an {offset}]");
+        // Scripts rely on the command line's empty stderr. A node before 0.8 may lack the call.
+        if cure.is_empty() || !self.cluster.has_seen(|node| node.holds) {
             return;
         }
         let left =
             self.cluster.end().map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
         let client = self.clone().within(Some(left.min(ADVICE_TIMEOUT)));
         if client.stream_storage(stream).await.is_ok_and(|storage| storage.records > 0) {
-            let cure = advice(
-                "; seek it to earliest to receive them, or create it with an {edition} or an {offset}",
-            );
             warn(&format!(
                 "subscription {subscription:?} skips the records that stream {stream:?} already has{cure}"
             ));

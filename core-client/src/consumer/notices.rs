@@ -45,7 +45,7 @@ impl ConsumerShared {
             ),
             Notice::KeepsFailing(id, deliveries) => (
                 format!("record {id} keeps failing: this is delivery {deliveries}, and there is no limit"),
-                "fix the cause, or set {max_deliveries} and {dead_letter_stream} on the subscription",
+                "[fix the cause, or set {max_deliveries} and {dead_letter_stream} on the subscription]",
             ),
             Notice::NoLeaseRule => (
                 advice("the subscription has moved to a node that lacks {redeliver_on_lease_end}"),

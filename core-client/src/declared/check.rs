@@ -40,6 +40,8 @@ pub(crate) struct ColumnCheck {
     age: Arc<AtomicU8>,
     is_declared: AtomicBool,
     has_warned: AtomicBool,
+    /// A producer that refuses misfits warns of its first field without a column, which may be misspelt.
+    reports_extra_field: AtomicBool,
     begun_lookups: AtomicU64,
     /// The number of the last finished lookup. It is locked during a lookup.
     finished_lookup: tokio::sync::Mutex<u64>,
@@ -73,6 +75,7 @@ impl ColumnCheck {
             age: Arc::new(EXPIRED.into()),
             is_declared: false.into(),
             has_warned: false.into(),
+            reports_extra_field: (options.on_misfit == OnMisfit::Refuse).into(),
             begun_lookups: 0.into(),
             finished_lookup: 0.into(),
             is_refreshing: watch::Sender::new(false),
@@ -127,6 +130,15 @@ impl ColumnCheck {
             Ok(converted) => return Ok(converted),
             Err(first) => first,
         };
+        if misfit.is_extra_field {
+            if self.reports_extra_field.swap(false, SeqCst) {
+                warn(&format!(
+                    "a record for {:?} has a field that SQL does not show: {}",
+                    self.lookup.stream, misfit.reason
+                ));
+            }
+            return self.decide(records);
+        }
         if self.options.refuses(&misfit) {
             let record =
                 if records.count() == 1 { "the record".into() } else { format!("record {position}") };
@@ -258,7 +270,11 @@ impl ColumnCheck {
         let mut converted = converts.then(|| Box::new(RecordBatch::replacing(records)));
         for (position, view) in records.views().enumerate() {
             fitter.fit(view.kind, view.payload);
-            if let Some(misfit) = fitter.misfits().iter().find(|misfit| stops && !misfit.is_extra_field) {
+            if let Some(misfit) = fitter
+                .misfits()
+                .iter()
+                .find(|misfit| stops && (!misfit.is_extra_field || self.reports_extra_field.load(SeqCst)))
+            {
                 return Err((position, misfit.clone()));
             }
             if let Some(batch) = &mut converted {

@@ -45,7 +45,10 @@ async fn stored(client: &Client) -> Value {
 #[track_caller]
 fn assert_refused(error: Error, record: &str) {
     assert_eq!((error.kind(), error.may_have_been_applied()), (ErrorKind::InvalidArgument, false), "{error}");
-    assert!(error.message().starts_with(record) && error.message().contains(r#"column qty: "x""#), "{error}");
+    assert!(
+        error.message().starts_with(record) && error.message().contains("column qty: x (STRING)"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -81,10 +84,12 @@ async fn every_way_to_append_refuses_a_call_with_a_misfit() {
 
 #[tokio::test]
 async fn a_table_takes_extra_fields_and_deletions() {
+    let (written, _listening) = Written::capture();
     let (_node, client) = start("CREATE TABLE s (id INT PRIMARY KEY, qty INT NOT NULL);").await;
     for fitting in [r#"{"id":1,"qty":2,"note":"x"}"#, r#"{"key":{"id":1},"value":null}"#] {
         client.append("s", Record::raw(fitting)).await.unwrap();
     }
+    assert_eq!(written.lines().iter().filter(|line| line.contains("not a declared column")).count(), 1);
     assert_refused(client.append("s", Record::raw(r#"{"id":1,"qty":"x"}"#)).await.unwrap_err(), "the record");
 }
 
