@@ -199,15 +199,10 @@ fn post(
         }
         response.add(first, outcome);
     });
-    let posted = match records.views(range.clone()) {
+    match records.views(range.clone()) {
         Some(views) => post_views(producer, views, done),
         None => producer.post(records.batch(range), done),
-    };
-    // Its completion runs on another thread, possibly after the next post.
-    if stops && let Some(error) = posted.misfit() {
-        stop_if_named(producer, error);
     }
-    posted
 }
 
 /// The result of closing a producer.

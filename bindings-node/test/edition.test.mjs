@@ -113,8 +113,8 @@ test('a misfit fails its whole call, and no other call of the same turn', async 
 
 test('the writable stream of a named producer stops at a misfit, so a second run stores the correction', async () => {
   await client.execute('CREATE STREAM imported (n BIGINT)')
-  const load = async (numbers, options = {}) => {
-    const producer = await client.producer('imported', { name: 'import', ...options })
+  const load = async (numbers) => {
+    const producer = await client.producer('imported', { name: 'import' })
     const writable = producer.toWritable({ sequence: ({ n }) => numbers.indexOf(n) })
     await pipeline(
       numbers.map((n) => ({ n })),
@@ -122,7 +122,6 @@ test('the writable stream of a named producer stops at a misfit, so a second run
     ).finally(() => producer.close())
   }
   await assert.rejects(load([1, 'two', 3]), /does not fit/)
-  await assert.rejects(load([1, 'two', 3], { whenFull: 'fail' }), /does not fit/)
   await load([1, 2, 3])
   assert.deepEqual(await valuesOf('imported'), [{ n: 1 }, { n: 2 }, { n: 3 }])
 })

@@ -1,7 +1,7 @@
 //! The handle that [`Producer::post`](super::Producer::post) returns.
 
 use super::{outcome::Call, shared::ProducerShared, waiting_post::Ticket};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use std::{
     fmt,
     sync::{Arc, Weak},
@@ -21,8 +21,6 @@ pub struct Posted {
 #[derive(Clone)]
 pub(super) enum Acceptance {
     Known(Result<()>),
-    /// Counts as accepted. The completion is about to receive this error.
-    Misfit(Error),
     Waits(Arc<Ticket>),
 }
 
@@ -44,15 +42,8 @@ impl Posted {
     pub fn accepted(&self) -> Option<Result<()>> {
         match &self.acceptance {
             Acceptance::Known(accepted) => Some(accepted.clone()),
-            Acceptance::Misfit(_) => Some(Ok(())),
             Acceptance::Waits(ticket) => ticket.accepted.get().cloned(),
         }
-    }
-
-    /// Internal. Returns the error of a post that was refused at once because of the declared columns.
-    #[doc(hidden)]
-    pub fn misfit(&self) -> Option<&Error> {
-        if let Acceptance::Misfit(error) = &self.acceptance { Some(error) } else { None }
     }
 
     /// Waits until [`accepted`](Self::accepted) has a result. Dropping the future only stops the wait.
@@ -62,7 +53,6 @@ impl Posted {
     pub async fn wait(&self) -> Result<()> {
         match &self.acceptance {
             Acceptance::Known(accepted) => accepted.clone(),
-            Acceptance::Misfit(_) => Ok(()),
             Acceptance::Waits(ticket) => ticket.accepted.wait().await.clone(),
         }
     }

@@ -74,7 +74,7 @@ impl Producer {
             Ok(converted) => self.post_fitted(converted.map_or(batch, |converted| *converted), done),
             Err(error) => {
                 let call = Call::new(batch.len(), batch.tag(), done);
-                let posted = Posted::new(shared, Arc::downgrade(&call), Acceptance::Misfit(error.clone()));
+                let posted = Posted::new(shared, Arc::downgrade(&call), Acceptance::Known(Ok(())));
                 let telling = shared.intake().telling();
                 shared.refuse_later(fitting::refusal(Part::new(batch, 0, call), &error), telling);
                 posted
