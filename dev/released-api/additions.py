@@ -17,9 +17,11 @@ EMBEDDING = tuple(
 def find_additions(old: Workspace, new: Workspace) -> list[Break]:
     """Reports new server internals that are not hidden, and new public types that cannot gain a field or a variant."""
     released = {path for paths in public_paths(old).values() for path in paths}
+    # An item that has moved keeps its released path, as a hidden one.
+    all_paths = public_paths(new, with_hidden=True)
     found = []
     for item, paths in public_paths(new).items():
-        if released.intersection(paths) or item.kind == "module":
+        if released.intersection(all_paths[item]) or item.kind == "module":
             continue
         if not any(path.split("::")[0] in CLIENT_CRATES or f"{path}::".startswith(EMBEDDING) for path in paths):
             found.append(Break(paths[0], "new public internal", "mark it, or its module, #[doc(hidden)]"))
@@ -38,14 +40,14 @@ def hidden_members(item: Item) -> set[int]:
     return {id for impl in impls if not impl.is_api for id in impl.inner["items"]}
 
 
-def public_paths(workspace: Workspace) -> dict[Item, list[str]]:
+def public_paths(workspace: Workspace, with_hidden: bool = False) -> dict[Item, list[str]]:
     """Returns the paths of each item and method that is API, the shortest first."""
     paths: dict[Item, list[str]] = {}
     modules = deque((name, (crate.root,)) for name, crate in workspace.crates.items())
     while modules:
         prefix, ancestors = modules.popleft()
         for (name, _), (item, is_api) in exports(ancestors[-1]).items():
-            if not is_api or isinstance(item, str) or item in ancestors:
+            if not (is_api or with_hidden) or isinstance(item, str) or item in ancestors:
                 continue
             path = f"{prefix}::{name}"
             paths.setdefault(item, []).append(path)

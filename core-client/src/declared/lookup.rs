@@ -18,6 +18,7 @@ pub(super) const MAX_AGE: Duration = Duration::from_secs(10);
 
 /// The treatment of a record that does not fit the declared columns of its stream or table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum OnMisfit {
     /// Stores it with a warning.
     Warn,
