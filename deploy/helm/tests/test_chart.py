@@ -225,6 +225,18 @@ def test_the_postgres_port_is_reachable_through_the_service_and_the_network_poli
     assert {"port": port} in release.find("NetworkPolicy", "hstream")["spec"]["ingress"][0]["ports"]
 
 
+def test_a_node_of_a_cluster_serves_until_the_service_has_dropped_it() -> None:
+    def pod(given: Object) -> Object:
+        return Release(given).find("StatefulSet", "hstream")["spec"]["template"]["spec"]
+
+    clustered, max_shutdown_seconds = pod({}), 15
+    program, seconds = clustered["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]
+    assert program == "sleep"
+    assert 0 < int(seconds) < clustered["terminationGracePeriodSeconds"] - max_shutdown_seconds
+    # No other node could take the connections, so a pause would only lengthen the outage.
+    assert "lifecycle" not in pod(values(CHART.parent / "examples/single-node.yaml"))["containers"][0]
+
+
 def test_copies_of_new_streams_get_into_the_configuration() -> None:
     def store(given: Object) -> Object:
         return json.loads(Release({"store": given}).find("ConfigMap", "hstream")["data"]["config.yaml"])["store"]

@@ -24,7 +24,7 @@ spec:
       {{- include "hstream.pod" (list . "node") | nindent 6 }}
       # The pod then has a first process that reaps what programs of connectors leave behind.
       shareProcessNamespace: true
-      # After SIGTERM a node hands over what it serves and finishes calls, in 15 seconds at most.
+      # It includes the preStop pause. After SIGTERM a node hands over what it serves and finishes calls, in 15 seconds at most.
       terminationGracePeriodSeconds: 60
       {{- with .Values.connectors.images }}
       initContainers:
@@ -97,6 +97,13 @@ spec:
             - name: outside
               containerPort: {{ int .Values.outside.port }}
             {{- end }}
+          {{- if not $volume }}
+          # Kubernetes removes the pod from the Service while it stops the pod. The node serves on until that has taken effect,
+          # because PostgreSQL and HTTP clients do not retry a refused connection. The action `sleep` would need Kubernetes 1.30.
+          lifecycle:
+            preStop:
+              exec: { command: [sleep, "5"] }
+          {{- end }}
           # Probes need neither a token nor TLS.
           startupProbe:
             httpGet: { path: /livez, port: http }
