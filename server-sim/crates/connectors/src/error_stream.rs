@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hstream_cluster::ownership::Claim;
 use hstream_records::encoder::{Batch, Header, NewRecord};
+use hstream_store::condition::Priority;
 use hstream_streams::error::Class;
 use hstream_streams::stream::{NewStream, Stream, Streams};
 use serde_json::{Map, Value, json};
@@ -50,6 +51,7 @@ pub struct ErrorStream {
     stream: Option<String>,
     connector: String,
     claim: Claim,
+    priority: Priority,
 }
 
 impl ErrorStream {
@@ -61,7 +63,19 @@ impl ErrorStream {
         connector: impl Into<String>,
         claim: Claim,
     ) -> ErrorStream {
-        ErrorStream { fencing, streams, stream, connector: connector.into(), claim }
+        ErrorStream {
+            fencing,
+            streams,
+            stream,
+            connector: connector.into(),
+            claim,
+            priority: Priority::Normal,
+        }
+    }
+
+    /// Lets the entries use the store's reserve, because a sink holds its records until they are written.
+    pub(crate) fn for_sink(self) -> ErrorStream {
+        ErrorStream { priority: Priority::Progress, ..self }
     }
 
     /// Returns whether an error stream is configured.
@@ -100,7 +114,8 @@ impl ErrorStream {
             batch.push(&NewRecord { header: &header, attributes, key, payload: text.as_bytes() });
             let is_full = batch.records() == MAX_NOTES || batch.content_len() >= MAX_BYTES;
             if is_full || notes.peek().is_none() {
-                let appended = self.fencing.append_note(shard.id, std::mem::take(&mut batch).finish()).await;
+                let entries = std::mem::take(&mut batch).finish();
+                let appended = self.fencing.append_note_with(shard.id, entries, self.priority).await;
                 appended.map_err(|error| unwritten(error.to_string()))?;
             }
         }

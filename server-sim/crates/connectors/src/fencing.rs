@@ -5,6 +5,7 @@
 //! each. The store then rejects late appends, even from a frozen process that resumes.
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use hstream_store::condition::Priority;
 use hstream_store::{LogStore, MetaStore, NewBatch, ProducerStamp, ShardId, StoreError};
 use hstream_task::CheckpointStore;
 use serde::{Deserialize, Serialize};
@@ -100,12 +101,22 @@ impl Fencing {
     /// # Errors
     /// As [`Fencing::enter`].
     pub async fn append_note(&self, shard: ShardId, note: NewBatch) -> Result<(), StoreError> {
+        self.append_note_with(shard, note, Priority::Normal).await
+    }
+
+    pub(crate) async fn append_note_with(
+        &self,
+        shard: ShardId,
+        note: NewBatch,
+        priority: Priority,
+    ) -> Result<(), StoreError> {
         self.add(Shards { notes: [shard].into(), ..Shards::default() }).await?;
         let mut sequences = self.notes.lock().await;
         let sequence = sequences.entry(shard).or_default();
         loop {
             let stamp = ProducerStamp { id: !self.producer, epoch: self.epoch, sequence: *sequence };
-            let appended = self.log.append(shard, NewBatch { producer: Some(stamp), ..note.clone() }).await?;
+            let batch = NewBatch { producer: Some(stamp), ..note.clone() };
+            let appended = self.log.append_if(shard, batch, priority.into()).await?;
             *sequence += 1;
             // A repeat means that an earlier batch, whose response was lost, used this sequence
             // number.

@@ -1,4 +1,4 @@
-//! The condition under which a store appends a batch with idempotency keys.
+//! The condition under which a store appends a batch: its priority on a full store, and its idempotency keys.
 //!
 //! A node checks the keys against the durable batches up to some LSN. The store checks them against the few batches
 //! after it, in the step that assigns the next LSN. It compares only fingerprints, because a false match merely makes
@@ -27,6 +27,43 @@ pub struct AppendCondition {
     pub skipped_sequences: u32,
     /// The condition on the idempotency keys.
     pub keys: KeyCondition,
+    /// The part of the store's reserve that the batch may use.
+    pub priority: Priority,
+}
+
+/// Decides how much of the store's reserve an append may use.
+///
+/// Each priority gets an eighth more, so that lower ones cannot starve it. The second half stays for leases, trims and
+/// other metadata.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Priority {
+    /// New data, which uses none of the reserve.
+    #[default]
+    Normal,
+    /// A query applies acknowledged input, which may only make it grow.
+    Backlog,
+    /// A write that lets a hold advance, such as a dead letter.
+    Progress,
+    /// A write that frees space soon, such as a step of a table's follower.
+    Draining,
+    /// A write that is certain to free space, such as the compaction of a journal.
+    Freeing,
+}
+
+impl Priority {
+    /// All priorities, from the lowest.
+    pub const ALL: [Self; 5] = [Self::Normal, Self::Backlog, Self::Progress, Self::Draining, Self::Freeing];
+
+    /// Returns the bytes of a reserve that appends of this priority may use.
+    pub fn share_of(self, reserve: u64) -> u64 {
+        reserve / 8 * self as u64
+    }
+}
+
+impl From<Priority> for AppendCondition {
+    fn from(priority: Priority) -> Self {
+        AppendCondition { priority, ..AppendCondition::default() }
+    }
 }
 
 /// A condition on the idempotency keys of a batch.
@@ -43,7 +80,11 @@ pub enum KeyCondition {
 
 impl AppendCondition {
     /// Stores nothing, and succeeds only if the batch's stamp is stored already.
-    pub const ONLY_REPEAT: Self = AppendCondition { skipped_sequences: u32::MAX, keys: KeyCondition::Never };
+    pub const ONLY_REPEAT: Self = AppendCondition {
+        skipped_sequences: u32::MAX,
+        keys: KeyCondition::Never,
+        priority: Priority::Normal,
+    };
 
     /// Returns the fingerprints that the store must remember.
     pub fn fingerprints(&self) -> Option<&Fingerprints> {
@@ -151,7 +192,7 @@ mod tests {
     async fn a_condition_from_before_dropped_fingerprints_never_holds() {
         let holds = |recent: &RecentKeys, lsn| {
             let keys = KeyCondition::UnusedAfter(lsn, [1].into());
-            recent.check(&AppendCondition { keys, skipped_sequences: 0 }, []).is_ok()
+            recent.check(&AppendCondition { keys, ..AppendCondition::default() }, []).is_ok()
         };
         let mut recent = RecentKeys::after(10);
         recent.push(13..=14, &[2].into());

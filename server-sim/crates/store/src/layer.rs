@@ -1,6 +1,6 @@
 //! Decorators for a [`LogStore`].
 
-use super::condition::AppendCondition;
+use super::condition::{AppendCondition, Priority};
 use super::lsn_map::LsnMap;
 use super::named_producer::NamedPosition;
 use super::{
@@ -151,6 +151,10 @@ impl<L: Layer> LogStore for Layered<L> {
         let appended =
             self.0.append_if(shard, batch, condition.translated(|lsn| map.stored_up_to(lsn))).await?;
         Ok(Appended { lsn: map.public(appended.lsn), ..appended })
+    }
+
+    fn room(&self, shard: ShardId, priority: Priority) -> Option<u64> {
+        self.0.log().room(shard, priority)
     }
 
     fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {

@@ -1,7 +1,7 @@
 //! The [`LogStore`] trait, which stores the records of every shard.
 
 use crate::batch::{Appended, NewBatch, ReadChunk, ReadLimits};
-use crate::condition::AppendCondition;
+use crate::condition::{AppendCondition, Priority};
 use crate::error::{Result, StoreError};
 use crate::lag::{Lag, Measured};
 use crate::named_producer::NamedPosition;
@@ -119,6 +119,14 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
         _condition: AppendCondition,
     ) -> Result<Appended> {
         Err(StoreError::Io("this store does not support idempotency keys".into()))
+    }
+
+    /// Estimates the bytes of batches that a shard can still take at a priority. `None` if no limit is known.
+    ///
+    /// An unknown shard stands for one with the replicas of the metadata. This may block as [`LogStore::figures`] does.
+    #[doc(hidden)]
+    fn room(&self, _shard: ShardId, _priority: Priority) -> Option<u64> {
+        self.figures().free_bytes
     }
 
     /// Returns an LSN up to which no batch after `after` has idempotency keys: at least `after`, and otherwise at most

@@ -28,7 +28,7 @@ const MAX_CHARS: usize = 1000;
 /// Opens the error stream of a run.
 pub(super) fn error_stream_of(run: &Run, fencing: Arc<Fencing>) -> ErrorStream {
     let stream = run.settings.error_stream.clone();
-    ErrorStream::open(fencing, run.streams.clone(), stream, run.name.as_str(), run.claim.clone())
+    ErrorStream::open(fencing, run.streams.clone(), stream, run.name.as_str(), run.claim.clone()).for_sink()
 }
 
 impl StreamContext {

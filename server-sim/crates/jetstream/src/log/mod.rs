@@ -92,7 +92,7 @@ use async_trait::async_trait;
 use cache::Cache;
 use directory::{Directory, Lanes};
 use engine::Engine;
-use hstream_store::condition::AppendCondition;
+use hstream_store::condition::{AppendCondition, Priority};
 use hstream_store::disk_full_log::DiskFullLog;
 use hstream_store::named_producer::NamedPosition;
 use hstream_store::{
@@ -290,6 +290,11 @@ impl LogStore for JetStreamLog {
         let condition = condition.translated(|lsn| self.imported.of(shard).stored_up_to(lsn));
         let shard = self.available_shard(shard).map_err(|error| writer::with_outcome(error, false))?;
         self.engine.append_if(shard, batch, condition).await
+    }
+
+    fn room(&self, shard: ShardId, priority: Priority) -> Option<u64> {
+        let copies = self.replicas(shard).unwrap_or(self.engine.settings.replicas);
+        self.engine.jetstream.quota.room_for(copies, priority)
     }
 
     fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {

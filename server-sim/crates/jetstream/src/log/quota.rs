@@ -1,12 +1,14 @@
 //! Tracks the remaining storage of the NATS account.
 //!
 //! An account at its limit rejects all writes, including lease renewals and trims, and only a NATS operator could fix
-//! that. Appends are therefore rejected early, which keeps a reserve for those writes.
+//! that. Appends are therefore rejected early, which keeps a reserve for those writes. An append's [`Priority`] gives
+//! it a share of that reserve.
 
 use crate::account::{AccountLimits, reserve};
+use hstream_store::condition::Priority;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -17,12 +19,18 @@ const USAGE_REPORT_DELAY: Duration = Duration::from_millis(300);
 const FULL_AFTER_REFUSAL: Duration = Duration::from_secs(10);
 /// Maximum number of replicas that NATS supports.
 const MAX_REPLICAS: usize = 5;
+/// The last normal frame may extend into this fraction of the reserve, so that a refusal leaves no room to report.
+const OVERSHOOT_DIVISOR: u64 = 16;
 
 /// The remaining storage for appends. Between usage reports it counts the observed frames.
 #[derive(Debug)]
 pub struct Quota {
     /// Free bytes without the reserve, per replica count. An account may have a limit for each count.
     left: [AtomicI64; MAX_REPLICAS],
+    /// The reserve, per replica count.
+    reserves: [AtomicU64; MAX_REPLICAS],
+    /// Bytes of this node's frames that are admitted and not yet answered.
+    in_flight: AtomicI64,
     /// Bytes observed since the last usage report.
     observed: AtomicI64,
     /// Bytes subtracted from `left` because the last report may not have included them.
@@ -32,6 +40,19 @@ pub struct Quota {
     /// Notified on each usage report.
     learned: Notify,
     refusal: Mutex<Option<Refusal>>,
+}
+
+/// Counts a frame as in flight until it is dropped.
+#[derive(Debug)]
+pub struct Admitted<'a> {
+    in_flight: &'a AtomicI64,
+    bytes: i64,
+}
+
+impl Drop for Admitted<'_> {
+    fn drop(&mut self) {
+        self.in_flight.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 /// The last frame that the servers rejected for lack of storage.
@@ -45,7 +66,7 @@ struct Refusal {
 #[derive(Debug, PartialEq, Eq)]
 enum QuotaStatus {
     Left,
-    /// The account is full only if the last report omitted the most recent writes.
+    /// The account is full only if the last report omitted the most recent writes, or if frames in flight are stored.
     Unclear,
     Full,
 }
@@ -54,6 +75,8 @@ impl Default for Quota {
     fn default() -> Self {
         Quota {
             left: [const { AtomicI64::new(i64::MAX) }; MAX_REPLICAS],
+            reserves: Default::default(),
+            in_flight: AtomicI64::new(0),
             observed: AtomicI64::new(0),
             uncounted: AtomicI64::new(0),
             used: AtomicI64::new(0),
@@ -66,8 +89,7 @@ impl Default for Quota {
 impl Quota {
     /// Counts a frame stored by any node.
     pub fn observe(&self, copies: u32, bytes: usize) {
-        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX).saturating_mul(i64::from(copies.max(1)));
-        self.observed.fetch_add(bytes, Ordering::Relaxed);
+        self.observed.fetch_add(with_replicas(copies, bytes), Ordering::Relaxed);
     }
 
     /// Applies a usage report. Returns true if the account has a limit.
@@ -77,11 +99,11 @@ impl Quota {
         let used = account.get("storage").and_then(Value::as_i64).unwrap_or(0);
         self.used.store(used, Ordering::Relaxed);
         let mut is_limited = false;
-        for (copies, left) in (1..).zip(&self.left) {
-            let now = AccountLimits::of(account, copies)
-                .as_ref()
-                .and_then(room)
-                .map_or(i64::MAX, |room| room.saturating_sub(lately));
+        for ((copies, left), reserved) in (1..).zip(&self.left).zip(&self.reserves) {
+            let limits = AccountLimits::of(account, copies);
+            reserved
+                .store(limits.as_ref().and_then(|limits| limits.limit).map_or(0, reserve), Ordering::Relaxed);
+            let now = limits.as_ref().and_then(room).map_or(i64::MAX, |room| room.saturating_sub(lately));
             is_limited |= now != i64::MAX;
             left.store(now, Ordering::Relaxed);
         }
@@ -98,9 +120,13 @@ impl Quota {
 
     /// Returns the free bytes for streams with this replica count, or `None` without a limit.
     pub fn free(&self, copies: u32) -> Option<u64> {
-        let left = self.left(copies);
-        let free = left.saturating_sub(self.observed.load(Ordering::Relaxed));
-        (left != i64::MAX).then(|| u64::try_from(free).unwrap_or(0))
+        Some(u64::try_from(self.left(copies, Priority::Normal)?).unwrap_or(0))
+    }
+
+    /// Returns the bytes of batches that fit at a priority if the last report was complete, or `None` without a limit.
+    pub fn room_for(&self, copies: u32, priority: Priority) -> Option<u64> {
+        let left = self.left(copies, priority)?.saturating_add(self.uncounted.load(Ordering::Relaxed));
+        Some(u64::try_from(left).unwrap_or(0) / u64::from(copies.max(1)))
     }
 
     /// Records that the servers rejected a frame for lack of storage.
@@ -125,43 +151,75 @@ impl Quota {
         }
     }
 
-    fn left(&self, copies: u32) -> i64 {
-        let position = usize::try_from(copies).unwrap_or(1).clamp(1, MAX_REPLICAS) - 1;
-        self.left.get(position).map_or(i64::MAX, |left| left.load(Ordering::Relaxed))
+    fn reserve(&self, copies: u32) -> u64 {
+        self.reserves.get(position(copies)).map_or(0, |reserve| reserve.load(Ordering::Relaxed))
+    }
+
+    /// Returns the bytes that are certainly left for a priority, or `None` without a limit.
+    fn left(&self, copies: u32, priority: Priority) -> Option<i64> {
+        let left = self.left.get(position(copies))?.load(Ordering::Relaxed);
+        (left != i64::MAX).then(|| {
+            left.saturating_add_unsigned(priority.share_of(self.reserve(copies)))
+                .saturating_sub(self.observed.load(Ordering::Relaxed))
+        })
     }
 
     /// Returns a short delay until the next usage report if an append may be waiting for one.
     pub fn refresh(&self) -> Option<Duration> {
-        let is_unclear = (1..).take(MAX_REPLICAS).any(|copies| self.room(copies) == QuotaStatus::Unclear);
-        is_unclear.then_some(USAGE_REPORT_DELAY)
+        let is_unclear = |copies| {
+            Priority::ALL
+                .into_iter()
+                .any(|priority| self.status(copies, priority, 0, 0) == QuotaStatus::Unclear)
+        };
+        (1..).take(MAX_REPLICAS).any(is_unclear).then_some(USAGE_REPORT_DELAY)
     }
 
-    /// Admits an append to a stream with this replica count. If the usage is uncertain, waits for a report until
+    /// Admits a frame to a stream with this replica count. If the usage is uncertain, waits for a report until
     /// `deadline`.
     ///
     /// # Errors
     /// A message that explains the rejection and its remedy.
-    pub async fn admit(&self, copies: u32, deadline: Instant) -> Result<(), String> {
+    pub async fn admit(
+        &self,
+        copies: u32,
+        priority: Priority,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Result<Admitted<'_>, String> {
+        let bytes = with_replicas(copies, bytes);
         loop {
             // Register before checking, so that a report in between is not missed.
             let learned = self.learned.notified();
-            match self.room(copies) {
-                QuotaStatus::Left => return Ok(()),
-                QuotaStatus::Unclear if timeout_at(deadline, learned).await.is_ok() => {}
-                QuotaStatus::Unclear | QuotaStatus::Full => return Err(full()),
+            let others = self.in_flight.fetch_add(bytes, Ordering::Relaxed);
+            let admitted = Admitted { in_flight: &self.in_flight, bytes };
+            match self.status(copies, priority, bytes, others) {
+                QuotaStatus::Left => return Ok(admitted),
+                QuotaStatus::Unclear => drop(admitted),
+                QuotaStatus::Full => return Err(full()),
             }
+            timeout_at(deadline, learned).await.map_err(|_| full())?;
         }
     }
 
-    fn room(&self, copies: u32) -> QuotaStatus {
-        let left = self.left(copies);
-        let observed = self.observed.load(Ordering::Relaxed);
-        if left == i64::MAX || left > observed {
+    fn status(&self, copies: u32, priority: Priority, bytes: i64, in_flight: i64) -> QuotaStatus {
+        let Some(left) = self.left(copies, priority) else { return QuotaStatus::Left };
+        let overshoot =
+            if priority == Priority::Normal { self.reserve(copies) / OVERSHOOT_DIVISOR } else { 0 };
+        let needed = bytes.saturating_sub_unsigned(overshoot).max(0);
+        if left.saturating_sub(in_flight) > needed {
             return QuotaStatus::Left;
         }
-        let is_unclear = left.saturating_add(self.uncounted.load(Ordering::Relaxed)) > observed;
+        let is_unclear = left.saturating_add(self.uncounted.load(Ordering::Relaxed)) > needed;
         if is_unclear { QuotaStatus::Unclear } else { QuotaStatus::Full }
     }
+}
+
+fn position(copies: u32) -> usize {
+    usize::try_from(copies).unwrap_or(1).clamp(1, MAX_REPLICAS) - 1
+}
+
+fn with_replicas(copies: u32, bytes: usize) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX).saturating_mul(i64::from(copies.max(1)))
 }
 
 fn full() -> String {
@@ -182,6 +240,12 @@ mod tests {
     use serde_json::json;
 
     const RESERVE: i64 = 64 << 20;
+
+    impl Quota {
+        fn room(&self, copies: u32) -> QuotaStatus {
+            self.status(copies, Priority::Normal, 0, 0)
+        }
+    }
 
     fn learn(quota: &Quota, account: Value) -> bool {
         quota.learn(account.as_object().unwrap())
@@ -223,20 +287,20 @@ mod tests {
         quota.observe(1, 11_500_000);
         learn(&quota, account(11_500_000, 24_000_000));
         let soon = || Instant::now() + Duration::from_secs(1);
-        let (admitted, ()) = tokio::join!(quota.admit(1, soon()), async {
+        let (admitted, ()) = tokio::join!(quota.admit(1, Priority::Normal, 0, soon()), async {
             tokio::time::sleep(USAGE_REPORT_DELAY).await;
             learn(&quota, account(11_500_000, 24_000_000));
         });
-        assert_eq!(admitted, Ok(()));
+        assert_eq!(admitted.map(drop), Ok(()));
         quota.observe(1, 10_000_000);
         learn(&quota, account(11_500_000, 24_000_000));
         assert!(
-            quota.admit(1, soon()).await.unwrap_err().contains("trim or delete"),
+            quota.admit(1, Priority::Normal, 0, soon()).await.unwrap_err().contains("trim or delete"),
             "the servers did not answer in time"
         );
         learn(&quota, account(21_500_000, 24_000_000));
         let before = Instant::now();
-        assert!(quota.admit(1, soon()).await.unwrap_err().contains("trim or delete"));
+        assert!(quota.admit(1, Priority::Normal, 0, soon()).await.unwrap_err().contains("trim or delete"));
         assert_eq!(Instant::now(), before, "a full account is told at once");
     }
 
@@ -251,6 +315,26 @@ mod tests {
         quota.refused();
         tokio::time::sleep(FULL_AFTER_REFUSAL).await;
         assert_eq!(quota.free_for_appends(1), Some(0), "nothing was stored since");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_frames_stay_within_the_share_of_their_priority() {
+        let quota = Quota::default();
+        learn(&quota, account((1 << 30) - RESERVE, 1 << 30));
+        assert_eq!(
+            Priority::ALL.map(|priority| quota.room_for(2, priority)),
+            [0, 4, 8, 12, 16].map(|mib| Some(mib << 20))
+        );
+        let admit = |priority| quota.admit(3, priority, 1 << 20, Instant::now());
+        let mut in_flight = Vec::new();
+        for (priority, frames) in Priority::ALL.into_iter().zip([0, 2, 5, 7, 10]) {
+            while let Ok(admitted) = admit(priority).await {
+                in_flight.push(admitted);
+            }
+            assert_eq!(in_flight.len(), frames, "{priority:?}");
+        }
+        in_flight.clear();
+        assert!(admit(Priority::Progress).await.is_ok(), "none of the frames was stored");
     }
 
     #[test]

@@ -22,7 +22,7 @@ use crate::failure::ROLLBACK_MESSAGE;
 use crate::options::FRAME_OVERHEAD;
 use async_nats::HeaderMap;
 use bytes::{Bytes, BytesMut};
-use hstream_store::condition::AppendCondition;
+use hstream_store::condition::{AppendCondition, Priority};
 use hstream_store::{Appended, Backoff, Lsn, NewBatch, Result, StampError, StoreError, background};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +52,7 @@ struct InFlightFrame {
     /// The NATS headers, without the precondition.
     headers: HeaderMap,
     payload: Bytes,
+    priority: Priority,
     deadline: Instant,
 }
 
@@ -244,21 +245,23 @@ impl Engine {
 
     /// Sends one frame, retrying until its outcome is known or the deadline passes.
     async fn publish_frame(&self, shard: &Shard, sent: InFlightFrame, frame: &Frame) -> FrameOutcome {
-        let InFlightFrame { after, expected, fences, headers, payload, deadline } = sent;
+        let InFlightFrame { after, expected, fences, headers, payload, priority, deadline } = sent;
         let mut expected = Some(expected);
         let id = shard.spec.shard;
         let mut backoff = REQUEST_BACKOFF;
         let mut busy = BUSY_BACKOFF;
         // Whether an earlier attempt may have stored the frame.
         let mut unclear = false;
+        let quota = &shard.lane.jetstream.quota;
+        let mut admitted = None;
         loop {
             if !unclear {
+                drop(admitted.take());
                 tokio::select! {
-                    admitted = shard.lane.jetstream.quota.admit(shard.lane.replicas(), deadline) => {
-                        if let Err(reason) = admitted {
-                            return FrameOutcome::Failed(StoreError::DiskFull(reason));
-                        }
-                    }
+                    outcome = quota.admit(shard.lane.replicas(), priority, payload.len(), deadline) => match outcome {
+                        Ok(bytes) => admitted = Some(bytes),
+                        Err(reason) => return FrameOutcome::Failed(StoreError::DiskFull(reason)),
+                    },
                     () = self.end.cancelled() => return FrameOutcome::Failed(StoreError::Closed),
                 }
             }
@@ -285,7 +288,7 @@ impl Engine {
             if matches!(outcome, Err(PublishError::Full(_)))
                 || (matches!(outcome, Err(PublishError::Unsaved(_))) && shard.lane.replicas() == 1)
             {
-                shard.lane.jetstream.quota.refused();
+                quota.refused();
             }
             let reason = match outcome {
                 Ok(seq) => {
@@ -425,6 +428,9 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
         let id = rand::random();
         let max =
             engine.settings.frame_bytes.min(engine.jetstream.max_message().saturating_sub(FRAME_OVERHEAD));
+        // A frame is refused as a whole, so frames shrink to single batches as the account fills.
+        let room = engine.jetstream.quota.room_for(shard.lane.replicas(), Priority::Normal);
+        let max = room.and_then(|room| usize::try_from(room).ok()).map_or(max, |room| room.min(max));
         let (after, expected, fences, mut frame, totals, load) = {
             let mut state = shard.state();
             if !state.known.is_initialised() && !state.writer().is_idle() {
@@ -467,12 +473,14 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
         if let Some(secs) = engine.lifetime_secs(&shard) {
             headers.insert("Nats-TTL", format!("{secs}s"));
         }
-        let payload = join(&load.bodies);
+        let (payload, priority) = (join(&load.bodies), load.priority);
         let deadline = (load.since + engine.settings.timeout).max(Instant::now() + MIN_FRAME_TIMEOUT);
-        let sent = InFlightFrame { after, expected, fences, headers, payload, deadline };
+        let sent = InFlightFrame { after, expected, fences, headers, payload, priority, deadline };
         match engine.publish_frame(&shard, sent, &frame).await {
             FrameOutcome::Stored(seq) => {
-                engine.notice.stored();
+                if priority == Priority::Normal {
+                    engine.notice.stored();
+                }
                 engine.jetstream.quota.stored();
                 let now_ms = frame.time_ms;
                 engine.cache.put(shard.cache_key, LoadedFrame::of(seq, frame, load.bodies));

@@ -6,7 +6,10 @@ use crate::{Appended, Lsn, Result, StampError, StoreError};
 use futures::future::join_all;
 
 pub fn unused_after(lsn: Lsn, fingerprints: &[u32]) -> AppendCondition {
-    AppendCondition { skipped_sequences: 0, keys: KeyCondition::UnusedAfter(lsn, fingerprints.into()) }
+    AppendCondition {
+        keys: KeyCondition::UnusedAfter(lsn, fingerprints.into()),
+        ..AppendCondition::default()
+    }
 }
 
 pub fn is_conflict(outcome: &Result<Appended>) -> bool {
@@ -51,7 +54,7 @@ pub async fn a_repeated_stamp_takes_precedence_over_the_keys(subject: Subject) {
 pub async fn skipped_sequences_need_no_batch_and_stay_closed(subject: Subject) {
     let log = with_shard(&subject).await;
     let append = |sequence: u64, skipped_sequences| {
-        let condition = AppendCondition { skipped_sequences, keys: KeyCondition::Always };
+        let condition = AppendCondition { skipped_sequences, ..AppendCondition::default() };
         log.append_if(1, stamped(sequence.to_string(), 7, 0, sequence), condition)
     };
     assert_eq!(append(2, 1).await, Err(StampError::Expired.into()));

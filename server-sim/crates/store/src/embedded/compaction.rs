@@ -25,6 +25,7 @@ use crate::{Result, ShardId, StoreError};
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Approximate size of one copy step. The store can close between steps.
@@ -52,8 +53,14 @@ pub struct Plan {
 /// Picks the adjacent segments that free the most space per byte written.
 ///
 /// `start` is the size of a segment's initial snapshots, `full` the size of a full segment, and `room` the
-/// maximum size of the output.
-pub fn plan(segments: &[SegmentUse], start: u64, full: u64, room: u64) -> Option<Plan> {
+/// maximum size of the output. `is_needed` can accept a small gain, given the sizes of the input and the output.
+pub fn plan(
+    segments: &[SegmentUse],
+    start: u64,
+    full: u64,
+    room: u64,
+    is_needed: impl Fn(u64, u64) -> bool,
+) -> Option<Plan> {
     let mut best: Option<(u64, u64, std::ops::RangeInclusive<usize>)> = None;
     for from in 0..segments.len() {
         let (mut total, mut bytes) = (0, start);
@@ -69,7 +76,10 @@ pub fn plan(segments: &[SegmentUse], start: u64, full: u64, room: u64) -> Option
                 break;
             }
             let merged = to - from + 1;
-            if total < MIN_SHRINK_FACTOR * bytes && (merged < MERGE_THRESHOLD || total <= bytes) {
+            if total < MIN_SHRINK_FACTOR * bytes
+                && (merged < MERGE_THRESHOLD || total <= bytes)
+                && !is_needed(total, bytes)
+            {
                 continue;
             }
             let freed = total.saturating_sub(bytes);
@@ -100,8 +110,9 @@ pub enum AbortReason {
     Broken(String),
 }
 
-/// Executes a plan and returns the number of bytes written.
+/// Executes a plan and returns the number of bytes freed.
 pub async fn run(shared: &Arc<Shared>, plan: Plan, bytes_per_sec: Option<u64>) -> Result<u64, AbortReason> {
+    let total: u64 = plan.sources.iter().map(|source| source.len).sum();
     let copy = step(shared, move |shared| Compaction::begin(shared, plan)).await?;
     let Some(mut copy) = copy else { return Ok(0) };
     let written = loop {
@@ -117,7 +128,7 @@ pub async fn run(shared: &Arc<Shared>, plan: Plan, bytes_per_sec: Option<u64>) -
             tokio::time::sleep(Duration::from_secs_f64((copy.len - at) as f64 / rate.max(1) as f64)).await;
         }
     };
-    Ok(written)
+    Ok(total.saturating_sub(written))
 }
 
 /// Runs blocking work, and keeps the store from closing meanwhile.
@@ -286,6 +297,7 @@ impl Compaction {
         let copied = run.len();
         self.file.write_at(self.len, &bytes).map_err(cannot("write a segment"))?;
         self.len += len;
+        shared.copied_bytes.store(self.len, Ordering::Relaxed);
         self.copied += copied;
         Ok(())
     }
@@ -412,7 +424,7 @@ mod tests {
 
     /// Returns the numbers of the chosen segments, with 10 bytes of snapshots and 1000-byte segments.
     fn picked(segments: &[SegmentUse], room: u64) -> Vec<u32> {
-        let plan = plan(segments, 10, 1000, room);
+        let plan = plan(segments, 10, 1000, room, |_, _| false);
         plan.map_or(vec![], |plan| plan.sources.iter().map(|source| source.id.number).collect())
     }
 

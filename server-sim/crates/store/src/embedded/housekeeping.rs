@@ -8,6 +8,7 @@ use super::scrub::Scrub;
 use super::segment_index::{self, ShardEntries};
 use super::segments::SegmentUse;
 use super::shared::{Shared, blocking};
+use super::space::{SMALL_SEGMENT_DIVISOR, Space};
 use crate::{ShardId, background};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -66,7 +67,7 @@ impl Housekeeper {
         Some(())
     }
 
-    /// Runs one compaction if it is worthwhile. Returns false if nothing was done.
+    /// Runs one compaction if it is worthwhile. Returns false if nothing was freed.
     async fn compact(&mut self) -> Option<bool> {
         let options = &self.shared.options;
         if options.compaction_bytes_per_sec == 0 || self.shared.is_pinned() {
@@ -76,7 +77,9 @@ impl Housekeeper {
         let Some(plan) = plan else { return Some(false) };
         // Do not throttle when the disk is nearly full, because appends depend on the freed space.
         let rate = (!short).then_some(options.compaction_bytes_per_sec);
-        match compaction::run(&self.shared, plan, rate).await {
+        let freed = compaction::run(&self.shared, plan, rate).await;
+        self.shared.copied_bytes.store(0, Ordering::Relaxed);
+        match freed {
             Ok(bytes) => Some(bytes > 0),
             Err(AbortReason::Closed) => None,
             // Plan again, now that the damage is known.
@@ -109,17 +112,16 @@ impl Housekeeper {
 /// Returns the next compaction, and whether low disk space makes it urgent.
 fn plan(shared: &Shared) -> (Option<compaction::Plan>, bool) {
     let segments = shared.segments.in_order();
-    let full = u64::from(shared.options.segment_bytes);
-    // Half of the reserve stays for trims, checkpoints and the metadata.
-    let free = shared.disk.free_space().unwrap_or(u64::MAX);
-    let room = free.saturating_sub(shared.options.reserve_bytes / 2);
-    let short = free < shared.options.reserve_bytes.saturating_add(full);
+    let space = Space::of(shared);
+    let (room, short) = (space.room_for_copy(), space.is_low());
+    let full = u64::from(shared.options.segment_bytes) / if short { SMALL_SEGMENT_DIVISOR } else { 1 };
+    let is_needed = |total, kept| space.justifies_copy(total, kept);
     // Fast path: usually there is nothing to compact.
-    if compaction::plan(&segments, 0, full, room).is_none() {
+    if compaction::plan(&segments, 0, full, room, is_needed).is_none() {
         return (None, short);
     }
     let start = shared.start_len.load(Ordering::Relaxed);
-    (compaction::plan(&segments, start, full.max(start.saturating_mul(2)), room), short)
+    (compaction::plan(&segments, start, full.max(start.saturating_mul(2)), room, is_needed), short)
 }
 
 pub fn write_index(shared: &Shared, segment: &SegmentUse) {

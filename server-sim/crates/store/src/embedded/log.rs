@@ -6,7 +6,8 @@ use super::queue::{BatchItem, Control, ControlItem, Item, RetentionChange};
 use super::segments::{Segment, frame_len};
 use super::shard::{Accepted, Shard};
 use super::shared::{Shared, blocking};
-use crate::condition::AppendCondition;
+use super::space::Space;
+use crate::condition::{AppendCondition, Priority};
 use crate::named_producer::NamedPosition;
 use crate::{
     Appended, Lag, LogStats, LogStore, Lsn, Measured, NewBatch, RECLAIM_TIMEOUT, ReadChunk, ReadLimits,
@@ -53,7 +54,7 @@ impl SegmentLog {
     }
 
     /// Waits for capacity in the write queue.
-    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
+    async fn queue_room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
         // An item larger than the queue takes its whole capacity.
         let wanted = bytes.saturating_add(HEADER_LEN).min(self.shared.options.queue_bytes);
         let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
@@ -78,7 +79,7 @@ impl SegmentLog {
             Ok(append_lock) => append_lock,
             Err(_) => tokio::task::unconstrained(shard.append_lock.lock()).await,
         };
-        let room = self.room(batch.bytes.len()).await?;
+        let room = self.queue_room(batch.bytes.len()).await?;
         let body_crc = crc32c::crc32c(&batch.bytes);
         let NewBatch { bytes, records, producer } = batch;
         let enqueue = |lsn, time_ms, generation| {
@@ -92,6 +93,7 @@ impl SegmentLog {
                 producer,
                 bytes,
                 body_crc,
+                priority: condition.priority,
                 _room: room,
             };
             self.shared.queue.push(Item::Batch(item))
@@ -118,7 +120,7 @@ impl SegmentLog {
         exclusive: Option<OwnedMutexGuard<()>>,
         bytes: usize,
     ) -> Result<()> {
-        let room = self.room(bytes).await?;
+        let room = self.queue_room(bytes).await?;
         self.submit(control, exclusive, room)?.await.unwrap_or_else(|_| Err(self.shared.stop_reason()))
     }
 
@@ -191,7 +193,7 @@ impl LogStore for SegmentLog {
         if doomed.is_empty() {
             return Ok(());
         }
-        let room = self.room(doomed.len() * 8).await?;
+        let room = self.queue_room(doomed.len() * 8).await?;
         // There must be no await between marking and queueing. That keeps batches from following the
         // deletion, and the future from being dropped in between.
         doomed.iter().for_each(|shard| shard.state().deleting = true);
@@ -220,6 +222,10 @@ impl LogStore for SegmentLog {
         condition: AppendCondition,
     ) -> Result<Appended> {
         self.write(shard, batch, condition).await
+    }
+
+    fn room(&self, _shard: ShardId, priority: Priority) -> Option<u64> {
+        Space::of(&self.shared).room(priority)
     }
 
     fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
@@ -327,7 +333,7 @@ impl LogStore for SegmentLog {
             damaged_segments: segments.iter().filter(|segment| segment.damaged).count() as u64,
             queued_bytes: queued as u64,
             queue_bytes: options.queue_bytes as u64,
-            free_bytes: shared.disk.free_space().ok().map(|free| free.saturating_sub(options.reserve_bytes)),
+            free_bytes: Space::of(shared).room(Priority::Normal),
             is_writable: shared.queue.stopped().is_none(),
             syncs: Some(shared.syncs.clone()),
         }

@@ -41,6 +41,7 @@ mod segments;
 mod shard;
 mod shared;
 mod snapshot;
+mod space;
 #[cfg(test)]
 mod tests;
 mod time_index;
@@ -194,6 +195,7 @@ async fn open_log(
         pins: AtomicUsize::new(0),
         housekeeping: Notify::new(),
         retention_changed: Arc::default(),
+        copied_bytes: 0.into(),
         start_len: AtomicU64::new(0),
         syncs: sync_times(),
     });

@@ -1,6 +1,7 @@
 //! The queue from the log's callers to its writer thread.
 
 use super::shard::Shard;
+use crate::condition::Priority;
 use crate::{Lsn, ProducerStamp, Result, ShardId, ShardSpec, StoreError};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
@@ -28,6 +29,7 @@ pub struct BatchItem {
     pub producer: Option<ProducerStamp>,
     pub bytes: Bytes,
     pub body_crc: u32,
+    pub priority: Priority,
     /// Queue capacity, released when the batch is durable or rejected.
     pub _room: OwnedSemaphorePermit,
 }

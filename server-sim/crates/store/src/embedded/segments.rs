@@ -279,9 +279,9 @@ impl Segments {
         self.held.lock().segments.iter().map(|(&slot, segment)| (slot, segment.id.number)).collect()
     }
 
-    /// Returns whether the segment has no live batches.
-    pub fn is_dead(&self, slot: u32) -> bool {
-        self.held.lock().segments.get(&slot).is_none_or(|segment| segment.batches == 0)
+    /// Returns the size of the segment's live batches.
+    pub fn live_bytes(&self, slot: u32) -> u64 {
+        self.held.lock().segments.get(&slot).map_or(0, |segment| segment.live)
     }
 
     /// Removes sealed segments that have no live batches, and no lost batch for which `wanted` is true.

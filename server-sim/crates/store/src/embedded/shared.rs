@@ -44,6 +44,8 @@ pub struct Shared {
     pub retention_clock: Mutex<RetentionClock>,
     /// Size of the active segment's initial snapshots. Cached because building a snapshot is expensive.
     pub start_len: AtomicU64,
+    /// Size of the output of the running compaction.
+    pub copied_bytes: AtomicU64,
     /// How long the writer's syncs take, in seconds.
     pub syncs: Histogram,
 }

@@ -8,7 +8,9 @@ use super::segments::{Segment, Segments};
 use super::shard::Shard;
 use super::shared::Shared;
 use super::snapshot::{encode_ids, encode_snapshot, encode_specs, encode_trims};
+use super::space::{SMALL_SEGMENT_DIVISOR, Space};
 use super::write_buffer::WriteBuffer;
+use crate::condition::Priority;
 use crate::disk::{Disk, is_full};
 use crate::disk_full_log::DiskFullLog;
 use crate::{Result, StoreError};
@@ -36,6 +38,10 @@ pub struct Writer {
     len: u64,
     /// The segment is full at this length.
     full: u64,
+    /// After a failure to start a segment, the length at which an append tries again.
+    retry_len: u64,
+    /// Whether space was tight at the last write.
+    was_tight: bool,
     /// The data of the next write.
     next: WriteBuffer,
     disk_full: DiskFullLog,
@@ -59,7 +65,16 @@ impl Writer {
     /// Creates a writer that appends to `active` at offset `len`.
     pub fn new(shared: Arc<Shared>, active: Segment, len: u64) -> Writer {
         let full = full_length(&shared, segment_start_len(&shared.encode_snapshot()));
-        Writer { shared, active, len, full, next: WriteBuffer::default(), disk_full: DiskFullLog::default() }
+        Writer {
+            shared,
+            active,
+            len,
+            full,
+            retry_len: 0,
+            was_tight: false,
+            next: WriteBuffer::default(),
+            disk_full: DiskFullLog::default(),
+        }
     }
 
     /// Runs until the queue is closed or a fatal error occurs.
@@ -88,25 +103,32 @@ impl Writer {
         if items.is_empty() {
             return Ok(());
         }
-        let bytes = items.iter().map(Item::bytes).sum::<usize>() as u64;
+        let (mut bytes, space) = (size_of_group(&items), Space::of(&self.shared));
+        if !std::mem::replace(&mut self.was_tight, space.is_tight()) && self.was_tight {
+            self.shared.housekeeping.notify_one();
+        }
+        let full = if space.is_low() { self.full / SMALL_SEGMENT_DIVISOR } else { self.full };
+        let is_due = self.len >= full || self.needs_compaction(space);
         // Always try to roll for a group that does not fit, or it would be rejected for ever.
-        if self.len >= self.full || self.len + bytes > MAX_OFFSET {
+        if (is_due && self.len >= self.retry_len) || self.len + bytes > MAX_OFFSET {
             match self.roll() {
                 Ok(()) => {}
                 // The old segment can still take the group if there is room for it.
                 Err(Failure::Refused(error)) => {
                     tracing::warn!(%error, "cannot start a new segment; continuing in the current one");
                     // Postpone the next attempt, because building a snapshot is expensive.
-                    self.full = self.len + u64::from(self.shared.options.segment_bytes / 16);
+                    self.retry_len = self.len + u64::from(self.shared.options.segment_bytes / 16);
                 }
                 Err(Failure::Fatal(error)) => return Err(fail(items, error)),
             }
         }
-        if let Some(error) = self.lacks_space(bytes) {
-            items = self.refuse_batches(items, &error);
+        for priority in Priority::ALL {
+            let Some(error) = space.refusal(bytes, priority) else { break };
+            self.refuse_batches(&mut items, priority, &error);
             if items.is_empty() {
                 return Ok(());
             }
+            bytes = size_of_group(&items);
         }
         match self.write_items(&items) {
             Ok(offsets) => {
@@ -115,40 +137,33 @@ impl Writer {
                 self.apply(placed.collect())
             }
             Err(Failure::Refused(error)) => {
-                let rest = self.refuse_batches(items, &error);
-                fail(rest, error);
+                self.refuse_batches(&mut items, Priority::Freeing, &error);
+                fail(items, error);
                 Ok(())
             }
             Err(Failure::Fatal(error)) => Err(fail(items, error)),
         }
     }
 
-    /// Returns an error if writing `bytes` would use the reserved disk space.
-    fn lacks_space(&self, bytes: u64) -> Option<StoreError> {
-        let reserve = self.shared.options.reserve_bytes;
-        // If the free space is unknown, let the write itself fail.
-        let free = self.shared.disk.free_space().ok()?;
-        (free < bytes.saturating_add(reserve)).then(|| {
-            StoreError::DiskFull(format!(
-                "{free} bytes are free and {reserve} are kept for trims and checkpoints; trim or delete streams, \
-                 or give it more space"
-            ))
-        })
+    /// Whether the active segment must be sealed, so that compaction can return the space of its dead batches.
+    fn needs_compaction(&self, space: Space) -> bool {
+        // Both the copy and the next segment begin with snapshots.
+        let snapshots = 2 * self.shared.start_len.load(Ordering::Relaxed);
+        space.is_tight()
+            && space.justifies_copy(self.len, self.shared.segments.live_bytes(self.active.slot) + snapshots)
     }
 
-    /// Fails the batches among `items`; returns the rest.
-    fn refuse_batches(&self, items: Vec<Item>, error: &StoreError) -> Vec<Item> {
-        if items.iter().any(|item| matches!(item, Item::Batch(_))) {
-            self.disk_full.refused(error);
-        }
-        let mut rest = Vec::new();
-        for item in items {
-            match item {
-                Item::Batch(batch) => batch.shard.fail_generation(batch.generation, error),
-                Item::Control(_) => rest.push(item),
+    /// Fails and removes the batches up to a priority, and with them all pending batches of their shards.
+    fn refuse_batches(&self, items: &mut Vec<Item>, up_to: Priority, error: &StoreError) {
+        for item in items.iter() {
+            if let Item::Batch(batch) = item
+                && batch.priority <= up_to
+            {
+                self.disk_full.refused(error);
+                batch.shard.fail_generation(batch.generation, error);
             }
         }
-        rest
+        items.retain(is_wanted);
     }
 
     /// Writes and syncs; returns the offset of each frame.
@@ -220,7 +235,9 @@ impl Writer {
         for PendingFrame { item, offset } in group {
             match item {
                 Item::Batch(batch) => {
-                    self.disk_full.stored();
+                    if batch.priority == Priority::Normal {
+                        self.disk_full.stored();
+                    }
                     self.apply_batch(&batch, offset);
                 }
                 Item::Control(item) => {
@@ -312,10 +329,11 @@ impl Writer {
         }
     }
 
-    /// Starts a new segment if the active one has no live batches and is large enough to be worth removing.
+    /// Starts a new segment if the active one is worth removing, or must be compacted.
     fn leave_dead_segment(&mut self) -> Result<()> {
         let worth = u64::from(self.shared.options.segment_bytes / 16);
-        if self.len > worth && self.shared.segments.is_dead(self.active.slot) {
+        let is_dead = self.shared.segments.live_bytes(self.active.slot) == 0;
+        if (self.len > worth && is_dead) || self.needs_compaction(Space::of(&self.shared)) {
             match self.roll() {
                 Ok(()) => return Ok(()),
                 Err(Failure::Refused(error)) => {
@@ -353,7 +371,7 @@ impl Writer {
             Ok((segment, len)) => {
                 self.shared.segments.seal(self.active.slot, self.len);
                 self.active = segment;
-                self.len = len;
+                (self.len, self.retry_len) = (len, 0);
                 self.full = full_length(&self.shared, needed);
                 self.shared.housekeeping.notify_one();
                 Ok(())
@@ -457,6 +475,10 @@ pub fn create_segment(
 /// The body of the first frame of a new log.
 pub fn empty_snapshot() -> Vec<u8> {
     encode_snapshot(std::iter::empty())
+}
+
+fn size_of_group(items: &[Item]) -> u64 {
+    items.iter().map(Item::bytes).sum::<usize>() as u64
 }
 
 fn is_wanted(item: &Item) -> bool {

@@ -8,7 +8,7 @@ use super::{
     Appended, Expect, Guard, Lag, LogStats, LogStore, Lsn, MetaStore, MetaWatch, MissingReplicas, NewBatch,
     ReadChunk, ReadLimits, Result, ShardId, ShardSpec, TailWatch, Versioned, Written,
 };
-use crate::condition::AppendCondition;
+use crate::condition::{AppendCondition, Priority};
 use crate::named_producer::NamedPosition;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -145,6 +145,10 @@ impl LogStore for LinkedLog {
         condition: AppendCondition,
     ) -> Result<Appended> {
         self.gate.through("appending", self.log.append_if(shard, batch, condition)).await
+    }
+
+    fn room(&self, shard: ShardId, priority: Priority) -> Option<u64> {
+        self.log.room(shard, priority)
     }
 
     fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {

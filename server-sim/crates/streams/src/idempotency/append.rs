@@ -63,7 +63,7 @@ impl Streams {
             return Ok(find_repeat(log, shard, batch).await?.map_or(refused, AnnotatedAppend::Stored));
         }
         let Some(keys) = KeyedBatch::new(&annotations) else {
-            let condition = AppendCondition { skipped_sequences, keys: KeyCondition::Always };
+            let condition = AppendCondition { skipped_sequences, ..AppendCondition::default() };
             return Ok(AnnotatedAppend::Stored(log.append_if(shard, batch, condition).await?));
         };
         KeyedAppend { streams: self, stream: &stream, log, shard, batch, skipped_sequences, keys }.run().await
@@ -97,7 +97,11 @@ impl KeyedAppend<'_> {
             }
             let checked = known.through();
             let keys = KeyCondition::UnusedAfter(checked, fingerprints.clone());
-            let condition = AppendCondition { skipped_sequences: self.skipped_sequences, keys };
+            let condition = AppendCondition {
+                skipped_sequences: self.skipped_sequences,
+                keys,
+                ..AppendCondition::default()
+            };
             let mut append = self.log.append_if(self.shard, self.batch.clone(), condition);
             // The first poll fixes the batch's place in the shard.
             let early = (&mut append).now_or_never();

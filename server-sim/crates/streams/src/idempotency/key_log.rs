@@ -6,6 +6,7 @@ use super::keyed_batch::{KeyPage, KeyedBatch};
 use super::scan::KeyScan;
 use crate::error::Result;
 use crate::stream::{Stream, Streams};
+use hstream_store::condition::Priority;
 use hstream_store::{Lsn, NewBatch, ReadLimits, ShardId, concurrently};
 use prost::Message as _;
 use tonic::Code;
@@ -62,12 +63,14 @@ impl Streams {
         if page.through >= up_to {
             return Ok(());
         }
+        // A trim removes more than the keys that it saves.
+        let priority = if is_checkpoint { Priority::Normal } else { Priority::Freeing };
         while page.through < up_to {
             let (batches, through) = self.keys_after(shard, page.through, &mut scan).await?;
             for batch in batches.into_iter().take_while(|batch| batch.lsn <= up_to) {
                 let added = batch.encoded_len() + PAGE_OVERHEAD;
                 if bytes > 0 && bytes + added > max_bytes {
-                    self.write_page(shard, &std::mem::take(&mut page)).await?;
+                    self.write_page(shard, &std::mem::take(&mut page), priority).await?;
                     bytes = 0;
                 }
                 (page.through, bytes) = (batch.lsn, bytes + added);
@@ -75,7 +78,7 @@ impl Streams {
             }
             page.through = through.min(up_to);
         }
-        if bytes > 0 || is_checkpoint { self.write_page(shard, &page).await } else { Ok(()) }
+        if bytes > 0 || is_checkpoint { self.write_page(shard, &page, priority).await } else { Ok(()) }
     }
 
     /// Returns the next keys after an LSN, and the LSN up to which they are complete. Beyond the index, it uses `scan`.
@@ -114,9 +117,9 @@ impl Streams {
         Ok(last.and_then(|last| KeyPage::decode(last.bytes).ok()).map_or(0, |page| page.through))
     }
 
-    async fn write_page(&self, shard: ShardId, page: &KeyPage) -> Result<()> {
+    async fn write_page(&self, shard: ShardId, page: &KeyPage, priority: Priority) -> Result<()> {
         let batch = NewBatch { bytes: page.encode_to_vec().into(), records: 1, producer: None };
-        self.uncounted_log().append(self.prepare_key_log(shard).await?, batch).await?;
+        self.uncounted_log().append_if(self.prepare_key_log(shard).await?, batch, priority.into()).await?;
         Ok(())
     }
 }

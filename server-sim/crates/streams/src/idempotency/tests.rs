@@ -261,9 +261,19 @@ async fn keys_outlive_trims_size_limits_and_crashes() {
 async fn a_trim_of_a_full_store_saves_the_keys_afterwards() {
     let (world, node) = World::start().await;
     append(&node, &format!("a {}", "-".repeat(900_000))).await;
-    world.disk.set_capacity(Some(world.disk.used() + RESERVE_BYTES - 300_000));
+    world.disk.set_capacity(Some(world.disk.used() + RESERVE_BYTES / 2 - 100_000));
     assert!(place(&node, "s", "b").await.is_err());
     trim_all(&*world.node().await).await;
+    assert_eq!(append(&*world.node().await, "a b").await, "b");
+}
+
+#[tokio::test]
+async fn a_trim_that_leaves_the_store_full_saves_the_keys_in_the_reserve() {
+    let (world, node) = World::start().await;
+    append(&node, "a").await;
+    world.disk.set_capacity(Some(world.disk.used() + RESERVE_BYTES - 100_000));
+    trim_all(&node).await;
+    world.disk.set_capacity(None);
     assert_eq!(append(&*world.node().await, "a b").await, "b");
 }
 

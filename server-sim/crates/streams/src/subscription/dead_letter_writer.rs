@@ -7,6 +7,7 @@ use super::dispatch::MAX_REREAD_BYTES;
 use super::live::LiveSubscription;
 use futures::future::{OptionFuture, join_all};
 use hstream_records::internal::read_bytes;
+use hstream_store::condition::Priority;
 use hstream_store::{Lsn, ReadLimits, ShardId, StoreError, StoredBatch};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -143,7 +144,8 @@ impl LiveSubscription {
 
     /// Appends a batch of dead letters, settles their originals and returns their number.
     async fn append_output(&self, Output { shard, batch, origins }: Output) -> Result<u64, StoreError> {
-        self.log.append(shard, batch).await?;
+        // The originals hold all later records, so a full store must take their dead letters.
+        self.log.append_if(shard, batch, Priority::Progress.into()).await?;
         let mut state = self.state();
         let records = origins.into_iter().map(|(shard, lsn, indexes)| state.gone(shard, lsn, indexes)).sum();
         self.stats.count_dead_letters(records);

@@ -8,7 +8,7 @@ use super::frame_header::{self, Frame, FrameHeader};
 use super::frame_keys::{FINGERPRINT_BYTES, FrameKeys};
 use super::lsn::{self, MAX_FRAME_BATCHES};
 use super::precondition::AppendStreak;
-use hstream_store::condition::{AppendCondition, RecentKeys};
+use hstream_store::condition::{AppendCondition, Priority, RecentKeys};
 use hstream_store::producer_table::{ProducerLimits, ProducerTable, StampOutcome};
 use hstream_store::{Appended, Lsn, NewBatch, ProducerStamp, Result, StampError, StoreError};
 use std::collections::VecDeque;
@@ -118,6 +118,8 @@ pub struct FrameBatches {
     pub batches: Vec<frame_header::Batch>,
     pub bodies: Vec<bytes::Bytes>,
     pub keys: FrameKeys,
+    /// The lowest priority of the batches.
+    pub priority: Priority,
     /// When the first batch was queued.
     pub since: Instant,
 }
@@ -321,7 +323,13 @@ impl Writer {
             self.requeue(limits, time_ms);
         }
         let since = self.line.front()?.since;
-        let mut load = FrameBatches { batches: Vec::new(), bodies: Vec::new(), keys: FrameKeys::None, since };
+        let mut load = FrameBatches {
+            batches: Vec::new(),
+            bodies: Vec::new(),
+            keys: FrameKeys::None,
+            priority: Priority::Freeing,
+            since,
+        };
         let (mut body_bytes, mut header_bytes, mut fingerprints, mut has_room) = (0, 0, Vec::new(), true);
         for waiting in self.line.iter().take(MAX_FRAME_BATCHES) {
             let own: &[u32] = waiting.condition.fingerprints().map_or(&[], |own| own);
@@ -334,6 +342,7 @@ impl Writer {
                 break;
             }
             has_room = fits;
+            load.priority = load.priority.min(waiting.condition.priority);
             fingerprints.extend_from_slice(own);
             load.batches.push(frame_header::Batch {
                 len: u32::try_from(waiting.batch.bytes.len()).unwrap_or(u32::MAX),

@@ -129,8 +129,13 @@ fn stamps_stored_by_other_nodes_apply_at_once() {
     assert!(offer(&mut writer, 1, 1).is_err());
     let stamp = Some(ProducerStamp { id: 1, epoch: 0, sequence: 0 });
     let batch = frame_header::Batch { len: 1, crc: 0, records: 1, stamp };
-    let theirs =
-        FrameBatches { batches: vec![batch], bodies: vec![], keys: FrameKeys::None, since: Instant::now() };
+    let theirs = FrameBatches {
+        batches: vec![batch],
+        bodies: vec![],
+        keys: FrameKeys::None,
+        priority: Priority::Normal,
+        since: Instant::now(),
+    };
     writer.observe(4, Some(&frame(99, theirs)), false, false);
     let _next = wait(&mut writer, 1, 1);
     assert!(matches!(offer(&mut writer, 1, 0), Ok(Admission::Known(known)) if known.lsn == lsn(4, 0)));
@@ -157,8 +162,13 @@ fn unstamped_batch_with_an_unknown_outcome_is_not_resent() {
     start_frame(&mut writer, 7).unwrap();
     let behind = wait(&mut writer, 0, 0);
     let batch = frame_header::Batch { len: 1, crc: 0, records: 1, stamp: None };
-    let theirs =
-        FrameBatches { batches: vec![batch], bodies: vec![], keys: FrameKeys::None, since: Instant::now() };
+    let theirs = FrameBatches {
+        batches: vec![batch],
+        bodies: vec![],
+        keys: FrameKeys::None,
+        priority: Priority::Normal,
+        since: Instant::now(),
+    };
     writer.observe(9, Some(&frame(99, theirs)), false, true);
     writer.requeue(&ProducerLimits::default(), 5);
     assert!(matches!(answer(plain), Some(Err(StoreError::Unreachable(_)))));

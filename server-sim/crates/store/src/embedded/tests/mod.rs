@@ -10,6 +10,7 @@ mod kill;
 mod meta;
 mod opening;
 mod producers;
+mod reserve;
 mod transfer;
 
 use super::{EmbeddedOptions, EmbeddedStore};

@@ -3,7 +3,9 @@
 use super::*;
 use futures::StreamExt as _;
 use futures::channel::mpsc::UnboundedSender;
+use futures::future::BoxFuture;
 use hstream_records::encoder::Batch;
+use hstream_store::condition::{AppendCondition, Priority};
 use hstream_store::{Appended, Layer, Layered, Lsn, NewBatch, ReadChunk, ReadLimits, ShardId};
 use hstream_testkit::{HANG_TIMEOUT, eventually};
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
@@ -25,10 +27,18 @@ impl Layer for Meter {
         &self.log
     }
 
-    async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended, StoreError> {
-        drop(self.gate.lock().await);
-        self.appends.fetch_add(1, Ordering::SeqCst);
-        self.log.append(shard, batch).await
+    fn append_if(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> BoxFuture<'_, Result<Appended, StoreError>> {
+        assert_eq!(condition.priority, Priority::Progress);
+        Box::pin(async move {
+            drop(self.gate.lock().await);
+            self.appends.fetch_add(1, Ordering::SeqCst);
+            self.log.append_if(shard, batch, condition).await
+        })
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk, StoreError> {
