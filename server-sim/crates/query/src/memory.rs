@@ -7,7 +7,7 @@ use crate::engine::SqlError;
 use crate::engine::cause::Cause;
 use crate::eviction::{Evictable, evict_largest};
 use hstream_records::internal::MemoryPool;
-use hstream_store::memory::{self, MemoryLimit};
+use hstream_store::memory::{self, LASTING, MemoryLimit};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -28,11 +28,15 @@ const SAMPLE_LIFETIME: Duration = Duration::from_millis(100);
 const TABLE_GROWTH_SHARE: usize = 8;
 /// A smaller allocation is not checked in advance, because the reserve covers it.
 const MIN_CHECKED_BYTES: usize = 1 << 20;
+/// The lowest supported memory limit.
+const MIN_LIMIT_BYTES: usize = 128 << 20;
 
 /// The estimated state of all holders, and of the statements and the tables among them.
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
 static STATEMENT_BYTES: AtomicUsize = AtomicUsize::new(0);
 static TABLE_BYTES: AtomicUsize = AtomicUsize::new(0);
+/// The size of the tables and queries of this node once all are restored.
+static EXPECTED_BYTES: AtomicUsize = AtomicUsize::new(0);
 static RELEASED_BYTES: AtomicU64 = AtomicU64::new(0);
 static REFUSALS: AtomicU64 = AtomicU64::new(0);
 
@@ -80,15 +84,29 @@ pub struct MemoryUsage {
 }
 
 impl MemoryUsage {
-    /// Measures the process.
+    /// Measures the process, which also updates the memory that ack windows and idempotency keys may use.
     pub fn now() -> MemoryUsage {
         let (limit, held) = (memory::limit(), HELD_BYTES.load(Ordering::Relaxed));
         let measured = memory::used_bytes(limit.counts_mappings).unwrap_or(held + held / 2);
+        let used_bytes = measured + reserved_bytes(limit);
+        let states = held.saturating_sub(STATEMENT_BYTES.load(Ordering::Relaxed));
+        let awaited = EXPECTED_BYTES.load(Ordering::Relaxed).saturating_sub(states);
+        // Between the ceilings of running and of recovering states. Like placement, it doubles an estimate.
+        let lasting_ceiling = limit.bytes.saturating_sub(reserve(limit.bytes) / 8 * 7);
+        LASTING.adjust(used_bytes + 2 * awaited, lasting_ceiling, states + awaited);
         MemoryUsage {
             limit,
-            used_bytes: measured + reserved_bytes(limit),
+            used_bytes,
             released_bytes: RELEASED_BYTES.load(Ordering::Relaxed),
             refusals: REFUSALS.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Sets the size of all states that should run on this node. Ack windows and idempotency keys leave room for those
+    /// that are not restored yet.
+    pub fn expect_states(bytes: usize) {
+        if EXPECTED_BYTES.swap(bytes, Ordering::Relaxed) != bytes {
+            MemoryUsage::now();
         }
     }
 
@@ -112,9 +130,9 @@ impl MemoryUsage {
         }
     }
 
-    /// Returns the memory beyond [`MemoryUsage::free_bytes`] that restoring a table may use.
+    /// Returns the memory beyond [`MemoryUsage::free_bytes`] that restoring a table may use on any node.
     pub fn table_recovery_bytes() -> usize {
-        let of = |holder| ceiling(memory::limit().bytes, holder, usize::MAX);
+        let of = |holder| ceiling(MIN_LIMIT_BYTES, holder, usize::MAX);
         of(Holder::TableRecovery) - of(Holder::Query)
     }
 
@@ -131,7 +149,12 @@ impl MemoryUsage {
 
     /// Returns the memory that is left for a state of this size.
     pub(crate) fn room(&self, holder: Holder, bytes: usize) -> usize {
-        ceiling(self.limit.bytes, holder, bytes).saturating_sub(self.used_bytes)
+        // Stored schedules and keys are loaded even beyond their allowance, as after a failover.
+        let excused = match holder {
+            Holder::TableRecovery => LASTING.bytes().min(reserve(self.limit.bytes) / 4),
+            _ => 0,
+        };
+        (ceiling(self.limit.bytes, holder, bytes) + excused).saturating_sub(self.used_bytes)
     }
 
     /// Returns the memory that is left for short-lived buffers.
@@ -198,7 +221,6 @@ fn is_small(limit: usize, bytes: usize) -> bool {
 /// The reserve above it is for requests, responses and the rows of running steps. Small states may use half of it, so
 /// that they continue when a large one has taken all that it can.
 fn ceiling(limit: usize, holder: Holder, bytes: usize) -> usize {
-    let reserve = ((32 << 20) + limit / 8).min(1 << 30);
     let quarters = match holder {
         Holder::TableRecovery => 2,
         // Many small tables must leave room for their reads.
@@ -208,7 +230,11 @@ fn ceiling(limit: usize, holder: Holder, bytes: usize) -> usize {
         Holder::Query | Holder::Table => 4,
         Holder::Statement => 5,
     };
-    limit.saturating_sub(reserve / 4 * quarters)
+    limit.saturating_sub(reserve(limit) / 4 * quarters)
+}
+
+fn reserve(limit: usize) -> usize {
+    ((32 << 20) + limit / 8).min(1 << 30)
 }
 
 /// The share of the node's memory that one state has. Dropping it releases the share.
@@ -268,8 +294,8 @@ impl StateMemory {
     }
 
     pub(crate) fn has_room(&self) -> bool {
-        let MemoryUsage { limit, used_bytes, .. } = MemoryUsage::now();
-        used_bytes <= ceiling(limit.bytes, self.holder, self.bytes)
+        let usage @ MemoryUsage { limit, .. } = MemoryUsage::now();
+        usage.room(self.holder, self.bytes) > 0
             && (is_small(limit.bytes, self.bytes)
                 || self.holder.is_table()
                 || reserved_bytes(limit) <= mappable_bytes(limit))

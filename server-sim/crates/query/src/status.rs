@@ -71,6 +71,8 @@ struct LiveStatus {
     fullness: watch::Sender<Option<Fullness>>,
     /// The shard of the journal, and the positions that it has.
     journalled: Mutex<Option<(ShardId, Positions)>>,
+    /// The journal entries that take more MiB to unpack than all later ones, with that number.
+    large_entries: Mutex<Vec<(Lsn, usize)>>,
     is_finished: AtomicBool,
     initial_results: OnceLock<u64>,
     /// Changes once per run, when the run is healthy.
@@ -132,6 +134,25 @@ impl QueryStats {
     #[doc(hidden)]
     pub fn journalled(&self, journal: ShardId) -> Option<Positions> {
         self.0.journalled.lock().clone().filter(|known| known.0 == journal).map(|known| known.1)
+    }
+
+    /// Internal. Returns the memory that a replay needs to unpack the largest entry of the journal.
+    #[doc(hidden)]
+    pub fn unpack_bytes(&self) -> usize {
+        self.0.large_entries.lock().first().map_or(0, |(_, mebibytes)| mebibytes << 20)
+    }
+
+    /// Notes an entry of the journal, which takes `bytes` to unpack.
+    pub(crate) fn note_entry(&self, lsn: Lsn, bytes: usize) {
+        if let mebibytes @ 1.. = bytes >> 20 {
+            let mut entries = self.0.large_entries.lock();
+            entries.retain(|(_, earlier)| *earlier > mebibytes);
+            entries.push((lsn, mebibytes));
+        }
+    }
+
+    pub(crate) fn forget_entries_before(&self, first: Lsn) {
+        self.0.large_entries.lock().retain(|(lsn, _)| *lsn >= first);
     }
 
     /// Internal. Sets what an earlier owner has reported. It is shown until a run has restored the state.

@@ -1,6 +1,6 @@
 //! The status report of a query, which its owner stores for other nodes to read.
 
-use super::shortage::{Full, SPARE_BYTES, Shortage};
+use super::shortage::{Demand, Full, SPARE_BYTES, Shortage};
 use crate::store::{Lsn, ShardId, StoreError, now_ms};
 use crate::stream::holds::RemovedUnread;
 use crate::task::{Activity, DesiredState, Intent, Status};
@@ -33,6 +33,9 @@ pub struct Report {
     pub positions: Vec<(ShardId, Lsn)>,
     /// Size of the query's state in bytes.
     pub held_bytes: u64,
+    /// The memory that a replay needs for the largest entry of the journal, if that is significant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unpack_bytes: Option<u64>,
     /// The warnings about the statement, such as a field that no record has had.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
@@ -116,6 +119,7 @@ impl Report {
             dropped,
             positions: now.positions.into_iter().collect(),
             held_bytes: now.held_bytes as u64,
+            unpack_bytes: Some(stats.unpack_bytes() as u64).filter(|bytes| *bytes > 0),
             warnings: stats.warnings(),
             notices: stats.notices(),
             holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
@@ -150,10 +154,15 @@ impl Report {
             || self.full != other.full
             // Placement needs the approximate size.
             || self.held_bytes.abs_diff(other.held_bytes) > (self.held_bytes / 8).max(SPARE_BYTES)
+            || self.demand().bytes().abs_diff(other.demand().bytes()) > (self.demand().bytes() / 4).max(2 * SPARE_BYTES)
             || self.warnings != other.warnings
             || self.notices != other.notices
             || self.build != other.build
             || !self.dropped.keys().eq(other.dropped.keys())
+    }
+
+    pub(in crate::query) fn demand(&self) -> Demand {
+        Demand { held_bytes: self.held_bytes, unpack_bytes: self.unpack_bytes.unwrap_or(0) }
     }
 
     pub fn encode(&self) -> Result<Bytes, StoreError> {

@@ -8,6 +8,29 @@ use serde::{Deserialize, Serialize};
 pub(in crate::query) const SPARE_BYTES: u64 = 4 << 20;
 /// A query that lacked memory stays stopped for at least this long.
 const MIN_STOP_MS: u64 = 5000;
+/// A smaller state is restored so quickly that it neither waits for others nor delays them.
+const SMALL_STATE_BYTES: u64 = 1 << 20;
+
+/// The sizes that determine the memory for restoring a query.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::query) struct Demand {
+    /// The estimated state.
+    pub held_bytes: u64,
+    /// The buffers for the largest entry of the journal. A large node writes large entries.
+    pub unpack_bytes: u64,
+}
+
+impl Demand {
+    /// Returns the free memory in which the query can be expected to start. Estimates are too low, and a state needs
+    /// room to grow, which the buffers may use.
+    pub fn bytes(self) -> u64 {
+        self.held_bytes + self.held_bytes.max(self.unpack_bytes) + SPARE_BYTES
+    }
+
+    pub fn is_large(self) -> bool {
+        self.held_bytes > SMALL_STATE_BYTES
+    }
+}
 
 /// A table that cannot grow.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

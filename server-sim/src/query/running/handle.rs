@@ -2,6 +2,7 @@
 
 use super::context::QueryContext;
 use super::run_loop::RunLoop;
+use super::starvation::Origin;
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
@@ -111,6 +112,7 @@ impl QueryHandle {
         let (progress, stats) = (Arc::new(Progress::after(earlier)), QueryStats::default());
         let stored = self.context.catalog.read().report(&self.id).cloned().unwrap_or_default();
         stats.inherit(stored.held_bytes as usize, stored.full.as_ref().map(|full| full.limit()));
+        let origin = Origin::note(&stored, progress.status().revision, self.context.ownership.me());
         let shortage = Arc::new(OnceLock::new());
         let (view_reads, asked) = mpsc::channel(MAX_QUEUED_VIEW_READS);
         let runs = |stop_signal| {
@@ -128,7 +130,7 @@ impl QueryHandle {
                 hold: self.hold.clone(),
                 table: self.table.clone(),
             }
-            .run_all(pause, stored.shortage)
+            .run_all(pause, origin)
         };
         let runner = Runner::start(claim.clone(), progress.clone(), runs);
         let running =

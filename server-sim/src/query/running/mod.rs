@@ -6,6 +6,7 @@ pub(super) mod followed_tables;
 pub(super) mod handle;
 pub(super) mod held_streams;
 pub(super) mod manager;
+mod moves;
 mod outdated_copies;
 pub(super) mod paused_start;
 pub(super) mod positions;

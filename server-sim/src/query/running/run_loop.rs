@@ -2,7 +2,7 @@
 
 use super::captured_tables::TableSource;
 use super::context::QueryContext;
-use super::starvation;
+use super::starvation::{self, Origin};
 use crate::auth::Tokens;
 use crate::cluster::ownership::Claim;
 use crate::query::definitions::definition::{Definition, Source, Target};
@@ -96,8 +96,7 @@ impl From<SqlError> for RunError {
 }
 
 impl RunLoop {
-    /// `earlier` is the lack of memory for which the query had stopped.
-    pub async fn run_all(mut self, mut pause: Duration, earlier: Option<Shortage>) {
+    pub(super) async fn run_all(mut self, mut pause: Duration, origin: Origin) {
         let mut failures = self.progress.status().failures;
         // Whether the query's token lacked a right after the last run.
         let mut is_denied = false;
@@ -141,7 +140,8 @@ impl RunLoop {
             failures = if health.has_changed().unwrap_or(false) { 1 } else { failures.saturating_add(1) };
             let is_final = tries.is_some_and(|tries| failures > tries);
             if is_shortage && is_final {
-                let shortage = starvation::shortage(&definition, &self.stats, earlier, was_evicted).await;
+                let shortage =
+                    starvation::shortage(&self.context, &definition, &self.stats, origin, was_evicted).await;
                 why = format!("{why}; {}", shortage.outlook());
                 self.shortage.get_or_init(|| shortage);
             }

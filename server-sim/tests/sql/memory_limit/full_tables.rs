@@ -62,6 +62,38 @@ async fn a_full_table_refuses_growth_takes_deletions_and_loses_no_stored_row() {
     eventually("the waiting rows are applied", TIMEOUT, is_whole).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn schedules_leave_a_full_table_the_memory_to_restart() {
+    let post = async |server: &Server, path: &str, body: &str| {
+        let head = format!("content-type: application/json\r\ncontent-length: {}", body.len());
+        server.http(&format!("POST /v1/{path} HTTP/1.0\r\n{head}\r\n\r\n{body}")).await
+    };
+    let fill_schedule = async |server: &Server| {
+        let is_full = async || {
+            post(server, "subscriptions/jobs/fetch", r#"{"wait_ms": 200}"#).await;
+            let metrics = server.http("GET /metrics HTTP/1.0\r\n\r\n").await;
+            metrics.contains(r#"memory_full{subscription="jobs",stream="jobs"} 1"#).then_some(())
+        };
+        eventually("the schedule stops growing", TIMEOUT, is_full).await;
+    };
+    let folder = TempDir::new().unwrap();
+    let server = Server::start(&folder, CAP, &[]).await;
+    let applied = server.overfill().await;
+    post(&server, "queues", r#"{"name": "jobs"}"#).await;
+    // Without the table, one subscription has room for 157,000.
+    let jobs = json!(vec![json!({"data": "", "delay_ms": 86_400_000}); 5000]).to_string();
+    for _ in 0..30 {
+        assert!(post(&server, "streams/jobs/records", &jobs).await.contains(r#""stored":5000"#));
+    }
+    fill_schedule(&server).await;
+    server.process.kill().unwrap();
+
+    let server = Server::start(&folder, CAP, &[]).await;
+    fill_schedule(&server).await;
+    server.run("DELETE FROM big WHERE u = 1").await;
+    assert_eq!(server.count(&format!("big WHERE u < {applied}")).await, applied - 1);
+}
+
 mod extended {
     use super::*;
 

@@ -2,6 +2,7 @@
 
 mod full_tables;
 mod many_readers;
+mod moves;
 
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};

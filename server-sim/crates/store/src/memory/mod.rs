@@ -4,9 +4,11 @@
 
 mod allocator;
 mod cgroup;
+mod lasting;
 mod limit;
 mod usage;
 
 pub use allocator::{configure_allocator, release_free_memory};
+pub use lasting::{LASTING, LastingMemory};
 pub use limit::{LimitSource, MemoryLimit, limit, scaled, set_limit};
 pub use usage::used_bytes;

@@ -3,6 +3,7 @@
 //! A stream may use a multiple of the memory that is still free. One stream can therefore use most of it, but never
 //! all.
 
+use hstream_store::memory::LASTING;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -58,8 +59,18 @@ impl StreamShare {
         self.memory.limit.saturating_sub(others) / (factor + 1) * factor
     }
 
+    /// New keys must also fit beside tables and views. If one stream has taken that room, the others share a quarter
+    /// more.
+    fn limit_for_new(&self) -> usize {
+        let of_node = self.memory.used.load(Relaxed);
+        let (allowance, others) =
+            (LASTING.allowance(of_node), of_node.saturating_sub(self.used.load(Relaxed)));
+        let late_share = allowance.saturating_add(allowance / 4).saturating_sub(others) / 2;
+        self.limit(NEW_KEYS_FACTOR).min(allowance.saturating_sub(others).max(late_share))
+    }
+
     pub(super) fn admits_new(&self, bytes: usize) -> bool {
-        self.used.load(Relaxed) + bytes <= self.limit(NEW_KEYS_FACTOR)
+        self.used.load(Relaxed) + bytes <= self.limit_for_new()
     }
 
     /// Reserves memory for stored keys. Returns false if too little is free.
@@ -68,19 +79,21 @@ impl StreamShare {
         if fits {
             self.used.fetch_add(bytes, Relaxed);
             self.memory.used.fetch_add(bytes, Relaxed);
+            LASTING.change(0, bytes);
         }
         fits
     }
 
     pub(super) fn release(&self, bytes: usize) {
         self.memory.used.fetch_sub(bytes, Relaxed);
+        LASTING.change(bytes, 0);
         self.used.fetch_sub(bytes, Relaxed);
     }
 
     pub(super) fn usage(&self) -> KeyUsage {
         KeyUsage {
             bytes: self.used.load(Relaxed),
-            limit_bytes: self.limit(NEW_KEYS_FACTOR),
+            limit_bytes: self.limit_for_new(),
             duplicates: self.duplicates.load(Relaxed),
             refusals: self.refusals.load(Relaxed),
         }

@@ -2,7 +2,7 @@
 //!
 //! Scheduled, delayed and held-back records do not count towards `maxUnackedRecords`, so only these limits bound them.
 
-use hstream_store::memory::{limit, scaled};
+use hstream_store::memory::{LASTING, limit, scaled};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 
@@ -12,7 +12,8 @@ static GUARANTEED_BYTES: LazyLock<usize> = LazyLock::new(|| scaled(256 << 10));
 static SMALL_BYTES: LazyLock<usize> = LazyLock::new(|| scaled(16 << 20));
 /// A subscription reads no further records beyond this.
 static MAX_SUBSCRIPTION_BYTES: LazyLock<usize> = LazyLock::new(|| (*MAX_NODE_BYTES / 4 * 3).min(384 << 20));
-/// Beyond this, subscriptions read no further records unless they are small. The small ones get a quarter more.
+/// Beyond this, subscriptions read no further records unless they are small. The small ones get a quarter more. Tables
+/// and views can leave less.
 static MAX_NODE_BYTES: LazyLock<usize> = LazyLock::new(|| (limit().bytes / 4).min(1 << 30));
 
 /// The memory of all ack windows of a node.
@@ -36,6 +37,7 @@ impl WindowMemory {
         if from != to {
             self.bytes = self.bytes + to - from;
             self.node.0.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
+            LASTING.change(from, to);
         }
     }
 
@@ -44,10 +46,13 @@ impl WindowMemory {
     }
 
     fn is_below(&self, percent: usize) -> bool {
+        if self.bytes < *GUARANTEED_BYTES / 100 * percent {
+            return true;
+        }
         let quarters = if self.bytes < *SMALL_BYTES / 100 * percent { 5 } else { 4 };
-        self.bytes < *GUARANTEED_BYTES / 100 * percent
-            || (self.bytes < *MAX_SUBSCRIPTION_BYTES / 100 * percent
-                && self.node.0.load(Ordering::Relaxed) < *MAX_NODE_BYTES / 400 * quarters * percent)
+        let of_node = self.node.0.load(Ordering::Relaxed);
+        self.bytes < *MAX_SUBSCRIPTION_BYTES / 100 * percent
+            && of_node < LASTING.allowance(of_node).min(*MAX_NODE_BYTES) / 400 * quarters * percent
     }
 
     /// Whether new records may enter a window.
