@@ -8,6 +8,10 @@ use std::ops::RangeInclusive;
 /// The range of a lease's duration, in milliseconds.
 pub const LEASE_MS: RangeInclusive<u64> = 1000..=600_000;
 
+/// The number of lost workers from which a record that they were running counts as crashing.
+#[doc(hidden)]
+pub const CRASHING_LOSSES: u8 = 2;
+
 /// A statement about the ids that follow, or about the session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -77,6 +81,9 @@ pub enum LeaseDirective {
     /// From the server: the consumer is idle while records are held up. The status has the reasons.
     #[doc(hidden)]
     Stuck,
+    /// From the server, with a batch: the number of consumers that were lost while they ran its records.
+    #[doc(hidden)]
+    LostWorkers(u64),
 }
 
 impl LeaseDirective {
@@ -99,7 +106,7 @@ impl LeaseDirective {
             LeaseDirective::Waited(ms) => (26, ms),
             LeaseDirective::Reclaimed => (27, 0),
             LeaseDirective::Recall => (28, 0),
-            // The workload has 29 to 35.
+            // The workload has 29 to 35, and 45.
             LeaseDirective::RedeliverOnLeaseEnd => (36, 0),
             LeaseDirective::Listen => (37, 0),
             LeaseDirective::BackoffBase(ms) => (38, ms),
@@ -108,6 +115,7 @@ impl LeaseDirective {
             LeaseDirective::StartsAfter(records) => (41, records),
             LeaseDirective::NoShard => (42, 0),
             LeaseDirective::Stuck => (43, 0),
+            LeaseDirective::LostWorkers(workers) => (44, workers),
         };
         RecordId { shard_id: 0, batch_id: argument.saturating_add(1), batch_index }
     }
@@ -139,6 +147,7 @@ impl LeaseDirective {
             41 => LeaseDirective::StartsAfter(argument),
             42 => LeaseDirective::NoShard,
             43 => LeaseDirective::Stuck,
+            44 => LeaseDirective::LostWorkers(argument),
             _ => return None,
         })
     }
@@ -182,6 +191,7 @@ mod tests {
             StartsAfter(41),
             NoShard,
             Stuck,
+            LostWorkers(44),
         ];
         for directive in of_consumers.into_iter().chain(of_servers).chain(of_scheduling) {
             let ids = [Directive::Started.entry(), id, directive.entry(), id, id];

@@ -12,6 +12,7 @@ const BUSY_LANES: u32 = 32;
 const CALL_RECORDS: u32 = 33;
 const FAILURE_COST: u32 = 34;
 const HAS_SKIPPED: u32 = 35;
+const EXCUSED_FAILURES: u32 = 45;
 
 /// The state of an application.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -61,11 +62,13 @@ pub struct Workload {
     pub failure_cost: u64,
     /// Whether records of failed calls are left to their ack timeout.
     pub has_skipped: bool,
+    /// Retries with up to this many failed attempts succeed, so they need not be divided.
+    pub excused_failures: u64,
 }
 
 impl Workload {
     /// The largest number of entries that a change takes.
-    pub const MAX_ENTRIES: usize = 7;
+    pub const MAX_ENTRIES: usize = 8;
 
     fn fields(self) -> [(u32, u64); Self::MAX_ENTRIES] {
         [
@@ -76,6 +79,7 @@ impl Workload {
             (CALL_RECORDS, self.call_records),
             (FAILURE_COST, self.failure_cost),
             (HAS_SKIPPED, u64::from(self.has_skipped)),
+            (EXCUSED_FAILURES, self.excused_failures),
         ]
     }
 
@@ -108,6 +112,7 @@ impl Workload {
                 CALL_RECORDS => self.call_records = argument,
                 FAILURE_COST => self.failure_cost = argument,
                 HAS_SKIPPED => self.has_skipped = argument > 0,
+                EXCUSED_FAILURES => self.excused_failures = argument,
                 _ => {}
             }
         }

@@ -103,6 +103,8 @@ use write_barrier::WriteBarriers;
 
 /// Extra time that `close` allows beyond its timeout, which each component enforces itself.
 const CLOSE_GRACE: Duration = Duration::from_millis(250);
+/// The least time that `close` has left after calls that may outlast its timeout.
+const CLOSE_TIME_AFTER_CALLS: Duration = Duration::from_secs(5);
 
 /// A component, such as a producer or consumer, that must be closed before its client.
 pub(crate) trait Closable: Send + Sync {
@@ -112,6 +114,11 @@ pub(crate) trait Closable: Send + Sync {
 
     /// Stops giving records to the application, without waiting. `close` follows.
     fn begin_close(&self, _timeout: Duration) {}
+
+    /// Returns a future that waits for the calls that may delay the close beyond `timeout`, if there are any.
+    fn finish_awaited_calls(&self, _timeout: Duration) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
 
     /// Returns a future that waits for running handlers, if there are any. They may still use the other components.
     fn finish_handlers(&self, _timeout: Duration) -> Option<BoxFuture<'static, ()>> {
@@ -558,17 +565,23 @@ impl Cluster {
         Ok(())
     }
 
-    async fn close_in_order(&self, timeout: Duration) -> Result<()> {
+    async fn close_in_order(&self, mut timeout: Duration) -> Result<()> {
+        let closables = || self.0.closables.lock().iter().filter_map(Weak::upgrade).collect::<Vec<_>>();
+        // Keep the components alive, so that those which a finished handler drops are still closed.
+        let (held, called) = (closables(), Instant::now());
+        if !join_all(Vec::from_iter(held.iter().filter_map(|held| held.finish_awaited_calls(timeout))))
+            .await
+            .is_empty()
+        {
+            timeout = timeout.saturating_sub(called.elapsed()).max(CLOSE_TIME_AFTER_CALLS);
+        }
         let in_order = async {
             // A second caller waits for the first.
             let _closing = self.0.closing.lock().await;
             if self.is_closed() {
                 return Ok(());
             }
-            let closables = || self.0.closables.lock().iter().filter_map(Weak::upgrade).collect::<Vec<_>>();
             let (began, mut left) = (Instant::now(), timeout);
-            // Keep the components alive, so that those which a finished handler drops are still closed.
-            let held = closables();
             let handlers: Vec<_> = held.iter().filter_map(|held| held.finish_handlers(timeout)).collect();
             if !handlers.is_empty() {
                 join_all(handlers).await;

@@ -73,6 +73,11 @@ impl Delivery {
         self.batch.delivery_count()
     }
 
+    /// Returns whether a failure makes the record a dead letter; see [`ReceivedBatch::is_last_attempt`].
+    pub fn is_last_attempt(&self) -> bool {
+        self.batch.is_last_attempt()
+    }
+
     /// Returns whether the record may have been delivered before; see [`ReceivedBatch::is_redelivered`].
     pub fn is_redelivered(&self) -> bool {
         self.batch.is_redelivered()

@@ -85,7 +85,7 @@ async fn stop_at_deadline(shared: Arc<ConsumerShared>) {
         () = ended(&shared) => {}
     }
     // If the consumer ended by itself, handlers may still be running.
-    shared.handlers.settle(deadlines.handlers).await;
+    shared.settle(deadlines).await;
 }
 
 async fn ended(shared: &ConsumerShared) {

@@ -87,12 +87,17 @@ impl HandlerTracker {
 
     /// Waits until all runs have ended, and abandons the rest at `until`.
     pub async fn settle(&self, until: Instant) {
+        self.settle_before(tokio::time::sleep_until(until)).await;
+    }
+
+    /// Like [`settle`](Self::settle), until `timeout` resolves.
+    pub async fn settle_before(&self, timeout: impl Future<Output = ()>) {
         let mut runs = self.runs.subscribe();
         tokio::select! {
             biased;
             _ = runs.wait_for(|runs| *runs == 0) => {}
             () = self.given_up.cancelled() => {}
-            () = tokio::time::sleep_until(until) => self.give_up(),
+            () = timeout => self.give_up(),
         }
     }
 

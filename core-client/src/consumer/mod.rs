@@ -26,6 +26,7 @@ mod session;
 mod settings;
 mod settlement;
 mod shared;
+mod stopping;
 mod store_check;
 mod stream;
 mod worker;
@@ -140,6 +141,12 @@ impl Closable for Handle {
 
     fn begin_close(&self, timeout: Duration) {
         begin_stop(&self.shared, timeout);
+    }
+
+    fn finish_awaited_calls(&self, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
+        let shared = Arc::clone(&self.shared);
+        let deadlines = begin_stop(&shared, timeout);
+        shared.has_awaited_call().then(|| async move { shared.settle(deadlines).await }.boxed())
     }
 
     fn finish_handlers(&self, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
@@ -452,7 +459,11 @@ async fn stopped(shared: &Arc<ConsumerShared>, deadlines: Deadlines) -> Result<S
         });
     }
     let mut report = shared.report.subscribe();
-    let report = report.wait_for(Option::is_some).await.ok().and_then(|report| *report);
+    let report = tokio::select! {
+        biased;
+        report = report.wait_for(Option::is_some) => report.ok().and_then(|report| *report),
+        interim = shared.interim_report(deadlines) => return Ok(interim),
+    };
     // If the consumer ended by itself, handlers may still be running.
     shared.handlers.settle(deadlines.handlers).await;
     report.ok_or_else(|| shared.error(ErrorKind::Closed, "stop consumer"))

@@ -475,13 +475,13 @@ impl Session {
             let requests = self.requests.clone();
             tokio::select! {
                 biased;
-                () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
+                () = shared.session_times_out(deadlines) => return End::TimedOut,
                 _ = self.control.changed() => {}
                 permit = requests.reserve(), if send_now => match permit {
                     Ok(permit) => self.send(permit, true),
                     Err(_) => return self.drain_responses().await,
                 },
-                () = shared.handlers.settle(deadlines.handlers), if !settled => {}
+                () = shared.settle(deadlines), if !settled => {}
                 () = shared.wake_session.notified(), if !send_now => {}
                 () = sleep_until(send_at), if !send_now => {}
                 () = sleep_until(awaited), if settled => {}
@@ -513,7 +513,7 @@ impl Session {
             // An empty message lets the server reassign the remaining records immediately.
             tokio::select! {
                 biased;
-                () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
+                () = shared.session_times_out(deadlines) => return End::TimedOut,
                 // If the call has already ended, its status is read below.
                 permit = self.requests.reserve() => if let Ok(permit) = permit {
                     permit.send(request_of(&shared, Message::default()));
@@ -526,7 +526,7 @@ impl Session {
         loop {
             tokio::select! {
                 biased;
-                () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
+                () = shared.session_times_out(deadlines) => return End::TimedOut,
                 arrival = self.incoming.next() => match arrival {
                     Ok(Arrival::Ended) => {
                         shared.with(|deliveries| deliveries.pending_acks.confirm_sent());

@@ -52,7 +52,7 @@ impl Deadlines {
 }
 
 /// Maximum part of the stop timeout that is reserved for closing the session.
-const MAX_LEAVE_RESERVE: Duration = Duration::from_secs(5);
+pub(super) const MAX_LEAVE_RESERVE: Duration = Duration::from_secs(5);
 
 pub(super) struct ConsumerShared {
     pub subscription: Arc<str>,

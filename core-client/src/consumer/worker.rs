@@ -358,8 +358,8 @@ async fn leave_now(shared: &ConsumerShared, mut control: watch::Receiver<Control
                 return End::Left;
             }
             tokio::select! {
-                () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
-                () = shared.handlers.settle(deadlines.handlers), if !settled => {}
+                () = shared.session_times_out(deadlines) => return End::TimedOut,
+                () = shared.settle(deadlines), if !settled => {}
                 // A later stop request may shorten the deadlines.
                 changed = control.changed() => if changed.is_err() { return End::TimedOut },
             }

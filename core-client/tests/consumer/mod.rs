@@ -2,6 +2,7 @@
 
 mod attempts;
 mod batch_limits;
+mod blame;
 mod calls;
 mod caught_up;
 mod edition;

@@ -59,6 +59,7 @@ fn section(scope: Scope) -> (&'static str, Option<OptionScope>) {
         Scope::Client => ("Clients", Some(OptionScope::Client)),
         Scope::Stream => ("Streams", Some(OptionScope::Stream)),
         Scope::Subscription => ("Subscriptions", Some(OptionScope::Subscription)),
+        Scope::Queue => ("Job queues", None),
         Scope::Producer => ("Producers", Some(OptionScope::Producer)),
         Scope::Consumer => ("Consumers", Some(OptionScope::Consumer)),
         Scope::Handler => ("Handlers", Some(OptionScope::Handler)),

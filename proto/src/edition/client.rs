@@ -53,6 +53,13 @@ pub(super) static E2027: &[Entry] = &[
         without: "It fails.",
     },
     Entry {
+        scope: Scope::Queue,
+        option: "backoff_on_lost_worker",
+        value: "true",
+        with: "A job that was running at two lost workers waits for the back-off.",
+        without: "It goes to the next worker at once.",
+    },
+    Entry {
         scope: Scope::Producer,
         option: "flush_at_exit",
         value: "true",
@@ -100,5 +107,12 @@ pub(super) static E2027: &[Entry] = &[
         value: "auto",
         with: "On an unshared subscription, concurrent record handlers run in order per key.",
         without: "Each shard has one handler at a time.",
+    },
+    Entry {
+        scope: Scope::Handler,
+        option: "stop_waits_for_calls",
+        value: "true",
+        with: "A stop waits beyond its timeout for a thread or a promise that still runs, and acknowledges its record.",
+        without: "It returns at its timeout, and another worker may run the record beside that call.",
     },
 ];

@@ -23,6 +23,8 @@ pub enum Scope {
     Stream,
     /// An option of a new subscription.
     Subscription,
+    /// An option of a new job queue.
+    Queue,
     /// An option of a producer.
     Producer,
     /// An option of a consumer.

@@ -47,9 +47,17 @@ pub(in crate::consumer) struct CallLimits {
     pub reruns_abandoned: bool,
     /// Whether a binding reports the end of an overdue call. Otherwise the worker drops the call.
     pub is_end_reported: bool,
+    /// Set if a binding cannot end the code of a call: whether its run waits for that code in any case.
+    pub lasting_blocks_run: Option<bool>,
+    pub stop_waits_for_calls: bool,
 }
 
 impl CallLimits {
+    /// Whether a call keeps its records beyond the timeout of a stop.
+    pub fn outlasts_stop(&self) -> bool {
+        self.lasting_blocks_run.is_some_and(|blocks_run| blocks_run || self.stop_waits_for_calls)
+    }
+
     /// Returns the number of overdue calls that do not count towards `concurrency`.
     pub fn replaced_calls(&self, concurrency: usize) -> usize {
         // Programs from before `call_timeout` rely on hung calls not pausing their consumer.
@@ -69,6 +77,8 @@ impl Default for CallLimits {
             max_overdue_handlers: None,
             reruns_abandoned: false,
             is_end_reported: false,
+            lasting_blocks_run: None,
+            stop_waits_for_calls: false,
         }
     }
 }

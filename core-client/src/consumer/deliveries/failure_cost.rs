@@ -29,6 +29,13 @@ pub(super) struct CountedOutcomes {
     has_failure: bool,
 }
 
+impl CountedOutcomes {
+    /// Returns whether any record has failed, or `None` if none has an outcome.
+    pub fn has_failed(self) -> Option<bool> {
+        (self.records > 0).then_some(self.has_failure)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct FailureCost {
     failed: Mean,

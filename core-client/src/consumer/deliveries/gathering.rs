@@ -6,12 +6,11 @@ use super::Deliveries;
 use super::buffer::{Candidate, Lane, Order};
 use crate::record::{BatchLimits, BatchSpace, ReceivedBatch, Undecoded};
 use hstreamdb_proto::directives::Directive;
+use hstreamdb_proto::management::NO_DELIVERY_LIMIT;
 use hstreamdb_proto::sessions::SessionKind;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// With a delivery limit, each failed attempt divides the size of a batch by this. The server does the same.
-const RETRY_GROUPS: usize = 8;
 /// The sizes of fewer records than this are too uncertain to raise the demand beyond it.
 const MIN_SIZE_SAMPLE: usize = 8;
 
@@ -135,7 +134,10 @@ impl Deliveries {
                 if attempts.is_lt() || (attempts.is_gt() && is_shared) {
                     continue;
                 }
-                if attempts.is_gt() || batch.warning() != oldest.warning() {
+                if attempts.is_gt()
+                    || batch.warning() != oldest.warning()
+                    || batch.is_crashing() != oldest.is_crashing()
+                {
                     break;
                 }
                 let Some(content) = batch.content_if_decoded() else {
@@ -173,11 +175,13 @@ impl Deliveries {
         let may_have_limit = self
             .terms
             .is_some_and(|terms| terms.has_dead_letter_stream || terms.kind == SessionKind::Reports);
+        let seeks_record = self.retry_sizes.seeks_invalid || oldest.warning().is_some();
         match self.max_deliveries {
             _ if attempt <= 1 => records,
             Some(0) => records,
             Some(last) if u64::from(attempt) >= last => 1,
-            Some(_) => records.div_ceil(RETRY_GROUPS.saturating_pow(attempt - 1)),
+            Some(last) if last == u64::from(NO_DELIVERY_LIMIT) && !seeks_record => records,
+            Some(_) => self.retry_sizes.limit(attempt, records),
             // This may be the last attempt, so the server's groups stay apart.
             None if may_have_limit => records.min(oldest.len()),
             None => records,

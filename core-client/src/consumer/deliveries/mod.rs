@@ -13,11 +13,13 @@ mod buffer;
 mod call_clock;
 mod call_signal;
 mod calls;
+mod crashing;
 mod credit;
 mod failure_cost;
 mod gathering;
 mod identity;
 mod job_key;
+mod lasting;
 mod measurements;
 mod notices;
 mod occupied;
@@ -31,6 +33,7 @@ mod receiving;
 mod redelivery;
 mod released;
 mod reports;
+mod retry_sizes;
 mod retry_times;
 mod sending;
 mod small_batches;
@@ -71,7 +74,7 @@ use tokio::time::Instant;
 
 /// Maximum number of pending acknowledgement ranges, about 10 MB.
 const MAX_PENDING_ACK_RANGES: usize = 100_000;
-/// Maximum time for which a record in its last attempt and other records wait for each other.
+/// Maximum time for which a record in its last attempt and other records wait for each other, unless it is crashing.
 const MAX_ISOLATION: Duration = Duration::from_secs(20);
 
 /// The tasks that a transition has to wake.
@@ -120,6 +123,9 @@ pub(super) struct Deliveries {
     max_deliveries: Option<u64>,
     /// The subscription's back-off, as last announced.
     backoff: retry_times::Backoff,
+    pub retry_sizes: retry_sizes::RetrySizes,
+    /// When a call that may outlast a stop was last seen running in one.
+    lasting_at: Option<Instant>,
     notices: notices::Notices,
     /// The subscription's `max_unacked_records`, as last seen.
     pub window: u64,
@@ -174,6 +180,8 @@ impl Deliveries {
             ack_timeout: None,
             max_deliveries: None,
             backoff: retry_times::Backoff::default(),
+            retry_sizes: retry_sizes::RetrySizes::default(),
+            lasting_at: None,
             notices: notices::Notices::default(),
             window: u64::MAX,
             identity: Identity::default(),

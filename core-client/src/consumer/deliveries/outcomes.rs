@@ -106,7 +106,11 @@ impl Deliveries {
                     );
                 }
             }
-            for key in self.started.remove_finished(run.shard_id, run.batch_id) {
+            for (key, job) in self.started.remove_finished(run.shard_id, run.batch_id) {
+                if let Some(has_failed) = job.counted.has_failed() {
+                    self.retry_sizes.count(job.delivery_count, has_failed);
+                }
+
                 self.waits.retire(key, &mut self.wakes);
             }
         }
@@ -260,6 +264,9 @@ impl Deliveries {
         self.workload
             .failure_cost
             .count(&mut job.counted, ending == Ending::Leave, open, open, || job.since.elapsed());
+        if let Some(has_failed) = job.counted.has_failed() {
+            self.retry_sizes.count(job.delivery_count, has_failed);
+        }
         if ending == Ending::Leave && open > 0 {
             self.workload.skipped_until =
                 self.workload.skipped_until.max(Some(job.extended_at + self.pulled_timeout()));

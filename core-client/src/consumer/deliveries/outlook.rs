@@ -141,7 +141,10 @@ impl Deliveries {
             call.outlook.trial_jobs = (rounds + 2).saturating_mul(self.waits.handlers);
             (call.outlook.queued_since, self.waits.starved_since) = (None, None);
             self.drop_offers(None, true);
-            self.buffer.remove(None).into_iter().flat_map(|(ids, _)| ids).collect()
+            let kept = self.take_crashing_last_attempt();
+            let removed = self.buffer.remove(None);
+            kept.into_iter().for_each(|batch| self.buffer.push(batch, now));
+            removed.into_iter().flat_map(|(ids, _)| ids).collect()
         };
         self.report(Kind::Plain(Directive::Returned), runs_of(&returned), None);
         (self.reports.is_due, self.wakes.all_takers) = (true, true);

@@ -70,6 +70,7 @@ impl NewestBatch {
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::consumer) struct Arrival {
     warning: Option<Directive>,
+    is_crashing: bool,
     delivery_count: Option<u32>,
     /// Whether the server has stated the count. It does for scheduled records, which later ones have overtaken.
     is_counted: bool,
@@ -261,6 +262,9 @@ impl Deliveries {
         }
         for (directive, ids) in leases::parse(entries) {
             match (directive, &mut self.terms) {
+                (LeaseDirective::LostWorkers(lost), _) => {
+                    arrival.is_crashing = lost >= u64::from(leases::CRASHING_LOSSES)
+                }
                 (LeaseDirective::Recall, _) => self.recall(now),
                 (LeaseDirective::Reclaimed, _) => {
                     self.workload.was_limited = true;
@@ -357,7 +361,9 @@ impl Deliveries {
         if is_behind && keeps_buffer {
             known.absorb(&mut self.buffer.renew(shard_id, batch_id, now));
         }
-        let mut batch = batch.delivered(again, arrival.delivery_count, arrival.warning, watch);
+        let mut batch = batch
+            .delivered(again, arrival.delivery_count, arrival.warning, watch)
+            .at_risk(arrival.is_crashing, self.is_last_attempt(arrival.delivery_count));
         if acked > 0 || !known.is_empty() {
             batch = batch
                 .select(|id| !known.contains(id.batch_index) && (acked == 0 || !self.pending_acks.has(id)));

@@ -49,11 +49,16 @@ impl Deliveries {
         Some(delay.as_millis() as u64)
     }
 
+    pub(super) fn is_last_attempt(&self, delivery_count: Option<u32>) -> bool {
+        let attempts = 1..=u64::from(delivery_count.unwrap_or(0));
+        self.max_deliveries.is_some_and(|limit| attempts.contains(&limit))
+    }
+
     pub fn retry_times(&self, delivery_count: Option<u32>) -> RetryTimes {
         let terms = self.terms.unwrap_or_default();
-        let attempts = 1..=u64::from(delivery_count.unwrap_or(0));
+
         RetryTimes {
-            is_last_attempt: self.max_deliveries.is_some_and(|limit| attempts.contains(&limit)),
+            is_last_attempt: self.is_last_attempt(delivery_count),
             after_nack: match self.own_backoff() {
                 _ if !terms.kind.reports_failures() => self.ack_timeout,
                 Some(own) => {

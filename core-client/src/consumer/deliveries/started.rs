@@ -14,6 +14,8 @@ use tokio::time::Instant;
 pub(super) struct Started {
     pub open: OpenRecords,
     pub delivery_count: Option<u32>,
+    /// Whether the records were running at several workers that were lost.
+    pub is_crashing: bool,
     /// Whether the records are still on their way to the application. They can then be taken back.
     pub is_offered: bool,
     /// Whether their start is reported.
@@ -104,13 +106,12 @@ impl StartedRecords {
         jobs.filter(move |(_, job)| job.open.has_batch((shard, batch)))
     }
 
-    /// Removes the pulled jobs of a batch whose records all have an outcome, and returns their keys.
-    pub fn remove_finished(&mut self, shard: u64, batch: u64) -> impl Iterator<Item = JobKey> {
+    /// Removes the pulled jobs of a batch whose records all have an outcome.
+    pub fn remove_finished(&mut self, shard: u64, batch: u64) -> impl Iterator<Item = (JobKey, Started)> {
         let keys = self.keys_of((shard, batch));
-        self.pulled.extract_if(keys, |_, job| job.open.is_empty()).map(|(key, job)| {
-            unlist(&mut self.merged, key, &job);
-            key
-        })
+        self.pulled
+            .extract_if(keys, |_, job| job.open.is_empty())
+            .inspect(|(key, job)| unlist(&mut self.merged, *key, job))
     }
 
     /// Returns whether the application has a record.

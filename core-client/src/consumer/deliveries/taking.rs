@@ -79,6 +79,13 @@ pub(super) struct Isolation {
     asked_at: Option<Instant>,
 }
 
+/// A last attempt that the server would blame for a crash. Until it knows better, other records announce their start.
+#[derive(Debug, Clone, Copy)]
+struct LoneAttempt {
+    /// The receipt for the first later start.
+    ended: Option<Receipt>,
+}
+
 /// The state of the callers that wait for records.
 #[derive(Debug)]
 pub(super) struct Waits {
@@ -107,6 +114,7 @@ pub(super) struct Waits {
     /// Pulled suspects that wait for their receipt, and since when. They outlast a cancelled call.
     pub offer: Option<(Taken, Instant)>,
     pub isolation: Option<Isolation>,
+    lone_attempt: Option<LoneAttempt>,
     /// The application collects pulled records before it acknowledges them.
     collects: bool,
     /// The records that have left the buffer.
@@ -131,9 +139,15 @@ impl Waits {
             owes_ready,
             offer,
             isolation,
+            lone_attempt: None,
             collects,
             taken,
         }
+    }
+
+    /// Whether a last attempt waits for the running calls.
+    pub fn awaits_calls(&self) -> bool {
+        self.isolation.is_some_and(|isolation| isolation.key.is_none())
     }
 
     /// Records that a job has ended.
@@ -262,6 +276,7 @@ impl Deliveries {
             return Take::End(error);
         }
         if self.is_paused || self.is_isolating(handler.is_none(), now) {
+            self.waits.starved_since = None;
             return Take::Wait;
         }
         let demand = handler.map(|(demand, _)| demand);
@@ -328,6 +343,10 @@ impl Deliveries {
             self.overdue += positions.len() as u64;
             return None;
         }
+        if let Some(delay) = self.crashing_delay(batch, now) {
+            self.postpone_candidate(candidate, delay);
+            return None;
+        }
         if demand.is_some_and(|demand| demand.is_single) {
             match batch.content_if_decoded() {
                 Some(_) => max = 1,
@@ -355,9 +374,11 @@ impl Deliveries {
             };
         }
         let is_last = batch.warning() == Some(Directive::LastAttempt);
-        if is_last && handler.is_some() && !self.started.handled.is_empty() {
-            let waiting = Isolation { key: None, until: now + self.isolation_limit(), asked_at: None };
+        if let Some((_, signal)) = handler.filter(|_| is_last && !self.started.handled.is_empty()) {
+            let until = now + self.handler_isolation_limit(batch, &signal.run.limits);
+            let waiting = Isolation { key: None, until, asked_at: None };
             if now < self.waits.isolation.get_or_insert(waiting).until {
+                self.waits.starved_since = None;
                 return Some(Take::Wait);
             }
         }
@@ -413,12 +434,19 @@ impl Deliveries {
         let mut taken = Taken { key, batch, positions, receipt: None };
         let mut job = self.job_of(&taken, handler, lane, now);
         self.waits.isolation = None;
-        if warning.is_some() {
+        self.retry_sizes.suspects_record |= warning.is_some();
+        self.waits
+            .lone_attempt
+            .take_if(|lone| lone.ended.is_some_and(|receipt| self.reports.has_received(receipt, now)));
+        if warning.is_some() || self.waits.lone_attempt.is_some() {
             let is_alone = warning == Some(Directive::LastAttempt)
                 && if handler.is_some() { self.started.handled.is_empty() } else { !self.waits.collects };
             if is_alone {
                 // An application that collects pulled records must still be able to acknowledge them in time.
-                let limit = self.isolation_limit() / if handler.is_some() { 1 } else { 2 };
+                let limit = match handler {
+                    Some((_, signal)) => self.handler_isolation_limit(&taken.batch, &signal.run.limits),
+                    None => self.isolation_limit() / 2,
+                };
                 self.waits.isolation = Some(Isolation { key: Some(key), until: now + limit, asked_at: None });
             }
             self.report(
@@ -430,6 +458,11 @@ impl Deliveries {
             if self.call.as_ref().is_some_and(|call| call.terms.is_some()) {
                 (taken.receipt, job.is_offered, self.wakes.session) =
                     (Some(self.reports.request_receipt(now)), true, true);
+            }
+            if is_alone {
+                self.waits.lone_attempt = Some(LoneAttempt { ended: None });
+            } else if let Some(lone) = &mut self.waits.lone_attempt {
+                lone.ended = lone.ended.or(taken.receipt);
             }
         }
         self.started.insert(key, job);
@@ -447,6 +480,7 @@ impl Deliveries {
         Started {
             open: OpenRecords::new(taken.ids()),
             delivery_count: taken.batch.delivery_count(),
+            is_crashing: taken.batch.is_crashing(),
             is_offered: handler.is_none(),
             is_reported: false,
             counted: Default::default(),

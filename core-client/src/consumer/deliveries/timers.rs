@@ -35,6 +35,7 @@ impl Deliveries {
         self.signal_if_lapsed(now);
         self.report_starts();
         self.check_calls(now);
+        self.note_lasting_calls(now);
         self.vacate_expired(now);
         if self.pulled_due.is_some_and(|due| due <= now) {
             self.extend_pulled(now);
@@ -103,7 +104,7 @@ impl Deliveries {
         let (interval, can_extend) = (self.extension_interval(), self.can_extend());
         let (timeout, auto_extend) = (self.pulled_timeout(), self.auto_extend());
         self.expire_queued(now);
-        self.started.remove_pulled(|job| {
+        let expired = self.started.remove_pulled(|job| {
             let is_extended = now < job.since + job.max_extension;
             if is_extended && can_extend && !job.is_offered && now >= job.extended_at + interval {
                 let extended = job.extended(auto_extend);
@@ -112,6 +113,7 @@ impl Deliveries {
             }
             job.has_expired(timeout, now)
         });
+        expired.iter().for_each(|(_, job)| self.retry_sizes.count(job.delivery_count, true));
         let has_pulled = !self.started.pulled.is_empty() || self.occupied.has_pulled();
         self.pulled_due = has_pulled.then(|| now + (interval / 2).max(TICK));
     }

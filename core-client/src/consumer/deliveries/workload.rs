@@ -87,6 +87,7 @@ impl Deliveries {
             call_records: self.waits.call_records,
             failure_cost: self.workload.failure_cost.ratio(),
             has_skipped: self.workload.skipped_until > Some(now),
+            excused_failures: self.retry_sizes.excused.into(),
         };
         self.wakes.session |= std::mem::replace(&mut self.workload.sample, sample) != sample;
     }

@@ -353,6 +353,9 @@ impl Job<'_> {
         let (action, usage) =
             self.options.rule(failure.reason).apply(failure.reason, failure.ids.len(), terms);
         usage.into_iter().for_each(|usage| warnings::check(self.shared, usage));
+        if failure.reason == FailureReason::Invalid && terms.has_dead_letter_stream {
+            self.shared.with(|deliveries| deliveries.retry_sizes.seeks_invalid = true);
+        }
         action
     }
 

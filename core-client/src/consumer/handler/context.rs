@@ -151,7 +151,7 @@ impl HandlerContext {
         &self.acker
     }
 
-    /// Returns the attempt number for this batch or record, starting at 1.
+    /// Returns the number of this call within its delivery, starting at 1. Only `retries` raise it.
     ///
     /// Redeliveries by the server are not counted; see [`delivery_count`](Self::delivery_count).
     pub fn tries(&self) -> u32 {
@@ -161,6 +161,12 @@ impl HandlerContext {
     /// Returns the [`delivery_count`](crate::ReceivedBatch::delivery_count) of this batch or record.
     pub fn delivery_count(&self) -> Option<u32> {
         self.batch.delivery_count()
+    }
+
+    /// Returns whether this delivery is the [last attempt](crate::ReceivedBatch::is_last_attempt). The handler's own
+    /// `retries` belong to it.
+    pub fn is_last_attempt(&self) -> bool {
+        self.batch.is_last_attempt()
     }
 
     /// Returns the ids of the handler's records.

@@ -31,6 +31,15 @@ pub fn with_reported_calls(mut options: RunOptions) -> RunOptions {
     options
 }
 
+/// Declares that the binding cannot end the code of a call. `blocks_run` is whether its run waits for that code anyway.
+///
+/// If so, or with `stop_waits_for_calls`, a call keeps its records beyond the timeout of a stop, and the run returns
+/// after it.
+pub fn with_lasting_calls(mut options: RunOptions, blocks_run: bool) -> RunOptions {
+    options.limits.lasting_blocks_run = Some(blocks_run);
+    options
+}
+
 /// Makes `end` end the run without stopping the consumer. No further call begins, and the running ones are cancelled.
 /// The run returns when they have ended, and acknowledges those that succeed.
 pub fn with_run_end(mut options: RunOptions, end: CancelToken) -> RunOptions {

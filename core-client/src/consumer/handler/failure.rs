@@ -95,6 +95,9 @@ impl FailureAction {
             Some(ms) => format!("{outcome}, next delivery in about {} s", ms.div_ceil(1000)),
         };
         match self {
+            FailureAction::Skip | FailureAction::Default if times.is_last_attempt => {
+                "left unacknowledged in the last delivery, moving to the dead-letter stream".into()
+            }
             FailureAction::Skip | FailureAction::Default => {
                 with_time("left unacknowledged", times.after_skip)
             }
@@ -164,7 +167,12 @@ impl Failure {
         &self.ids
     }
 
-    /// Returns the number of attempts so far.
+    /// Returns whether the records become dead letters if they are now nacked or skipped.
+    pub fn is_last_attempt(&self) -> bool {
+        self.times.is_last_attempt
+    }
+
+    /// Returns the number of calls in this delivery so far.
     pub fn tries(&self) -> u32 {
         self.tries
     }
@@ -175,9 +183,9 @@ impl Failure {
         // The source of a timeout only repeats it.
         let text =
             with_causes(self.summary(), self.source().filter(|_| self.reason != FailureReason::Timeout));
-        let delivery = self.delivery_count.filter(|count| *count > 1);
-        let delivery = delivery.map(|count| format!("delivery {count}, ")).unwrap_or_default();
-        let text = format!("{text} ({delivery}attempt {}, {})", self.tries, action.consequence(self.times));
+        let tries = if self.tries > 1 { format!(", try {}", self.tries) } else { String::new() };
+        let attempt = self.delivery_count.unwrap_or(1);
+        let text = format!("{text} (attempt {attempt}{tries}, {})", action.consequence(self.times));
         write_log(&self.subscription, &text, matches!(action, FailureAction::Retry(_)));
     }
 

@@ -96,6 +96,7 @@ pub struct RunOptions {
     pub(super) expect: Option<PayloadKind>,
     pub(super) stop_timeout: Duration,
     pub(super) stop_grace: Duration,
+    is_stop_wait_set: bool,
     pub(super) until_caught_up: bool,
     pub(super) end_request: Option<CancelToken>,
     pub(crate) spawner: Option<Spawner>,
@@ -123,6 +124,7 @@ impl Default for RunOptions {
             expect: None,
             stop_timeout: Duration::from_secs(30),
             stop_grace: Duration::ZERO,
+            is_stop_wait_set: false,
             until_caught_up: false,
             end_request: None,
             spawner: None,
@@ -173,6 +175,9 @@ impl RunOptions {
             "rerun_abandoned" => self.limits.reruns_abandoned = setting.bool()?,
             "until_caught_up" => self.until_caught_up = setting.bool()?,
             "stop_grace_ms" => self.stop_grace = setting.millis()?,
+            "stop_waits_for_calls" => {
+                (self.limits.stop_waits_for_calls, self.is_stop_wait_set) = (setting.bool()?, true)
+            }
             "stop_timeout_ms" => self.stop_timeout = setting.millis()?,
             _ => self.batch_limits.set(setting)?,
         }
@@ -287,6 +292,9 @@ impl RunOptions {
         }
         if !self.is_on_unreadable_set {
             self.on_unreadable = defaults.on_unreadable;
+        }
+        if !self.is_stop_wait_set {
+            self.limits.stop_waits_for_calls = defaults.limits.stop_waits_for_calls;
         }
         if !self.is_order_by_set {
             self.order_by = defaults.order_by;

@@ -6,10 +6,10 @@ use super::dispatch::{Dispatcher, Tasks};
 use super::options::RunOptions;
 use super::warnings::{self, Usage};
 use crate::consumer::deliveries::{Deliveries, RunSignals};
-use crate::consumer::idle_probe::sleep_until;
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
 use crate::runtime::CancelToken;
+use futures::future::OptionFuture;
 use std::error::Error as StdError;
 use std::pin::pin;
 use std::sync::Arc;
@@ -89,7 +89,9 @@ where
                 guard.signals.end();
             }
             () = shared.handlers.given_up.cancelled() => break,
-            () = sleep_until(until) => break shared.handlers.give_up(),
+            Some(()) = OptionFuture::from(until.map(|at| shared.handlers_time_out(at))) => {
+                break shared.handlers.give_up();
+            }
         }
     }
     end.unwrap_or_else(|| outcome.transpose().map(|_| None))

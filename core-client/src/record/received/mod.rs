@@ -64,6 +64,8 @@ struct Inner {
     delivery_count: Option<u32>,
     delivery_number: AtomicU64,
     warning: Option<Directive>,
+    is_crashing: bool,
+    is_last_attempt: bool,
     watch: Option<Weak<dyn DecodeWatch>>,
     /// For some records of another batch: that batch, and their positions in it.
     source: Option<(ReceivedBatch, Vec<usize>)>,
@@ -212,6 +214,8 @@ impl ReceivedBatch {
             delivery_count: None,
             delivery_number: AtomicU64::new(0),
             warning: None,
+            is_crashing: false,
+            is_last_attempt: false,
             watch: None,
             source: None,
             parts: Vec::new(),
@@ -237,6 +241,8 @@ impl ReceivedBatch {
             delivery_count: None,
             delivery_number: AtomicU64::new(0),
             warning: None,
+            is_crashing: false,
+            is_last_attempt: false,
             watch: None,
             source: None,
             parts: Vec::new(),
@@ -260,6 +266,14 @@ impl ReceivedBatch {
             inner.delivery_count = delivery_count;
             inner.warning = warning;
             inner.watch = Some(watch);
+        }
+        self
+    }
+
+    /// Like [`delivered`](Self::delivered), for the details of records that may become dead letters.
+    pub(crate) fn at_risk(mut self, is_crashing: bool, is_last_attempt: bool) -> Self {
+        if let Some(inner) = Arc::get_mut(&mut self.0) {
+            (inner.is_crashing, inner.is_last_attempt) = (is_crashing, is_last_attempt);
         }
         self
     }
@@ -325,6 +339,11 @@ impl ReceivedBatch {
         self.0.warning
     }
 
+    /// Whether the records were running at several workers that were lost.
+    pub(crate) fn is_crashing(&self) -> bool {
+        self.0.is_crashing
+    }
+
     /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.0.ids.len()
@@ -354,6 +373,13 @@ impl ReceivedBatch {
     /// It is `None` for a reader's batch, and if the server lacks the capability `work-queues`.
     pub fn delivery_count(&self) -> Option<u32> {
         self.0.delivery_count
+    }
+
+    /// Returns whether the records become dead letters if this delivery fails.
+    ///
+    /// It is false without a delivery limit, with a server before 0.8, and if the consumer has no lease.
+    pub fn is_last_attempt(&self) -> bool {
+        self.0.is_last_attempt
     }
 
     /// Returns the shard of the first record. Without batch limits, all records have the same one.

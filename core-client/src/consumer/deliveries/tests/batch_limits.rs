@@ -155,6 +155,7 @@ fn ordered_handlers_divide_the_shards_and_occupy_them() {
 fn retries_shrink_only_if_they_can_become_dead_letters() {
     for (limit, attempt, expected) in [
         (Some(0), 9, "abcd"),
+        (Some(u32::MAX.into()), 9, "abcd"),
         (Some(5), 2, "abc d"),
         (Some(5), 3, "a b c d"),
         (Some(2), 2, "a b c d"),
@@ -188,6 +189,19 @@ fn suspects_share_a_receipt_and_last_attempts_run_alone() {
         assert_eq!((keys(&calls), calls[0].receipt.is_some()), (vec![expected.to_owned()], true));
         session.deliveries.finish(calls[0].key, Ending::Acknowledge).unwrap();
     }
+}
+
+#[test]
+fn the_record_after_a_lone_attempt_waits_until_the_server_knows_its_outcome() {
+    let mut session = limited(9, 0, Duration::ZERO);
+    session.deliver_all(1, "a", &[Directive::LastAttempt]);
+    session.deliver_all(1, "b", &[]);
+    let lone = session.call_all(Order::None, 4).remove(0);
+    session.deliveries.finish(lone.key, Ending::Acknowledge).unwrap();
+    assert!(session.call_all(Order::None, 4)[0].receipt.is_some());
+    session.exchange();
+    session.deliver_all(1, "c", &[]);
+    assert!(session.call_all(Order::None, 4)[0].receipt.is_none());
 }
 
 #[test]

@@ -4,8 +4,8 @@ use hstream_records::MAX_ID_BYTES;
 use hstream_records::decoder::{Unpacked, envelope};
 use hstream_records::received::with_ids;
 use hstream_store::{Lsn, ShardId, StoredBatch};
-use hstreamdb_proto::api::{BatchedRecord, StreamingFetchResponse};
-use hstreamdb_proto::directives::{self, Directive};
+use hstreamdb_proto::api::{BatchedRecord, RecordId, StreamingFetchResponse};
+use hstreamdb_proto::directives;
 use hstreamdb_proto::id_runs;
 use std::ops::Range;
 
@@ -28,9 +28,9 @@ impl Outgoing {
     }
 
     /// Appends a directive after the ids.
-    pub(super) fn add(&mut self, directive: Directive) {
+    pub(super) fn add(&mut self, directive: RecordId) {
         if let Some(received) = &mut self.message.received_records {
-            received.record_ids.push(directive.entry());
+            received.record_ids.push(directive);
         }
     }
 }

@@ -12,6 +12,7 @@
 
 use super::ConsumerId;
 use hstreamdb_proto::directives::Directive;
+use hstreamdb_proto::leases::CRASHING_LOSSES;
 use tokio::time::Instant;
 
 /// With a delivery limit, records that failed together are split into this many groups for redelivery.
@@ -98,6 +99,8 @@ pub(super) struct RecordState {
     is_suspect: bool,
     /// How many consumers were lost with them before a report of their start could arrive: 0, 1 or 2.
     unreported_losses: u8,
+    /// How many consumers were lost while they ran the records, since their last ordinary failure.
+    pub(super) lost_workers: u8,
     /// Their holder has left, and its application saw them or may have.
     is_abandoned: bool,
     /// The application is processing no other record.
@@ -120,6 +123,7 @@ impl RecordState {
             has_failed: attempts > 0,
             is_suspect: false,
             unreported_losses: 0,
+            lost_workers: 0,
             is_abandoned: false,
             is_alone: false,
         }
@@ -208,7 +212,13 @@ impl RecordState {
         let failed = RecordState { has_failed: true, ..self.unheld(stage, deadline) };
         match self.is_abandoned || self.stage != Stage::Started {
             true => failed,
-            false => RecordState { is_retry: true, is_suspect: false, unreported_losses: 0, ..failed },
+            false => RecordState {
+                is_retry: true,
+                is_suspect: false,
+                unreported_losses: 0,
+                lost_workers: 0,
+                ..failed
+            },
         }
     }
 
@@ -233,7 +243,9 @@ impl RecordState {
                 }
             }
             Stage::Started => {
+                abandoned.lost_workers = self.lost_workers.saturating_add(u8::from(!orderly));
                 if !orderly && self.unreported_losses > 1 {
+                    abandoned.lost_workers = abandoned.lost_workers.saturating_add(1);
                     (abandoned.attempts, abandoned.unreported_losses) = (self.attempts.saturating_add(1), 0);
                 }
                 // If another record may be at fault, this was not the last attempt.
@@ -242,6 +254,25 @@ impl RecordState {
             }
             _ => abandoned,
         }
+    }
+
+    /// Records that the holder has started other records too, so that a crash would repeat a last attempt.
+    ///
+    /// Only the handlers of clients from 0.9 on leave a crashing record alone until it ends. For other applications,
+    /// the repeats must end.
+    pub(super) fn accompanied(self, max_deliveries: u32) -> Self {
+        let most_losses = u8::try_from(max_deliveries).unwrap_or(u8::MAX).max(CRASHING_LOSSES);
+        RecordState { is_alone: self.is_alone && self.lost_workers >= most_losses, ..self }
+    }
+
+    /// Whether the records were running at so many lost consumers that they may be the cause.
+    pub(super) fn is_crashing(self) -> bool {
+        self.lost_workers >= CRASHING_LOSSES
+    }
+
+    /// Returns the reason for a dead letter, if the attempt has ended with its consumer.
+    pub(super) fn loss_reason(self) -> Option<&'static str> {
+        (self.is_abandoned && self.lost_workers > 0).then_some("the worker was lost while it ran this record")
     }
 
     /// Whether an application has or may have received the records since they were sent.
@@ -260,8 +291,12 @@ impl RecordState {
         RecordState { deliveries: other.deliveries, ..self } == other
     }
 
-    /// Splits `records` that failed together into groups, so that a bad record ends up alone.
-    pub(super) fn divided(self, records: u32, max_deliveries: u32) -> Self {
+    /// Splits `records` that failed together into groups, so that a bad record ends up alone. They stay together if
+    /// their next consumer has `excused` all their failures.
+    pub(super) fn divided(self, records: u32, max_deliveries: u32, excused: u64) -> Self {
+        if (1..=excused).contains(&u64::from(self.attempts)) {
+            return RecordState { portion: u32::MAX, has_failed: false, ..self };
+        }
         if max_deliveries == 0 || !self.has_failed {
             return self;
         }

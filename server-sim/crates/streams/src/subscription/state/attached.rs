@@ -58,6 +58,8 @@ pub(super) struct Attached {
     pub(super) fill_ends_at: Option<Instant>,
     /// It has a lease, and is still reporting what remains of its earlier calls.
     pub(super) is_resuming: bool,
+    /// Whether its latest start, perhaps in an earlier call, may have been that of a record that runs alone.
+    pub(super) may_run_alone: bool,
     /// `None` unless it has asked for notices.
     pub(super) listener: Option<Listener>,
 }

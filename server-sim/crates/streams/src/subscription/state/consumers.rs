@@ -73,6 +73,7 @@ impl State {
             limits_lanes_at: now,
             fill_ends_at: None,
             listener: None,
+            may_run_alone: earlier.is_some(),
             is_resuming: kind.resumes(),
         };
         self.announce_rules(&attached);
@@ -178,11 +179,13 @@ impl State {
 
     /// Frees the unstarted records of a consumer whose call is over. The others wait for the ack timeout, because
     /// their handlers may still be running, but leave the window. In a job queue, or if the consumer has asked for it,
-    /// they wait neither for that nor for the back-off.
+    /// they do not wait for that. Only crashing records then back off, with `backoff_on_lost_worker`.
     fn end_lease(&mut self, id: ConsumerId, now: Instant) {
         let departure = self.departure(id, false);
         let redelivers = self.queue.job_queue || self.leases.get(id).is_some_and(|lease| lease.redelivers);
         let at_once = redelivers || self.rules.redeliver_on_disconnect;
+        let queue = self.queue;
+        self.log_crashing(id, departure);
         self.change_held(id, |state| {
             let departed = state.departed(departure);
             let was_last = (1..=departed.attempts).contains(&departure.max_deliveries);
@@ -191,7 +194,14 @@ impl State {
                     departed.failed(Stage::Waiting, None)
                 }
                 Stage::Sent => state.waiting(),
-                _ if redelivers && !was_last => departed.failed(Stage::Waiting, None),
+                _ if redelivers && !was_last => {
+                    match queue.backoff_on_lost_worker && departed.is_crashing() {
+                        true => {
+                            departed.failed(Stage::Delayed, Some(now + queue.backoff(departed.attempts, 0.0)))
+                        }
+                        false => departed.failed(Stage::Waiting, None),
+                    }
+                }
                 _ if at_once => departed.until(now),
                 _ => departed,
             })
@@ -240,7 +250,7 @@ impl State {
         }
     }
 
-    fn started_by(&self, id: ConsumerId) -> u64 {
+    pub(super) fn started_by(&self, id: ConsumerId) -> u64 {
         self.shards.values().map(|shard| shard.window.load_of(id).started).sum()
     }
 
@@ -260,6 +270,7 @@ impl State {
         first_unsent: u64,
         due: Option<Instant>,
     ) {
+        departure.into_iter().for_each(|departure| self.log_crashing(id, departure));
         let is_unsent = |state: RecordState| (first_unsent..NO_MESSAGE).contains(&state.message);
         for shard in self.shards_held_by(id) {
             self.change_window(shard, |window| {
@@ -283,7 +294,7 @@ impl State {
         held.map(|(id, _)| *id).collect()
     }
 
-    fn change_held(&mut self, id: ConsumerId, change: impl Fn(RecordState) -> Change) {
+    pub(super) fn change_held(&mut self, id: ConsumerId, change: impl Fn(RecordState) -> Change) {
         for shard in self.shards_held_by(id) {
             self.change_window(shard, |window| window.change_held(id, &change));
         }

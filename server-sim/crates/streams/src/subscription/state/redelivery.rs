@@ -9,6 +9,7 @@ use crate::subscription::part::{Part, WHOLE_BATCH, count};
 use crate::subscription::record_state::{NO_MESSAGE, RecordState, Stage};
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::directives::Directive;
+use hstreamdb_proto::leases::LeaseDirective;
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -87,13 +88,13 @@ impl State {
             _ if state.has_run() => {
                 // Records that have waited for these may be due now.
                 self.sent |= self.stops.holds(id, state.holder);
-                let at = state.deadline.unwrap_or(now);
+                let (at, reason) = (state.deadline.unwrap_or(now), state.loss_reason().map(Into::into));
                 return self.fail(
                     id,
                     lsn,
                     indexes,
                     state,
-                    Failure { at, delay: None, is_final: false, reason: None },
+                    Failure { at, delay: None, is_final: false, reason: reason.as_ref() },
                 );
             }
             _ => None,
@@ -130,10 +131,11 @@ impl State {
         } else {
             0
         };
+        let excused = self.consumers.get(&to)?.workload.excused_failures;
         let window = &mut self.shards.get_mut(&id)?.window;
         let (lsn, _, first) = window.queued(queue, from).next()?;
         let goes_with_first = |(of, _, state): &(Lsn, _, RecordState)| *of == lsn && state.goes_with(first);
-        if first.divided(1, max_deliveries) != first {
+        if first.divided(1, max_deliveries, excused) != first {
             let failed: Vec<_> = window
                 .queued(queue, from)
                 .take_while(goes_with_first)
@@ -141,7 +143,9 @@ impl State {
                 .collect();
             let records = count(&failed);
             for indexes in failed {
-                window.change(lsn, indexes, |_, state| Change::To(state.divided(records, max_deliveries)));
+                window.change(lsn, indexes, |_, state| {
+                    Change::To(state.divided(records, max_deliveries, excused))
+                });
             }
         }
         let (_, _, state) = window.queued(queue, from).next()?;
@@ -220,11 +224,14 @@ impl State {
         if let Some(warning) =
             state.warning(max_deliveries).filter(|_| consumer.settings.kind.reports_starts())
         {
-            outgoing.add(warning);
+            outgoing.add(warning.entry());
+        }
+        if state.is_crashing() && consumer.settings.kind.reports_starts() {
+            outgoing.add(LeaseDirective::LostWorkers(state.lost_workers.into()).entry());
         }
         // Without a count, the consumer would take an overtaken record for a redelivery.
         if consumer.settings.kind.counts_deliveries() && (state.attempts > 0 || state.was_scheduled) {
-            outgoing.add(Directive::Deliveries(state.attempts.saturating_add(1)));
+            outgoing.add(Directive::Deliveries(state.attempts.saturating_add(1)).entry());
         }
         let Some(delivery) = self.push(to, outgoing, now) else { return self.stats.not_resent(records) };
         match plan.open.last().filter(|_| plan.is_retry()) {

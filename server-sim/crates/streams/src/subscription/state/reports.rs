@@ -81,6 +81,9 @@ impl State {
             if matches!(directive, Directive::Started | Directive::StartedAlone | Directive::Extend) {
                 self.must_save |= self.leases.note_long_call(id);
             }
+            if matches!(directive, Directive::Started | Directive::StartedAlone) {
+                self.note_start(id, directive == Directive::StartedAlone);
+            }
             if directive == Directive::Ready {
                 self.reinstate(id, now);
                 self.idle.extend(self.kind_of(id).returns_revoked().then_some(id));

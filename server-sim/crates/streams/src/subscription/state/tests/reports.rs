@@ -139,6 +139,22 @@ fn a_record_that_kills_its_consumer_goes_to_the_dead_letter_stream_alone() {
 }
 
 #[test]
+fn a_last_attempt_that_did_not_stay_alone_is_repeated_a_limited_number_of_times() {
+    let mut sim = Sim::limited(1, 1);
+    sim.append(1, 2);
+    for lost in 0..=3 {
+        let consumer = sim.attach_reporting("a");
+        sim.receive(consumer);
+        assert_eq!(sim.dead_lettered, Vec::from_iter((lost == 3).then(|| (1, 1, vec![0], 1))));
+        assert_eq!(sim.state.crashing_record().map(|(.., lost)| lost), (lost >= 2).then_some(lost));
+        sim.say(consumer, Directive::StartedAlone, &(1, 1, vec![0]));
+        sim.start(consumer, &(1, 1, vec![1]));
+        sim.detach(consumer);
+        sim.now += TIMEOUT;
+    }
+}
+
+#[test]
 fn unreported_records_become_suspects_with_the_second_loss_if_attempts_are_left() {
     for (limit, expected) in [(2, [Some(Directive::Suspect); 2]), (3, [None, Some(Directive::Suspect)])] {
         let mut sim = Sim::limited(limit, 1);
