@@ -45,6 +45,13 @@ cases! {
     hot_key_leaves_room_in_the_buffer: hot_key(1, Ordering::Key, 10_000, Some(64 << 10)),
     long_job_holds_up_no_record_of_a_flow: long_job(false),
     long_job_holds_up_no_record_of_a_backlog: long_job(true),
+    batches_grow_after_an_outage: shared().with_outage(ms(3000), 25, 300, 1),
+    batches_grow_for_a_new_worker: outage_before_a_deploy(),
+    batches_without_limits_grow_after_an_outage: outage_without_batch_limits(),
+    crashing_job_backs_off_and_runs_apart: shared().with_killer(ms(8000), ms(2000), 5, 1, true),
+    crashing_job_takes_no_long_job_with_it: shared().with_killer(ms(45_000), ms(2000), 3, 1, false),
+    call_that_outlasts_a_stop_keeps_its_key: ordered().with_deploy(ms(12_000), 25),
+    call_that_outlasts_a_stop_is_no_dead_letter: shared().with_deploy(ms(12_000), 1),
 }
 
 fn by_shard(shards: u32) -> Plan {
@@ -56,6 +63,12 @@ fn by_shard(shards: u32) -> Plan {
 fn shared() -> Plan {
     let mut plan = by_shard(1);
     plan.subscription.shared = true;
+    plan
+}
+
+fn ordered() -> Plan {
+    let mut plan = shared();
+    plan.subscription.strict_order = true;
     plan
 }
 
@@ -174,5 +187,20 @@ fn long_job(has_backlog: bool) -> Plan {
         plan.appends = vec![(ms(50), 1); 160];
     }
     add_workers(&mut plan, 2, 1);
+    plan
+}
+
+fn outage_before_a_deploy() -> Plan {
+    let mut plan = shared().with_outage(ms(3000), 25, 20, 1);
+    plan.steps.push((ms(2500), Step::Stop(0)));
+    plan.add_worker(ms(1000), plan.workers[0]);
+    plan
+}
+
+/// The server forms the batches, so the prefetched ones stay small. Calls with single records would take 15 s.
+fn outage_without_batch_limits() -> Plan {
+    let mut plan = by_shard(1).with_outage(ms(8000), 25, 30, 1);
+    (plan.workers[0].batch, plan.workers[0].prefetch_batches) = (None, Some(16));
+    plan.target = Some(ms(14_000));
     plan
 }

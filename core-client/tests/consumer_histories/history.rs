@@ -92,6 +92,7 @@ pub enum Event {
     /// The record was in the dead-letter stream at the end of the round.
     DeadLetter {
         record: usize,
+        has_reason: bool,
     },
     Finished {
         lag: u64,

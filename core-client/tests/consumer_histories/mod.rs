@@ -17,13 +17,13 @@ mod tap;
 mod worker;
 
 use hstream_testkit::sample;
-use plan::{FIRST_SCHEDULE_SEED, FIRST_WORKLOAD_SEED};
+use plan::{FIRST_SCHEDULE_SEED, FIRST_WORKLOAD_SEED, INCIDENT_SEEDS};
 use std::collections::BTreeSet;
 
 /// Seeds that have found a fault.
 const KEPT_SEEDS: &[u64] = &[
     1696, 2576, 10_022, 10_039, 10_062, 10_121, 10_228, 10_241, 10_311, 10_360, 10_506, 10_559, 10_566,
-    110_005, 110_059, 110_071, 110_081,
+    50_017, 110_005, 110_059, 110_071, 110_081,
 ];
 
 #[test]
@@ -34,8 +34,10 @@ fn simulated_histories_hold() {
     let schedules =
         sample::every(127, 0..500).chain(sample::every(101, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 100));
     let schedules = schedules.map(|seed| FIRST_SCHEDULE_SEED + seed);
-    let sampled =
-        BTreeSet::from_iter(faults.chain(workloads).chain(schedules).chain(KEPT_SEEDS.iter().copied()));
+    let incidents = sample::every(53, INCIDENT_SEEDS.start..INCIDENT_SEEDS.start + 150);
+    let sampled = BTreeSet::from_iter(
+        faults.chain(workloads).chain(schedules).chain(incidents).chain(KEPT_SEEDS.iter().copied()),
+    );
     seeds::simulate(&seeds::selected().unwrap_or_else(|| Vec::from_iter(sampled)));
 }
 

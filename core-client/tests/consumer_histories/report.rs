@@ -60,7 +60,7 @@ pub fn describe_abort(plan: &Plan, reason: &str) -> String {
 fn record_of(entry: &Entry) -> Option<usize> {
     match entry.event {
         Event::Appended { record, .. }
-        | Event::DeadLetter { record }
+        | Event::DeadLetter { record, .. }
         | Event::Worker(
             _,
             WorkerEvent::Started { record, .. }
@@ -83,7 +83,9 @@ fn is_relevant(plan: &Plan, violation: &Violation, entry: &Entry) -> bool {
     let Some(concerned) = violation.record else { return false };
     let shows_key = plan.subscription.strict_order && plan.records[record].key == plan.records[concerned].key;
     let shows_load = matches!(violation.rule, Rule::Idleness | Rule::Fairness) && is_near;
-    record == concerned || (shows_key || shows_load) && !matches!(entry.event, Event::Appended { .. })
+    record == concerned
+        || (violation.rule == Rule::Blame && is_near)
+        || (shows_key || shows_load) && !matches!(entry.event, Event::Appended { .. })
 }
 
 /// Panics if any seed has a report. Prints the shortest report of each kind, and all failing seeds by rule.

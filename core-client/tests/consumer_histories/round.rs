@@ -5,11 +5,11 @@ use crate::consumer_histories::{
     history::{Entry, Event, History, WorkerEvent},
     network::{Machine, Network},
     payload::{self, number_of},
-    plan::{DEAD_LETTERS, DISTANT, Plan, Position, STREAM, SUBSCRIPTION, Step, ms},
+    plan::{DEAD_LETTERS, DISTANT, Incident, Plan, Position, STREAM, SUBSCRIPTION, Step, ms},
     server::Server,
     worker::Worker,
 };
-use hstreamdb::{Client, Offset, RecordBatch, RecordId, Result, StreamOptions};
+use hstreamdb::{AlterSubscriptionOptions, Client, Offset, RecordBatch, RecordId, Result, StreamOptions};
 use std::{convert::Infallible, time::Duration};
 use tokio::{
     sync::Mutex,
@@ -56,6 +56,14 @@ async fn play(plan: &Plan, mut server: Server, history: &History, workers: &mut 
         admin.create_stream(DEAD_LETTERS, StreamOptions::new()).await?;
     }
     admin.create_subscription(SUBSCRIPTION, STREAM, plan.subscription.options()).await?;
+    if let Some(Incident::Killer { backs_off, .. }) = plan.incident {
+        admin
+            .alter_subscription(
+                SUBSCRIPTION,
+                AlterSubscriptionOptions::new().backoff_on_lost_worker(backs_off),
+            )
+            .await?;
+    }
     let round = Round { plan, history, network, admin, ids: Mutex::default() };
     let lag = tokio::select! {
         biased;
@@ -150,6 +158,7 @@ impl Round<'_> {
                     server.start(&self.network, new_owner).await;
                     self.history.note(Event::ServerStarted);
                 }
+                Step::Supervise => self.supervise(workers).await?,
                 Step::Seek(to) => self.seek(to).await?,
                 Step::Trim(before) => self.trim(before).await?,
             }
@@ -159,6 +168,18 @@ impl Round<'_> {
             sleep(ms(100)).await;
         }
         self.history.note(Event::FaultsEnded);
+        Ok(())
+    }
+
+    async fn supervise(&self, workers: &mut Vec<Worker>) -> Result<()> {
+        let fleet = workers.len();
+        while self.admin.subscription_lag(SUBSCRIPTION).await?.records > 0 {
+            sleep(ms(1000)).await;
+            if workers.iter().filter(|worker| !worker.has_ended()).count() < fleet {
+                assert!(workers.len() < self.plan.workers.len(), "too many workers were killed");
+                workers.push(Worker::join(workers.len(), self.plan, &self.network, self.history));
+            }
+        }
         Ok(())
     }
 
@@ -214,7 +235,8 @@ impl Round<'_> {
             let reader = reader.open().await?;
             while let Some(batch) = reader.next_batch().await? {
                 for record in batch.decoded()? {
-                    self.history.note(Event::DeadLetter { record: number_of(record) });
+                    let has_reason = record.attributes.iter().any(|(name, _)| name == "dead-letter-reason");
+                    self.history.note(Event::DeadLetter { record: number_of(record), has_reason });
                 }
             }
         }

@@ -4,11 +4,13 @@ use crate::consumer_histories::{
     history::{Event, History, Outcome, WorkerEvent},
     network::{Machine, Network},
     payload::number_of,
-    plan::{Api, Plan, RecordPlan, SUBSCRIPTION, WorkerPlan, ms},
+    plan::{Api, Incident, Plan, RecordPlan, SUBSCRIPTION, WorkerPlan, ms},
     tap::Tap,
 };
 use futures::future::try_join_all;
-use hstreamdb::bindings::handlers::{Cancellation, cancellation, keep_call, with_reported_calls};
+use hstreamdb::bindings::handlers::{
+    Cancellation, cancellation, keep_call, with_lasting_calls, with_reported_calls,
+};
 use hstreamdb::{Acker, Consumer, ConsumerEvent, HandlerContext, ReceivedRecord, RecordId, Result};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::{
@@ -20,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 pub struct Worker {
     pub machine: Machine,
     application: Arc<Application>,
-    task: JoinHandle<()>,
+    task: JoinHandle<Option<()>>,
 }
 
 struct Application {
@@ -28,8 +30,12 @@ struct Application {
     plan: WorkerPlan,
     records: Vec<RecordPlan>,
     history: History,
+    incident: Option<Incident>,
+    machine: Machine,
+    /// Cancelled when a record has crashed the worker.
+    killed: CancellationToken,
     stop: CancellationToken,
-    /// Long enough for any handler.
+    /// Long enough for any handler, except at an [`Incident::Deploy`].
     stop_timeout: Duration,
     /// The deadline of pulled records is not extended, so they are held for less than the ack timeout.
     max_pull_time: Duration,
@@ -37,19 +43,27 @@ struct Application {
 
 impl Worker {
     pub fn join(number: usize, plan: &Plan, network: &Network, history: &History) -> Worker {
+        let tap = plan.is_observed.then(|| Tap::new(number, history, plan.rate.is_some()));
+        let machine = network.worker_machine(plan.latency, plan.rate, tap);
         let application = Arc::new(Application {
             number,
             plan: plan.workers[number],
             records: plan.records.clone(),
             history: history.clone(),
+            incident: plan.incident,
+            machine: machine.clone(),
+            killed: CancellationToken::new(),
             stop: CancellationToken::new(),
-            stop_timeout: if plan.is_observed { plan.longest_wait() } else { ms(20_000) },
+            stop_timeout: match plan.incident {
+                Some(Incident::Deploy { timeout }) => timeout,
+                _ if plan.is_observed => plan.longest_wait(),
+                _ => ms(20_000),
+            },
             max_pull_time: if plan.is_observed { plan.subscription.ack_timeout / 2 } else { ms(1000) },
         });
         application.note(WorkerEvent::Joined);
-        let tap = plan.is_observed.then(|| Tap::new(number, history, plan.rate.is_some()));
-        let machine = network.worker_machine(plan.latency, plan.rate, tap);
-        let task = tokio::spawn(application.clone().main(network.clone(), machine.clone()));
+        let main = application.clone().main(network.clone(), machine.clone());
+        let task = tokio::spawn(application.killed.clone().run_until_cancelled_owned(main));
         Worker { machine, application, task }
     }
 
@@ -83,6 +97,13 @@ impl Application {
         self.history.note(Event::Worker(self.number, event));
     }
 
+    fn kill(&self) {
+        self.note(WorkerEvent::Crashed);
+        self.machine.destroy();
+        self.machine.cut();
+        self.killed.cancel();
+    }
+
     async fn main(self: Arc<Self>, network: Network, machine: Machine) {
         let consumer = loop {
             match self.clone().attach(&network, &machine).await {
@@ -105,6 +126,7 @@ impl Application {
     async fn attach(self: Arc<Self>, network: &Network, machine: &Machine) -> Result<Consumer> {
         let client = network.client(machine).connect().await?;
         let mut builder = client.consumer(SUBSCRIPTION).name(format!("w{}", self.number));
+        builder = builder.redeliver_on_lease_end(self.incident.is_some());
         if let Some(batches) = self.plan.prefetch_batches {
             builder = builder.prefetch_batches(batches);
         }
@@ -139,6 +161,8 @@ impl Application {
         };
         let (this, options) = (self.clone(), self.plan.options());
         let options = if self.plan.outlasts_time_limit() { with_reported_calls(options) } else { options };
+        let is_deploy = matches!(self.incident, Some(Incident::Deploy { .. }));
+        let options = if is_deploy { with_lasting_calls(options, true) } else { options };
         let running = async {
             match self.plan.api {
                 Api::Run => {
@@ -182,7 +206,23 @@ impl Application {
         context: HandlerContext,
     ) -> impl Future<Output = Result<(), &'static str>> + Send + use<> {
         let (call, plan) = (self.begin(records, context.delivery_count()), self.plan);
+        let this = self.clone();
         async move {
+            match this.incident {
+                Some(Incident::Killer { record, .. }) if call.open.iter().any(|open| open.0 == record) => {
+                    sleep(this.records[record].handler_time).await;
+                    this.kill();
+                    return Err("killed");
+                }
+                Some(Incident::Deploy { .. }) => {
+                    let thread = async move {
+                        sleep_until(call.ends).await;
+                        call.finish(context.acker())
+                    };
+                    return tokio::spawn(thread).await.unwrap_or(Err("the round has ended"));
+                }
+                _ => {}
+            }
             let time_limit = poll_fn(|_| match cancellation(&context) {
                 Some(Cancellation::Timeout) => Poll::Ready(()),
                 // The consumer polls a call again when it cancels it.
@@ -211,11 +251,12 @@ impl Application {
             let time =
                 plan.first_time.filter(|_| starts == 0).unwrap_or(plan.handler_time * self.plan.slowness);
             call.ends = call.ends.max(now + time);
-            call.open.push((
-                record,
-                received.id,
-                if starts < plan.failures { plan.failure } else { Outcome::Acked },
-            ));
+            let outcome = match self.incident {
+                Some(Incident::Outage { until }) if self.history.now() < until => Outcome::Failed,
+                _ if starts < plan.failures => plan.failure,
+                _ => Outcome::Acked,
+            };
+            call.open.push((record, received.id, outcome));
         }
         call
     }

@@ -1,6 +1,7 @@
 //! Checks a history against the rules for consumers. Each rule has a module, which states its tolerances.
 
 mod batches;
+mod blame;
 mod exclusion;
 mod fairness;
 mod idleness;
@@ -43,6 +44,7 @@ pub enum Rule {
     Status,
     Lanes,
     Schedule,
+    Blame,
 }
 
 impl fmt::Display for Rule {
@@ -60,6 +62,7 @@ impl fmt::Display for Rule {
             Rule::Status => "rule 9, the status explains a wait",
             Rule::Lanes => "rule 10, a worker keeps its order",
             Rule::Schedule => "rule 11, a scheduled record is on time",
+            Rule::Blame => "rule 12, only the cause of a failure pays for it",
         })
     }
 }
@@ -101,9 +104,15 @@ pub fn violations(plan: &Plan, entries: &[Entry]) -> Vec<Violation> {
             check(&timeline, &mut found);
         }
         let waits = waits::of(&timeline);
-        for check in
-            [idleness::check, fairness::check, batches::check, status::check, lanes::check, schedule::check]
-        {
+        for check in [
+            idleness::check,
+            fairness::check,
+            batches::check,
+            status::check,
+            lanes::check,
+            schedule::check,
+            blame::check,
+        ] {
             check(&timeline, &waits, &mut found);
         }
     }

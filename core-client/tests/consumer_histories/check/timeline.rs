@@ -29,6 +29,8 @@ pub struct Record {
     /// When the trim that removed it began.
     pub trimmed: Duration,
     pub is_dead_letter: bool,
+    /// Whether its dead letter has a reason.
+    pub has_reason: bool,
 }
 
 /// One transfer of a record to a worker.
@@ -150,6 +152,7 @@ impl<'a> Timeline<'a> {
                     due: Period(*began + delay, at + delay),
                     trimmed: NEVER,
                     is_dead_letter: false,
+                    has_reason: false,
                 });
             }
             Event::Worker(worker, event) => self.add_of_worker(at, *worker, event),
@@ -165,7 +168,10 @@ impl<'a> Timeline<'a> {
             }
             Event::Status { reasons, .. } => self.statuses.push((at, reasons.clone())),
             Event::FaultsEnded => self.faults_ended = at,
-            Event::DeadLetter { record } => self.records[*record].is_dead_letter = true,
+            Event::DeadLetter { record, has_reason } => {
+                let record = &mut self.records[*record];
+                (record.is_dead_letter, record.has_reason) = (true, *has_reason);
+            }
             Event::Finished { lag } => (self.finished, self.lag) = (at, *lag),
             Event::Unexpected(_) => {}
         }
@@ -227,6 +233,13 @@ impl<'a> Timeline<'a> {
 
     pub fn runs_of(&self, record: usize) -> impl DoubleEndedIterator<Item = &Run> {
         self.runs_by_record[record].iter().map(|index| &self.runs[*index])
+    }
+
+    /// Returns the runs of a record that a crash of their worker has ended before `at`.
+    pub fn lost_runs(&self, record: usize, at: Duration) -> impl Iterator<Item = &Run> {
+        self.runs_of(record).filter(move |run| {
+            run.outcome == Outcome::Dropped && self.workers[run.worker].has_crashed && run.end < at
+        })
     }
 
     /// Returns whether a record certainly comes before another of its shard. A scheduled one counts from its due time.

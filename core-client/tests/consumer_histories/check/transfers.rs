@@ -6,6 +6,7 @@
 //! move in vain.
 //!
 //! A worker postpones the record of a call that it has abandoned, with growing delays, until an idle worker takes it.
+//! It also postpones a crashing record while it runs another.
 
 use super::{
     RECOVERY, Rule, Violation,
@@ -38,6 +39,7 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
             }
             if timeline.workers[first.worker].left <= next.at
                 || is_postponed(timeline, record, *first, *next)
+                || is_kept_apart(timeline, record, *first)
                 || excuses.iter().any(|excuse| excuse.overlaps(between))
                 || (timeline.lane(first.worker, record).is_some() && has_made_room.insert(first.worker))
             {
@@ -107,4 +109,16 @@ fn is_occupied(timeline: &Timeline<'_>, record: usize, first: Arrival, next: Arr
     first.worker != next.worker
         && (BTreeSet::from_iter(running.clone().map(|run| run.call)).len() >= plan.concurrency
             || (plan.ordering == Ordering::Key && running.any(|run| key(run.record) == key(record))))
+}
+
+/// Returns whether a record that was lost with two workers has arrived beside another such record.
+fn is_kept_apart(timeline: &Timeline<'_>, record: usize, arrival: Arrival) -> bool {
+    let is_crashing = |record| timeline.lost_runs(record, arrival.at).count() >= 2;
+    let period = Period(arrival.at, arrival.at + timeline.transit);
+    is_crashing(record)
+        && timeline.runs.iter().any(|run| {
+            run.worker == arrival.worker
+                && Period(run.start, run.end).overlaps(period)
+                && is_crashing(run.record)
+        })
 }

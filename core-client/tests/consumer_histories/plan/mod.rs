@@ -2,22 +2,26 @@
 
 mod faults;
 mod focus;
+mod incident;
 mod schedule;
 mod workload;
 
+pub use incident::Incident;
 pub use schedule::DISTANT;
 
 use crate::consumer_histories::history::Outcome;
 use focus::Focus;
 use hstreamdb::{FailureAction, OrderBy, RunOptions, StartFrom, SubscriptionOptions};
 use rand::{rngs::StdRng, seq::IndexedRandom as _};
-use std::{fmt, time::Duration};
+use std::{fmt, ops::Range, time::Duration};
 
 pub const STREAM: &str = "jobs";
 pub const DEAD_LETTERS: &str = "dead";
 pub const SUBSCRIPTION: &str = "work";
 /// Lower seeds combine many faults with a few small jobs. The others combine demanding workloads with one fault.
 pub const FIRST_WORKLOAD_SEED: u64 = 10_000;
+/// Each of these seeds has an [`Incident`].
+pub const INCIDENT_SEEDS: Range<u64> = 50_000..60_000;
 /// From here on, the plans repeat with scheduled records.
 pub const FIRST_SCHEDULE_SEED: u64 = 100_000;
 
@@ -40,6 +44,7 @@ pub struct Plan {
     pub is_observed: bool,
     /// The longest time from the first worker's connection to the end of the last run.
     pub target: Option<Duration>,
+    pub incident: Option<Incident>,
     pub shards: u32,
     pub keys: usize,
     pub subscription: SubscriptionPlan,
@@ -190,6 +195,8 @@ pub enum Step {
         down: Duration,
         new_owner: bool,
     },
+    /// Replaces each killed worker with the next one of the plan, until there is no lag.
+    Supervise,
     Seek(Position),
     Trim(Position),
 }
@@ -270,6 +277,7 @@ impl RecordPlan {
 impl Plan {
     pub fn new(seed: u64) -> Plan {
         match seed {
+            _ if INCIDENT_SEEDS.contains(&seed) => incident::plan(seed),
             ..FIRST_WORKLOAD_SEED => Plan::with_faults(seed),
             FIRST_WORKLOAD_SEED..FIRST_SCHEDULE_SEED => workload::plan(seed),
             _ => schedule::plan(seed),
@@ -288,6 +296,7 @@ impl Plan {
             rate: None,
             is_observed: true,
             target: None,
+            incident: None,
             shards: 1,
             keys: 1,
             subscription: SubscriptionPlan {
@@ -368,7 +377,7 @@ impl fmt::Display for Plan {
         if !self.real_time {
             writeln!(f, "  store: exclusive {exclusive_store}, latency {store_latency:?}")?;
         }
-        writeln!(f, "  focus {:?}, {:?}", self.focus, self.subscription)?;
+        writeln!(f, "  focus {:?}, incident {:?}, {:?}", self.focus, self.incident, self.subscription)?;
         writeln!(f, "  appends: {}, then batches of {last_batch_size}", counted(appends).join(", "))?;
         let bytes = self.records.iter().map(|record| record.bytes).max().unwrap_or(0);
         writeln!(f, "  records of up to {bytes} bytes, rate {:?}", self.rate)?;
