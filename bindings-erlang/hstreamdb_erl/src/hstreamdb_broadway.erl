@@ -35,7 +35,7 @@
 -include_lib("kernel/include/logger.hrl").
 
 -export([prepare_for_start/2, init/1, handle_demand/2, handle_info/2, prepare_for_draining/1, terminate/2]).
--export([ack/3, configure/3, with_trace/2]).
+-export([ack/3, configure/3, with_trace/2, with_own_process/2]).
 -export_type([options/0, action/0]).
 
 %% A map or a keyword list. `options' are the consumer's options, including `codec'; `auto_extend_ms' defaults to ten
@@ -390,6 +390,13 @@ leave(#state{consumer = {Handle, _} = Consumer, client = Monitor, options = #{cl
 -spec with_trace(message(), fun(() -> Result)) -> Result.
 with_trace(#{metadata := #{attributes := _} = Record}, Function) -> hstreamdb_trace_context:with_parent(Record, Function);
 with_trace(_Message, Function) -> Function().
+
+%% @doc Calls `Function' in a new process, as the option `own_process' of {@link hstreamdb_consumer} does, and returns its
+%% result. Broadway's stages trap exits, so a message would otherwise succeed although its task has crashed. Here, an
+%% exception or the crash of a linked process is raised in the caller. For one message, it includes {@link with_trace/2}.
+-spec with_own_process(message() | [message()], fun(() -> Result)) -> Result.
+with_own_process(Message, Function) ->
+    hstreamdb_own_process:result(hstreamdb_own_process:run(fun() -> with_trace(Message, Function) end)).
 
 %% @private Runs in the pipeline's processes.
 -spec ack(hstreamdb:consumer(), Successful :: [message()], Failed :: [message()]) -> ok.

@@ -13,12 +13,17 @@
 %% '''
 %%
 %% ```
-%% hstreamdb_consumer:child_spec(#{client => db, subscription => "billing", module => billing, argument => Rates})
+%% hstreamdb_consumer:child_spec(#{client => db, subscription => "billing", module => billing, argument => Rates, own_process => true})
 %% '''
 %%
 %% A module exports `handle_record/2', which is the recommended way to process a subscription. Export `handle_records/2'
 %% instead if the handler works on whole batches, which is faster. Both return a {@type result()}. Delivery is at least
 %% once. By default, the process makes one call at a time.
+%%
+%% With `own_process => true', which is recommended for jobs, each call runs in a new process that traps no exits. The
+%% crash of a linked process fails the call. Its links, files, tables and memory end with it, and a time limit kills only
+%% that process. The state is copied to it and back. The other callbacks run in a worker, so start lasting processes in
+%% `init/1'. To stop several consumers together, put them in an {@link hstreamdb_group}.
 %%
 %% With `handler => #{concurrency => N}' above 1, the process starts N linked workers, which make the calls. Each
 %% worker calls `init/1', keeps its own state, receives every event and calls `terminate/2'. Any worker may get any
@@ -85,14 +90,15 @@
     options => hstreamdb:options(),
     handler => hstreamdb:options(),
     when_refused => wait | stop,
+    own_process => boolean(),
     on_crash => on_crash(),
     close_ms => timeout()
 }.
 
 %% A crash costs its records one attempt, with its cause and the subscription's back-off. With `continue', the handler
 %% options apply, except that `skip' and `acknowledge' become `nack'. With `exit', the records are nacked and the process
-%% exits. By default, it continues if `on_error' is `nack' or `reject', as with an edition, or if `on_failure' is
-%% set. Otherwise it exits, so that `init/1' renews the
+%% exits. By default, it continues if `on_error' is `nack' or `reject', as with an edition, or if `on_failure' or
+%% `own_process' is set. Otherwise it exits, so that `init/1' renews the
 %% state; but the consumers of one supervisor do so at most once a minute, and continue in between.
 -type on_crash() :: continue | exit.
 
@@ -180,7 +186,7 @@ child_spec(Given) ->
 %% @doc Starts the consumer's process, linked to the caller. Under a supervisor, use {@link child_spec/1}.
 -spec start_link(options() | hstreamdb_secret:hidden()) -> gen_server:start_ret().
 start_link(Given) ->
-    Known = hstreamdb_options:of_process(?MODULE, [client, subscription, module, argument, name, handler, on_crash], Given),
+    Known = hstreamdb_options:of_process(?MODULE, [client, subscription, module, argument, name, handler, on_crash, own_process], Given),
     Options = Known#{on_crash => hstreamdb_crash_policy:new(Known)},
     _ = [hstreamdb_options:required(Each, Options) || Each <- [client, subscription, module]],
     case Options of

@@ -28,9 +28,11 @@ new(Options) ->
     Handler = maps:get(handler, Options, #{}),
     Chosen = maps:get(on_crash, Options, default),
     lists:member(Chosen, [default, continue, exit]) orelse error({wrong_option, on_crash, Chosen, "use continue or exit"}),
+    OwnProcess = maps:get(own_process, Options, false),
+    is_boolean(OwnProcess) orelse error({wrong_option, own_process, OwnProcess, "use true or false"}),
     Concurrency = integer(concurrency, Handler),
     Workers =
-        case needs_worker(Chosen, Handler) of
+        case OwnProcess orelse needs_worker(Chosen, Handler) of
             _ when Concurrency > 1, Concurrency =< ?MAX_CONCURRENCY -> Concurrency;
             true -> 1;
             false -> 0
@@ -39,7 +41,7 @@ new(Options) ->
     OnError = text(on_error, Handler),
     IsDefault = Chosen =:= default andalso lists:member(OnError, [<<"undefined">>, <<"nil">>]),
     HasAction = lists:member(OnError, [<<"nack">>, <<"reject">>]) orelse has_on_failure(Handler),
-    #policy{on_crash = on_crash(Chosen, HasAction), is_default = IsDefault, workers = Workers}.
+    #policy{on_crash = on_crash(Chosen, OwnProcess orelse HasAction), is_default = IsDefault, workers = Workers}.
 
 has_on_failure(Handler) ->
     try
@@ -50,12 +52,12 @@ has_on_failure(Handler) ->
 
 on_crash(default, true) ->
     continue;
-on_crash(default, _HasAction) ->
+on_crash(default, _Continues) ->
     case is_supervisor() of
         true -> {supervised, restart_clock()};
         false -> unsupervised
     end;
-on_crash(Chosen, _HasAction) ->
+on_crash(Chosen, _Continues) ->
     Chosen.
 
 %% Only killing its process ends an overdue call. A worker needs one of these options, because it changes `self()'.

@@ -14,6 +14,7 @@
     client :: reference(),
     subscription :: binary(),
     codec :: hstreamdb_codec:t() | undefined,
+    own_process :: boolean(),
     tracing :: boolean()
 }).
 -opaque t() :: #handler{}.
@@ -57,15 +58,20 @@ new(Client, #{module := Module, subscription := Subscription, options := Options
         client = Client,
         subscription = hstreamdb_term:text(Subscription),
         codec = Codec,
+        own_process = maps:get(own_process, All, false),
         tracing = hstreamdb_nif:is_tracing(Client)
     }.
 
 %% Calls the handler, unless the core has withdrawn the call, and completes its task.
 -spec handle(t(), call(), State) -> {ok, State} | {stop, term(), State}.
+handle(#handler{own_process = true} = Handler, {hstreamdb_handle, _, _, Input, _} = Call, State) when
+    is_map_key(id, Input); is_list(map_get(records, Input))
+->
+    handle_in_own_process(Handler, Call, State);
 handle(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
     case hstreamdb_nif:begin_call(Task) of
         true ->
-            Result = handle(Handler, Task, Input, Tries, State),
+            Result = handle(Handler, Task, Input, Tries, fun() -> traced(Handler, Input, State) end, State),
             %% The watchdog is about to kill this process, which must not start another call.
             _ = hstreamdb_nif:progress(Task) =:= overdue andalso exit(self(), kill),
             Result;
@@ -73,18 +79,47 @@ handle(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
             {ok, State}
     end.
 
+%% The new process begins the call, so the watchdog kills only that one. The worker reports the result, because the next
+%% record of the key must also wait for the processes that the call has started.
+handle_in_own_process(Handler, {hstreamdb_handle, Consumer, Task, Input, Tries} = Call, State) ->
+    Worker = self(),
+    Ending = hstreamdb_own_process:run(fun() ->
+        ok = hstreamdb_consuming:set_role({worker, Worker}),
+        ok = enter(Handler, Consumer, Task),
+        hstreamdb_nif:begin_call(Task) andalso traced(Handler, Input, State)
+    end),
+    Result =
+        case {hstreamdb_nif:progress(Task), Ending} of
+            {Progress, _} when Progress =:= overdue; Progress =:= ended ->
+                {ok, State};
+            {_, {exited, Reason}} ->
+                case exited(Handler, Call, Reason) of
+                    true -> {ok, State};
+                    false -> {stop, Reason, State}
+                end;
+            _ ->
+                handle(Handler, Task, Input, Tries, fun() -> hstreamdb_own_process:result(Ending) end, State)
+        end,
+    ok = end_if_overdue(Handler, Call),
+    Result.
+
+end_if_overdue(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}) ->
+    case hstreamdb_nif:awaits_action(Task) of
+        true -> hstreamdb_nif:timed_out(Task, decide(Handler, hstreamdb_failure:new(Input, Tries, {timeout, timeout})));
+        false -> ok
+    end.
+
 %% Ends a call without the handler. The records of a stopped consumer go back to the server as unseen.
 -spec decline(call()) -> ok.
 decline({hstreamdb_handle, _Consumer, Task, _Input, _Tries}) -> hstreamdb_nif:failed(Task, stopped, <<"the consumer has left">>, default, true).
 
-%% Ends the call of a worker that has exited. Returns whether the consumer continues with a new worker.
+%% Ends a call whose process has exited. Returns whether the consumer continues.
 -spec exited(t(), call(), Reason :: term()) -> boolean().
-exited(#handler{crash_policy = Policy} = Handler, {hstreamdb_handle, Consumer, Task, Input, Tries}, Reason) ->
+exited(#handler{crash_policy = Policy} = Handler, {hstreamdb_handle, Consumer, Task, Input, Tries} = Call, Reason) ->
     Failure = hstreamdb_failure:new(Input, Tries, {exit, Reason, []}),
     case hstreamdb_nif:progress(Task) of
         overdue ->
-            Overdue = hstreamdb_failure:new(Input, Tries, {timeout, timeout}),
-            _ = hstreamdb_nif:awaits_action(Task) andalso hstreamdb_nif:timed_out(Task, decide(Handler, Overdue)),
+            ok = end_if_overdue(Handler, Call),
             true;
         Progress ->
             case Progress =/= running orelse hstreamdb_crash_policy:should_exit(Policy, Consumer) of
@@ -179,13 +214,12 @@ redact(Message) ->
     Message.
 
 %% The core applies `on_unreadable' to a batch that cannot be decoded, so only report the failure.
-handle(_Handler, Task, #{records := {error, #{message := Message}}}, _Tries, State) ->
+handle(_Handler, Task, #{records := {error, #{message := Message}}}, _Tries, _Run, State) ->
     ok = hstreamdb_nif:failed(Task, failed, Message, default, false),
     {ok, State};
-handle(#handler{client = Client, close_ms = CloseMs} = Handler, Task, #{consumer := Consumer} = Input, Tries, State) ->
-    ok = hstreamdb_core:enter_handler(Client, Consumer, {Task, CloseMs}),
-    ok = hstreamdb_links:begin_call(),
-    try settle(Input, traced(Handler, Input, State)) of
+handle(Handler, Task, #{consumer := Consumer} = Input, Tries, Run, State) ->
+    ok = enter(Handler, Consumer, Task),
+    try settle(Input, Run()) of
         Result -> complete(Handler, Task, Input, Tries, Result)
     catch
         Class:Reason:Stack ->
@@ -194,6 +228,10 @@ handle(#handler{client = Client, close_ms = CloseMs} = Handler, Task, #{consumer
     after
         hstreamdb_core:leave_handler()
     end.
+
+enter(#handler{client = Client, close_ms = CloseMs}, Consumer, Task) ->
+    ok = hstreamdb_core:enter_handler(Client, Consumer, {Task, CloseMs}),
+    hstreamdb_links:begin_call().
 
 raised(Handler, Task, #{consumer := Consumer} = Input, Tries, {Class, Reason, Stack} = Exception) ->
     Failure = hstreamdb_failure:new(Input, Tries, Exception),
