@@ -47,6 +47,7 @@ pub struct Batch {
     pub publish_times_ms: Option<Numbers<f64>>,
     pub is_redelivered: bool,
     pub delivery_count: Option<u32>,
+    pub is_last_attempt: bool,
     /// Identifies this delivery in acknowledgements. It is 0 for a reader.
     pub delivery: f64,
     pub content: Content,
@@ -101,6 +102,7 @@ impl Batch {
             publish_times_ms: batch.is_merged().then(|| times.collect::<Vec<_>>().into()),
             is_redelivered: batch.is_redelivered(),
             delivery_count: batch.delivery_count(),
+            is_last_attempt: batch.is_last_attempt(),
             delivery: delivery_number(batch) as f64,
             content: Content(parts.bytes),
             payloads: parts.payloads.into(),

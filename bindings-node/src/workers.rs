@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use hstreamdb::bindings::handlers::{
     Cancellation, UnendedCall, begin_call, cancellation, cause_chain, exceeded_limit, keep_call, next_step,
-    queue_call, timeout_error, with_reported_calls,
+    queue_call, timeout_error, with_lasting_calls, with_reported_calls,
 };
 use hstreamdb::bindings::{
     InvalidRecord, decide_interruption, delivery_number, run_positions, with_worker_spawner,
@@ -50,7 +50,8 @@ pub async fn run(
     // The run owns its workers, so their records return even if the JavaScript thread is blocked or has ended.
     let tasks = Arc::new(Mutex::new(Vec::new()));
     let spawned = Arc::downgrade(&tasks);
-    let options = with_worker_spawner(with_reported_calls(with_exceptions(options)), move |task| {
+    let options = with_lasting_calls(with_reported_calls(with_exceptions(options)), false);
+    let options = with_worker_spawner(options, move |task| {
         let Some(tasks) = spawned.upgrade() else { return };
         let (mut tasks, owned) = (tasks.lock(), Arc::new(Mutex::new(Some(task))));
         let wakeup = Wakeup { port: port.clone(), to, index: tasks.len() as u32, is_queued: false.into() };

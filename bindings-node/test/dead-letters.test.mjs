@@ -3,10 +3,11 @@ import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 
 import { HANG_MS } from './deadlines.mjs'
-import { block } from './observe.mjs'
-import { client, queue, server } from './queue.mjs'
+import { block, logged } from './observe.mjs'
+import { client, firstRecords, queue, server } from './queue.mjs'
 
 async function deadLetters(name) {
   const payloads = []
@@ -57,6 +58,36 @@ for (const [method, maxDeliveries] of [
     assert.deepEqual([...new Set(printed.trim().split(' '))], healthy)
   })
 }
+
+test('the record, the failure and the log tell the last attempt', async (t) => {
+  const [lines, seen] = [logged(t), []]
+  await client.createQueue('last', { maxDeliveries: 2, backoffBaseMs: 1 })
+  await client.append('last', 'a')
+  const consumer = await client.consumer('last')
+  const run = consumer.runRecords((record) => Promise.reject(record.isLastAttempt), {
+    retries: 1,
+    retryBaseMs: 1,
+    onFailure: ({ error, batch }) => void seen.push(`${error} ${batch.isLastAttempt}`),
+  })
+  await firstRecords('last-dead-letters', 1)
+  await Promise.all([consumer.stop(), run])
+  assert.deepEqual(seen, ['false false', 'false false', 'true true', 'true true'])
+  assert.match(lines.join('\n'), /\(attempt 2, try 2\).*\n.*dead-letter stream/)
+})
+
+test('with stopWaitsForCalls, a call that outlasts the stop is acknowledged', async (t) => {
+  logged(t)
+  await queue('outlasting', ['a'], { maxDeliveries: 1 })
+  const consumer = await client.consumer('outlasting')
+  const handler = async () => {
+    void consumer.stop({ timeoutMs: 20 })
+    await sleep(200)
+  }
+  await consumer.runRecords(handler, { stopWaitsForCalls: true })
+  await consumer.stop()
+  assert.equal(Number((await client.subscriptionLag('outlasting')).records), 0)
+  assert.deepEqual(await deadLetters('outlasting'), [])
+})
 
 test('a call that waits for the event loop reaches no handler after stop, and does not count', async () => {
   await queue('declined', ['a', 'b'], { maxDeliveries: 1 })

@@ -78,6 +78,11 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
     return this.#native.deliveryCount
   }
 
+  /** The `isLastAttempt` of its records. */
+  get isLastAttempt(): boolean {
+    return this.#native.isLastAttempt
+  }
+
   /** The ids of the records, in order. Available even if the batch cannot be decoded. */
   get ids(): RecordId[] {
     return idsOf(this.#native.ids)
@@ -103,6 +108,7 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
       acker,
       decode,
       deliveryCount,
+      isLastAttempt: this.isLastAttempt,
       delivery,
       publishTimeMs,
       publishTimesMs,

@@ -61,7 +61,7 @@ export interface ConsumerStats {
   runningHandlers: number
   /** Handler calls that still run after their time limit. */
   overdueHandlers: number
-  /** Failed handler attempts. */
+  /** Failed handler calls. */
   handlerFailures: number
   /** Lost sessions and failed connection attempts. */
   reconnects: number
@@ -210,11 +210,12 @@ export class Consumer<T = unknown>
   }
 
   #report(failure: HandlerFailure, nextStep: string | undefined): void {
+    const source = { subscription: this.subscription, consumer: this.#native }
     try {
-      if (!this.emit('failure', failure)) logFailure('the handler', this.subscription, failure, nextStep)
+      if (!this.emit('failure', failure)) logFailure('the handler', source, failure, nextStep)
     } catch (error) {
-      logFailure('the handler', this.subscription, failure, nextStep)
-      logFailure('a failure listener', this.subscription, { ...failure, error })
+      logFailure('the handler', source, failure, nextStep)
+      logFailure('a failure listener', source, { ...failure, error })
     }
   }
 
@@ -276,7 +277,7 @@ export class Consumer<T = unknown>
 
   /**
    * Stops delivery, waits for running handlers, flushes acknowledgements and leaves the subscription. Idempotent. The
-   * default timeout is 30 s.
+   * default timeout is 30 s. With an edition or `stopWaitsForCalls`, it also waits for a call that outlasts it.
    *
    * Inside a handler of this consumer it resolves immediately, and the consumer leaves after the handler ends. The
    * report is then final once `run` has settled.

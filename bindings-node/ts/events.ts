@@ -95,13 +95,13 @@ export interface ProducerEvents {
 /** The state of a consumer. */
 export type ConsumerState = 'connecting' | 'connected' | 'reconnecting' | 'stopping' | 'closed'
 
-/** A failed handler attempt, passed to `onFailure` and to the consumer's `failure` event. */
+/** A failed handler call, passed to `onFailure` and to the consumer's `failure` event. */
 export interface HandlerFailure<T = unknown> {
   /** The value that the handler threw, the `CodecError` of an invalid record, or the `TimeoutError` of a time limit. */
   readonly error: unknown
   /** The batch that the handler received; for `runRecords`, a batch of one record. */
   readonly batch: ReceivedBatch<T>
-  /** Number of attempts so far. */
+  /** Number of calls in this attempt so far. The `batch` has `deliveryCount` and `isLastAttempt`. */
   readonly tries: number
 }
 

@@ -1,4 +1,4 @@
-/** Failed handler attempts: how they are reported, and the action that follows them. */
+/** Failed handler calls: how they are reported, and the action that follows them. */
 import { inspect } from 'node:util'
 
 import type { HandlerFailure } from './events.js'
@@ -22,16 +22,26 @@ const MAX_CAUSES = 16
  */
 export type FailureAction = 'skip' | 'acknowledge' | 'nack' | 'reject' | 'stop' | number
 
+/** The consumer in which a call has failed. */
+interface FailureSource {
+  readonly subscription: string
+  readonly consumer: { readonly nacksByDefault: boolean }
+}
+
 /** Logs an exception of the application's function `actor`, with its stack and causes, and what happens next. */
 export function logFailure(
   actor: string,
-  subscription: string,
+  { subscription, consumer }: FailureSource,
   { error, batch, tries }: HandlerFailure,
   nextStep?: string,
 ): void {
   const [first] = batch.ids
   const subject = batch.length === 1 ? `record ${first}` : `${batch.length} records from ${first}`
-  const attempt = `${(batch.deliveryCount ?? 1) > 1 ? `delivery ${batch.deliveryCount}, ` : ''}attempt ${tries}`
+  const count = batch.deliveryCount ?? 1
+  // Without an edition or a job queue, the line keeps the words of release 0.8.
+  const attempt = consumer.nacksByDefault
+    ? `attempt ${count}${tries > 1 ? `, try ${tries}` : ''}`
+    : `${count > 1 ? `delivery ${count}, ` : ''}attempt ${tries}`
   const outcome = nextStep === undefined ? '' : `\n(${nextStep})`
   log(
     'error',
@@ -59,10 +69,11 @@ export function causesOf(error: unknown): string[] {
 
 /** Asks `onFailure` for the action. `undefined` leaves the choice to the options. */
 export async function decide<T>(
-  subscription: string,
+  source: FailureSource,
   failure: HandlerFailure<T>,
   onFailure: ((failure: HandlerFailure<T>) => unknown) | undefined,
 ): Promise<FailureAction | undefined> {
+  const { subscription } = source
   try {
     const action = await onFailure?.(failure)
     if (typeof action === 'number') {
@@ -77,7 +88,7 @@ export async function decide<T>(
     log('error', `onFailure of subscription "${subscription}" returned "${action}", not one of ${ACTIONS.join(', ')}`)
     return undefined
   } catch (error) {
-    logFailure('onFailure', subscription, { ...failure, error })
+    logFailure('onFailure', source, { ...failure, error })
     return 'stop'
   }
 }

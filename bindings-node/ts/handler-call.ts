@@ -127,9 +127,9 @@ export class HandlerCall extends AsyncResource {
   /** Asks `onFailure` for the action. That counts as part of the handler, so it can time out too. */
   async decide(error: unknown): Promise<FailureAction | undefined> {
     if (this.#isDeciding) return undefined
-    const { subscription, onFailure } = this.#run
+    const { onFailure } = this.#run
     this.#isDeciding = true
-    const action = await this.#enter(() => decide(subscription, this.#failure(error), onFailure))
+    const action = await this.#enter(() => decide(this.#run, this.#failure(error), onFailure))
     this.#isDeciding = false
     return action
   }

@@ -2,7 +2,7 @@
 
 /** The context of one handler call. */
 export interface HandlerContext {
-  /** The attempt number, starting at 1. */
+  /** The number of calls in this attempt, starting at 1. For the attempt, see the record's `deliveryCount`. */
   readonly tries: number
   /**
    * Aborted when the handler should give up. Each call has its own signal, which is not aborted after the call has

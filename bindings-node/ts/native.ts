@@ -22,6 +22,7 @@ export interface NativeBatch {
   publishTimesMs?: Float64Array
   isRedelivered: boolean
   deliveryCount?: number
+  isLastAttempt: boolean
   /** Identifies this delivery in acknowledgements. */
   delivery: number
   content: Buffer
@@ -137,6 +138,7 @@ export interface NativeConsumer {
   readonly state: string
   readonly stats: string
   readonly isPaused: boolean
+  readonly nacksByDefault: boolean
   nextBatch(...call: CallTarget): void
   run(...call: [...CallTarget, by: { handler: number; options: string; records: boolean }]): void
   pause(): void

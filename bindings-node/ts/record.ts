@@ -52,6 +52,8 @@ export interface ReceivedRecord<T = unknown> {
   readonly value: T
   /** The server's count of deliveries, starting at 1. Undefined for readers, and for servers that do not report it. */
   readonly deliveryCount: number | undefined
+  /** Whether the record becomes a dead letter if this attempt fails. Every record of the client has it. */
+  readonly isLastAttempt?: boolean
   /** When the server stored the record. */
   readonly publishTime: Date
   /** Returns the value of an attribute, or `undefined` if the record has none of this name. */
@@ -112,6 +114,7 @@ export interface Origin {
   decode: Decoder | undefined
   isNative: boolean
   deliveryCount: number | undefined
+  isLastAttempt: boolean
   delivery: number
   publishTimeMs: number
   /** The times by index, if the records were not appended together. */
@@ -217,6 +220,10 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
 
   get deliveryCount(): number | undefined {
     return this.#origin.deliveryCount
+  }
+
+  get isLastAttempt(): boolean {
+    return this.#origin.isLastAttempt
   }
 
   get publishTime(): Date {

@@ -23,6 +23,8 @@ export interface TestRecordOptions<T> extends CodecOption<T> {
   id?: RecordId | undefined
   /** Default: 1. */
   deliveryCount?: number | undefined
+  /** Default: false. */
+  isLastAttempt?: boolean | undefined
   /** Default: now. */
   publishTime?: Date | undefined
 }
@@ -42,10 +44,12 @@ export interface TestRecord<T> extends ReceivedRecord<T> {
 
 /** Returns a received record with this `value`, to pass to a handler. Throws if the value cannot be stored. */
 export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): TestRecord<T> {
-  warnOfUnknown('testRecord', options, ['codec', 'native', 'key', 'attributes', 'id', 'deliveryCount', 'publishTime'])
+  const known = ['codec', 'native', 'key', 'attributes', 'id', 'deliveryCount', 'isLastAttempt', 'publishTime']
+  warnOfUnknown('testRecord', options, known)
   const {
     id = new RecordId(0n, 0n, 0),
     deliveryCount = 1,
+    isLastAttempt = false,
     publishTime = new Date(),
     native: isNative = false,
   } = options
@@ -77,6 +81,7 @@ export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): Tes
     },
     decode: () => value,
     deliveryCount,
+    isLastAttempt,
     delivery: LATEST_DELIVERY,
     publishTimeMs: publishTime.getTime(),
   }

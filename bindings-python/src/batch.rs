@@ -104,11 +104,12 @@ impl ReceivedBatch {
             let decoded =
                 gate::detach(py, || self.inner.records()).map_err(|error| errors::raise(py, &error))?;
             let settler = self.acker.clone().map_or(Settler::None, Settler::Consumer);
-            let count = self.inner.delivery_count();
+            let (count, is_last) = (self.inner.delivery_count(), self.is_last_attempt());
             let records: Vec<_> = decoded
                 .into_iter()
                 .map(|record| {
-                    Py::new(py, ReceivedRecord::new(record, settler.clone(), self.form.clone(), count))
+                    let record = ReceivedRecord::new(record, settler.clone(), self.form.clone(), count);
+                    Py::new(py, record.with_last_attempt(is_last))
                 })
                 .collect::<PyResult<_>>()?;
             PyResult::Ok(PyList::new(py, records)?.unbind())
@@ -210,6 +211,15 @@ impl ReceivedBatch {
     #[getter]
     fn delivery_count(&self) -> Option<u32> {
         self.inner.delivery_count()
+    }
+
+    /// `ReceivedRecord.is_last_attempt`, which is the same for all records of a batch.
+    #[getter]
+    fn is_last_attempt(&self) -> bool {
+        match &self.constructed {
+            Some(records) => records.first().is_some_and(|record| record.get().is_last_attempt()),
+            None => self.inner.is_last_attempt(),
+        }
     }
 
     /// Acknowledges the records of the batch that were not nacked or rejected. Never blocks: acks are sent in groups.

@@ -63,6 +63,7 @@ impl HandlerCall {
             Work::Batch(batch) => ReceivedBatch::new(batch, Some(acker), form).into_py_any(py)?,
             Work::Record(record) => {
                 ReceivedRecord::new(record, Settler::Consumer(acker), form, context.delivery_count())
+                    .with_last_attempt(context.is_last_attempt())
                     .into_py_any(py)?
             }
         };

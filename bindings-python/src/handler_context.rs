@@ -40,7 +40,7 @@ pub async fn within<F: Future>(handler: Option<CoreContext>, call: F) -> F::Outp
     }
 }
 
-/// The optional second argument of a handler: the attempt number and the signals to give up.
+/// The optional second argument of a handler: the number of tries and the signals to give up.
 ///
 /// To test a handler, construct a context, and signal it with `interrupt`.
 ///
@@ -105,7 +105,7 @@ impl HandlerContext {
         Ok(())
     }
 
-    /// The attempt number for this batch or record, starting at 1. Redeliveries by the server are not counted.
+    /// The number of calls in this attempt, starting at 1. For the attempt, see `delivery_count`.
     #[getter]
     fn tries(&self) -> u32 {
         match &self.0 {

@@ -41,6 +41,7 @@ pub struct ReceivedRecord {
     settler: Settler,
     form: ValueForm,
     delivery_count: Option<u32>,
+    is_last_attempt: bool,
     id: PyOnceLock<Py<PyAny>>,
     payload: PyOnceLock<Py<PyBytes>>,
     /// The result of `validate`, until `value` takes it. Locked only while holding the GIL.
@@ -56,7 +57,21 @@ impl ReceivedRecord {
         delivery_count: Option<u32>,
     ) -> Self {
         let (id, payload, validated) = (PyOnceLock::new(), PyOnceLock::new(), Mutex::new(None));
-        ReceivedRecord { inner, settler, form, delivery_count, id, payload, validated }
+        ReceivedRecord {
+            inner,
+            settler,
+            form,
+            delivery_count,
+            is_last_attempt: false,
+            id,
+            payload,
+            validated,
+        }
+    }
+
+    /// Sets `is_last_attempt`.
+    pub fn with_last_attempt(self, is_last_attempt: bool) -> Self {
+        ReceivedRecord { is_last_attempt, ..self }
     }
 
     /// The core's record.
@@ -165,6 +180,12 @@ impl ReceivedRecord {
     #[getter]
     pub fn delivery_count(&self) -> Option<u32> {
         self.delivery_count
+    }
+
+    /// Whether the record becomes a dead letter if this attempt fails.
+    #[getter]
+    pub fn is_last_attempt(&self) -> bool {
+        self.is_last_attempt
     }
 
     /// The record's attributes, as a dict of strings.

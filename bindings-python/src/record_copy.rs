@@ -41,7 +41,7 @@ impl ReceivedRecord {
     #[new]
     #[pyo3(signature = (
         value, key = None, attributes = None, *, codec = None, id = None, publish_time_ms = 0, delivery_count = 1,
-        native = false
+        is_last_attempt = false, native = false
     ))]
     #[allow(clippy::too_many_arguments)]
     fn construct(
@@ -52,6 +52,7 @@ impl ReceivedRecord {
         id: Option<&Bound<'_, PyAny>>,
         publish_time_ms: i64,
         delivery_count: u32,
+        is_last_attempt: bool,
         native: bool,
     ) -> PyResult<Self> {
         let codec = codec.or_else(|| (!is_payload(value)).then(|| value.get_type().into_any()));
@@ -60,7 +61,8 @@ impl ReceivedRecord {
         let record = arguments::with_single(&form, value, key, attributes, |view| {
             Ok(owned(view, id, publish_time_ms))
         })?;
-        Ok(ReceivedRecord::new(record, Settler::Test(Arc::default()), form, Some(delivery_count)))
+        Ok(ReceivedRecord::new(record, Settler::Test(Arc::default()), form, Some(delivery_count))
+            .with_last_attempt(is_last_attempt))
     }
 
     fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyTuple>> {
@@ -71,9 +73,9 @@ impl ReceivedRecord {
         let header =
             (id, key, attributes, publish_time_ms, *kind == PayloadKind::HRecord, this.delivery_count());
         let (payload, codec) = (PyBytes::new(py, payload), this.form().codec.as_ref().map(Codec::option));
-        // Release 0.8 can load a record without `native`.
-        let arguments = if this.form().native {
-            (header, payload, codec, true).into_pyobject(py)?
+        // Release 0.8 can load a record without the last two.
+        let arguments = if this.form().native || this.is_last_attempt() {
+            (header, payload, codec, this.form().native, this.is_last_attempt()).into_pyobject(py)?
         } else {
             (header, payload, codec).into_pyobject(py)?
         };
@@ -81,13 +83,14 @@ impl ReceivedRecord {
     }
 
     #[classmethod]
-    #[pyo3(signature = (header, payload, codec, native = false))]
+    #[pyo3(signature = (header, payload, codec, native = false, is_last_attempt = false))]
     fn _unpickle(
         _class: &Bound<'_, PyType>,
         header: Header,
         payload: &[u8],
         codec: Option<&Bound<'_, PyAny>>,
         native: bool,
+        is_last_attempt: bool,
     ) -> PyResult<Self> {
         let ((shard_id, batch_id, batch_index), key, attributes, time_ms, is_structured, delivery_count) =
             header;
@@ -99,7 +102,8 @@ impl ReceivedRecord {
             Settler::None,
             ValueForm { codec: Codec::of(codec)?, native },
             delivery_count,
-        ))
+        )
+        .with_last_attempt(is_last_attempt))
     }
 }
 
@@ -135,6 +139,7 @@ impl ReceivedBatch {
                     Some(&id),
                     0,
                     delivery_count,
+                    false,
                     native,
                 )?;
                 Bound::new(py, record)?

@@ -17,7 +17,7 @@ use hstreamdb::{
     Consumer as CoreConsumer, RunOptions,
     bindings::{
         CancelToken,
-        handlers::{with_reported_calls, with_run_end},
+        handlers::{with_lasting_calls, with_reported_calls, with_run_end},
         with_worker_spawner,
     },
 };
@@ -53,6 +53,8 @@ impl Run {
         let waker = ForkGuard::new(messages.downgrade());
         let (at_end, started, closed) = (messages.clone(), start.clone(), close.clone());
         let options = with_run_end(with_reported_calls(options), end.clone());
+        // A task can be cancelled, but a thread cannot.
+        let options = if caller.is_blocking() { with_lasting_calls(options, true) } else { options };
         let options = options.on_failure(handler_worker::action_for).report_failures(handler_worker::report);
         let options = with_worker_spawner(options, move |worker| {
             Worker::spawn(worker, closed.clone(), messages.clone())

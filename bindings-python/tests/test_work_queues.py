@@ -1,6 +1,8 @@
 """Tests the arguments of nack, postpone, reject and extend on batches, records and consumers."""
 
+import pickle
 import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import hstreamdb
@@ -59,6 +61,31 @@ class WorkQueues(SubscriptionCase):
             self.assertEqual(batch.delivery_count, 2)
         for extend in forms:
             self.assertRaises(hstreamdb.ClosedError, extend)
+
+    def test_records_batches_and_the_log_tell_the_last_attempt(self) -> None:
+        def fail(work) -> None:
+            record = getattr(work, "records", [work])[0]
+            seen.append((work.is_last_attempt, pickle.loads(pickle.dumps(record)).is_last_attempt))
+            raise KeyError("x")
+
+        for method in ("run", "run_records"):
+            name, seen = self.subscribe([b"1"], max_deliveries=2, backoff_base_ms=1), []
+            with self.assertLogs("hstreamdb.handler") as logs, self.client.consumer(name) as consumer:
+                getattr(consumer, method)(fail, on_error="nack", until_caught_up=True)
+            self.assertEqual(seen, [(False, False), (True, True)])
+            self.assertRegex(logs.output[-1], r"\(attempt 2\).*dead-letter stream")
+        self.assertTrue(hstreamdb.ReceivedBatch([hstreamdb.ReceivedRecord(b"1", is_last_attempt=True)]).is_last_attempt)
+
+    def test_a_thread_that_outlasts_the_stop_acknowledges_its_record(self) -> None:
+        def outlast(_record: hstreamdb.ReceivedRecord) -> None:
+            unfinished.append(other_thread.submit(consumer.stop, 0.05).result().unfinished_handlers)
+
+        for concurrency in (1, 2):
+            name, unfinished = self.subscribe([b"1"]), []
+            with ThreadPoolExecutor(1) as other_thread, self.client.consumer(name) as consumer:
+                other_thread.submit(int).result()  # A thread that the handler starts may inherit its context.
+                consumer.run_records(outlast, concurrency=concurrency)
+            self.assertEqual((unfinished, self.client.subscription_lag(name).records), ([1], 0))
 
     def test_a_handler_nacks_and_rejects_and_the_policy_rejects_a_failure(self):
         name, calls = self.subscribe([b"later", b"never", b"fails"], max_deliveries=5), []

@@ -195,7 +195,7 @@
 %% Decode the payload with {@link value/1}, or that of a structured record (`hrecord') with {@link hrecord_decode/1}.
 %% A consumer's records have the server's `delivery_count', which starts at 1 and is `undefined' if the server does not
 %% report it. The argument of `handle_record/2' also has its `consumer' and, with a codec, its `value'.
-%% `native' is the client's option.
+%% With `is_last_attempt', a failure makes it a dead letter. `native' is the client's option.
 -type received() :: #{
     id := #record_id{},
     key := binary(),
@@ -204,6 +204,7 @@
     attributes := #{binary() => binary()},
     publish_time_ms := integer(),
     delivery_count => pos_integer() | undefined,
+    is_last_attempt => boolean(),
     consumer => consumer(),
     codec => hstreamdb_codec:t(),
     native => true | elixir,
@@ -220,7 +221,8 @@
     count := non_neg_integer(),
     shard_id := non_neg_integer(),
     redelivered := boolean(),
-    delivery_count := pos_integer() | undefined
+    delivery_count := pos_integer() | undefined,
+    is_last_attempt => boolean()
 }.
 %% A record id, or the first record at or after a time. A time is milliseconds since 1970, ISO 8601 text, a result of
 %% `erlang:timestamp/0' or `calendar:universal_time/0', or an Elixir `DateTime'.

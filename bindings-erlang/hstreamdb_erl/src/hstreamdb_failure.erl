@@ -68,12 +68,13 @@ action(Other) ->
 -spec log(module(), binary(), hstreamdb_consumer:failure(), NextStep :: binary() | nil) -> ok.
 log(Module, Subscription, #{class := Class, reason := Reason, stacktrace := Stack, tries := Tries} = Failure, NextStep) ->
     [Input] = maps:values(maps:with([record, batch], Failure)),
-    Delivery = [io_lib:format("delivery ~b, ", [Count]) || #{delivery_count := Count} <- [Input], is_integer(Count), Count > 1],
+    Attempt = lists:max([1 | [Count || #{delivery_count := Count} <- [Input], is_integer(Count)]]),
+    Retry = [io_lib:format(", try ~b", [Tries]) || Tries > 1],
     Call = describe(Input),
     Notes = [["; ", Note] || Note <- [NextStep | advice(Failure)], Note =/= nil],
     ?LOG_ERROR(
-        "~tp:~ts of subscription ~ts (~tstry ~b)~ts~n~ts",
-        [Module, Call, Subscription, Delivery, Tries, Notes, hstreamdb_exception:format(Class, Reason, Stack)],
+        "~tp:~ts of subscription ~ts (attempt ~b~ts)~ts~n~ts",
+        [Module, Call, Subscription, Attempt, Retry, Notes, hstreamdb_exception:format(Class, Reason, Stack)],
         #{crash_reason => {Reason, Stack}}
     ).
 

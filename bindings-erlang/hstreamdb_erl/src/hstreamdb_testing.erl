@@ -129,7 +129,8 @@ record(Value, Given) ->
         payload => Payload,
         attributes => #{},
         publish_time_ms => 0,
-        delivery_count => 1
+        delivery_count => 1,
+        is_last_attempt => false
     },
     maps:merge(hstreamdb_codec:with_value(Defaults, maps:get(codec, Fields, structured), Value), Fields).
 

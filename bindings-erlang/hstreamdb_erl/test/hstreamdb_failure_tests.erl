@@ -16,6 +16,7 @@ failure_test_() ->
     hstreamdb_queue:suite([
         {"on_failure chooses the action for each kind of failure", fun chosen/1},
         {"on_failure chooses the action after a timeout", fun overdue/1},
+        {"records and batches tell the last attempt", fun last_attempt/1},
         {"an exception in on_failure stops the consumer", fun broken/1},
         {"a bare ok is told the cure, and with the edition its batch returns", fun bare_ok/1},
         {"a failed linked process gives one log entry and a readable reason", fun linked/1}
@@ -45,6 +46,21 @@ overdue(Url) ->
     Process = start(Queue, #{handler => Handling}, fun(_) -> timer:sleep(infinity) end),
     ?assertMatch([{<<"a">>, _}], dead_letters(Queue, 1)),
     stop(Process, Queue).
+
+last_attempt(Url) ->
+    Test = self(),
+    OnFailure = fun
+        (#{record := #{is_last_attempt := IsLast}}) -> Test ! {last, IsLast}, nack;
+        (#{batch := #{is_last_attempt := IsLast, records := [#{is_last_attempt := IsLast}]}}) -> Test ! {last, IsLast}, nack
+    end,
+    Check = fun(Module) ->
+        Queue = new(Url, #{max_deliveries => 2}),
+        append(Queue, [<<"a">>]),
+        Process = start(Queue, #{module => Module, handler => #{on_failure => OnFailure}}, fun(_) -> {error, busy} end),
+        ?assertEqual([false, true], [await(last) || _ <- [1, 2]]),
+        stop(Process, Queue)
+    end,
+    lists:foreach(Check, [hstreamdb_queue, ?MODULE]).
 
 broken(Url) ->
     process_flag(trap_exit, true),

@@ -29,7 +29,7 @@ use std::{
 mod atoms {
     rustler::atoms! {
         ok, normal, hstreamdb_records, hstreamdb_event, hstreamdb_closed, consumer, handle, records, shard_id,
-        redelivered, count, delivery_count, codec, undefined
+        redelivered, count, delivery_count, is_last_attempt, codec, undefined
     }
 }
 
@@ -110,7 +110,7 @@ impl Owner {
         send(&self.process, |env| build(env, (&self.resource, &self.tag).encode(env)))
     }
 
-    /// `#{consumer, handle, records, count, shard_id, redelivered, delivery_count}`, with the records at these indexes.
+    /// An `hstreamdb:batch()` with the records at these indexes.
     pub fn batch_term<'a>(
         &self,
         env: Env<'a>,
@@ -121,9 +121,14 @@ impl Owner {
         let ids = batch.ids().get(part.clone()).unwrap_or_default().to_vec();
         let handle = ResourceArc::new(BatchResource { ids, delivery: bindings::delivery_number(batch) });
         let (count, deliveries) = (part.len(), delivery_count(env, batch.delivery_count()));
+        let last = last_attempt(env, batch.is_last_attempt());
         let codec = self.codec.as_ref().and_then(|codec| env.binary_to_term(codec));
-        let shared =
-            [Some(deliveries), codec.map(|(codec, _)| (atoms::codec(), codec)), self.native.pair(env)];
+        let shared = [
+            Some(deliveries),
+            Some(last),
+            codec.map(|(codec, _)| (atoms::codec(), codec)),
+            self.native.pair(env),
+        ];
         let records = part_terms(env, batch, part, &shared);
         let pairs = [
             (atoms::consumer(), consumer),
@@ -137,6 +142,7 @@ impl Owner {
             (atoms::redelivered(), batch.is_redelivered().encode(env)),
             (atoms::count(), count.encode(env)),
             deliveries,
+            last,
         ];
         map(env, pairs.map(|(name, value)| (name.encode(env), value)))
     }
@@ -158,6 +164,11 @@ impl Owner {
 /// The pair `delivery_count` of a record or a batch.
 pub fn delivery_count(env: Env<'_>, count: Option<u32>) -> (Atom, Term<'_>) {
     (atoms::delivery_count(), count.map_or_else(|| atoms::undefined().encode(env), |count| count.encode(env)))
+}
+
+/// The pair `is_last_attempt` of a record or a batch.
+pub fn last_attempt(env: Env<'_>, is_last: bool) -> (Atom, Term<'_>) {
+    (atoms::is_last_attempt(), is_last.encode(env))
 }
 
 /// Sends batches to the owner process until the consumer ends.

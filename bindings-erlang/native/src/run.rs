@@ -2,7 +2,7 @@
 
 use crate::{
     client::ClientResource,
-    consumer::{Owner, OwnerSink, attach, delivery_count},
+    consumer::{Owner, OwnerSink, attach, delivery_count, last_attempt},
     errors::error_term,
     failure::ProcessRules,
     options::{options_from, set_all},
@@ -12,7 +12,10 @@ use crate::{
 };
 use hstreamdb::{
     Consumer, HandlerContext, ReceivedBatch, RunOptions,
-    bindings::{ConsumerSink as _, handlers::with_reported_calls},
+    bindings::{
+        ConsumerSink as _,
+        handlers::{with_lasting_calls, with_reported_calls},
+    },
 };
 use rustler::{Binary, Encoder, Env, LocalPid, ResourceArc, Term};
 use std::sync::Arc;
@@ -42,6 +45,9 @@ fn run<'a>(
         let handling = set_all(RunOptions::new(), handling, |to, name, value| to.set(name, value))?;
         let rules = ProcessRules::of(&handling);
         let handling = rules.apply_to(with_reported_calls(handling));
+        // A stop kills the calls of workers, but not those of the consumer's own process.
+        let has_workers = watchdog.is_some_and(|(_, workers, _)| workers > 0);
+        let handling = if has_workers { handling } else { with_lasting_calls(handling, false) };
         let builder = client.consumer(&subscription);
         let sink = Arc::new(OwnerSink::new(owner.clone()));
         let events = sink.clone();
@@ -83,13 +89,18 @@ async fn run_batches(consumer: &Consumer, options: RunOptions, caller: Caller) -
 
 async fn run_records(consumer: &Consumer, options: RunOptions, caller: Caller) -> hstreamdb::Result<()> {
     let handler = move |record, context: HandlerContext| {
-        let count = context.delivery_count();
+        let (count, is_last) = (context.delivery_count(), context.is_last_attempt());
         caller.hand_over(context, |env, consumer| {
             let native = caller.owner.native.pair(env);
             record_term(
                 env,
                 &record,
-                &[Some((atoms::consumer(), consumer)), Some(delivery_count(env, count)), native],
+                &[
+                    Some((atoms::consumer(), consumer)),
+                    Some(delivery_count(env, count)),
+                    Some(last_attempt(env, is_last)),
+                    native,
+                ],
             )
         })
     };

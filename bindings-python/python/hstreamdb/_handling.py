@@ -182,7 +182,7 @@ class Handling:
             name = "record %s" % (work.id,)
         else:
             name = "the batch of record %s" % (work.ids[0],) if len(work) else "an empty batch"
-        delivery = "delivery %d, " % work.delivery_count if (work.delivery_count or 1) > 1 else ""
-        text = '%s on %s of subscription "%s" (%sattempt %d)%s'
+        retry = ", try %d" % call.context.tries if call.context.tries > 1 else ""
+        text = '%s on %s of subscription "%s" (attempt %d%s)%s'
         sequel = "; " + next_step if next_step else ""
-        logger.error(text, event, name, self._subscription, delivery, call.context.tries, sequel, exc_info=error)
+        logger.error(text, event, name, self._subscription, work.delivery_count or 1, retry, sequel, exc_info=error)

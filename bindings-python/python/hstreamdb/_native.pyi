@@ -248,6 +248,7 @@ class ReceivedRecord(Generic[_T]):
         id: Optional[Id] = None,
         publish_time_ms: int = 0,
         delivery_count: int = 1,
+        is_last_attempt: bool = False,
         native: bool = False,
     ) -> "ReceivedRecord[Any]": ...
     @overload
@@ -261,6 +262,7 @@ class ReceivedRecord(Generic[_T]):
         id: Optional[Id] = None,
         publish_time_ms: int = 0,
         delivery_count: int = 1,
+        is_last_attempt: bool = False,
         native: bool = False,
     ) -> "ReceivedRecord[_V]": ...
     @property
@@ -357,6 +359,10 @@ class ReceivedRecord(Generic[_T]):
         """The number of this delivery attempt as the server counts it, starting at 1. `None` for a reader's
         record, and with servers that do not report it.
         """
+
+    @property
+    def is_last_attempt(self) -> bool:
+        """Whether the record becomes a dead letter if this attempt fails."""
 
     @property
     def outcome(self) -> Optional[Tuple[str, Union[None, float, str]]]:
@@ -466,12 +472,16 @@ class ReceivedBatch(Generic[_T]):
     def delivery_count(self) -> Optional[int]:
         """`ReceivedRecord.delivery_count`, which is the same for all records of a batch."""
 
+    @property
+    def is_last_attempt(self) -> bool:
+        """`ReceivedRecord.is_last_attempt`, which is the same for all records of a batch."""
+
     def __len__(self) -> int: ...
     def __iter__(self) -> Iterator[ReceivedRecord[_T]]: ...
 
 @final
 class HandlerContext:
-    """The optional second argument of a handler: the attempt number and the signals to give up.
+    """The optional second argument of a handler: the number of tries and the signals to give up.
 
     To test a handler, construct a context, and signal it with `interrupt`.
 
@@ -490,9 +500,7 @@ class HandlerContext:
 
     @property
     def tries(self) -> int:
-        """The attempt number for this batch or record, starting at 1. Redeliveries by the server are not
-        counted.
-        """
+        """The number of calls in this attempt, starting at 1. For the attempt, see `delivery_count`."""
 
     @property
     def is_stopping(self) -> bool:

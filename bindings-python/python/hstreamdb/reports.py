@@ -91,7 +91,7 @@ class _ConsumerStats(NamedTuple):
     redelivered_acked_records: int
     #: Batches that cannot be decoded, counted when their content is accessed.
     unreadable_batches: int
-    #: Handlers that have begun and not ended, and failed handler attempts.
+    #: Handlers that have begun and not ended, and failed handler calls.
     running_handlers: int
     handler_failures: int
     #: Lost sessions and failed connection attempts.
@@ -134,7 +134,7 @@ class HandlerFailure(NamedTuple):
     work: Union[ReceivedBatch[Any], ReceivedRecord[Any]]
     #: A `CodecError` if the codec refused the record, a `TimeoutError` if the handler exceeded a time limit.
     error: BaseException
-    #: Number of attempts so far.
+    #: Number of calls in this attempt so far.
     tries: int
 
 
