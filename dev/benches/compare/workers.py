@@ -27,6 +27,11 @@ JOBS_PART, BATCHES_PART = 0.128, 10
 SHARDS = {"1 shard": [], "1,000 shards": ["1000"]}
 TIMEOUT_SECONDS = 120
 NATS_JOBS = "jobs, NATS"
+#: The step of python/queues.py, its unit, and its reference.
+QUEUE_ROWS = {
+    "queue, after an outage": ("outage", "records/s", "before it"),
+    "queue, page of 1,000,000": ("page", "ms", "of 1,000"),
+}
 
 #: A program's output. `consume` has the records per second and the CPU microseconds per record.
 Figures = Dict[str, Any]
@@ -152,6 +157,27 @@ def show(cases: List[Case], measurements: Measurements) -> None:
         print((row % (case.name, "%.0f" % median(own), "%.2f" % cpu, ratio, *jobs)).rstrip())
 
 
+def compare_queues(settings: argparse.Namespace, folder: str) -> Measurements:
+    def run(step: str) -> Figures:
+        with tempfile.TemporaryDirectory(dir=folder) as own:
+            server = servers.hstream(settings.server, own)
+            try:
+                return json.loads(output([settings.python, program, step, server.address]))
+            finally:
+                server.stop()
+
+    program = os.path.join(BENCHES, "python", "queues.py")
+    measurements: Measurements = {}
+    for name, (step, unit, reference) in QUEUE_ROWS.items():
+        if any(part.lower() in name for part in settings.only):
+            rounds = measurements[name] = [run(step) for _ in range(settings.rounds)]
+            print("\n%-36s%-22s%30s" % (name, unit, spread([each["own"] for each in rounds])))
+            print(
+                "%-36s%-22s%30s" % ("", "÷ " + reference, spread([each["own"] / each["reference"] for each in rounds]))
+            )
+    return measurements
+
+
 def compare(settings: argparse.Namespace, folder: str) -> Measurements:
     if bool(settings.baseline_server) != bool(settings.baseline_yardstick):
         raise SystemExit("compare: give both --baseline-server and --baseline-yardstick")
@@ -175,4 +201,4 @@ def compare(settings: argparse.Namespace, folder: str) -> Measurements:
             for case in cases if round_index % 2 == 0 else reversed(cases):
                 measurements[case.name].append(case.run())
     show(cases, measurements)
-    return {**measurements, **scheduling.compare(settings, folder)}
+    return {**measurements, **scheduling.compare(settings, folder), **compare_queues(settings, folder)}
