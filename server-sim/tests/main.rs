@@ -17,6 +17,7 @@ mod deleted_streams;
 mod full_disk;
 mod holds;
 mod http;
+mod journal_crashes;
 mod layers;
 mod lifecycle;
 mod listeners;

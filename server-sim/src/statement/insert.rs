@@ -11,7 +11,9 @@ use crate::operations::query::queries;
 use crate::query::invalid_value;
 use crate::stream::Stream;
 use hstream_query::engine::{Context, Output};
-use hstream_query::internal::{Schema, SchemaKind, TableStatement};
+use hstream_query::internal::{ChangeClass, Schema, SchemaKind, TableStatement};
+use hstream_store::condition::Priority;
+use hstream_store::now_ms;
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::parse::sql::{RowChange, code};
 use std::sync::Arc;
@@ -68,6 +70,11 @@ pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: 
     queries(node)?.check_copies_can_apply(node.caller(), name, rows)?;
     let mut batches = RowBatches::new(node, stream);
     rows.iter().try_for_each(|Output { key, record }| batches.push(key, record))?;
+    let is_full =
+        batches.room(node).is_some_and(|room| room < batches.bytes() + node.config.max_record_size as usize);
+    if is_full && are_deletions(node, name, rows)? {
+        batches.priority = Priority::Progress;
+    }
     let stored = batches.append(node).await.complete()?;
     let reply = match context.rules().session.row_counts {
         true => Reply::applied(Some(rows.len() as u64), None),
@@ -78,6 +85,16 @@ pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: 
         },
     };
     Ok(reply.with_warnings(queries(node)?.unapplied_warning(name)))
+}
+
+/// Whether all rows are deletions from a table.
+fn are_deletions(node: &Access, name: &str, rows: &[Output]) -> Result<bool> {
+    let queries = queries(node)?;
+    let classifier = queries.table_of_stream(name).and_then(|table| queries.context().classifier(&table));
+    Ok(classifier.is_some_and(|classify| {
+        let mut classes = rows.iter().flat_map(|row| classify(std::slice::from_ref(&row.record), now_ms()));
+        classes.all(|class| matches!(class, ChangeClass::Deletion | ChangeClass::ConditionalDeletion(..)))
+    }))
 }
 
 /// Appends the results of a `SELECT`, once all of them are known to fit.

@@ -2,11 +2,14 @@
 
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::{Access, no_shard};
-use crate::operations::append::append;
+use crate::operations::append::{append, append_rows};
+use crate::query::invalid_sql;
 use crate::records::encoder::{Batch, added_len};
 use crate::store::{Lsn, ShardId};
 use crate::stream::Stream;
 use futures::StreamExt as _;
+use hstream_query::internal::check_space;
+use hstream_store::condition::Priority;
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::sql_value::struct_codec::{nested, text};
 use std::collections::BTreeMap;
@@ -14,6 +17,8 @@ use std::sync::Arc;
 
 /// Maximum number of shards with an append in progress.
 const MAX_CONCURRENT_SHARDS: usize = 32;
+/// A store with less than this multiple of the rows' size can become full while they are appended.
+const CONTESTED_FACTOR: usize = 64;
 
 /// A batch, and the position in the statement of each of its rows.
 #[derive(Default)]
@@ -31,12 +36,22 @@ pub(crate) struct RowBatches {
     bytes: usize,
     /// A buffer for one record.
     record: Vec<u8>,
+    /// The share of the store's reserve that the rows may use.
+    pub(super) priority: Priority,
 }
 
 impl RowBatches {
     pub(crate) fn new(node: &Access, stream: Arc<Stream>) -> RowBatches {
-        let (by_shard, rows, bytes, record) = Default::default();
-        RowBatches { stream, max_bytes: node.config.max_record_size as usize, by_shard, rows, bytes, record }
+        let (by_shard, rows, bytes, record, priority) = Default::default();
+        RowBatches {
+            stream,
+            max_bytes: node.config.max_record_size as usize,
+            by_shard,
+            rows,
+            bytes,
+            record,
+            priority,
+        }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -72,9 +87,26 @@ impl RowBatches {
         pushed
     }
 
+    /// Returns the bytes that the stream can still take, if the store has a known limit.
+    pub(super) fn room(&self, node: &Access) -> Option<usize> {
+        node.as_server().log.room(*self.by_shard.keys().next()?, self.priority)?.try_into().ok()
+    }
+
     pub(crate) async fn append(self, node: &Access) -> StoredRows {
+        let mut priority = self.priority;
+        if self.by_shard.values().flatten().nth(1).is_some()
+            && let Some(room) = self.room(node)
+        {
+            if let Err(error) = check_space(self.bytes, room) {
+                return StoredRows { batches: Vec::new(), rows: self.rows, error: Some(invalid_sql(&error)) };
+            }
+            // Neither producers nor the queries that read the first batches should take the room of the last.
+            if room / CONTESTED_FACTOR < self.bytes.max(self.max_bytes) {
+                priority = priority.max(Priority::Progress);
+            }
+        }
         let appends = Vec::from_iter(
-            self.by_shard.into_iter().map(|(shard, batches)| append_all(node, shard, batches)),
+            self.by_shard.into_iter().map(|(shard, batches)| append_all(node, shard, batches, priority)),
         );
         let outcomes: Vec<_> = futures::stream::iter(appends).buffered(MAX_CONCURRENT_SHARDS).collect().await;
         let (stored, errors): (Vec<_>, Vec<_>) = outcomes.into_iter().unzip();
@@ -149,10 +181,15 @@ async fn append_all(
     node: &Access,
     shard: ShardId,
     batches: Vec<RowBatch>,
+    priority: Priority,
 ) -> (Vec<StoredBatch>, Option<ServerError>) {
     let mut stored = Vec::new();
     for RowBatch { batch, positions } in batches {
-        match append(node, shard, Some(batch.finish().bytes), Ok(None)).await {
+        let appended = match priority {
+            Priority::Normal => append(node, shard, Some(batch.finish().bytes), Ok(None)).await,
+            _ => Box::pin(append_rows(node, shard, batch.finish().bytes, priority)).await,
+        };
+        match appended {
             Ok(appended) => stored.push(StoredBatch { shard, lsn: appended.lsn, positions }),
             Err(error) => return (stored, Some(error)),
         }

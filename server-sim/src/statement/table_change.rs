@@ -81,9 +81,13 @@ async fn attempt(
         .await;
     let mut read = read.ok_or_else(|| stopping(call))?.map_err(not_begun)?;
     let inputs = std::mem::take(&mut read.rows);
-    let request = StatementRequest { statement, inputs, shows_values };
+    let request = StatementRequest { statement, inputs, shows_values, log_drains: false };
     let warning = queries.backlog_warning(&table);
-    let applied = queries.change_table(&table, request, deadline + reads_begun.elapsed(), draining).await?;
+    let applied = queries
+        .change_table(&table, request, deadline + reads_begun.elapsed(), draining, &|reader| {
+            node.sees_reader(reader)
+        })
+        .await?;
     Ok(applied.map(|Applied { row_count, counts, rows, is_truncation }| {
         entry.add("rows", row_count);
         Reply::applied(shows_count.then_some(row_count), columns.map(|columns| Returned { columns, rows }))

@@ -23,6 +23,7 @@ pub use crate::engine::rules::{Rules, StateFormat};
 pub use crate::engine::server_options::{ServerOptions, StatePolicy};
 pub use crate::engine::session_rules::SessionRules;
 pub use crate::engine::statement::CatalogCommand;
+pub use crate::engine::store_room::{MAKE_SPACE, StoreRoom, check as check_space};
 pub use crate::engine::table::{CapturedInput, Partitioner, SourceTables, TableInfo, ViewFetch};
 pub use crate::engine::table_operator::{Effects, Execution, TableOperator};
 pub use crate::engine::table_statement::{Applied, StatementRead, TableStatement, Verb};

@@ -5,11 +5,14 @@
 //! is missing.
 
 use crate::engine::cause::Cause;
+use crate::engine::store_room::JOURNAL_ZSTD_LEVEL;
 use crate::failure::Failure;
 use crate::lanes::Lane;
 use crate::memory::{Holder, wait_for_buffer};
+use crate::space::{appender, room};
 use crate::status::{QueryStats, Retry};
 use bytes::Bytes;
+use hstream_store::condition::Priority;
 use hstream_store::{
     FIRST_LSN, GapKind, LogStore, Lsn, NewBatch, ProducerStamp, ReadLimits, ShardId, StampError, StoreError,
 };
@@ -21,9 +24,6 @@ use std::sync::Arc;
 
 /// Entries above this size are compressed.
 const MAX_UNCOMPRESSED_BYTES: usize = 4096;
-/// Entries are soon trimmed, so speed matters more than size. The default level took up to two fifths of a query's
-/// time.
-const ZSTD_LEVEL: i32 = -5;
 /// Maximum size of an entry's content.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
 /// Entries below this size may be merged with their successor.
@@ -54,6 +54,11 @@ pub(crate) struct Entry {
 impl Entry {
     pub fn is_small(&self) -> bool {
         self.encoded_len() < MAX_MERGED_BYTES
+    }
+
+    /// Returns the size that the entry would have in the journal.
+    pub fn stored_len(&self) -> Result<usize, Failure> {
+        Ok(pack(self)?.0.len())
     }
 }
 
@@ -105,6 +110,8 @@ struct Piece {
 pub(crate) struct PackedEntry {
     /// The LSN of its first piece.
     pub lsn: Lsn,
+    /// That of its last piece.
+    pub last: Lsn,
     pieces: Vec<Bytes>,
     compressed: bool,
 }
@@ -157,6 +164,8 @@ pub(crate) struct Journal {
     /// LSN and number of changes of each untrimmed entry.
     entries: VecDeque<(Lsn, usize)>,
     changes: usize,
+    /// The priority of the next appends.
+    pub priority: Priority,
 }
 
 impl Journal {
@@ -183,6 +192,7 @@ impl Journal {
             len: 0,
             entries: VecDeque::new(),
             changes: 0,
+            priority: Priority::Normal,
         }
     }
 
@@ -191,9 +201,24 @@ impl Journal {
         Journal::new(log, shard, 0, 0, 0, QueryStats::default())
     }
 
+    /// Returns such a handle for this journal.
+    pub fn reader(&self) -> Journal {
+        Journal::read_only(self.log.clone(), self.shard)
+    }
+
     /// Size of the journal in bytes.
     pub fn len(&self) -> usize {
         self.len
+    }
+
+    /// Returns the LSN and the size of each batch, in order.
+    pub fn lengths(&self) -> impl Iterator<Item = (Lsn, usize)> {
+        self.lengths.iter().copied()
+    }
+
+    /// Returns the bytes that the store can still take.
+    pub fn room(&self, priority: Priority) -> usize {
+        room(&*self.log, self.shard, priority)
     }
 
     /// Number of changes in the journal. Recovery time grows with this number, regardless of compression.
@@ -218,7 +243,8 @@ impl Journal {
     /// [`Failure::Engine`] if the entry is too large for the journal or for the node's memory.
     pub async fn append(&mut self, entry: &Entry) -> Result<Lsn, Failure> {
         // The entry is encoded, and then compressed into a buffer of the same size.
-        wait_for_buffer(Holder::Query, 2 * entry.encoded_len().min(MAX_ENTRY_BYTES)).await?;
+        let encoded_len = entry.encoded_len();
+        wait_for_buffer(Holder::Query, 2 * encoded_len.min(MAX_ENTRY_BYTES)).await?;
         let (content, compressed) = pack(entry)?;
         let of = content.len().div_ceil(self.max_bytes).max(1) as u32;
         let mut first = None;
@@ -237,13 +263,15 @@ impl Journal {
         }
         let begun = first.unwrap_or(FIRST_LSN);
         self.count(begun, entry);
+        self.stats.note_entry(begun, unpack_bytes(content.len(), encoded_len));
         Ok(begun)
     }
 
     async fn append_piece(&self, batch: NewBatch) -> Result<Lsn, Failure> {
         let mut tries = Retry::new(&self.stats);
         loop {
-            match self.log.append(self.shard, batch.clone()).await {
+            let appended = appender(&*self.log, self.shard, self.priority)(batch.clone());
+            match appended.await {
                 Ok(appended) => return Ok(appended.lsn),
                 Err(StoreError::Stamp(StampError::Fenced { .. })) => return Err(Failure::Lost),
                 Err(StoreError::ShardNotFound(_)) => return Err(Failure::NoJournal),
@@ -297,7 +325,12 @@ impl Journal {
             }
             pieces.push(content);
             if index + 1 == of {
-                entries.push(PackedEntry { lsn: *begun, pieces: std::mem::take(pieces), compressed });
+                entries.push(PackedEntry {
+                    lsn: *begun,
+                    last: batch.lsn,
+                    pieces: std::mem::take(pieces),
+                    compressed,
+                });
             }
         }
         Ok(entries)
@@ -309,13 +342,14 @@ impl Journal {
     /// [`Failure::Damaged`]; [`Failure::Engine`] if the node has too little memory, as after a run on a larger node.
     pub async fn unpack(
         &mut self,
-        PackedEntry { lsn, pieces, compressed }: PackedEntry,
+        PackedEntry { lsn, pieces, compressed, .. }: PackedEntry,
     ) -> Result<Entry, Failure> {
         let stated =
             pieces.first().filter(|_| compressed).and_then(|first| stated_len(CompressionType::Zstd, first));
         let stored: usize = pieces.iter().map(Bytes::len).sum();
-        // The buffer doubles while it is filled, and the decoded changes take about as much again.
-        wait_for_buffer(Holder::Recovery, stored + 3 * stated.unwrap_or(stored).min(MAX_ENTRY_BYTES)).await?;
+        let bytes = unpack_bytes(stored, stated.unwrap_or(stored));
+        self.stats.note_entry(lsn, bytes);
+        wait_for_buffer(Holder::Recovery, bytes).await?;
         let entry = match Lane::Long.unless_small(stated.unwrap_or(stored)) {
             Lane::Short => unpack(pieces, compressed)?,
             lane => lane.run(move || Ok(unpack(pieces, compressed))).await??,
@@ -329,7 +363,11 @@ impl Journal {
     /// # Errors
     /// The store failed.
     pub async fn trim(&mut self, before: Lsn) -> Result<(), Failure> {
+        if self.lengths.front().is_some_and(|(first, _)| *first >= before) {
+            return Ok(());
+        }
         self.log.trim(self.shard, before.saturating_sub(1)).await?;
+        self.stats.forget_entries_before(before);
         self.len -= take_before(&mut self.lengths, before);
         self.changes -= take_before(&mut self.entries, before);
         Ok(())
@@ -353,7 +391,13 @@ fn pack(entry: &Entry) -> Result<(Bytes, bool), Failure> {
         let text = format!("one step produced {bytes} bytes; the limit is {MAX_ENTRY_BYTES}");
         return Err(Cause::Limit.error(text).into());
     }
-    Ok((compress(CompressionType::Zstd, Some(ZSTD_LEVEL), content).map_err(damaged)?, true))
+    Ok((compress(CompressionType::Zstd, Some(JOURNAL_ZSTD_LEVEL), content).map_err(damaged)?, true))
+}
+
+/// Returns the memory for unpacking an entry. The buffer doubles while it is filled, and the decoded changes take about
+/// as much again.
+fn unpack_bytes(stored_len: usize, encoded_len: usize) -> usize {
+    stored_len + 3 * encoded_len.min(MAX_ENTRY_BYTES)
 }
 
 fn unpack(pieces: Vec<Bytes>, compressed: bool) -> Result<Entry, Failure> {

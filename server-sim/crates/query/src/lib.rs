@@ -71,6 +71,7 @@ mod run;
 pub mod scan;
 mod seed;
 mod serve;
+mod space;
 mod state_table;
 mod status;
 mod step_size;

@@ -2,9 +2,11 @@
 
 use crate::failure::Failure;
 use crate::journal::ResultBatch;
+use crate::space::appender;
 use crate::status::{QueryStats, Retry};
 use bytes::Bytes;
 use futures::future::join_all;
+use hstream_store::condition::Priority;
 use hstream_store::{
     FIRST_LSN, LogStore, Lsn, NewBatch, ProducerStamp, ReadLimits, ShardId, StampError, StoreError,
 };
@@ -81,7 +83,7 @@ impl ResultWriter {
     /// producer state.
     pub async fn send(
         &mut self,
-        (log, window): (&dyn LogStore, usize),
+        (log, window, priority): (&dyn LogStore, usize, Priority),
         shard: ShardId,
         query: u128,
         phase: u64,
@@ -96,7 +98,7 @@ impl ResultWriter {
             if self.open.front().is_none_or(|open| open.phase != phase) {
                 return Ok(true);
             }
-            match self.append_window(log, query, phase, window).await {
+            match self.append_window((log, shard, priority), query, phase, window).await {
                 Ok(()) => {}
                 // The store has lost the tail of the shard, or has evicted this producer.
                 Err(StoreError::Stamp(StampError::Expired | StampError::Gap { .. })) => return Ok(false),
@@ -119,22 +121,17 @@ impl ResultWriter {
     /// stays pending.
     async fn append_window(
         &mut self,
-        log: &dyn LogStore,
+        (log, shard, priority): (&dyn LogStore, ShardId, Priority),
         query: u128,
         phase: u64,
         window: usize,
     ) -> Result<(), StoreError> {
-        let mut appends = Vec::new();
+        let (append, mut appends) = (appender(log, shard, priority), Vec::new());
         for open in self.open.iter_mut().take(window).take_while(|open| open.phase == phase) {
             open.tried |= !appends.is_empty();
-            let ResultBatch { shard, epoch, sequence, records, batch, .. } = &open.batch;
+            let ResultBatch { epoch, sequence, records, batch, .. } = &open.batch;
             let stamp = ProducerStamp { id: query, epoch: *epoch, sequence: *sequence };
-            appends.push(
-                log.append(
-                    *shard,
-                    NewBatch { bytes: batch.clone(), records: *records, producer: Some(stamp) },
-                ),
-            );
+            appends.push(append(NewBatch { bytes: batch.clone(), records: *records, producer: Some(stamp) }));
         }
         for (index, appended) in join_all(appends).await.into_iter().enumerate() {
             match appended {

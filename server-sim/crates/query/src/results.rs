@@ -15,6 +15,7 @@ use bytes::{Bytes, BytesMut};
 use futures::future::join_all;
 use hstream_records::encoder::{Batch, MAX_BATCH_BYTES, added_len};
 use hstream_records::internal::mark_continued;
+use hstream_store::condition::Priority;
 use hstream_store::{LogStore, Lsn, NewBatch, ShardId, StoredBatch};
 use hstreamdb_proto::api::BatchedRecord;
 use hstreamdb_proto::partition::key_hash;
@@ -85,6 +86,8 @@ pub(crate) struct Results {
     phase: u64,
     sent_phase: u64,
     stats: QueryStats,
+    /// The priority of the next appends.
+    pub priority: Priority,
 }
 
 impl Results {
@@ -106,6 +109,7 @@ impl Results {
             phase: 0,
             sent_phase: 0,
             stats,
+            priority: Priority::Backlog,
         }
     }
 
@@ -290,6 +294,11 @@ impl Results {
         self.lanes.values().filter_map(|lane| Some(lane.open.front()?.entry)).min()
     }
 
+    /// Returns the size of the unacknowledged results.
+    pub fn unsent_bytes(&self) -> usize {
+        self.lanes.values().flat_map(|lane| &lane.open).map(|open| open.batch.batch.len()).sum()
+    }
+
     /// Sends all pending batches, in order per shard. Returns the shards for which the store has lost the query's
     /// producer state.
     ///
@@ -315,11 +324,12 @@ impl Results {
 
     async fn send_phase(&mut self, phase: u64) -> Result<Vec<ShardId>, Failure> {
         let (log, change_log, query, stats) = (&*self.log, &self.change_log, self.query, &self.stats);
+        let priority = self.priority;
         let lanes = self.lanes.iter_mut().filter(|(_, lane)| !lane.open.is_empty());
         let sent = join_all(lanes.map(|(shard, lane)| async move {
             let through = match change_log {
-                Some((logged, hidden)) if logged == shard => (&**hidden, CHANGE_LOG_WINDOW),
-                _ => (log, 1),
+                Some((logged, hidden)) if logged == shard => (&**hidden, CHANGE_LOG_WINDOW, priority),
+                _ => (log, 1, priority),
             };
             lane.send(through, *shard, query, phase, stats).await.map(|known| (!known).then_some(*shard))
         }));

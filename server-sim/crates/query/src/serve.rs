@@ -114,7 +114,11 @@ async fn main_loop<R: Read>(
             feed = run.feed()?;
             feed.obey(hold.clone());
         }
+        run.limit_steps();
         let has_more = run.input().fetch(&mut feed).await?;
+        if run.must_await_space() {
+            continue;
+        }
         let has_rows = run.input().has_records();
         if run.input().has_batches() || run.is_due() || run.has_table_work() {
             run.advance().await?;
@@ -126,6 +130,7 @@ async fn main_loop<R: Read>(
         if run.is_finished() {
             break;
         }
+        run.shrink().await?;
         // An operator may close only some windows in one step, and is then due again immediately.
         let is_busy = has_more || !run.input().is_empty() || run.is_due();
         // During a backlog, a delay would not make the next step larger. The statements of a table would wait for it.
@@ -166,7 +171,7 @@ async fn main_loop<R: Read>(
             return run.end().await.and(Err(failure));
         }
         let is_busy = is_busy || commits_again || run.has_table_work();
-        let next = rest.into_iter().chain(run.due()).min();
+        let next = rest.into_iter().chain(run.due()).chain(run.next_shrink()).min();
         drop(permit);
         let is_stopped = tokio::select! {
             biased;

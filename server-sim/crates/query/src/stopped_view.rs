@@ -8,6 +8,7 @@ use crate::engine::{Context, Operator, Query, RowSet};
 use crate::failure::Failure;
 use crate::follow::Progress;
 use crate::journal::Journal;
+use crate::lanes::Lane;
 use crate::memory::{StateMemory, snapshot_limit};
 use crate::notice::{Notice, with_notices};
 use crate::recovery::{Recovered, recover};
@@ -28,6 +29,8 @@ pub struct StoppedView {
     /// The state apart from that of the operator.
     table: StateTable,
     progress: Progress,
+    /// Whether it is a table whose journal ends with a whole commit.
+    is_whole_table: bool,
     _memory: StateMemory,
 }
 
@@ -61,7 +64,13 @@ impl StoppedView {
         if log.trim_point(journal).map_err(missing)? != start {
             return Err(Failure::Lost);
         }
-        let Recovered { table, operator, memory, .. } = recovered?;
+        let Recovered { table, mut operator, memory, .. } = recovered?;
+        let is_whole_table = operator.table().is_some_and(|table| !table.has_unfinished_change());
+        // A truncation is decided by its first journal entry, so reads must see all of it.
+        let watermark_ms = table.number(&KeyKind::Clock.key(&[])).unwrap_or(0);
+        while operator.table().is_some_and(|table| table.is_truncating()) {
+            operator = Lane::Long.run(move || operator.step(&[], watermark_ms).map(|_| operator)).await?;
+        }
         let mut status = Status { held_bytes: table.bytes() + operator.held_bytes(), ..Status::default() };
         counters::restore(&mut status, &table);
         Ok(StoppedView {
@@ -71,6 +80,7 @@ impl StoppedView {
             progress: Progress::of(&table),
             journal,
             table,
+            is_whole_table,
             _memory: memory,
         })
     }
@@ -99,7 +109,7 @@ impl StoppedView {
     /// The store failed.
     #[doc(hidden)]
     pub async fn log_position(&self, log: &dyn LogStore, shard: ShardId) -> Result<Option<Lsn>, Failure> {
-        if self.operator.lock().await.table().is_none_or(|table| table.has_unfinished_change()) {
+        if !self.is_whole_table {
             return Ok(None);
         } else if let Some(sent) = self.table.get(&KeyKind::Results.shard(shard)) {
             return Ok(last_stored(sent.clone()).map(|last| last + 1));

@@ -2,7 +2,7 @@
 
 use super::definition::Definition;
 use super::inputs::is_same_select;
-use crate::error::{Class, ServerError};
+use crate::error::{Class, Code, ServerError};
 use crate::stream::StreamId;
 use hstream_query::Engine;
 use hstream_query::engine::{Command, Context, Options, Query, SqlError, Statement};
@@ -66,6 +66,7 @@ pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
         Some(Cause::Bind) | None => return with_stage(SqlState::InvalidStatement),
         Some(Cause::Version | Cause::Plan) => return with_stage(SqlState::Unsupported),
         Some(Cause::Evaluation) => return with_stage(SqlState::DataException),
+        Some(Cause::Space) => return ServerError::plain(Code::ResourceExhausted, error.text.as_str()),
         Some(Cause::NoTable) => Class::TableNotFound,
         Some(Cause::DuplicateKey) => Class::DuplicateKey,
         Some(Cause::NotNull) => Class::NullViolation,
@@ -204,7 +205,6 @@ impl NewStatement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::Code;
     use hstreamdb_proto::error_body::ErrorBody;
 
     #[test]

@@ -3,12 +3,19 @@
 use crate::error::{Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::ColumnSet;
+use hstream_query::internal::{ColumnSet, MAKE_SPACE};
 
 impl Queries {
     /// Lets a full table only drop columns that no waiting change needs. It could not restore larger rows, and it would
     /// drop such a change. The table must have read all earlier changes.
     pub(super) fn check_alter_fits(&self, before: &Definition, after: &Definition) -> Result<()> {
+        if before.own_stream().is_some() && self.waits_for_disk_space(before) {
+            let text = format!(
+                "table {} cannot be altered while its changes wait for space: {MAKE_SPACE}",
+                before.result.name
+            );
+            return Err(ServerError::plain(Code::FailedPrecondition, text));
+        }
         let Some(full) = self.report_of(&before.id).full else { return Ok(()) };
         let Some((old, new)) = self.schema_of(before)?.zip(self.schema_of(after)?) else { return Ok(()) };
         let mut dropped = old.columns.iter().enumerate().filter(|(_, column)| !new.columns.contains(column));

@@ -49,7 +49,7 @@ impl Queries {
     pub(super) async fn start_after_last_commit(&self, used: &mut LogInput) -> Result<()> {
         self.context.journals.catch_up(&[used.shard]).await?;
         let last = self.context.last_commit(used.shard).await?;
-        used.start = last.map_or(used.start, |commit| (commit.next, 0));
+        used.start = (self.context.position_after(last, used.shard)?, 0);
         Ok(())
     }
 

@@ -230,6 +230,9 @@ impl Queries {
             let subject = table.reader_id().to_string();
             match self.report_of(&table.id).full {
                 Some(full) => full.describe(&subject),
+                None if self.waits_for_disk_space(table) => {
+                    format!("{subject} has changes that wait for disk space")
+                }
                 None => format!("{subject} was full, and has yet to apply the changes that waited"),
             }
         });

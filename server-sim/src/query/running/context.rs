@@ -14,10 +14,12 @@ use crate::store::{
 use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use crate::task::CheckpointStore;
+use futures::future::BoxFuture;
 use hstream_connectors::Connectors;
 use hstream_query::engine::{Operator, SqlError};
 use hstream_query::internal::{Cause, Classifier};
 use hstream_query::{Engine, Failure, QueryStats, QuiesceGate, RunStart};
+use hstream_store::condition::AppendCondition;
 use std::sync::{Arc, OnceLock};
 
 /// The dependencies of queries.
@@ -157,6 +159,15 @@ impl Layer for QueryLog {
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended, StoreError> {
         self.of(shard).append(shard, batch).await
+    }
+
+    fn append_if(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> BoxFuture<'_, Result<Appended, StoreError>> {
+        self.of(shard).append_if(shard, batch, condition)
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk, StoreError> {

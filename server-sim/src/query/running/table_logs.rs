@@ -41,6 +41,21 @@ impl QueryContext {
         });
     }
 
+    /// Returns the position after the last commit of a log, for a new follower.
+    ///
+    /// # Errors
+    /// [`Class::ServerNotAvailable`] while the log is trimmed within a commit.
+    pub(in crate::query) fn position_after(&self, last: Option<Commit>, shard: ShardId) -> Result<Lsn> {
+        if last.is_none()
+            && self.journals.tail(shard)? >= FIRST_LSN
+            && self.journals.trim_point(shard)? > FIRST_LSN
+        {
+            let text = "a table that the query reads is applying a large change; try again";
+            return Err(ServerError::new(Class::ServerNotAvailable, text));
+        }
+        Ok(last.map_or(FIRST_LSN, |last| last.next))
+    }
+
     /// Returns the last commit of a log that this node knows.
     pub(in crate::query) async fn last_commit(&self, shard: ShardId) -> Result<Option<Commit>> {
         last_commit(&*self.journals, shard).await.map_err(|failure| match failure {
@@ -94,7 +109,7 @@ impl Queries {
             Ok(awaited) => awaited?.0,
             Err(_) => self.context.last_commit(shard).await?,
         };
-        Ok(last.map_or(FIRST_LSN, |last| last.next))
+        self.context.position_after(last, shard)
     }
 
     /// Lists the queries that read a log or are about to.

@@ -12,6 +12,7 @@ use crate::stream::holds::{Reader, ReaderCatalog as _};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use hstream_store::condition::Priority;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -20,6 +21,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Interval between trims, and delay after a failure.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// With less room in the store, a log is trimmed within a commit.
+const SHORT_BYTES: u64 = 256 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum LogJob {
@@ -59,7 +62,7 @@ pub(crate) async fn keep_up(queries: Weak<Queries>, closed: CancellationToken) {
 async fn run(queries: Arc<Queries>, table: Arc<Definition>, job: LogJob) -> (String, LogJob) {
     let done = match (job, &table.change_log) {
         (LogJob::Open, _) => queries.open_log(&table.id).await,
-        (LogJob::Trim, Some(log)) => queries.trim_log(log).await,
+        (LogJob::Trim, Some(log)) => queries.trim_log(&table, log).await,
         (LogJob::Close, Some(log)) => queries.close_log(&table.id, log).await,
         (LogJob::Trim | LogJob::Close, None) => Ok(()),
     };
@@ -118,8 +121,8 @@ impl Queries {
     }
 
     /// Removes the batches that all readers have journalled. The end of the last commit stays, because it has the
-    /// table's positions.
-    async fn trim_log(&self, &ChangeLog { stream, shard, .. }: &ChangeLog) -> Result<()> {
+    /// table's positions, unless the next commit could fill the store.
+    async fn trim_log(&self, table: &Definition, &ChangeLog { stream, shard, .. }: &ChangeLog) -> Result<()> {
         let log = &self.context.journals;
         let first = log.trim_point(shard)?;
         if first >= log.tail(shard)? {
@@ -132,7 +135,12 @@ impl Queries {
         if kept <= first {
             return Ok(());
         }
-        kept = kept.min(self.context.last_commit(shard).await?.map_or(FIRST_LSN, |last| last.lsn));
+        let last = self.context.last_commit(shard).await?;
+        let is_within_commit = !readers.is_empty() && last.as_ref().is_none_or(|last| kept > last.next);
+        let is_short = || log.room(shard, Priority::Normal).is_some_and(|room| room < SHORT_BYTES);
+        if !(is_within_commit && table.own_stream().is_some() && is_short()) {
+            kept = kept.min(last.map_or(FIRST_LSN, |last| last.lsn));
+        }
         // A new query can start at an earlier position of one of those readers.
         self.context.catalog.catch_up().await?;
         let is_known =

@@ -53,6 +53,8 @@ causes! {
     Cardinality,
     /// The node has too little memory left.
     Memory,
+    /// The store has too little space left.
+    Space,
     /// The rows or the state exceed a limit.
     Limit,
     /// Stored state cannot be decoded.

@@ -26,6 +26,7 @@ pub(crate) mod server_options;
 pub(crate) mod session_rules;
 pub(crate) mod statement;
 mod step;
+pub(crate) mod store_room;
 pub(crate) mod table;
 pub(crate) mod table_operator;
 pub(crate) mod table_statement;

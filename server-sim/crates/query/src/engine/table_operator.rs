@@ -2,6 +2,7 @@
 
 use super::error::SqlError;
 use super::step::Output;
+use super::store_room::StoreRoom;
 use super::table_statement::{Applied, TableStatement};
 use crate::change_log::{ChangeBuffer, RowChange};
 use bytes::Bytes;
@@ -30,6 +31,21 @@ pub trait TableOperator {
     fn has_unfinished_change(&self) -> bool {
         false
     }
+
+    /// Returns whether further steps must remove rows that already count as deleted.
+    fn is_truncating(&self) -> bool {
+        false
+    }
+
+    /// Makes [`Operator::part`](super::Operator::part) omit such rows from now on. A run that restores those parts
+    /// cannot record their removal.
+    fn omit_truncated_rows(&mut self) {}
+
+    /// Returns whether a journalled entry is a row as the table has it now. The operator is not busy.
+    fn is_current_row(&self, key: &[u8], state: &[u8]) -> bool;
+
+    /// Like [`Operator::part`](super::Operator::part), for all entries that are not rows.
+    fn part_without_rows(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8]));
 
     /// Tells the operator whether the table is full. It then keeps no rows that an unfinished snapshot has yet to
     /// replace.
@@ -70,6 +86,8 @@ pub struct Execution<'a> {
     pub max_changed_bytes: usize,
     /// The statement fails if the rows of `RETURNING` are larger together.
     pub max_returned_bytes: usize,
+    /// The statement fails if it is unlikely to fit in the store.
+    pub store: StoreRoom,
 }
 
 /// The effects of steps and statements, apart from the state changes.

@@ -35,6 +35,11 @@ impl Input {
         self.follower.as_ref().is_some_and(|follower| follower.merge.has_captured_table())
     }
 
+    /// Whether the query's progress lets a change log be trimmed.
+    pub fn drains_log(&self) -> bool {
+        self.follower.as_ref().is_some_and(|follower| follower.build.is_none())
+    }
+
     /// Whether the streams wait for a table.
     pub fn waits_for_table(&self) -> bool {
         self.follower
@@ -120,6 +125,13 @@ impl Input {
             return vec![Slice { source, fetched, records: 0..records }];
         }
         let max_batches = follower.batches_to_boundary(&self.queue).unwrap_or(usize::MAX);
+        let mut bytes = 0;
+        let fitting = self.queue.iter().take(max_batches).take_while(|next| {
+            let fits = bytes <= self.max_step_bytes || !matches!(next.content, Content::Changes { .. });
+            bytes += next.batch.bytes.len();
+            fits
+        });
+        let max_batches = if self.max_step_bytes < usize::MAX { fitting.count() } else { max_batches };
         let slices = self.take_slices(max_rows, max_batches);
         if let Some(follower) = &mut self.follower {
             follower.note_step(&slices);

@@ -128,6 +128,8 @@ pub(crate) struct Input {
     gap: Option<(ShardId, Gap)>,
     watermark: Watermark,
     max_fetch_bytes: usize,
+    /// The size of the input whose outcome the store can take. A fetch or a step has at least one batch.
+    pub max_step_bytes: usize,
     /// Set if the node has little memory.
     step_size: Option<StepSize>,
     /// Whether the queue is in order of append time.
@@ -152,6 +154,7 @@ impl Input {
             gap: None,
             watermark: Watermark::from(watermark_ms),
             max_fetch_bytes: MAX_FETCH_BYTES,
+            max_step_bytes: usize::MAX,
             step_size: StepSize::for_this_node(),
             is_time_ordered: false,
             next_times: Vec::new(),
@@ -297,8 +300,9 @@ impl Input {
         let (mut rows, mut bytes, mut memory) = (0_u32, 0, 0);
         // The rest of a read would be freed before the next turn.
         let takes_rest = matches!(feed, Feed::RoundRobin(_)) && self.memory.pool().is_contended();
-        while rows < 2 * MAX_FETCH_ROWS && bytes < 2 * self.max_fetch_bytes {
-            let fill = match rows >= MAX_FETCH_ROWS || bytes >= self.max_fetch_bytes {
+        let max_bytes = self.max_fetch_bytes.min(self.max_step_bytes).max(1);
+        while rows < 2 * MAX_FETCH_ROWS && bytes < 2 * max_bytes {
+            let fill = match rows >= MAX_FETCH_ROWS || bytes >= max_bytes {
                 true if takes_rest && feed.has_found() => Fill::Partial,
                 true => Fill::Full,
                 false if self.queue.is_empty() => Fill::Empty,
@@ -333,6 +337,11 @@ impl Input {
             }
         }
         Ok((true, memory))
+    }
+
+    /// Returns the batches that are fetched and not processed.
+    pub fn queued(&self) -> impl Iterator<Item = &Fetched> {
+        self.queue.iter().map(Arc::as_ref)
     }
 
     pub fn has_batches(&self) -> bool {

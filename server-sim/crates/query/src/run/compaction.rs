@@ -1,6 +1,7 @@
 //! Keeps the journal of a run proportional to its state.
 
 use super::Run;
+use crate::compute::step_cancelled;
 use crate::failure::Failure;
 use crate::journal::{Change, Entry};
 use crate::memory::step_limit;
@@ -17,7 +18,7 @@ const SLACK_BYTES: usize = if cfg!(test) { 512 } else { 1 << 20 };
 const SLACK_CHANGES: usize = if cfg!(test) { 64 } else { 1 << 18 };
 /// Bytes that one compaction round rewrites. It rewrites more if the preceding step changed more entries than that
 /// covers.
-const REWRITE_BYTES: usize = 256 << 10;
+pub(super) const REWRITE_BYTES: usize = 256 << 10;
 /// A round that has rewritten this much begins no further part.
 const MAX_REWRITE_BYTES: usize = 64 << 20;
 /// Memory of a change besides its key and value.
@@ -29,22 +30,46 @@ impl Run {
     /// Compacts the journal: rewrites the oldest table parts and trims the entries before them. The amount of work
     /// scales with `changed`, the number of entries that the last step changed.
     pub(super) async fn make_room(&mut self, changed: usize) -> Result<(), Failure> {
-        let Some(operator) = &self.operator else { return Ok(()) };
-        let known = self.table.bytes() + operator.held_bytes();
-        self.stats.status().held_bytes = known;
-        let has_too_many = self.journal.changes() >= 2 * self.counts.iter().sum::<usize>() + SLACK_CHANGES;
-        if !has_too_many && self.journal.len() < 2 * known + SLACK_BYTES {
+        self.stats.status().held_bytes = self.state_bytes();
+        if self.plan_shrinking() || !self.is_oversized() {
             return Ok(());
         }
         // Until the next trim no part is written twice.
-        let mut oldest: Vec<(Lsn, u32)> =
-            self.parts.iter().copied().zip(0..).filter(|(at, _)| *at <= self.trimmed_at).collect();
+        let (oldest, has_too_many) = (self.parts_through(self.trimmed_at), self.has_too_many_changes());
         if oldest.is_empty() && !has_too_many && self.trimmed.elapsed() < TRIM_INTERVAL {
             return Ok(());
         }
-        oldest.sort_unstable();
+        let rewritten = self.rewrite(&oldest, changed).await?;
+        if self.trimmed.elapsed() >= TRIM_INTERVAL || (has_too_many && rewritten == oldest.len()) {
+            self.trim_journal().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn state_bytes(&self) -> usize {
+        self.table.bytes() + self.operator.as_ref().map_or(0, |operator| operator.held_bytes())
+    }
+
+    fn has_too_many_changes(&self) -> bool {
+        self.journal.changes() >= 2 * self.counts.iter().sum::<usize>() + SLACK_CHANGES
+    }
+
+    pub(super) fn is_oversized(&self) -> bool {
+        self.has_too_many_changes() || self.journal.len() >= 2 * self.state_bytes() + SLACK_BYTES
+    }
+
+    /// Returns the parts that were last rewritten up to an LSN, the oldest first.
+    pub(super) fn parts_through(&self, last: Lsn) -> Vec<(Lsn, u32)> {
+        let mut parts = Vec::from_iter(self.parts.iter().copied().zip(0..).filter(|(at, _)| *at <= last));
+        parts.sort_unstable();
+        parts
+    }
+
+    /// Rewrites the first of these parts as one round, and returns their number. No change may be pending.
+    pub(super) async fn rewrite(&mut self, parts: &[(Lsn, u32)], changed: usize) -> Result<usize, Failure> {
+        self.operator.as_ref().ok_or_else(step_cancelled)?;
         let (mut entry, mut bytes, mut rewritten) = (Entry::default(), 0, 0);
-        for &(_, part) in &oldest {
+        for &(_, part) in parts {
             if bytes > REWRITE_BYTES && (entry.changes.len() >= changed || bytes > scaled(MAX_REWRITE_BYTES))
             {
                 break;
@@ -61,14 +86,18 @@ impl Run {
             bytes += changes.iter().map(size).sum::<usize>();
             entry.changes.extend(changes);
         }
-        let is_due = self.trimmed.elapsed() >= TRIM_INTERVAL || (has_too_many && rewritten == oldest.len());
         if !entry.parts.is_empty() {
             let lsn = self.journal.append(&entry).await?;
             for part in entry.parts {
                 self.parts.get_mut(part as usize).into_iter().for_each(|at| *at = lsn);
             }
         }
-        if is_due && !self.quiesce.keeps_journals() {
+        Ok(rewritten)
+    }
+
+    /// Removes the entries that are no longer needed, unless a backup copies them.
+    pub(super) async fn trim_journal(&mut self) -> Result<(), Failure> {
+        if !self.quiesce.keeps_journals() {
             (self.trimmed, self.trimmed_at) = (Instant::now(), self.journal.last());
             let needed = self.parts.iter().copied().chain(self.results.oldest()).min();
             self.journal.trim(needed.unwrap_or(FIRST_LSN)).await?;
@@ -78,7 +107,7 @@ impl Run {
 
     /// Copies the entries of a part from the index `first` on, as many as one journal entry should hold. Also returns
     /// the number of all its entries.
-    fn copy_part(&self, part: u32, first: usize) -> (Vec<Change>, usize) {
+    pub(super) fn copy_part(&self, part: u32, first: usize) -> (Vec<Change>, usize) {
         // It is a fraction of the memory limit, so a part has few pieces.
         let max_bytes = if cfg!(test) { 256 } else { step_limit(2 << 30) / 4 };
         let (mut changes, mut bytes, mut count) = (Vec::new(), 0, 0);

@@ -1,4 +1,5 @@
-//! The run of a table that cannot grow. Decision 0090 has the reasons.
+//! The run of a table that cannot grow, for lack of memory or of space in the store. Decisions 0090 and 0107 have
+//! the reasons.
 //!
 //! Its positions stop at the first change that could enlarge it. A second input reads on from there, and finds the
 //! deletions.
@@ -13,6 +14,7 @@ use crate::journal::Entry;
 use crate::memory::{Holder, MemoryUsage};
 use crate::status::{Fullness, QueryStats};
 use crate::table::Backlog;
+use hstream_store::condition::Priority;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,12 +30,23 @@ pub(super) struct Growth {
     /// Set while the table is full.
     ahead: Option<Box<Input>>,
     backlog: Backlog,
+    /// The room in the store for which the next changes wait, or 0.
+    pub awaited_space: usize,
+    /// Whether the status says so.
+    reports_wait: bool,
 }
 
 impl Growth {
     pub fn new(classifier: Classifier, stats: &QueryStats) -> Growth {
         let capacity = Capacity::new(stats.fullness().map(|full| full.limit));
-        Growth { capacity, classifier, ahead: None, backlog: Backlog::default() }
+        Growth {
+            capacity,
+            classifier,
+            ahead: None,
+            backlog: Backlog::default(),
+            awaited_space: 0,
+            reports_wait: false,
+        }
     }
 }
 
@@ -78,21 +91,35 @@ impl Run {
             return false;
         }
         growth.capacity.update(&mut self.memory, bytes).await;
-        let has_changed = growth.capacity.reached().is_some() != was_full;
+        if growth.awaited_space > 0 && self.journal.room(Priority::Backlog) >= growth.awaited_space {
+            growth.awaited_space = 0;
+        }
+        let lacks_memory = growth.capacity.reached().is_some();
+        if let Some(table) = self.operator.as_mut().and_then(|operator| operator.table()) {
+            table.observe_fullness(lacks_memory);
+        }
+        let has_changed = (lacks_memory || growth.awaited_space > 0) != was_full;
         if has_changed {
             growth.ahead = (!was_full).then(|| Box::new(self.input.split_off()));
             growth.backlog = Backlog::default();
-            if let Some(table) = self.operator.as_mut().and_then(|operator| operator.table()) {
-                table.observe_fullness(!was_full);
-            }
             self.note_skipped_input();
         }
         self.report_fullness();
         has_changed
     }
 
-    fn report_fullness(&self) {
-        let Some(Growth { capacity, backlog, .. }) = &self.growth else { return };
+    /// Whether the run has read changes that the store has no room for.
+    pub(super) fn waits_for_space(&self) -> bool {
+        self.has_backlog() && self.growth.as_ref().is_some_and(|growth| growth.awaited_space > 0)
+    }
+
+    fn report_fullness(&mut self) {
+        let waits = self.waits_for_space();
+        let Some(Growth { capacity, backlog, reports_wait, .. }) = &mut self.growth else { return };
+        if std::mem::replace(reports_wait, waits) || waits {
+            self.stats.status().waits =
+                waits.then(|| "its journal cannot be written: the disk is full".to_owned());
+        }
         let (has_backlog, named_columns) = (!backlog.is_empty(), backlog.named_columns());
         self.stats.set_fullness(capacity.reached().map(|limit| Fullness {
             limit,
@@ -137,8 +164,10 @@ impl Run {
     /// Moves the positions of a full table past all records that it has read. None of them waits, or a truncation has
     /// voided them.
     pub(super) fn pass_backlog(&mut self) {
-        let Some(Growth { ahead: Some(ahead), backlog, .. }) = &mut self.growth else { return };
-        *backlog = Backlog::default();
+        let Some(Growth { ahead: Some(ahead), backlog, awaited_space, .. }) = &mut self.growth else {
+            return;
+        };
+        (*backlog, *awaited_space) = (Backlog::default(), 0);
         self.input.seek(
             &ahead.positions().iter().map(|(shard, next)| (*shard, (next.batch, next.offset))).collect(),
         );

@@ -3,7 +3,10 @@
 mod commit_ends;
 mod compaction;
 mod full_table;
+mod rotation;
+mod shrinking;
 mod small_entries;
+mod space;
 mod table;
 
 use crate::capture::Mark;
@@ -32,8 +35,10 @@ use crate::watched_fields;
 use bytes::Bytes;
 use full_table::Growth;
 use futures::future::{BoxFuture, join};
+use hstream_store::condition::Priority;
 use hstream_store::memory::scaled;
 use hstream_store::{LogStore, Lsn, ShardId, StoredBatch};
+use shrinking::Shrinking;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,13 +134,14 @@ pub struct Run {
     stats: QueryStats,
     errors: Arc<ErrorPolicy>,
     quiesce: QuiesceGate,
-    /// LSN of the latest full rewrite of each table part.
+    /// The first LSN that each table part needs, such as that of its latest full rewrite.
     parts: Vec<Lsn>,
     /// Number of entries in each part at that rewrite, or at the start of the run.
     counts: Vec<usize>,
     trimmed: Instant,
     /// Last entry when the journal was trimmed.
     trimmed_at: Lsn,
+    shrinking: Shrinking,
     /// Changes without results that are not journalled yet, and the time of the oldest.
     pending: (Pending, Option<Instant>),
 }
@@ -193,6 +199,7 @@ impl Run {
         let errors = Arc::new(ErrorPolicy { dead_letter_query, reported: table.reported() });
         {
             let mut status = stats.status();
+            status.waits = None;
             status.positions = input.next_batches().collect();
             status.held_bytes = table.bytes() + operator.held_bytes();
             counters::restore(&mut status, &table);
@@ -218,9 +225,12 @@ impl Run {
             counts,
             trimmed: Instant::now(),
             trimmed_at: opening,
+            shrinking: Shrinking::default(),
             pending,
         };
+        run.results.priority = if hooks.table.is_some() { Priority::Draining } else { run.priority() };
         run.send().await?;
+        run.plan_shrinking();
         if let Some(table) = hooks.table {
             run.begin_table(table, start.journal).await?;
         }
@@ -312,16 +322,18 @@ impl Run {
         while (self.input.has_batches() || self.is_busy()) && !self.is_finished() {
             self.advance().await?;
         }
-        Ok(())
+        self.shrink().await
     }
 
     /// Processes the next rows of the input, if there are any, and journals the outcome as one entry.
     pub(crate) async fn advance(&mut self) -> Result<(), Failure> {
         self.obey_wanted_log().await?;
+        self.pace_truncation().await?;
         let mut entry = Entry::default();
         let mut bytes = self.add_step(&mut entry).await?;
         while (self.reader().is_within_batch() || self.takes_next_entry())
             && bytes < scaled(MAX_SHARED_ENTRY_BYTES)
+            && (bytes <= self.input.max_step_bytes || !self.input.drains_log())
             && !self.is_busy()
             && !self.is_finished()
         {
@@ -475,7 +487,11 @@ impl Run {
     /// See [`Failure`].
     pub async fn end(mut self) -> Result<(), Failure> {
         self.send().await?;
-        if self.pending.1.is_some() { self.write(Entry::default()).await } else { Ok(()) }
+        if self.pending.1.is_some() {
+            self.write(Entry::default()).await?;
+        }
+        self.shrink_before_end().await;
+        Ok(())
     }
 
     /// Sets or deletes a table entry with the next journal entry.
@@ -516,6 +532,7 @@ impl Run {
         let pending = std::mem::take(&mut self.pending);
         // Pending changes go first, because this entry may recreate a deleted key.
         entry.changes.splice(..0, pending.0.into_iter().map(|(key, value)| Change { key, value }));
+        self.choose_priorities(&entry);
         let (written, sent) = join(self.journal.append(&entry), self.results.send()).await;
         let (lsn, forgotten) = (written?, sent?);
         self.take_in(&entry);
@@ -570,6 +587,7 @@ async fn open(start: &RunStart) -> Result<(Journal, Results, Lsn), Failure> {
     let dead_letters = start.dead_letters.as_ref().map(|stream| stream.shards.clone());
     let into = (start.results.clone(), dead_letters.unwrap_or_default());
     let results = Results::new(log.clone(), *query, into, *max_bytes, stats.clone());
+    journal.priority = Priority::Freeing;
     let opening = journal.append(&Entry { opening: true, ..Entry::default() }).await?;
     Ok((journal, results, opening))
 }

@@ -48,6 +48,10 @@ pub(super) struct TableRun {
     watermark_ms: u64,
     /// The notices after the last whole entry or batch.
     notices: Vec<Notice>,
+    /// Whether statements can change the table.
+    pub has_own_stream: bool,
+    /// The steps of the current truncation so far. `None` once it no longer waits for the followers.
+    pub paced_steps: Option<usize>,
 }
 
 impl Run {
@@ -69,6 +73,8 @@ impl Run {
             echoes,
             is_executing: false,
             notices: Vec::new(),
+            has_own_stream: !hooks.own_stream.is_empty(),
+            paced_steps: Some(0),
             watermark_ms: self.table.number(&KeyKind::Clock.key(&[])).unwrap_or(0),
         });
         self.switch_log(hooks.link.wanted_log());
@@ -77,6 +83,19 @@ impl Run {
 
     pub(crate) fn table_link(&self) -> Option<TableLink> {
         self.table_run.as_ref().map(|run| run.active.link().clone())
+    }
+
+    /// Returns the shard of the change log, and its store.
+    pub(super) fn change_log(&self) -> Option<(ShardId, &Arc<dyn LogStore>)> {
+        let run = self.table_run.as_ref()?;
+        Some((run.log.as_ref()?.shard, &run.hidden))
+    }
+
+    pub(super) fn is_truncating(&mut self) -> bool {
+        self.operator
+            .as_mut()
+            .and_then(|operator| operator.table())
+            .is_some_and(|table| table.is_truncating())
     }
 
     /// Starts or ends the change log if the server has asked for that.
@@ -223,6 +242,7 @@ impl Run {
             queue: self.table_run.as_ref()?.active.queue.clone(),
             max_growth: self.max_growth(),
             max_echo_bytes: self.results.max_record_bytes(),
+            store: self.store_room(),
         })
     }
 

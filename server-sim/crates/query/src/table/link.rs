@@ -56,7 +56,7 @@ pub(crate) fn has_read(positions: &BTreeMap<ShardId, Lsn>, tails: &[(ShardId, Ls
 }
 
 /// A statement with the facts about its caller.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct StatementRequest {
     /// The statement.
     pub statement: TableStatement,
@@ -64,6 +64,8 @@ pub struct StatementRequest {
     pub inputs: Vec<Vec<Bytes>>,
     /// Whether the caller may read the table.
     pub shows_values: bool,
+    /// Whether all followers of the table are known to keep up with its change log.
+    pub log_drains: bool,
 }
 
 /// The reason why a statement has no row count. It was not applied, unless the reason is [`Rejection::Interrupted`].

@@ -1,6 +1,7 @@
 //! Executes the waiting statements of a table as one group, which shares a commit.
 
 use super::link::{Answer, Queued, Rejection, StatementQueue};
+use crate::engine::store_room::StoreRoom;
 use crate::engine::table_operator::Execution;
 use crate::engine::table_statement::Applied;
 use crate::engine::{Operator, SqlError};
@@ -44,6 +45,7 @@ pub(crate) struct Group {
     /// The bytes by which all its statements together may enlarge the table.
     pub max_growth: usize,
     pub max_echo_bytes: usize,
+    pub store: StoreRoom,
 }
 
 impl Group {
@@ -51,7 +53,7 @@ impl Group {
     pub fn execute(&self, operator: &mut dyn Operator) -> Vec<Executed> {
         let (begun, time_ms) = (Instant::now(), now_ms());
         let max_held = operator.held_bytes().saturating_add(self.max_growth);
-        let (mut executed, mut returned) = (Vec::new(), 0);
+        let (mut executed, mut returned, mut stored) = (Vec::new(), 0, 0);
         while !operator.is_busy()
             && let max_growth = max_held.saturating_sub(operator.held_bytes()).min(self.max_growth)
             && let Some(table) = operator.table()
@@ -65,11 +67,16 @@ impl Group {
                 max_echo_bytes: self.max_echo_bytes,
                 max_changed_bytes: step_limit(COMMIT_COPIES * MAX_CHANGED_BYTES) / COMMIT_COPIES,
                 max_returned_bytes: step_limit(MAX_RETURNED_BYTES),
+                store: StoreRoom { log_drains: request.log_drains, ..self.store.after(stored) },
             };
             let outcome = table.execute(&request.statement, &execution);
             returned += outcome.iter().flat_map(|applied| &applied.rows).map(Bytes::len).sum::<usize>();
             executed.push(Executed { answer, outcome });
-            if returned + table.uncommitted_bytes() >= scaled(GROUP_BYTES) || begun.elapsed() >= GROUP_TIME {
+            stored = self.store.needed(table.uncommitted_bytes(), table.uncommitted_bytes());
+            if stored > self.store.growth / 2
+                || returned + table.uncommitted_bytes() >= scaled(GROUP_BYTES)
+                || begun.elapsed() >= GROUP_TIME
+            {
                 break;
             }
         }

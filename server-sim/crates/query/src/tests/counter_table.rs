@@ -1,4 +1,5 @@
-//! A table of counters. The record or statement `k+2` adds to the counter `k`, and `k=2` sets it.
+//! A table of counters. The record or statement `k+2` adds to the counter `k`, and `k=2` sets it. While the key `!`
+//! exists, a truncation is unfinished, and each step removes one row.
 
 use crate::engine::{Context, Operator, Output, Query, RowSet, Rows, SqlError, Step};
 use crate::internal::{Applied, Effects, Execution, KeyedRow, RowChange, RowSnapshot};
@@ -78,6 +79,9 @@ impl Operator for CounterTable {
     }
 
     fn step(&mut self, rows: &[Rows<'_>], _: u64) -> Result<Step, SqlError> {
+        if self.is_truncating() {
+            self.rows.0.pop_last();
+        }
         for batch in rows {
             for record in batch.records {
                 let text = HStreamRecord::decode(record.clone()).unwrap().payload;
@@ -128,6 +132,20 @@ impl TableOperator for CounterTable {
         self.effects.echoes.extend(echo);
         Ok(Applied { row_count: self.rows.get(&text.as_bytes()[..1]), ..Applied::default() })
     }
+
+    fn is_truncating(&self) -> bool {
+        self.rows.0.contains_key(&b"!"[..])
+    }
+
+    fn has_unfinished_change(&self) -> bool {
+        self.is_truncating()
+    }
+
+    fn is_current_row(&self, key: &[u8], state: &[u8]) -> bool {
+        self.rows.0.get(key).is_some_and(|row| row[..] == *state)
+    }
+
+    fn part_without_rows(&self, _: u32, _: &mut dyn FnMut(&[u8], &[u8])) {}
 
     fn uncommitted_bytes(&self) -> usize {
         0

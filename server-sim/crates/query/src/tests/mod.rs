@@ -7,6 +7,7 @@ mod engine_methods;
 mod followers;
 mod journalled;
 mod large_parts;
+mod shrinking;
 mod sources;
 mod steps;
 mod tables;

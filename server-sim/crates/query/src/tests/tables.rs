@@ -59,7 +59,12 @@ impl Owner {
             reads: Vec::new(),
             bound: Arc::new(text.to_owned()),
         };
-        let request = Arc::new(StatementRequest { statement, inputs: Vec::new(), shows_values: true });
+        let request = Arc::new(StatementRequest {
+            statement,
+            inputs: Vec::new(),
+            shows_values: true,
+            log_drains: false,
+        });
         Ok(self.link.execute(&*self.log, &self.hold, &request, Instant::now() + time).await?.row_count)
     }
 
@@ -200,4 +205,22 @@ async fn a_log_begins_and_ends_within_a_run_and_reports_input_that_changes_nothi
     owner.link.first(|rows| rows.log.is_none()).await.unwrap();
     assert_eq!(owner.execute("a+1").await, Ok(3));
     assert_eq!(harness.logged(before).await.get(b"a"), 2);
+}
+
+#[tokio::test]
+async fn a_table_that_has_stopped_within_a_truncation_shows_no_rows() {
+    let harness = Harness::new(ProducerLimits::default()).await;
+    let row = |key: &str| journal::Change {
+        key: state_table::KeyKind::State.key(key.as_bytes()),
+        value: Some("1".into()),
+    };
+    let entry = journal::Entry { changes: ["a", "b", "!"].map(row).into(), ..Default::default() };
+    Journal::new(harness.log.clone(), JOURNAL, 77, 1, 1 << 20, QueryStats::default())
+        .append(&entry)
+        .await
+        .unwrap();
+    let table =
+        StoppedView::load(harness.log.clone(), JOURNAL, Box::<CounterTable>::default()).await.unwrap();
+    assert_eq!(table.rows().await.unwrap().page(&[], 0), []);
+    assert_eq!(table.log_position(&*harness.log, CHANGES).await, Ok(None));
 }

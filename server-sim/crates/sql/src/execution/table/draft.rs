@@ -158,12 +158,22 @@ impl<'a> Draft<'a> {
         self.old_bytes + self.new_bytes + self.echoes.len() * ROW_OVERHEAD_BYTES
     }
 
+    fn stored_bytes(&self) -> usize {
+        let echo_bytes = self.echoes.iter().map(|echo| echo.record.len()).sum();
+        self.limits.execution.store.needed(echo_bytes, self.changed_bytes())
+    }
+
+    pub(super) fn check_space(&self) -> Result<(), SqlError> {
+        self.limits.execution.store.check_rows(self.stored_bytes(), self.new_bytes == 0)
+    }
+
     /// The limits that this statement leaves to a further one.
     pub(super) fn remaining<'e>(&self, execution: Execution<'e>) -> Execution<'e> {
         Execution {
             max_growth: execution.max_growth.saturating_sub(self.new_bytes.saturating_sub(self.old_bytes)),
             max_changed_bytes: execution.max_changed_bytes.saturating_sub(self.changed_bytes()),
             max_returned_bytes: execution.max_returned_bytes.saturating_sub(self.returned_bytes),
+            store: execution.store.after(self.stored_bytes()),
             ..execution
         }
     }

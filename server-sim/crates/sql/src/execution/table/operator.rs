@@ -10,6 +10,7 @@ use crate::operators::current_rows::{CurrentRows, TableNotes};
 use crate::operators::materialize::{SourceCheck, Table};
 use crate::operators::node::{Node as _, Outcome};
 use crate::operators::pipeline::add_prefix;
+use crate::state::row_store::RowStore;
 use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, SqlError, Step};
 use hstream_query::internal::{
     Applied, Cause, Effects, Execution, RowChange, RowSnapshot, TableOperator, TableStatement,
@@ -23,6 +24,11 @@ const MIN_STEP_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time, a statement leaves its further sets of parameters to a later call, so that other callers get a
 /// turn.
 const MAX_BATCH_DURATION: Duration = Duration::from_millis(20);
+/// The rows from which the size of a table is estimated, and the most that is kept of each.
+const SAMPLED_ROWS: usize = 1024;
+const SAMPLED_ROW_BYTES: usize = 4 << 10;
+/// The size of a change in the log, apart from its key and its rows.
+const CHANGE_OVERHEAD_BYTES: usize = 8;
 
 pub(crate) struct OwnedTable {
     table: Table,
@@ -59,9 +65,12 @@ impl OwnedTable {
     /// Applies one statement completely or not at all, and deducts its size from the limits.
     fn apply(&mut self, plan: &ChangePlan, remaining: &mut Execution<'_>) -> Result<Applied, SqlError> {
         let (table, rows, execution) = (&self.table.plan, self.table.store(), *remaining);
+        // Even an error would rest on rows that lack the waiting changes.
+        execution.store.check_rows(0, true)?;
         let draft =
             Evaluation { table, rows, limits: Limits { execution: &execution, started: Instant::now() } }
                 .run(plan)?;
+        draft.check_space()?;
         self.uncommitted_bytes += draft.changed_bytes();
         *remaining = draft.remaining(execution);
         let Draft { rows, echoes, applied, .. } = draft;
@@ -70,6 +79,17 @@ impl OwnedTable {
         }
         self.effects.echoes.extend(echoes);
         Ok(applied)
+    }
+
+    fn entries(&self, part: u32, has_rows: bool, each: &mut dyn FnMut(&[u8], &[u8])) {
+        let check = self.table.check.as_ref().filter(|_| part_of(&self.check_key) == part);
+        check.and_then(SourceCheck::state).into_iter().for_each(|state| each(&self.check_key, &state));
+        let mut full = self.prefix.to_vec();
+        let entries = if has_rows { Table::part } else { Table::part_without_rows };
+        entries(&self.table, part, &mut |key, state| {
+            full.splice(self.prefix.len().., key.iter().copied());
+            each(&full, state);
+        });
     }
 
     fn current_rows(&self) -> CurrentRows {
@@ -86,6 +106,19 @@ impl OwnedTable {
             repaired_rows: check.repaired_rows(),
         }))
     }
+}
+
+/// Estimates the size that the deletions of all rows have in a change log, and returns the content of some.
+fn sample(rows: &RowStore) -> (usize, Vec<u8>) {
+    let (stride, mut bytes, mut content) = (rows.len().div_ceil(SAMPLED_ROWS).max(1), 0, Vec::new());
+    for row in rows.iter().step_by(stride) {
+        let start = content.len();
+        content.extend_from_slice(row.key);
+        row.write_fields(&mut content);
+        bytes += stride * (CHANGE_OVERHEAD_BYTES + content.len() - start);
+        content.truncate(start + SAMPLED_ROW_BYTES);
+    }
+    (bytes, content)
 }
 
 impl TableOperator for OwnedTable {
@@ -111,7 +144,10 @@ impl TableOperator for OwnedTable {
         if let (ChangeAction::Delete(Matches::Where(None)), []) = (&plan.action, &plan.returning[..])
             && let Some(record) = truncation(table)
         {
+            execution.store.check_truncation(|| sample(rows))?;
             let row_count = rows.len() as u64;
+            // The run can then shrink the journal before it stores the deleted keys.
+            self.table.skips_sweep = execution.store.growth <= rows.held_bytes();
             self.table.truncate(execution.time_ms, &mut self.outcome.changes);
             self.effects.truncations.push(self.effects.echoes.len());
             self.effects.echoes.push(record);
@@ -132,6 +168,22 @@ impl TableOperator for OwnedTable {
 
     fn has_unfinished_change(&self) -> bool {
         self.table.is_busy()
+    }
+
+    fn is_truncating(&self) -> bool {
+        self.table.is_truncating()
+    }
+
+    fn omit_truncated_rows(&mut self) {
+        self.table.omits_truncated = true;
+    }
+
+    fn is_current_row(&self, key: &[u8], state: &[u8]) -> bool {
+        key.strip_prefix(&self.prefix).is_some_and(|own| self.table.is_current_row(own, state))
+    }
+
+    fn part_without_rows(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        self.entries(part, false, each);
     }
 
     fn observe_fullness(&mut self, is_full: bool) {
@@ -216,13 +268,7 @@ impl Operator for OwnedTable {
     }
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
-        let check = self.table.check.as_ref().filter(|_| part_of(&self.check_key) == part);
-        check.and_then(SourceCheck::state).into_iter().for_each(|state| each(&self.check_key, &state));
-        let mut full = self.prefix.to_vec();
-        self.table.part(part, &mut |key, state| {
-            full.splice(self.prefix.len().., key.iter().copied());
-            each(&full, state);
-        });
+        self.entries(part, true, each);
     }
 
     fn held_bytes(&self) -> usize {

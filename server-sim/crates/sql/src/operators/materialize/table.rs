@@ -57,6 +57,10 @@ pub(crate) struct Table {
     pub(crate) check: Option<SourceCheck>,
     /// Whether it has no room to keep the earlier rows during a snapshot.
     pub(crate) is_full: bool,
+    /// Whether its parts lack the rows that a truncation has yet to remove.
+    pub(crate) omits_truncated: bool,
+    /// Whether the next step removes none of those rows.
+    pub(crate) skips_sweep: bool,
     has_json: bool,
     /// Whether it emits its changes. The id of an emitted row is its state key.
     is_copy: bool,
@@ -80,6 +84,8 @@ impl Table {
             plan,
             check,
             is_full: false,
+            omits_truncated: false,
+            skips_sweep: false,
             has_json,
             is_copy,
             rows,
@@ -118,6 +124,19 @@ impl Table {
     pub(crate) fn truncate(&mut self, time_ms: u64, journal: &mut Changes) {
         self.truncation.begin(time_ms, journal);
         self.incomplete.resolve_all(journal);
+    }
+
+    pub(crate) fn is_truncating(&self) -> bool {
+        self.truncation.hides_any()
+    }
+
+    pub(crate) fn is_current_row(&self, key: &[u8], state: &[u8]) -> bool {
+        self.rows.has_entry(key, state)
+    }
+
+    pub(crate) fn part_without_rows(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        self.truncation.part(part, each);
+        self.incomplete.part(part, each);
     }
 
     /// Runs a step. Returns the changes since the last one, if they are recorded.
@@ -164,7 +183,7 @@ impl Table {
         if self.truncation.must_end_deferral(self.is_full) {
             self.truncation.end_deferral(watermark_ms, &mut outcome.changes);
         }
-        if batches.is_empty() {
+        if !std::mem::take(&mut self.skips_sweep) && batches.is_empty() {
             self.truncation.advance(&mut self.rows, &mut outcome.changes);
         }
         let changes = self.rows.publish(&mut outcome.changes, self.is_copy.then_some(&mut outcome.rows));
@@ -380,9 +399,10 @@ impl Node for Table {
     }
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
-        self.rows.part(part, each);
-        self.truncation.part(part, each);
-        self.incomplete.part(part, each);
+        if !(self.omits_truncated && self.truncation.hides_all()) {
+            self.rows.part(part, |key| self.omits_truncated && self.truncation.hides(key), each);
+        }
+        self.part_without_rows(part, each);
     }
 
     fn is_busy(&self) -> bool {

@@ -166,6 +166,23 @@ impl TableRows {
         Ok(self.store.len() == before)
     }
 
+    /// Whether the replay of an entry would give a row that the table has. No row may be outdated.
+    pub(super) fn has_entry(&self, state_key: &[u8], state: &[u8]) -> bool {
+        let ([ROW, id @ ..], [NO_PARTITION_KEY, fields @ ..]) = (state_key, state) else { return false };
+        let mut key = Vec::new();
+        let Some(current) =
+            ordered_key::of_id(&mut key, id).and_then(|_| self.store.get(&key)).map(StoredRow::fields)
+        else {
+            return false;
+        };
+        // An earlier release may have encoded the same values differently.
+        current == fields || {
+            let mut replayed = RowStore::default();
+            replayed.insert(&key, 0, fields);
+            replayed.get(&key).map(StoredRow::fields) == Some(current)
+        }
+    }
+
     pub(super) fn has_outdated(&self) -> bool {
         !self.outdated.is_empty()
     }
@@ -184,9 +201,9 @@ impl TableRows {
         }
     }
 
-    pub(super) fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+    pub(super) fn part(&self, part: u32, omits: impl Fn(&[u8]) -> bool, each: &mut dyn FnMut(&[u8], &[u8])) {
         let (mut key, mut state) = (Vec::new(), Vec::new());
-        for row in self.store.part(part) {
+        for row in self.store.part(part).filter(|row| !omits(row.key)) {
             set_state_key(&mut key, row.key);
             state.clear();
             write_state(&mut state, row);

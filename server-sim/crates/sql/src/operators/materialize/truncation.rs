@@ -92,6 +92,16 @@ impl Truncation {
         self.phase.hidden_below > 0 || self.phase.is_ending()
     }
 
+    /// Whether some stored rows may count as deleted.
+    pub(super) fn hides_any(&self) -> bool {
+        self.phase.hidden_below > 0
+    }
+
+    /// Whether all stored rows count as deleted.
+    pub(super) fn hides_all(&self) -> bool {
+        self.hides_any() && self.survivors.len() == 0
+    }
+
     /// Whether the earlier rows cannot stay until the end of the snapshot.
     pub(super) fn must_end_deferral(&self, is_full: bool) -> bool {
         self.phase.is_deferred && is_full

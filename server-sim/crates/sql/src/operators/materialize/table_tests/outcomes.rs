@@ -6,7 +6,7 @@ use crate::testing::{self, assert_parts_match, field_values};
 use bytes::Bytes;
 use hstream_query::Engine as _;
 use hstream_query::engine::Command;
-use hstream_query::internal::{Execution, RowChange};
+use hstream_query::internal::{Execution, RowChange, StoreRoom};
 use std::collections::BTreeMap;
 
 const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY, n INT NOT NULL DEFAULT 0, note VARCHAR(3))";
@@ -18,6 +18,7 @@ const LIMITS: Execution<'static> = Execution {
     max_echo_bytes: usize::MAX,
     max_changed_bytes: usize::MAX,
     max_returned_bytes: usize::MAX,
+    store: StoreRoom::UNLIMITED,
 };
 
 /// A table, a stored copy that gets its echoes, and the rows that its recorded changes give.
@@ -198,4 +199,23 @@ fn wider_columns_keep_their_rows_and_keys() {
         let error = table.changes(&format!("ALTER TABLE t ALTER {narrower}"), "").unwrap_err();
         assert!(error.contains("can only be widened"), "{error}");
     }
+}
+
+#[test]
+fn a_truncation_in_a_full_store_can_be_compacted_before_it_removes_a_row() {
+    let mut owner = Owner::new();
+    owner.execute("INSERT INTO t VALUES (1), (2), (3)", &LIMITS);
+    owner.commit();
+    let full = Execution { store: StoreRoom { growth: 0, deletion: 0, ..StoreRoom::UNLIMITED }, ..LIMITS };
+    assert!(owner.execute("DELETE FROM t WHERE id > 1", &full).contains("the store is too full"));
+    assert_eq!(owner.execute("TRUNCATE t", &full), "3");
+    let (operator, mut entries) = (&mut owner.table.operator, Vec::new());
+    let step = operator.step(&[], 1_700_000_000_000).unwrap();
+    operator.table().unwrap().omit_truncated_rows();
+    for part in 0..hstream_query::PARTS {
+        operator.part(part, &mut |key, state| {
+            entries.push((Bytes::copy_from_slice(key), Some(Bytes::copy_from_slice(state))))
+        });
+    }
+    assert_eq!((entries.len(), entries), (1, step.changes));
 }
