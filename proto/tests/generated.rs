@@ -25,6 +25,8 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
         "hstream/management/stream.proto",
         "hstream/management/subscription.proto",
         "hstream/management/queue.proto",
+        "hstream/management/job.proto",
+        "hstream/management/findings.proto",
         "hstream/management/connector.proto",
     ];
     ours().compile_fds(protox::compile(management, ["."])?)?;

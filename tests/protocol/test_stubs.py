@@ -30,6 +30,8 @@ from hstream.extension import (
 from hstream.extension import service_pb2 as service
 from hstream.extension.service_pb2_grpc import ExtensionsStub
 from hstream.management import connector_pb2 as health
+from hstream.management import findings_pb2 as findings
+from hstream.management import job_pb2 as jobs
 from hstream.management import queue_pb2 as queues
 from hstream.management import stream_pb2 as streams
 from hstream.management import subscription_pb2 as subscriptions
@@ -219,6 +221,9 @@ class Stubs(unittest.TestCase):
         self.assertEqual(list(self.stub.CheckStreams(streams.CheckStreamsRequest()).notices), [])
         self.assertEqual(list(self.stub.CheckConnectors(health.CheckConnectorsRequest()).connectors), [])
         self.assertEqual(list(self.stub.CheckRetention(streams.CheckRetentionRequest()).holds), [])
+        listed = self.stub.ListFindings(findings.ListFindingsRequest()).findings
+        self.assertEqual([one for one in listed if one.severity == "critical"], [])
+        self.assertEqual(self.stub.GetStorageUsage(findings.GetStorageUsageRequest(name="s")).owners[0].kind, "stream")
         self.assertEqual(list(self.stub.GetDueTimes(streams.GetDueTimesRequest(shard_id=self.shard)).batches), [])
 
     def test_a_repeated_idempotency_key_names_its_original(self) -> None:
@@ -232,6 +237,10 @@ class Stubs(unittest.TestCase):
     def test_queues(self) -> None:
         created = self.stub.CreateQueue(queues.CreateQueueRequest(name="jobs", order_by_key=True))
         self.assertEqual((created.dead_letter_stream, created.order_by_key), ("jobs-dead-letters", True))
+        self.assertEqual(self.stub.ListJobs(jobs.ListJobsRequest(subscription_id="jobs")), jobs.ListJobsResponse())
+        invalid = grpc.StatusCode.INVALID_ARGUMENT
+        self.assert_refused(self.stub.CancelJob, jobs.CancelJobRequest(subscription_id="jobs"), invalid, "missing")
+        self.assert_refused(self.stub.RetryJob, jobs.RetryJobRequest(subscription_id="jobs"), invalid, "missing")
         self.stub.DeleteQueue(queues.DeleteQueueRequest(name="jobs"))
 
     def test_reflection_needs_a_token_and_describes_the_services(self) -> None:

@@ -123,6 +123,9 @@ pub struct AnnotatedOutcome {
     /// With an error: the positions of the records that caused it. Empty if it concerns the whole batch.
     #[prost(uint32, repeated, tag = "3")]
     pub refused: ::prost::alloc::vec::Vec<u32>,
+    /// For the user, if the stream forgets an idempotency key of the batch before its record is due. Since 0.9.
+    #[prost(string, optional, tag = "4")]
+    pub warning: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1096,6 +1099,81 @@ pub mod extensions_client {
                 .insert(GrpcMethod::new("hstream.extension.Extensions", "DeleteQueue"));
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
+        /// Returns a page of the waiting, scheduled, running or dead jobs of a subscription. Since 0.9.
+        pub async fn list_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ListJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/ListJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "ListJobs"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Durably cancels one job. Since 0.9.
+        pub async fn cancel_job(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::CancelJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::CancelJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/CancelJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "CancelJob"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Returns one dead letter to its subscription. Since 0.9.
+        pub async fn retry_job(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::RetryJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::RetryJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/RetryJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "RetryJob"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
         /// Creates a stream together with its size limit, which the upstream call `CreateStream` lacks.
         pub async fn create_limited_stream(
             &mut self,
@@ -1305,6 +1383,58 @@ pub mod extensions_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("hstream.extension.Extensions", "CheckRetention"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Lists the conditions of the whole cluster that need an operator, each with a remedy. Since 0.9.
+        pub async fn list_findings(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::ListFindingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ListFindingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/ListFindings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "ListFindings"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Lists the use of the store by owner. Since 0.9.
+        pub async fn get_storage_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::GetStorageUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::StorageUsage>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/GetStorageUsage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "GetStorageUsage"),
                 );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
@@ -1573,6 +1703,30 @@ pub mod extensions_server {
             &self,
             request: tonic::Request<crate::management::DeleteQueueRequest>,
         ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
+        /// Returns a page of the waiting, scheduled, running or dead jobs of a subscription. Since 0.9.
+        async fn list_jobs(
+            &self,
+            request: tonic::Request<crate::management::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ListJobsResponse>,
+            tonic::Status,
+        >;
+        /// Durably cancels one job. Since 0.9.
+        async fn cancel_job(
+            &self,
+            request: tonic::Request<crate::management::CancelJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::CancelJobResponse>,
+            tonic::Status,
+        >;
+        /// Returns one dead letter to its subscription. Since 0.9.
+        async fn retry_job(
+            &self,
+            request: tonic::Request<crate::management::RetryJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::RetryJobResponse>,
+            tonic::Status,
+        >;
         /// Creates a stream together with its size limit, which the upstream call `CreateStream` lacks.
         async fn create_limited_stream(
             &self,
@@ -1632,6 +1786,22 @@ pub mod extensions_server {
             request: tonic::Request<crate::management::CheckRetentionRequest>,
         ) -> std::result::Result<
             tonic::Response<crate::management::RetentionReport>,
+            tonic::Status,
+        >;
+        /// Lists the conditions of the whole cluster that need an operator, each with a remedy. Since 0.9.
+        async fn list_findings(
+            &self,
+            request: tonic::Request<crate::management::ListFindingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ListFindingsResponse>,
+            tonic::Status,
+        >;
+        /// Lists the use of the store by owner. Since 0.9.
+        async fn get_storage_usage(
+            &self,
+            request: tonic::Request<crate::management::GetStorageUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::StorageUsage>,
             tonic::Status,
         >;
         /// Lists the producer names of a stream.
@@ -2813,6 +2983,141 @@ pub mod extensions_server {
                     };
                     Box::pin(fut)
                 }
+                "/hstream.extension.Extensions/ListJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobsSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::ListJobsRequest>
+                    for ListJobsSvc<T> {
+                        type Response = crate::management::ListJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::management::ListJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::list_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobsSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/CancelJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelJobSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::CancelJobRequest>
+                    for CancelJobSvc<T> {
+                        type Response = crate::management::CancelJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::management::CancelJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::cancel_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelJobSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/RetryJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetryJobSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::RetryJobRequest>
+                    for RetryJobSvc<T> {
+                        type Response = crate::management::RetryJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::management::RetryJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::retry_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetryJobSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/hstream.extension.Extensions/CreateLimitedStream" => {
                     #[allow(non_camel_case_types)]
                     struct CreateLimitedStreamSvc<T: Extensions>(pub Arc<T>);
@@ -3180,6 +3485,101 @@ pub mod extensions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckRetentionSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/ListFindings" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListFindingsSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::ListFindingsRequest>
+                    for ListFindingsSvc<T> {
+                        type Response = crate::management::ListFindingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::ListFindingsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::list_findings(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListFindingsSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/GetStorageUsage" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetStorageUsageSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::GetStorageUsageRequest,
+                    > for GetStorageUsageSvc<T> {
+                        type Response = crate::management::StorageUsage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::GetStorageUsageRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::get_storage_usage(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetStorageUsageSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -100,12 +100,30 @@ pub struct StreamHolder {
     /// The number of records that the reader has not durably processed.
     #[prost(uint64, tag = "3")]
     pub records: u64,
-    /// Their size.
+    /// The size of the records that it holds: these, and the processed ones after the oldest of them.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
     /// The append time of the oldest of them, in milliseconds since 1970.
     #[prost(int64, optional, tag = "5")]
     pub oldest_ms: ::core::option::Option<i64>,
+    /// Set if a scheduled record keeps processed ones. Since 0.9.
+    #[prost(message, optional, tag = "6")]
+    pub scheduled: ::core::option::Option<ScheduledHold>,
+}
+/// A record that is not due yet, and keeps all later records of its shard.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduledHold {
+    #[prost(message, optional, tag = "1")]
+    pub record_id: ::core::option::Option<crate::api::RecordId>,
+    /// In milliseconds since 1970.
+    #[prost(int64, tag = "2")]
+    pub due_ms: i64,
+    /// The number of processed records after it.
+    #[prost(uint64, tag = "3")]
+    pub processed_records: u64,
+    /// The condition and its remedy, as text for people.
+    #[prost(string, tag = "4")]
+    pub text: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckRetentionRequest {}
@@ -411,6 +429,9 @@ pub struct QueueSettings {
     /// Whether `CreateQueue` has created the subscription. Since 0.8.
     #[prost(bool, tag = "5")]
     pub job_queue: bool,
+    /// Whether a record that was running at two lost workers waits for the back-off. Always set since 0.9.
+    #[prost(bool, optional, tag = "6")]
+    pub backoff_on_lost_worker: ::core::option::Option<bool>,
 }
 /// A field that is not set stays unchanged. At least one must be set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -439,6 +460,15 @@ pub struct AlterSubscriptionRequest {
     /// True needs the right to manage the stream. A node without the capability `holds` ignores it.
     #[prost(bool, optional, tag = "9")]
     pub hold_records: ::core::option::Option<bool>,
+    /// The fields from here on need 0.9 on every node. A node before 0.9 ignores them, so check the response.
+    #[prost(bool, optional, tag = "10")]
+    pub backoff_on_lost_worker: ::core::option::Option<bool>,
+    /// These two change only while no consumer is attached, and not for a job queue. Sharing a subscription without strict
+    /// order needs an explicit `strict_order`.
+    #[prost(bool, optional, tag = "11")]
+    pub shared: ::core::option::Option<bool>,
+    #[prost(bool, optional, tag = "12")]
+    pub strict_order: ::core::option::Option<bool>,
 }
 /// The settings of a subscription after a change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -520,6 +550,15 @@ pub struct SubscriptionStatus {
     /// When the first of them is due, in milliseconds since 1970.
     #[prost(int64, optional, tag = "20")]
     pub next_scheduled_ms: ::core::option::Option<i64>,
+    /// The attached consumers that receive nothing, because others own all shards. Since 0.9, like the fields below.
+    #[prost(uint32, tag = "21")]
+    pub consumers_without_shard: u32,
+    /// The unacknowledged record that was running at the most lost workers, if there were at least two.
+    #[prost(message, optional, tag = "22")]
+    pub crashing_record: ::core::option::Option<BlockingRecord>,
+    /// The number of those workers.
+    #[prost(uint32, tag = "23")]
+    pub lost_workers: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlockingRecord {
@@ -578,6 +617,12 @@ pub struct CreateQueueRequest {
     /// The time for which the queue remembers an idempotency key.
     #[prost(uint32, optional, tag = "11")]
     pub idempotency_window_secs: ::core::option::Option<u32>,
+    /// Whether a job that was running at two lost workers waits for the back-off. True needs 0.9 on every node.
+    #[prost(bool, optional, tag = "12")]
+    pub backoff_on_lost_worker: ::core::option::Option<bool>,
+    /// Its value for a new queue if it is not set. It is not compared with an existing queue.
+    #[prost(bool, tag = "13")]
+    pub default_backoff_on_lost_worker: bool,
 }
 /// The current settings of a queue. The fields of the same name mean the same as in the request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -604,6 +649,9 @@ pub struct CreateQueueResponse {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint32, tag = "10")]
     pub idempotency_window_secs: u32,
+    /// Always set since 0.9.
+    #[prost(bool, optional, tag = "11")]
+    pub backoff_on_lost_worker: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteQueueRequest {
@@ -612,6 +660,231 @@ pub struct DeleteQueueRequest {
     /// Delete the queue even if it has unfinished jobs, dead letters, workers or other subscriptions.
     #[prost(bool, tag = "2")]
     pub force: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListJobsRequest {
+    /// A queue, or any other subscription.
+    #[prost(string, tag = "1")]
+    pub subscription_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobState", tag = "2")]
+    pub state: i32,
+    /// The `next_cursor` of the previous page.
+    #[prost(string, optional, tag = "3")]
+    pub cursor: ::core::option::Option<::prost::alloc::string::String>,
+    /// The most jobs in the page, from 1 to 1000. The default is 100.
+    #[prost(uint32, optional, tag = "4")]
+    pub limit: ::core::option::Option<u32>,
+    /// Only dead letters with this reason. The empty text selects those without one.
+    #[prost(string, optional, tag = "5")]
+    pub reason: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobsResponse {
+    /// In the order of their ids.
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<JobInfo>,
+    /// Set unless the list has ended. The work for a page is bounded, so even an empty page can have one.
+    #[prost(string, optional, tag = "2")]
+    pub next_cursor: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// The key, the preview and the reason are set only if the caller may read the job's stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobInfo {
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<crate::api::RecordId>,
+    /// For a dead letter or a retried job, the id that its append returned.
+    #[prost(message, optional, tag = "2")]
+    pub original_id: ::core::option::Option<crate::api::RecordId>,
+    /// waiting, held_back, rejected, scheduled, delayed, sent, started, cancelled or dead. Later releases may add others.
+    #[prost(string, tag = "3")]
+    pub stage: ::prost::alloc::string::String,
+    /// The first 256 bytes of the key.
+    #[prost(string, optional, tag = "4")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    /// The first KiB of the payload as text. Binary data is in hexadecimal.
+    #[prost(string, optional, tag = "5")]
+    pub payload_preview: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "6")]
+    pub payload_bytes: u32,
+    /// The number of attempts that have begun.
+    #[prost(uint32, tag = "7")]
+    pub attempts: u32,
+    /// When the job was appended, retried or dead-lettered, in milliseconds since 1970.
+    #[prost(int64, tag = "8")]
+    pub appended_ms: i64,
+    /// Its delivery time or the end of its delay, in milliseconds since 1970.
+    #[prost(int64, optional, tag = "9")]
+    pub due_ms: ::core::option::Option<i64>,
+    /// The first 256 bytes of the name of the attached consumer that has the job.
+    #[prost(string, optional, tag = "10")]
+    pub worker: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why it became a dead letter.
+    #[prost(string, optional, tag = "11")]
+    pub reason: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelJobRequest {
+    #[prost(string, tag = "1")]
+    pub subscription_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub id: ::core::option::Option<crate::api::RecordId>,
+}
+/// If neither field is set, no worker has received the job, and none will.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelJobResponse {
+    /// A worker has or had the job. A running attempt continues, and no other follows.
+    #[prost(bool, tag = "1")]
+    pub was_delivered: bool,
+    /// Nothing was left to cancel: the job was acknowledged, dead-lettered, removed or cancelled before.
+    #[prost(bool, tag = "2")]
+    pub was_finished: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryJobRequest {
+    #[prost(string, tag = "1")]
+    pub subscription_id: ::prost::alloc::string::String,
+    /// The id of the dead letter.
+    #[prost(message, optional, tag = "2")]
+    pub id: ::core::option::Option<crate::api::RecordId>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryJobResponse {
+    /// The new id of the job.
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<crate::api::RecordId>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum JobState {
+    /// Due, and not with a worker.
+    Waiting = 0,
+    /// Not due yet, because of its delivery time, a back-off or a delay.
+    Scheduled = 1,
+    /// With a worker.
+    Running = 2,
+    /// A dead letter that a redrive would return.
+    Dead = 3,
+}
+impl JobState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Waiting => "JOB_STATE_WAITING",
+            Self::Scheduled => "JOB_STATE_SCHEDULED",
+            Self::Running => "JOB_STATE_RUNNING",
+            Self::Dead => "JOB_STATE_DEAD",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "JOB_STATE_WAITING" => Some(Self::Waiting),
+            "JOB_STATE_SCHEDULED" => Some(Self::Scheduled),
+            "JOB_STATE_RUNNING" => Some(Self::Running),
+            "JOB_STATE_DEAD" => Some(Self::Dead),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListFindingsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListFindingsResponse {
+    /// The findings of the whole cluster that the caller may see, the most severe first.
+    #[prost(message, repeated, tag = "1")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
+}
+/// A condition that needs an operator.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Finding {
+    /// A stable name, such as store_full. docs/reference/server/findings.md lists them. Later releases may add others.
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    /// critical, error or warning.
+    #[prost(string, tag = "2")]
+    pub severity: ::prost::alloc::string::String,
+    /// cluster, store, node, peer, stream, subscription, table, view, query or connector.
+    #[prost(string, tag = "3")]
+    pub subject_kind: ::prost::alloc::string::String,
+    /// The name of the subject. It is empty for the cluster and the store, and if the caller may not see it.
+    #[prost(string, tag = "4")]
+    pub subject: ::prost::alloc::string::String,
+    /// The condition, as text for people.
+    #[prost(string, tag = "5")]
+    pub text: ::prost::alloc::string::String,
+    /// What to do, and what is lost by it.
+    #[prost(string, tag = "6")]
+    pub remedy: ::prost::alloc::string::String,
+    /// A shell command for the first step of the remedy.
+    #[prost(string, optional, tag = "7")]
+    pub command: ::core::option::Option<::prost::alloc::string::String>,
+    /// The number of affected records.
+    #[prost(uint64, optional, tag = "8")]
+    pub records: ::core::option::Option<u64>,
+    /// The affected space in the store, with all replicas.
+    #[prost(uint64, optional, tag = "9")]
+    pub bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetStorageUsageRequest {
+    /// Only the owners with this name.
+    #[prost(string, optional, tag = "1")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// All sizes include the replicas.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StorageUsage {
+    /// The size of the log; on NATS, that of the whole account.
+    #[prost(uint64, tag = "1")]
+    pub used_bytes: u64,
+    /// The space that is left for records. Not set if the store has no known limit.
+    #[prost(uint64, optional, tag = "2")]
+    pub free_bytes: ::core::option::Option<u64>,
+    /// The largest owners that the caller may see, in descending order of size.
+    #[prost(message, repeated, tag = "3")]
+    pub owners: ::prost::alloc::vec::Vec<StorageOwner>,
+    /// The rest of the used space: metadata, overhead, space that is not reclaimed yet, and owners that are not listed.
+    #[prost(uint64, tag = "4")]
+    pub other_bytes: u64,
+    /// Whether a size is an estimate, or could not be measured in time.
+    #[prost(bool, tag = "5")]
+    pub is_estimate: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StorageOwner {
+    /// stream, queue, subscription, table, view, query or connector. Later releases may add others.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// In descending order of size.
+    #[prost(message, repeated, tag = "4")]
+    pub parts: ::prost::alloc::vec::Vec<StoragePart>,
+}
+/// A stream or a hidden log.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoragePart {
+    /// records, deleted_records, dead_letters, redriven, keys, journal, change_log, commit_log or results.
+    #[prost(string, tag = "1")]
+    pub role: ::prost::alloc::string::String,
+    /// Not set for a hidden log.
+    #[prost(string, optional, tag = "2")]
+    pub stream_name: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    #[prost(uint32, tag = "4")]
+    pub replicas: u32,
+    /// The size of the records that at least one holder has not processed.
+    #[prost(uint64, tag = "5")]
+    pub held_bytes: u64,
+    /// The largest holders, in descending order of size.
+    #[prost(message, repeated, tag = "6")]
+    pub holders: ::prost::alloc::vec::Vec<StreamHolder>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetConnectorHealthRequest {

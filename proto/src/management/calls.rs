@@ -166,11 +166,16 @@ calls_without_command! {
     ListProducerNames(ListProducerNamesRequest) -> ListProducerNamesResponse, since "0.7";
     DeleteProducerName(DeleteProducerNameRequest) -> (), since "0.7";
     CheckRetention(CheckRetentionRequest) -> RetentionReport, since "0.8";
+    ListFindings(ListFindingsRequest) -> ListFindingsResponse, since "0.9";
+    GetStorageUsage(GetStorageUsageRequest) -> StorageUsage, since "0.9";
     GetDueTimes(GetDueTimesRequest) -> GetDueTimesResponse, since "0.8";
     CreateQueue(CreateQueueRequest) -> CreateQueueResponse, since "0.8";
     DeleteQueue(DeleteQueueRequest) -> (), since "0.8";
     GetConnectorHealth(GetConnectorHealthRequest) -> ConnectorHealth, since "0.8";
     CheckConnectors(CheckConnectorsRequest) -> CheckConnectorsResponse, since "0.8";
+    ListJobs(ListJobsRequest) -> ListJobsResponse, since "0.9";
+    CancelJob(CancelJobRequest) -> CancelJobResponse, since "0.9";
+    RetryJob(RetryJobRequest) -> RetryJobResponse, since "0.9";
 }
 
 fn missing(rpc: &str, release: &str) -> Status {
@@ -249,6 +254,7 @@ fn queue(row: &Row) -> Result<QueueSettings> {
         strict_order: row.get("Strict Order")?,
         shared: row.optional("Shared")?.unwrap_or(false),
         job_queue: false,
+        backoff_on_lost_worker: None,
     })
 }
 

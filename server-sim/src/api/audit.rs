@@ -69,8 +69,9 @@ unlogged! {
     wire::ListConnectorsRequest, wire::GetConnectorRequest, wire::GetConnectorSpecRequest, wire::GetConnectorLogsRequest,
     extension::InspectConnectorRequest, management::GetSubscriptionLagRequest, management::GetSubscriptionStatusRequest, management::GetSubscriptionPolicyRequest,
     management::ListSubscriptionPoliciesRequest, management::GetStreamStorageRequest, management::CheckStreamsRequest,
+    management::ListFindingsRequest, management::GetStorageUsageRequest,
     management::ListProducerNamesRequest, management::CheckRetentionRequest, management::GetDueTimesRequest,
-    management::GetConnectorHealthRequest, management::CheckConnectorsRequest,
+    management::GetConnectorHealthRequest, management::CheckConnectorsRequest, management::ListJobsRequest,
 }
 
 // This server has no schemas.
@@ -126,10 +127,14 @@ logged! {
         .with_some("dead_letter_stream", call.dead_letter_stream.as_ref())
         .with_some("backoff_base_ms", call.backoff_base_ms)
         .with_some("backoff_max_ms", call.backoff_max_ms)
-        .with_some("hold_records", call.hold_records);
+        .with_some("hold_records", call.hold_records)
+        .with_some("backoff_on_lost_worker", call.backoff_on_lost_worker)
+        .with_some("shared", call.shared)
+        .with_some("strict_order", call.strict_order);
 
     management::CreateQueueRequest => |call, _, _| Change::new("create_queue", &call.name)
         .with_some("order_by_key", call.order_by_key)
+        .with_some("backoff_on_lost_worker", call.backoff_on_lost_worker)
         .with_some("max_deliveries", call.max_deliveries)
         .with_some("backoff_base_ms", call.backoff_base_ms)
         .with_some("backoff_max_ms", call.backoff_max_ms)
@@ -140,6 +145,10 @@ logged! {
         .with_some("idempotency_window", call.idempotency_window_secs)
         .with_some("offset", call.offset.map(To::SpecialOffset).and_then(seek_position));
     management::DeleteQueueRequest => |call, _, _| Change::new("delete_queue", &call.name).with("force", call.force);
+    management::CancelJobRequest => |call, _, _| Change::new("cancel_job", &call.subscription_id)
+        .with_some("job", call.id.map(|id| id.to_string()));
+    management::RetryJobRequest => |call, _, _| Change::new("retry_job", &call.subscription_id)
+        .with_some("job", call.id.map(|id| id.to_string()));
 
     wire::CreateQueryRequest => |call, _, _| Change::new("create_query", &call.query_name).with_unchecked_sql(&call.sql);
     wire::CreateQueryWithNamespaceRequest => |call, _, _| Change::new("create_query", &call.query_name)

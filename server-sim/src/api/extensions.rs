@@ -7,7 +7,8 @@ use super::service::Api;
 use super::{audit, sql, streaming_read};
 use crate::cluster::ownership::Kind;
 use crate::node_state::access::Access;
-use crate::operations::{connector, connector_health, connector_inspection, stream};
+use crate::operations::jobs;
+use crate::operations::{connector, connector_health, connector_inspection, findings, storage_usage, stream};
 use crate::operations::{producer_names, queues, storage, stream_settings, subscriptions};
 use crate::routing::call::Call;
 use crate::routing::forwarding::OwnedCall;
@@ -125,6 +126,18 @@ service! {
             let call = OwnedCall::new(Kind::Subscription, &request.get_ref().name, &request);
             management_call(node, call, queues::delete(node, request.get_ref()).await).await
         };
+        list_jobs(management::ListJobsRequest) -> management::ListJobsResponse = |node, request| {
+            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
+            management_call(node, call, jobs::list(node, request.get_ref()).await).await
+        };
+        cancel_job(management::CancelJobRequest) -> management::CancelJobResponse = |node, request| {
+            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
+            management_call(node, call, jobs::cancel(node, request.get_ref()).await).await
+        };
+        retry_job(management::RetryJobRequest) -> management::RetryJobResponse = |node, request| {
+            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
+            management_call(node, call, jobs::retry(node, request.get_ref()).await).await
+        };
 
         create_limited_stream(management::CreateLimitedStreamRequest) -> Stream
             = |node, request| response(stream::create_limited(node, request.into_inner()).await);
@@ -142,6 +155,10 @@ service! {
             = |node, request| response(streaming_read::due_times(node, request.into_inner()).await);
         check_retention(management::CheckRetentionRequest) -> management::RetentionReport
             = |node, request| response(storage::check_retention(node).await);
+        list_findings(management::ListFindingsRequest) -> management::ListFindingsResponse
+            = |node, request| response(findings::list(node, &Call::of(&request)).await);
+        get_storage_usage(management::GetStorageUsageRequest) -> management::StorageUsage
+            = |node, request| response(storage_usage::list(node, request.into_inner()).await);
 
         list_producer_names(management::ListProducerNamesRequest) -> management::ListProducerNamesResponse
             = |node, request| response(producer_names::list(node, request.into_inner()).await);

@@ -14,6 +14,7 @@ use crate::listener::{Address, Advertised};
 use crate::net::{Listener, Net};
 use crate::node_state::config::NodeConfig;
 use crate::node_state::context::NodeContext;
+use crate::operations::{jobs, subscriptions};
 use crate::query::sql_features;
 use crate::store::{MetaStore, StoreId, background};
 use std::future::Future;
@@ -81,7 +82,8 @@ impl Membership {
                 return Err(StartError::OlderNode(older));
             }
         }
-        let features = sql_features(config.sql.as_deref());
+        let mut features = sql_features(config.sql.as_deref());
+        features.extend([jobs::FEATURE, subscriptions::WORKER_SETTINGS].map(str::to_owned));
         let describe = |generation, internal| Member {
             id: node,
             generation,

@@ -15,7 +15,7 @@ const AUDIT: &str = "]audit ";
 const CLIENT: &str = r#" client="127.0.0.1:"#;
 
 /// The operation that each RPC is logged as. Those that begin with one of [`READS`] leave no line.
-const CHANGES: [(&str, &str); 34] = [
+const CHANGES: [(&str, &str); 36] = [
     ("CreateQueue", "create_queue"),
     ("DeleteQueue", "delete_queue"),
     ("CreateLimitedStream", "create_stream"),
@@ -32,6 +32,8 @@ const CHANGES: [(&str, &str); 34] = [
     ("DeleteSubscription", "delete_subscription"),
     ("SeekSubscription", "seek_subscription"),
     ("RedriveSubscription", "redrive_subscription"),
+    ("CancelJob", "cancel_job"),
+    ("RetryJob", "retry_job"),
     ("AlterSubscription", "alter_subscription"),
     ("AlterStream", "alter_stream"),
     ("RaiseReplicas", "raise_replicas"),

@@ -7,6 +7,7 @@
 //! | `durable_watermark` | tracks up to which record all are durable |
 //! | `decoder` | decompresses and splits a stored batch |
 //! | `content` | classifies a payload as a JSON object, text or binary data |
+//! | `preview` | shows the beginning of a payload as text |
 //! | `labels` | replaces the type labels in JSON text with plain values |
 //! | `schema`, `column_change` | the declared columns of a stream, a table or a view; their changes |
 //! | `dead_letter` | adds the attributes of dead-letter records |
@@ -31,6 +32,7 @@ mod durable_watermark;
 pub mod encoder;
 pub mod labels;
 mod memory_pool;
+mod preview;
 mod read_memory;
 pub mod received;
 mod schema;
@@ -45,6 +47,7 @@ pub mod internal {
     pub use crate::column_change::{ColumnChange, ColumnEdit, changed_schema};
     pub use crate::continued::{is_continued, mark_continued};
     pub use crate::memory_pool::{MemoryPool, Reservation};
+    pub use crate::preview::{preview, shorten};
     pub use crate::read_memory::{ReadMemory, expect_batches_of, read_bytes};
     pub use crate::schema::{Schema, SchemaColumn, SchemaKind, quoted_name};
 }

@@ -11,8 +11,10 @@
 //! | `grpc_status` | converts gRPC errors |
 //! | `streams`, `subscriptions`, `queues`, `connectors`, `queries`, `cluster` | management endpoints |
 //! | `stream_changes` | retention, replicas and size of streams |
+//! | `findings` | the findings, and the use of the store |
 //! | `existing` | creations that accept an existing resource |
 //! | `producer_names` | the names of named producers |
+//! | `jobs` | lists, cancels and retries single jobs |
 //! | `backlog` | lag, seek and redrive of subscriptions |
 //! | `subscription_status` | the reasons why a subscription is stuck |
 //! | `sql`, `row` | SQL statements, and their rows as JSON |
@@ -34,9 +36,11 @@ mod connector_inspection;
 mod connectors;
 mod consume;
 mod existing;
+pub(super) mod findings;
 mod grpc_status;
 mod hrecord;
 mod input;
+pub(super) mod jobs;
 mod offset;
 mod openapi;
 mod producer_names;
@@ -78,11 +82,13 @@ pub(super) fn routes() -> Router<HttpContext> {
         streams::routes()
             .merge(stream_changes::routes())
             .merge(storage::routes())
+            .merge(findings::routes())
             .merge(producer_names::routes())
             .merge(append::routes())
             .merge(read::routes())
             .merge(subscriptions::routes())
             .merge(queues::routes())
+            .merge(jobs::routes())
             .merge(backlog::routes())
             .merge(subscription_status::routes())
             .merge(consume::routes())

@@ -37,7 +37,7 @@ const STREAMING_CALLS: [&str; 5] =
 const REQUEST_HOLDING_CALLS: [&str; 2] = ["AppendBatches", "AppendAnnotated"];
 
 /// Methods whose response size grows with the number of resources or rows.
-const LIST_CALLS: [&str; 27] = [
+const LIST_CALLS: [&str; 30] = [
     "ListStreams",
     "ListStreamsWithPrefix",
     "ListShards",
@@ -45,6 +45,7 @@ const LIST_CALLS: [&str; 27] = [
     "ListSubscriptions",
     "ListSubscriptionsWithPrefix",
     "ListConsumers",
+    "ListJobs",
     "GetSubscription",
     "GetSubscriptionLag",
     "SeekSubscription",
@@ -53,6 +54,8 @@ const LIST_CALLS: [&str; 27] = [
     "LowerReplicas",
     "CheckStreams",
     "CheckRetention",
+    "ListFindings",
+    "GetStorageUsage",
     "CheckConnectors",
     "GetDueTimes",
     "GetStats",

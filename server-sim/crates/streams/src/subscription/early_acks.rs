@@ -3,6 +3,7 @@
 //! After a restart, everything after the checkpoint is redelivered. A reconnecting consumer resends its
 //! earlier acknowledgements, usually before those redeliveries. Keeping them avoids most duplicates.
 
+use super::part::Part;
 use hstream_store::{Lsn, ShardId};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -56,6 +57,13 @@ impl EarlyAcks {
             .map(|((_, _, start), end)| *start.max(&records.start)..*end.min(&records.end))
             .filter(|known| !known.is_empty())
             .collect()
+    }
+
+    pub(super) fn contains(&self, shard: ShardId, Part { lsn, first }: Part) -> bool {
+        self.ranges
+            .range((shard, lsn, 0)..=(shard, lsn, first))
+            .next_back()
+            .is_some_and(|(_, end)| *end > first)
     }
 
     /// Returns the number of acknowledged records of a shard.

@@ -1,8 +1,9 @@
 //! Computes the lag of subscriptions.
 
+use super::cancellations::Cancellations;
 use super::definition::{ACKNOWLEDGED, CHECKPOINTS, Definition, SNAPSHOTS};
 use super::entries::Entry;
-use super::live::{read_acknowledged, read_checkpoints};
+use super::live::{read_checkpoints, read_settled_ahead};
 use super::part::{AckedAhead, Part};
 use super::registry::Subscriptions;
 use super::schedule::DueTally;
@@ -89,6 +90,7 @@ struct Stored {
     checkpoints: HashMap<(u64, ShardId), Lsn>,
     acknowledged: HashMap<(u64, ShardId), AckedAhead>,
     snapshots: BTreeMap<(u64, ShardId), (Snapshot, StoredPages)>,
+    cancelled: BTreeMap<(u64, ShardId), Cancellations>,
 }
 
 impl Subscriptions {
@@ -119,15 +121,15 @@ impl Subscriptions {
     pub(super) async fn stored_progress(&self, definition: &Definition) -> Result<Vec<Progress>> {
         let stored = futures::future::try_join3(
             read_checkpoints(definition, &*self.meta),
-            read_acknowledged(definition, &*self.meta),
+            read_settled_ahead(definition, &*self.meta),
             Snapshot::read(definition, &*self.meta),
         );
-        let (checkpoints, acknowledged, snapshots) = stored.await?;
+        let (checkpoints, (acknowledged, cancelled), snapshots) = stored.await?;
         let of_shard = |shard| (checkpoints.get(&shard).copied(), acknowledged.get(&shard));
         let shards = progress(definition, of_shard).into_iter();
-        try_join_all(
-            shards.map(|stored| self.with_snapshot(definition, stored, snapshots.get(&stored.shard))),
-        )
+        try_join_all(shards.map(|stored| {
+            self.with_snapshot(definition, stored, snapshots.get(&stored.shard), cancelled.get(&stored.shard))
+        }))
         .await
     }
 
@@ -136,14 +138,27 @@ impl Subscriptions {
         definition: &Definition,
         stored: Progress,
         snapshot: Option<&(Snapshot, StoredPages)>,
+        cancelled: Option<&Cancellations>,
     ) -> Result<Progress> {
-        let Some((snapshot, _)) = snapshot else { return Ok(stored) };
-        let tally =
-            self.stored_tally(definition.incarnation, stored.shard, stored.committed, snapshot).await?;
         let first_stored = self.log.trim_point(stored.shard).unwrap_or(0);
-        Ok(tally.map_or(stored, |(scheduled, _)| {
-            with_snapshot(Progress { scheduled, ..stored }, snapshot, first_stored)
-        }))
+        let (mut progress, mut unread) =
+            (stored, Part::start_of(first_stored.max(stored.committed.saturating_add(1))));
+        if let Some((snapshot, _)) = snapshot
+            && let Some((scheduled, _)) =
+                self.stored_tally(definition.incarnation, stored.shard, stored.committed, snapshot).await?
+        {
+            let reduced = cancelled.map(|all| all.applied_to(snapshot));
+            progress = with_snapshot(
+                Progress { scheduled, ..stored },
+                reduced.as_ref().unwrap_or(snapshot),
+                first_stored,
+            );
+            unread = unread.max(snapshot.end);
+        }
+        Ok(Progress {
+            cancelled: cancelled.map(|all| all.tally_from(unread)).unwrap_or_default(),
+            ..progress
+        })
     }
 
     /// Returns the lag of every subscription that this node owns or would own, in name order.
@@ -191,16 +206,17 @@ impl Subscriptions {
         let (progress, consumers) = match entry.live() {
             Some(live) => (live.progress(), live.consumer_count()),
             None => {
-                let Stored { checkpoints, acknowledged, snapshots } = stored?;
+                let Stored { checkpoints, acknowledged, snapshots, cancelled } = stored?;
                 let of_shard = |shard| {
                     let key = (definition.incarnation, shard);
                     (checkpoints.get(&key).copied(), acknowledged.get(&key))
                 };
                 let snapshot = |shard| snapshots.get(&(definition.incarnation, shard));
+                let cancelled = |shard| cancelled.get(&(definition.incarnation, shard));
                 let shards = progress(&definition, of_shard).into_iter();
-                let shards = try_join_all(
-                    shards.map(|stored| self.with_snapshot(&definition, stored, snapshot(stored.shard))),
-                );
+                let shards = try_join_all(shards.map(|stored| {
+                    self.with_snapshot(&definition, stored, snapshot(stored.shard), cancelled(stored.shard))
+                }));
                 (timeout(CHECKPOINT_READ_TIMEOUT, shards).await.ok()?.ok()?, 0)
             }
         };
@@ -218,8 +234,9 @@ impl Subscriptions {
             futures::future::try_join3(meta.list(CHECKPOINTS), meta.list(ACKNOWLEDGED), meta.list(SNAPSHOTS));
         let (checkpoints, acknowledged, snapshots) =
             timeout(CHECKPOINT_READ_TIMEOUT, listed).await.ok()?.ok()?;
+        let cancelled = Cancellations::decode_all(&acknowledged);
         let (checkpoints, acknowledged) = (by_shard(&checkpoints), by_shard(&acknowledged));
-        Some(Stored { checkpoints, acknowledged, snapshots: Snapshot::decode_all(&snapshots) })
+        Some(Stored { checkpoints, acknowledged, snapshots: Snapshot::decode_all(&snapshots), cancelled })
     }
 
     async fn shard_lag(
@@ -264,20 +281,24 @@ impl Subscriptions {
         let (open, new) = join(OptionFuture::from(open), self.log.measure(shard, delivered)).await;
         let (open, new) = (open.transpose()?, new?);
         let all_new = Lag { records: new.lag.records.saturating_sub(begun), ..new.lag };
+        let due_new = unread.as_ref().map_or(all_new, |unread| unread.lag(all_new));
+        let uncancelled = due_new.records.saturating_sub(progress.cancelled.due);
+        let has_age = uncancelled > 0 || progress.cancelled.due == 0;
         let parts = [
             Lag { records: unacked, oldest_ms: settled.and(open.unwrap_or(new).lag.oldest_ms) },
             Lag { records: scheduled.due, oldest_ms: scheduled.due_since_ms },
-            unread.as_ref().map_or(all_new, |unread| unread.lag(all_new)),
+            Lag { records: uncancelled, oldest_ms: due_new.oldest_ms.filter(|_| has_age) },
         ];
         let Lag { records, oldest_ms } = parts.into_iter().sum();
         let scheduled = unread.as_ref().map_or(scheduled, |unread| scheduled + unread.scheduled);
+        let undue = scheduled.undue.saturating_sub(progress.cancelled.undue);
         Ok(MeasuredLag {
             value: Lag { records, oldest_ms: oldest_ms.filter(|_| records > 0) },
             is_estimate: new.is_estimate
                 || open.is_some_and(|open| open.is_estimate)
                 || unread.is_some_and(|unread| !unread.is_complete),
-            scheduled_records: scheduled.undue,
-            next_scheduled_ms: scheduled.next_due_ms,
+            scheduled_records: undue,
+            next_scheduled_ms: scheduled.next_due_ms.filter(|_| undue > 0),
         })
     }
 }

@@ -7,6 +7,7 @@
 
 use super::ConsumerId;
 use super::batch_cache::BatchCache;
+use super::cancellations::Cancellations;
 use super::dead_letter_target::{self, Makers};
 use super::definition::Definition;
 use super::delivery;
@@ -110,11 +111,11 @@ impl LiveSubscription {
     ) -> Result<Arc<Self>> {
         let LiveContext { log, meta, streams, ownership, batch_cache, finished, tokens, window_memory } =
             context;
-        let ((checkpoints, mut acknowledged, mut snapshots), (queue, makers, leases)) =
+        let ((checkpoints, (mut acknowledged, cancelled), mut snapshots), (queue, makers, leases)) =
             futures::future::try_join(
                 futures::future::try_join3(
                     read_checkpoints(&definition, &*meta),
-                    read_acknowledged(&definition, &*meta),
+                    read_settled_ahead(&definition, &*meta),
                     Snapshot::read(&definition, &*meta),
                 ),
                 futures::future::try_join3(
@@ -144,8 +145,9 @@ impl LiveSubscription {
         let clock = WallClock::now();
         let restored =
             Restored { starts: starts.collect(), leases, incarnation: definition.incarnation, clock };
-        let state =
+        let mut state =
             State::new(rules_of(&definition), queue, restored, window_memory).counted_by(stats.clone());
+        cancelled.into_iter().for_each(|(shard, records)| state.restore_cancellations(shard, records));
         let dead_letter = definition.policy.dead_letter.clone();
         let live = Arc::new(LiveSubscription {
             definition,
@@ -313,7 +315,12 @@ impl LiveSubscription {
     /// Returns the progress of every shard.
     pub(super) fn progress(&self) -> Vec<Progress> {
         self.refresh();
-        self.state().progress()
+        let mut shards = self.state().progress();
+        for Progress { shard, cancelled, .. } in &mut shards {
+            let first_stored = self.log.trim_point(*shard).unwrap_or(0);
+            *cancelled = self.state().cancelled_unread(*shard, first_stored);
+        }
+        shards
     }
 
     /// Returns the incarnation of the running subscription.
@@ -416,12 +423,22 @@ pub(super) async fn read_acknowledged(
     definition: &Definition,
     meta: &dyn MetaStore,
 ) -> Result<BTreeMap<ShardId, AckedAhead>> {
+    Ok(read_settled_ahead(definition, meta).await?.0)
+}
+
+/// Like [`read_acknowledged`], and also returns the cancellations.
+pub(super) async fn read_settled_ahead(
+    definition: &Definition,
+    meta: &dyn MetaStore,
+) -> Result<(BTreeMap<ShardId, AckedAhead>, BTreeMap<ShardId, Cancellations>)> {
     let stored = meta.list(&definition.acknowledged()).await?;
+    let cancelled =
+        Cancellations::decode_all(&stored).into_iter().map(|((_, shard), records)| (shard, records));
     let read = stored.iter().filter_map(|(key, value)| {
         let (_, shard) = Definition::parse_checkpoint(key)?;
         Some((shard, serde_json::from_slice(&value.value).ok()?))
     });
-    Ok(read.collect())
+    Ok((read.collect(), cancelled.collect()))
 }
 
 /// Reads the durable checkpoints of a subscription.

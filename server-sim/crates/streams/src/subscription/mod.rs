@@ -39,11 +39,14 @@
 //! | `dead_letter`, `dead_letter_writer` | batches for the dead-letter stream, and their appends |
 //! | `dead_letter_target` | whether that stream exists and may be written |
 //! | `redrive` | the return of dead letters to their subscription |
+//! | `open_jobs`, `job_page` | listing and cancelling single records |
+//! | `cancellations` | the cancelled records of one shard |
 //! | `fetch` | one consumer's call |
 
 mod ack_window;
 mod assignment;
 mod batch_cache;
+mod cancellations;
 mod create;
 mod dead_letter;
 mod dead_letter_target;
@@ -57,12 +60,14 @@ mod entries;
 mod fair_share;
 mod fetch;
 mod holding;
+mod job_page;
 mod key_order;
 mod lag;
 mod lane_limit;
 mod leases;
 mod live;
 mod notices;
+mod open_jobs;
 mod outbox;
 mod part;
 mod policy;

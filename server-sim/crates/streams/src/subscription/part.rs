@@ -1,6 +1,7 @@
 //! Positions of records in a shard.
 
-use hstream_store::Lsn;
+use hstream_store::{Lsn, ShardId};
+use hstreamdb_proto::api::RecordId;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -15,6 +16,19 @@ impl Part {
     /// Returns the position of the first record of a batch.
     pub(super) fn start_of(lsn: Lsn) -> Part {
         Part { lsn, first: 0 }
+    }
+
+    pub(super) fn of(id: RecordId) -> Part {
+        Part { lsn: id.batch_id, first: id.batch_index }
+    }
+
+    pub(super) fn id(self, shard_id: ShardId) -> RecordId {
+        RecordId { shard_id, batch_id: self.lsn, batch_index: self.first }
+    }
+
+    /// Returns the range that has only this record's index.
+    pub(super) fn indexes(self) -> Range<u32> {
+        self.first..self.first.saturating_add(1)
     }
 
     /// Returns the last batch that can have an earlier record.

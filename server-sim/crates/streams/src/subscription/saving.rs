@@ -21,14 +21,14 @@ const CHECKPOINT_RETRY_DELAY: Duration = Duration::from_secs(1);
 const SNAPSHOT_DELAY: Duration = Duration::from_millis(500);
 /// Large windows wait longer, so that their snapshots take a small share of the time.
 const SNAPSHOT_DELAY_PER_PART: Duration = Duration::from_micros(10);
-/// Maximum number of pages of schedules in one write, about 1 MiB.
+/// Maximum number of pages of schedules and cancellations in one write, about 1 MiB.
 const MAX_LIST_PAGES: usize = 32;
 /// Maximum wait for a checkpoint to become durable.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a write stores besides the leases.
+/// What a write stores besides the leases and the cancellations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Extent {
+pub(super) enum Extent {
     Checkpoints,
     /// The checkpoints and the snapshots.
     Windows,
@@ -47,7 +47,7 @@ impl LiveSubscription {
         self.write(Extent::Windows).await
     }
 
-    async fn write(self: &Arc<Self>, extent: Extent) -> Result<()> {
+    pub(super) async fn write(self: &Arc<Self>, extent: Extent) -> Result<()> {
         // Use a separate task, because a cancelled write could be applied after a later one.
         let written = background::spawn(self.clone().write_once(extent));
         match tokio::time::timeout(FLUSH_TIMEOUT, written).await {
@@ -71,14 +71,14 @@ impl LiveSubscription {
 
     async fn write_once(self: Arc<Self>, extent: Extent) -> Result<()> {
         let mut writing = self.writing.lock().await;
-        let (checkpoints, windows, leases) = {
+        let (checkpoints, windows, leases, cancelled) = {
             let mut state = self.state();
             // The leases of an ended subscription say that its windows are stored.
             let has_windows = extent == Extent::Windows || state.ended().is_some();
             let windows = if has_windows { state.unsaved_windows() } else { Vec::new() };
-            (state.unsaved(), windows, state.unsaved_leases())
+            (state.unsaved(), windows, state.unsaved_leases(), state.unsaved_cancellations())
         };
-        let has_progress = !checkpoints.is_empty() || !windows.is_empty();
+        let has_progress = !checkpoints.is_empty() || !windows.is_empty() || !cancelled.is_empty();
         if writing.last == CheckpointWrite::Sealed && has_progress {
             let ended = self.state().ended().cloned();
             return Err(ended.unwrap_or_else(|| moved(&self.definition.id)));
@@ -96,7 +96,8 @@ impl LiveSubscription {
             writes.resize(writes.len().max(pages.len()), Vec::new());
             writes.iter_mut().zip(pages).for_each(|(values, page)| values.push(page));
         }
-        let (mut new_pages, mut emptied_pages) = (Vec::new(), Vec::new());
+        let mut new_pages: Vec<_> = cancelled.iter().map(|page| page.encode(self.incarnation())).collect();
+        let mut emptied_pages = Vec::new();
         for UnsavedWindow { shard, schedule, .. } in &windows {
             let prefix = StoredList::prefix(self.incarnation(), *shard);
             new_pages.extend(schedule.new_pages(prefix.clone()));
@@ -111,6 +112,7 @@ impl LiveSubscription {
             let mut state = self.state();
             checkpoints.into_iter().for_each(|(shard, lsn)| state.saved(shard, lsn));
             windows.iter().for_each(|window| state.saved_window(window));
+            cancelled.iter().for_each(|page| state.saved_cancellations(page));
             if let Some(leases) = leases {
                 state.saved_leases(leases);
             }

@@ -1,5 +1,6 @@
 //! Seeks a subscription forwards or backwards.
 
+use super::cancellations::Cancellations;
 use super::definition::Definition;
 use super::entries::{Entry, Phase};
 use super::live::{LiveSubscription, read_acknowledged, read_checkpoints};
@@ -159,6 +160,16 @@ impl Subscriptions {
                 progress.extend(pages.map(|(key, page)| (key.replacen(&old, &new, 1), page.value)));
             }
             progress.extend(StoredPages::default().update(kept, &moved, shard));
+        }
+        let acknowledged = self.meta.list(&definition.acknowledged()).await?;
+        let stays = |shard| {
+            self.streams.hides(shard) || matches!(position, Position::Record(id) if id.shard_id != shard)
+        };
+        for shard in positions.keys().copied().filter(|shard| stays(*shard)) {
+            let [old, new] =
+                [definition.incarnation, moved.incarnation].map(|of| Cancellations::prefix(of, shard));
+            let pages = acknowledged.iter().filter(|(key, _)| key.starts_with(&old));
+            progress.extend(pages.map(|(key, page)| (key.replacen(&old, &new, 1), page.value.clone())));
         }
         // Writing the definition commits the seek atomically, because old checkpoints belong to the old
         // incarnation. If a crash loses `progress`, those records are redelivered.

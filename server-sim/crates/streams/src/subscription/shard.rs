@@ -146,6 +146,11 @@ impl Shard {
         }
     }
 
+    /// Returns whether one of these records is cancelled.
+    pub(super) fn has_cancelled(&self, records: &NewRecords) -> bool {
+        self.window.cancelled.among(records.lsn, &records.indexes).next().is_some()
+    }
+
     pub(super) fn has_new_records(&self) -> bool {
         self.rest.is_some() || !self.ahead.is_empty() || self.next <= self.tail
     }

@@ -9,6 +9,7 @@ mod occupied_keys;
 pub(super) use joined::Joined;
 
 use super::ConsumerId;
+use super::cancellations::Cancellations;
 use super::key_order::{KeyHash, KeyOrder};
 use super::part::Part;
 use super::record_state::{RecordState, Stage};
@@ -79,6 +80,8 @@ pub(super) struct AckWindow {
     slots: BTreeMap<Part, Slot>,
     /// The records that have no slot until their due time.
     pub(super) schedule: Schedule,
+    /// The records that are not delivered any more. They have a slot only while a consumer holds them.
+    pub(super) cancelled: Cancellations,
     joined: JoinedRecords,
     /// The waiting parts of [`Queue::Others`] and of [`Queue::Retries`].
     waiting: BTreeSet<Part>,
@@ -89,6 +92,8 @@ pub(super) struct AckWindow {
     timeouts: BTreeSet<(Instant, Part)>,
     /// The delayed parts, by the end of their delay.
     delays: BTreeSet<(Instant, Part)>,
+    /// The crashing parts, by their number of lost workers.
+    crashing: BTreeSet<(u8, Part)>,
     loads: BTreeMap<ConsumerId, Load>,
     /// The changes of the consumers' loads that the subscription has not accounted for yet.
     load_changes: Vec<(ConsumerId, i64)>,
@@ -110,12 +115,14 @@ impl AckWindow {
         AckWindow {
             slots: BTreeMap::new(),
             schedule: Schedule::default(),
+            cancelled: Cancellations::default(),
             joined: JoinedRecords::default(),
             waiting: BTreeSet::new(),
             retries: BTreeSet::new(),
             due_retries: 0,
             timeouts: BTreeSet::new(),
             delays: BTreeSet::new(),
+            crashing: BTreeSet::new(),
             loads: BTreeMap::new(),
             load_changes: Vec::new(),
             records: [0; Stage::COUNT],
@@ -261,6 +268,11 @@ impl AckWindow {
         self.delays.iter().filter_map(|(_, part)| self.part_at(*part))
     }
 
+    /// Returns the highest number of lost workers among the crashing parts, and a part that has it.
+    pub(super) fn most_crashing(&self) -> Option<(u8, Part)> {
+        self.crashing.last().copied()
+    }
+
     pub(super) fn key_order(&self) -> &KeyOrder {
         &self.order
     }
@@ -362,6 +374,14 @@ impl AckWindow {
         held.map(|(lsn, indexes, _)| self.change(lsn, indexes, |_, state| change(state))).sum()
     }
 
+    /// Settles a record of the window or of the schedule.
+    pub(super) fn discard(&mut self, record: Part) {
+        if self.schedule.discard(record) {
+            self.note_history(record.lsn);
+        }
+        self.change(record.lsn, record.indexes(), |_, _| Change::Settle);
+    }
+
     fn first_deadline(&self) -> Option<(Instant, Part)> {
         self.timeouts.first().into_iter().chain(self.delays.first()).min().copied()
     }
@@ -412,11 +432,15 @@ impl AckWindow {
             self.put(Part { lsn, first: among.start }, Slot { end: among.end, state, ..slot });
             self.version +=
                 u64::from(state.stage != slot.state.stage || state.attempts != slot.state.attempts);
+            let is_released = slot.state.stage.is_held() && !state.stage.is_held();
+            let cancelled =
+                if is_released { self.cancelled.among(lsn, &among).collect() } else { Vec::new() };
             if state.stage == Stage::Waiting {
                 self.block_occupied(lsn, among);
             } else if self.order.is_paced() && !state.stage.is_queued() {
                 self.unblock_after(lsn, among);
             }
+            cancelled.into_iter().for_each(|record| self.discard(record));
         } else {
             self.joined.remove(part);
             self.note_history(lsn);
@@ -459,11 +483,17 @@ impl AckWindow {
             self.set_waiting(part, slot.state, true);
         }
         self.deadlines_of(slot.state.stage).extend(slot.state.deadline.map(|deadline| (deadline, part)));
+        if slot.state.is_crashing() {
+            self.crashing.insert((slot.state.lost_workers, part));
+        }
         self.slots.insert(part, slot);
     }
 
     fn take(&mut self, part: Part) {
         let Some(Slot { state, .. }) = self.slots.remove(&part) else { return };
+        if state.is_crashing() {
+            self.crashing.remove(&(state.lost_workers, part));
+        }
         if state.stage == Stage::Waiting {
             self.set_waiting(part, state, false);
         }

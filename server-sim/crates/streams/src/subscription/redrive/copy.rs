@@ -1,15 +1,19 @@
 //! Selects the dead letters of one subscription, and copies them to a hidden stream.
 
 use super::HIDDEN_PREFIX;
+use super::cursor::Cursor;
 use crate::error::{Class, Result, ServerError};
 use crate::stream::{NewStream, Stream, Streams};
-use crate::subscription::dead_letter::SUBSCRIPTION;
+use crate::subscription::dead_letter::{DELIVERIES, REASON, SUBSCRIPTION};
 use crate::subscription::definition::Definition;
+use crate::subscription::part::Part;
+use bytes::Bytes;
 use hstream_records::dead_letter::RECORD_ID;
 use hstream_records::decoder::Unpacked;
 use hstream_records::encoder::{Batch, added_len};
 use hstream_store::{GapKind, NewBatch, ReadChunk, ShardId, StoredBatch};
 use hstreamdb_proto::api::{CompressionType, HStreamRecord, RecordId};
+use hstreamdb_proto::directives;
 use prost::Message as _;
 use std::sync::Arc;
 use tonic::Code;
@@ -30,11 +34,8 @@ pub(super) struct Copier<'a> {
 }
 
 impl<'a> Copier<'a> {
-    pub(super) fn new(streams: &'a Streams, definition: &Definition) -> Result<Self> {
-        let missing = || ServerError::new(Class::StreamNotFound, definition.stream_name.as_str());
-        let source = streams.by_id(definition.stream).ok_or_else(missing)?;
-        let selector = Selector { subscription: definition.id.clone(), source };
-        Ok(Copier { streams, selector, hidden: None, records: 0 })
+    pub(super) fn new(streams: &'a Streams, selector: Selector) -> Self {
+        Copier { streams, selector, hidden: None, records: 0 }
     }
 
     /// Durably copies the dead letters of a chunk.
@@ -66,35 +67,64 @@ impl<'a> Copier<'a> {
         if let Some(shard) = self.hidden {
             return Ok(shard);
         }
-        let new = NewStream {
-            name: format!("{HIDDEN_PREFIX}{:032x}", rand::random::<u128>()),
-            replication_factor: Some(self.selector.source.replication_factor),
-            backlog_secs: 0,
-            shard_count: 1,
-        };
-        let stream = self.streams.create(new).await?;
-        let missing = || ServerError::plain(Code::Internal, "the stream for the dead letters has no shard");
-        Ok(*self.hidden.insert(stream.shards.first().ok_or_else(missing)?.id))
+        Ok(*self.hidden.insert(create_hidden_shard(self.streams, &self.selector.source).await?))
     }
 }
 
-/// Recognises the dead letters of a subscription.
+/// Creates a hidden stream for copies of records of `source`, and returns its shard.
+pub(super) async fn create_hidden_shard(streams: &Streams, source: &Stream) -> Result<ShardId> {
+    let new = NewStream {
+        name: format!("{HIDDEN_PREFIX}{:032x}", rand::random::<u128>()),
+        replication_factor: Some(source.replication_factor),
+        backlog_secs: 0,
+        shard_count: 1,
+    };
+    let stream = streams.create(new).await?;
+    let missing = || ServerError::plain(Code::Internal, "the stream for the dead letters has no shard");
+    Ok(stream.shards.first().ok_or_else(missing)?.id)
+}
+
+/// Returns the id that an encoded copy has in the subscription's stream.
+pub(in crate::subscription) fn original_id(copy: &Bytes) -> Option<RecordId> {
+    HStreamRecord::decode(copy.clone()).ok()?.header?.attributes.get(ORIGINAL_ID)?.parse().ok()
+}
+
+/// A dead letter that has not returned yet.
+pub(super) struct Letter {
+    pub(super) id: RecordId,
+    /// Its id in the subscription's stream.
+    pub(super) original: RecordId,
+    pub(super) attempts: u32,
+    /// Empty if it has none.
+    pub(super) reason: String,
+    pub(super) copy: HStreamRecord,
+}
+
+/// Recognises the dead letters of a subscription that have not returned yet.
 #[derive(Clone)]
 pub(super) struct Selector {
-    pub(super) subscription: String,
+    subscription: String,
     /// The subscription's stream.
     pub(super) source: Arc<Stream>,
+    pub(super) cursor: Arc<Cursor>,
 }
 
 impl Selector {
-    /// Returns the number of the subscription's dead letters in some batches.
-    pub(super) fn count(&self, batches: &[StoredBatch]) -> u64 {
-        let count = |batch: Unpacked| {
-            let records =
-                batch.records().iter().filter_map(|bytes| HStreamRecord::decode(bytes.clone()).ok());
-            records.filter_map(|record| self.copy_of(record)).count() as u64
-        };
-        batches.iter().filter_map(|stored| Unpacked::open(stored).ok()).map(count).sum()
+    pub(super) fn new(streams: &Streams, definition: &Definition, cursor: Cursor) -> Result<Self> {
+        let missing = || ServerError::new(Class::StreamNotFound, definition.stream_name.as_str());
+        let source = streams.by_id(definition.stream).ok_or_else(missing)?;
+        Ok(Selector { subscription: definition.id.clone(), source, cursor: Arc::new(cursor) })
+    }
+
+    /// Returns the dead letters of a batch, from the record `from` on.
+    pub(super) fn letters(
+        &self,
+        shard: ShardId,
+        from: Part,
+        batch: &Unpacked,
+    ) -> impl Iterator<Item = Letter> {
+        let records = (from.first..u32::MAX).zip(batch.records().iter().skip(from.first as usize));
+        records.filter_map(move |(first, encoded)| self.letter(Part { first, ..from }.id(shard), encoded))
     }
 
     /// Builds the batches of copies, in the order and with the compression of the dead letters.
@@ -114,10 +144,7 @@ impl Selector {
                     continue;
                 }
             };
-            // A record that cannot be decoded has no attributes, so it belongs to no subscription.
-            let records =
-                unpacked.records().iter().filter_map(|bytes| HStreamRecord::decode(bytes.clone()).ok());
-            for copy in records.filter_map(|record| self.copy_of(record)) {
+            for Letter { copy, .. } in self.letters(shard, Part::start_of(stored.lsn), &unpacked) {
                 let fits = kind == unpacked.kind() && filling.has_room(added_len(&copy), MAX_BATCH_BYTES);
                 if !fits && filling.records() > 0 {
                     full.push(std::mem::take(&mut filling).compressed(kind)?);
@@ -134,17 +161,21 @@ impl Selector {
 
     /// Restores the attributes of a dead letter. Returns `None` for any other record, and for a dead letter of an
     /// earlier subscription of this name to another stream.
-    fn copy_of(&self, mut record: HStreamRecord) -> Option<HStreamRecord> {
-        let attributes = &mut record.header.as_mut()?.attributes;
-        if *attributes.get(SUBSCRIPTION)? != self.subscription {
+    fn letter(&self, id: RecordId, encoded: &Bytes) -> Option<Letter> {
+        let mut copy = HStreamRecord::decode(encoded.clone()).ok()?;
+        let attributes = &mut copy.header.as_mut()?.attributes;
+        if *attributes.get(SUBSCRIPTION)? != self.subscription || self.cursor.has_returned(id) {
             return None;
         }
         // If a copy has failed again, the first attribute names a hidden shard.
         let mut ids =
             [RECORD_ID, ORIGINAL_ID].into_iter().filter_map(|name| attributes.get(name)?.parse().ok());
         let original = ids.find(|id: &RecordId| self.source.shard(id.shard_id).is_some())?;
+        let attempts = attributes.get(DELIVERIES).and_then(|text| text.parse().ok()).unwrap_or(0);
+        let reason =
+            attributes.get(REASON).map(|text| directives::reason(text).to_string()).unwrap_or_default();
         attributes.retain(|name, _| !name.starts_with(DEAD_LETTER_ATTRIBUTES));
         attributes.insert(ORIGINAL_ID.to_owned(), original.to_string());
-        Some(record)
+        Some(Letter { id, original, attempts, reason, copy })
     }
 }

@@ -1,36 +1,69 @@
-//! The position up to which a subscription's dead letters have been redriven.
+//! The position up to which a subscription's dead letters have been redriven, and the later ones that were retried.
 //!
 //! It belongs to the subscription's name, as the dead letters do, and lasts as long as the dead-letter stream.
 
 use crate::error::{Result, ServerError};
 use crate::stream::{StreamId, Streams};
 use bytes::Bytes;
-use hstream_store::{FIRST_LSN, Lsn, MetaStore, ShardId, concurrently};
-use std::collections::BTreeMap;
+use hstream_store::{FIRST_LSN, LogStore, Lsn, MetaStore, ShardId, concurrently};
+use hstreamdb_proto::api::RecordId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, BTreeSet};
 use tonic::Code;
 
 /// Prefix of all cursors. The id of the dead-letter stream and the subscription's name follow.
 const CURSORS: &str = "redriven/";
+/// Follows the key of a cursor, for the retried dead letters. Release 0.8 only removes this key.
+const RETRIED: &str = "/retried";
+/// Maximum number of those. They take up to 50 bytes each.
+const MAX_RETRIED: usize = 10_000;
 
 /// The next batch to read in each shard of a dead-letter stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Cursor {
     key: String,
     next: BTreeMap<ShardId, Lsn>,
+    retried: BTreeSet<(ShardId, Lsn, u32)>,
 }
 
 impl Cursor {
     pub(super) async fn read(meta: &dyn MetaStore, stream: StreamId, subscription: &str) -> Result<Cursor> {
-        Cursor { key: format!("{CURSORS}{stream}/{subscription}"), next: BTreeMap::new() }.reread(meta).await
+        Cursor::at(format!("{CURSORS}{stream}/{subscription}"), meta).await
     }
 
     /// Returns the cursor as it is stored now.
     pub(super) async fn reread(&self, meta: &dyn MetaStore) -> Result<Cursor> {
-        let key = self.key.clone();
-        let next = meta.get(&key).await?.map(|stored| serde_json::from_slice(&stored.value)).transpose();
-        let next = next
-            .map_err(|error| ServerError::plain(Code::DataLoss, format!("cannot read {key:?}: {error}")))?;
-        Ok(Cursor { key, next: next.unwrap_or_default() })
+        Cursor::at(self.key.clone(), meta).await
+    }
+
+    async fn at(key: String, meta: &dyn MetaStore) -> Result<Cursor> {
+        let (next, retried) =
+            futures::future::try_join(read(&key, meta), read(&format!("{key}{RETRIED}"), meta)).await?;
+        Ok(Cursor { key, next, retried })
+    }
+
+    /// Returns whether a dead letter was redriven or retried.
+    pub(super) fn has_returned(&self, id: RecordId) -> bool {
+        id.batch_id < self.next(id.shard_id)
+            || self.retried.contains(&(id.shard_id, id.batch_id, id.batch_index))
+    }
+
+    /// Encodes the retried dead letters with one more, and without those that a redrive or a trim has passed.
+    pub(super) fn encode_retried(&self, id: RecordId, log: &dyn LogStore) -> Result<(String, Bytes)> {
+        let refusal = |text: String| Err(ServerError::plain(Code::FailedPrecondition, text));
+        if self.has_returned(id) {
+            return refusal(format!("dead letter {id} has already been retried"));
+        }
+        let mut retried = self.retried.clone();
+        retried.retain(|&(shard, lsn, _)| lsn >= self.next(shard).max(log.trim_point(shard).unwrap_or(0)));
+        if retried.len() >= MAX_RETRIED {
+            return refusal(format!(
+                "{MAX_RETRIED} dead letters were retried one by one; redrive the others, or trim the dead-letter stream"
+            ));
+        }
+        retried.insert((id.shard_id, id.batch_id, id.batch_index));
+        encode(format!("{}{RETRIED}", self.key), &retried)
     }
 
     pub(super) fn next(&self, shard: ShardId) -> Lsn {
@@ -43,10 +76,7 @@ impl Cursor {
 
     /// Encodes the cursor as a metadata entry.
     pub(super) fn encode(&self) -> Result<(String, Bytes)> {
-        let value = serde_json::to_vec(&self.next).map_err(|error| {
-            ServerError::plain(Code::Internal, format!("cannot write {:?}: {error}", self.key))
-        })?;
-        Ok((self.key.clone(), value.into()))
+        encode(self.key.clone(), &self.next)
     }
 
     /// Removes the cursors of deleted streams. After a failure, the next call removes them.
@@ -64,6 +94,19 @@ impl Cursor {
         if let Err(error) = removal.await {
             tracing::debug!(%error, "cannot remove the redrive cursors of deleted streams");
         }
+    }
+}
+
+async fn read<T: DeserializeOwned + Default>(key: &str, meta: &dyn MetaStore) -> Result<T> {
+    let Some(stored) = meta.get(key).await? else { return Ok(T::default()) };
+    serde_json::from_slice(&stored.value)
+        .map_err(|error| ServerError::plain(Code::DataLoss, format!("cannot read {key:?}: {error}")))
+}
+
+fn encode(key: String, value: &impl Serialize) -> Result<(String, Bytes)> {
+    match serde_json::to_vec(value) {
+        Ok(value) => Ok((key, value.into())),
+        Err(error) => Err(ServerError::plain(Code::Internal, format!("cannot write {key:?}: {error}"))),
     }
 }
 

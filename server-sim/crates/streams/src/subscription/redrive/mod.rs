@@ -10,22 +10,28 @@
 //! | `copy` | selects the dead letters and writes their copies |
 //! | `count` | counts the dead letters that a redrive would return |
 //! | `cursor` | the stored position in the dead-letter stream |
+//! | `list`, `retry` | list the dead letters, and return one of them |
 //! | `retire` | removes the hidden streams |
 
 mod copy;
 mod count;
 mod cursor;
+mod list;
 mod retire;
+mod retry;
+
+pub(super) use copy::original_id;
 
 use super::definition::Definition;
 use super::entries::{Entry, Phase};
 use super::registry::{Subscriptions, in_task};
 use crate::error::{Class, Result, ServerError};
 use crate::stream::Stream;
-use copy::Copier;
+use copy::{Copier, Selector};
 use cursor::Cursor;
 use hstream_cluster::ownership::Claim;
 use hstream_store::{FIRST_LSN, Lsn, ReadLimits, ShardId};
+use std::collections::btree_map;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -96,7 +102,8 @@ impl Subscriptions {
         // Fix the ends first, so that the call does not follow a stream that grows.
         let ends = shards.iter().map(|&shard| Ok((shard, self.log.tail(shard)?)));
         let ends = ends.collect::<Result<Vec<_>>>()?;
-        let mut copier = Copier::new(&self.streams, &definition)?;
+        let mut copier =
+            Copier::new(&self.streams, Selector::new(&self.streams, &definition, before.clone())?);
         let (mut after, mut is_complete) = (before.clone(), true);
         'copying: for (shard, end) in ends {
             while after.next(shard) <= end {
@@ -143,20 +150,37 @@ impl Subscriptions {
         after: &Cursor,
     ) -> Result<bool> {
         let _guard = entry.operation_lock.lock().await;
-        let definition = self.settled_definition(entry, claim).await?;
+        self.settled_definition(entry, claim).await?;
         if before.reread(&*self.meta).await? != *before {
             return Ok(false);
         }
         if let Some(shard) = hidden {
-            // This fails if the copy took so long that its stream was removed as unused.
-            let tail = self.log.tail(shard)?;
-            let mut extended = (*definition).clone();
-            extended.start.insert(shard, FIRST_LSN);
-            entry.redefine(extended, &[], &*self.meta, &self.ownership, claim).await?;
-            deliver(entry, shard, tail);
+            self.add_hidden_shard(entry, claim, shard).await?;
         }
         self.ownership.write(claim, &*self.meta, vec![after.encode()?]).await?;
         Ok(true)
+    }
+
+    /// Makes the subscription deliver a hidden shard. The caller must hold the entry's `operation_lock`.
+    async fn add_hidden_shard(&self, entry: &Entry, claim: &Claim, shard: ShardId) -> Result<()> {
+        // This fails if the copy took so long that its stream was removed as unused.
+        let tail = self.log.tail(shard)?;
+        let mut extended = Definition::clone(&entry.definition());
+        if let btree_map::Entry::Vacant(start) = extended.start.entry(shard) {
+            start.insert(FIRST_LSN);
+            entry.redefine(extended, &[], &*self.meta, &self.ownership, claim).await?;
+        }
+        deliver(entry, shard, tail);
+        Ok(())
+    }
+
+    /// Returns the dead-letter stream and the selector of the dead letters that are left, if both streams exist.
+    async fn dead_letter_selector(&self, definition: &Definition) -> Result<Option<(Arc<Stream>, Selector)>> {
+        let stream =
+            definition.policy.dead_letter.as_ref().and_then(|stream| self.streams.by_name(&stream.name));
+        let Some(stream) = stream else { return Ok(None) };
+        let cursor = Cursor::read(&*self.meta, stream.id, &definition.id).await?;
+        Ok(Selector::new(&self.streams, definition, cursor).ok().map(|selector| (stream, selector)))
     }
 
     /// Returns the definition once all earlier writes are final. The caller must hold the entry's `operation_lock`.
@@ -176,10 +200,11 @@ impl Subscriptions {
     }
 }
 
-/// Makes a running subscription deliver a hidden shard, unless it already does.
+/// Makes a running subscription deliver a hidden shard up to `tail`.
 fn deliver(entry: &Entry, shard: ShardId, tail: Lsn) {
     if let Some(live) = entry.live() {
         live.state().add_temporary_shard(shard, tail, Instant::now());
+        live.state().tail(shard, tail);
         live.wake.notify_one();
     }
 }

@@ -53,8 +53,9 @@ impl Subscriptions {
         shard: ShardId,
     ) -> Result<()> {
         self.log.catch_up(&[shard]).await?;
-        let tail = self.log.tail(shard)?;
         let _guard = entry.operation_lock.lock().await;
+        // A retry appends under the lock.
+        let tail = self.log.tail(shard)?;
         let definition = entry.definition();
         let Some(&first) = definition.start.get(&shard) else { return Ok(()) };
         let checkpoint = read_checkpoints(&definition, &*self.meta).await?.get(&shard).copied();
@@ -65,11 +66,17 @@ impl Subscriptions {
         }
         let (_, claim) = self.to_change(&definition.id).await?;
         let mut reduced = Definition::clone(&*self.settled_definition(entry, &claim).await?);
+        // The previous owner may have appended a retry since.
+        self.log.catch_up(&[shard]).await?;
+        if self.log.tail(shard)? != tail {
+            return Ok(());
+        }
         reduced.start.remove(&shard);
         let prefixes = [reduced.checkpoints(), reduced.acknowledged(), Snapshot::prefix(&reduced)];
         let mut keys = prefixes.map(|prefix| format!("{prefix}{shard}")).to_vec();
-        let further_pages = self.meta.list(&format!("{}{shard}/", Snapshot::prefix(&reduced))).await?;
-        keys.extend(further_pages.into_iter().map(|(key, _)| key));
+        for prefix in [Snapshot::prefix(&reduced), reduced.acknowledged()] {
+            keys.extend(self.meta.list(&format!("{prefix}{shard}/")).await?.into_iter().map(|(key, _)| key));
+        }
         entry.redefine(reduced, &[], &*self.meta, &self.ownership, &claim).await?;
         if let Some(live) = entry.live() {
             live.state().remove_temporary_shard(shard, Instant::now());

@@ -4,6 +4,7 @@
 //! own task, so that a cancelled caller cannot leave them half done.
 
 use super::batch_cache::BatchCache;
+use super::cancellations::Cancellations;
 use super::dead_letter_target::{self, Makers};
 use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition, SNAPSHOTS};
 use super::entries::{Entries, Entry, Phase};
@@ -37,7 +38,7 @@ use tonic::{Code, Status};
 ///
 /// Consumers request checkpoints as a liveness probe, and treat a longer silence as a dead node.
 const CHECKPOINT_READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of concurrent reads that count scheduled records for a lag.
+/// Maximum number of concurrent reads that count scheduled records for a lag, or list jobs.
 const MAX_SCHEDULE_READS: usize = 4;
 
 /// The registry of all subscriptions in a store.
@@ -89,6 +90,9 @@ impl Subscriptions {
             entries.read().iter().flat_map(|entry| settings_keys::keys(&entry.definition())).collect();
         orphans.extend(settings.into_iter().filter(|key| settings_keys::is_orphan(key, &in_use)));
         let mut passed = Vec::new();
+        for ((_, shard), cancelled) in Cancellations::decode_all(&acknowledged) {
+            passed.extend(cancelled.records().next_back().map(|record| (shard, record.lsn)));
+        }
         for ((incarnation, shard), (snapshot, _)) in Snapshot::decode_all(&snapshots) {
             passed.push((shard, snapshot.last_batch()));
             if snapshot.schedule.is_some() && !incarnations.contains(&incarnation) {

@@ -15,7 +15,7 @@ mod unread;
 
 pub(super) use list::{ListHead, ListUpdate, RestoredList, StoredList};
 pub(super) use tally::DueTally;
-pub(super) use unread::UnreadTimes;
+pub(super) use unread::{UndueBatches, UnreadTimes};
 
 use super::key_order::KeyHash;
 use super::part::{Part, WHOLE_BATCH};
@@ -98,8 +98,12 @@ impl Schedule {
         self.records.contains_key(&record)
     }
 
+    pub(super) fn is_open(&self, record: Part) -> bool {
+        self.contains(record) && !self.acked.contains(&record)
+    }
+
     /// Returns the records from `first` on, in record order.
-    fn records_from(&self, first: Part) -> impl Iterator<Item = ScheduledRecord> {
+    pub(super) fn records_from(&self, first: Part) -> impl Iterator<Item = ScheduledRecord> {
         let records = self.records.range(first..);
         records.map(|(&record, &(due_ms, key))| ScheduledRecord { rank: Rank { due_ms, record }, key })
     }
@@ -198,6 +202,12 @@ impl Schedule {
     pub(super) fn trim(&mut self, first: Lsn) -> u64 {
         let remove = || self.remove(self.oldest().filter(|oldest| oldest.record.lsn < first)?);
         std::iter::from_fn(remove).filter(|(_, is_acked)| !is_acked).count() as u64
+    }
+
+    /// Removes a cancelled record, and returns whether it was there. The stored list keeps it.
+    pub(super) fn discard(&mut self, record: Part) -> bool {
+        let rank = self.records.get(&record).map(|&(due_ms, _)| Rank { due_ms, record });
+        rank.and_then(|rank| self.remove(rank)).is_some()
     }
 
     fn remove(&mut self, rank: Rank) -> Option<(ScheduledRecord, bool)> {

@@ -2,6 +2,7 @@
 
 use super::{RestoredList, StoredList};
 use crate::error::Result;
+use crate::subscription::cancellations::Cancellations;
 use crate::subscription::registry::Subscriptions;
 use crate::subscription::snapshot::Snapshot;
 use hstream_store::{Lsn, ShardId, now_ms};
@@ -18,7 +19,7 @@ pub(in crate::subscription) struct DueTally {
 }
 
 impl DueTally {
-    pub(super) fn of(records: u64, due_ms: u64, now_ms: u64) -> Self {
+    pub(in crate::subscription) fn of(records: u64, due_ms: u64, now_ms: u64) -> Self {
         match due_ms < now_ms {
             true => DueTally { due: records, ..DueTally::since(Some(due_ms)) },
             false => DueTally { undue: records, next_due_ms: Some(due_ms), ..DueTally::default() },
@@ -66,7 +67,11 @@ impl Subscriptions {
         }
         let _permit = self.schedule_reads.acquire().await;
         let list = RestoredList::read(snapshot, StoredList::prefix(incarnation, shard), &*self.meta).await?;
-        let Some(RestoredList { records, .. }) = list else { return Ok(None) };
+        let Some(RestoredList { mut records, .. }) = list else { return Ok(None) };
+        let pages = self.meta.list(&Cancellations::prefix(incarnation, shard)).await?;
+        for cancelled in Cancellations::decode_all(&pages).values() {
+            records.retain(|one| !cancelled.contains(one.rank.record));
+        }
         for rank in records.iter().map(|one| one.rank).filter(|rank| rank.record.lsn > checkpoint) {
             match rank.record.lsn < first_stored {
                 true => removed += 1,

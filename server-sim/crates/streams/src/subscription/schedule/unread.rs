@@ -1,6 +1,6 @@
 //! Finds the scheduled records among the batches that a subscription has not read, because they are no lag.
 //!
-//! Only requests for the lag cause these reads, and only in streams that have scheduled records. Each batch is read
+//! Only lags and lists of jobs cause these reads, and only in streams that have scheduled records. Each batch is read
 //! once, and is not unpacked.
 
 use super::DueTally;
@@ -17,6 +17,8 @@ use tokio::time::{Instant, timeout_at};
 const LIMITS: ReadLimits = ReadLimits { max_batches: 1024, max_bytes: 1 << 20 };
 /// A subscription examines no further batches above this size, which is two million different times.
 const MAX_BYTES: usize = 64 << 20;
+/// Maximum number of runs that one page of jobs looks at.
+const MAX_LISTED_RUNS: usize = 8192;
 
 /// Consecutive records of a batch with the same due time, or consecutive records of any batches without one.
 #[derive(Debug, Clone, Copy)]
@@ -67,7 +69,34 @@ impl UnreadTally {
     }
 }
 
+/// The unread batches of a shard that may have records that are not due.
+#[derive(Debug)]
+pub(in crate::subscription) struct UndueBatches {
+    known: Vec<Lsn>,
+    /// Any batch from here on may have some.
+    unknown: Lsn,
+}
+
+impl UndueBatches {
+    /// Returns the first position from `from` on in such a batch.
+    pub(in crate::subscription) fn first_from(&self, from: Part) -> Part {
+        let known = self.known.get(self.known.partition_point(|lsn| *lsn < from.lsn));
+        from.max(Part::start_of(known.copied().unwrap_or(self.unknown)))
+    }
+}
+
 impl ShardTimes {
+    fn undue_batches(&self, from: Part, now_ms: u64) -> UndueBatches {
+        let mut runs = self
+            .runs
+            .range(self.runs.partition_point(|run| run.end <= from)..)
+            .filter(|run| run.scheduled > 0);
+        let undue = runs.by_ref().take(MAX_LISTED_RUNS).filter(|run| run.time_ms >= now_ms);
+        let mut known: Vec<_> = undue.map(|run| run.end.lsn).collect();
+        known.dedup();
+        UndueBatches { known, unknown: runs.next().map_or(self.next, |run| run.end.lsn) }
+    }
+
     fn bytes(&self) -> usize {
         self.runs.len() * size_of::<TimeRun>()
     }
@@ -117,6 +146,34 @@ impl Subscriptions {
         from: Part,
         deadline: Instant,
     ) -> Result<Option<UnreadTally>, StoreError> {
+        self.examine_unread(entry, shard, from, deadline, |times, from, tail| {
+            times.tally(from, tail, now_ms())
+        })
+        .await
+    }
+
+    /// Like [`Subscriptions::unread_tally`], for a list of jobs that continues at `listed`.
+    pub(in crate::subscription) async fn undue_batches(
+        &self,
+        entry: &Entry,
+        shard: ShardId,
+        from: Part,
+        listed: Part,
+        deadline: Instant,
+    ) -> Result<Option<UndueBatches>, StoreError> {
+        self.examine_unread(entry, shard, from, deadline, |times, _, _| times.undue_batches(listed, now_ms()))
+            .await
+    }
+
+    /// `result` receives the times, the first stored record from `from` on, and the tail.
+    async fn examine_unread<T>(
+        &self,
+        entry: &Entry,
+        shard: ShardId,
+        from: Part,
+        deadline: Instant,
+        result: impl FnOnce(&ShardTimes, Part, Lsn) -> T,
+    ) -> Result<Option<T>, StoreError> {
         let Some(until_ms) = self.streams.scheduled_until_ms(entry.definition().stream) else {
             return Ok(None);
         };
@@ -153,6 +210,6 @@ impl Subscriptions {
             // Cached reads never suspend.
             tokio::task::yield_now().await;
         }
-        Ok(Some(times.tally(from, tail, now_ms())))
+        Ok(Some(result(times, from, tail)))
     }
 }

@@ -67,7 +67,7 @@ impl State {
         let Some(shard) = self.shards.get_mut(&id).filter(|shard| shard.continues(lsn)) else { return };
         let mut acked = self.early.among(id, lsn, &records.indexes).into_iter().flatten().peekable();
         for (offset, first) in records.indexes.clone().enumerate() {
-            if acked.next_if_eq(&first).is_some() {
+            if acked.next_if_eq(&first).is_some() || shard.window.cancelled.contains(Part { lsn, first }) {
                 shard.window.note_history(lsn);
                 self.must_save = true;
                 continue;

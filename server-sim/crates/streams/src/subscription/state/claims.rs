@@ -63,6 +63,13 @@ impl Claims {
         self.records.range(in_batches(shard, lsn, lsn)).next().is_some()
     }
 
+    pub(super) fn has_record(&self, shard: ShardId, record: Part) -> bool {
+        self.records
+            .range((shard, record, ConsumerId(0))..=(shard, record, ConsumerId::NONE))
+            .next()
+            .is_some()
+    }
+
     /// Returns whether a consumer's claims outlast its lease.
     pub(super) fn outlast(&self, id: ConsumerId) -> bool {
         self.ends.contains_key(&id)

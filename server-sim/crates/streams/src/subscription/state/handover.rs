@@ -57,7 +57,7 @@ impl State {
     }
 
     /// Asks the selected consumers with a lease to return their unstarted records of a shard.
-    fn recall(&self, id: ShardId, selects: impl Fn(ConsumerId) -> bool) {
+    pub(super) fn recall(&self, id: ShardId, selects: impl Fn(ConsumerId) -> bool) {
         let loads = self.shards.get(&id).into_iter().flat_map(|shard| shard.window.loads());
         for (holder, _) in loads.filter(|(holder, load)| load.sent > 0 && selects(*holder)) {
             if let Some(consumer) =

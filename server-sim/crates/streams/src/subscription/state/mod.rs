@@ -5,12 +5,14 @@ mod attached;
 mod capacity;
 mod claims;
 mod consumers;
+mod crashes;
 mod failures;
 mod filling;
 mod handover;
 mod lanes;
 mod new_records;
 mod notices;
+mod open_jobs;
 mod outlook;
 mod progress;
 mod redelivery;
@@ -267,8 +269,8 @@ impl State {
 
     /// Applies a new back-off. Running delays keep their deadlines.
     pub(super) fn set_backoff(&mut self, settings: QueueSettings) {
-        let QueueSettings { backoff_base_ms, backoff_max_ms, .. } = settings;
-        self.queue = QueueSettings { backoff_base_ms, backoff_max_ms, ..self.queue };
+        let QueueSettings { backoff_base_ms, backoff_max_ms, backoff_on_lost_worker, .. } = settings;
+        self.queue = QueueSettings { backoff_base_ms, backoff_max_ms, backoff_on_lost_worker, ..self.queue };
         self.notify_all(&self.backoff_notices());
     }
 

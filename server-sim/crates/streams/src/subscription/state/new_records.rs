@@ -44,7 +44,11 @@ impl State {
         }
         let shard = self.shards.get(&id)?;
         if let Some(next) = shard.upcoming() {
-            if self.reads_keys(id) || self.claims.has_batch(id, next.lsn) || shard.is_next_scheduled() {
+            if self.reads_keys(id)
+                || self.claims.has_batch(id, next.lsn)
+                || shard.is_next_scheduled()
+                || shard.has_cancelled(&next)
+            {
                 return self.begin_admission(id, next);
             }
             let fits = u64::from(next.count()) <= records;
@@ -150,6 +154,7 @@ impl State {
             || !self.early.among(id, next.lsn, &next.indexes).is_empty()
             || shard.window.schedule.has_due_before(shard.next_append_ms())
             || shard.is_next_scheduled()
+            || shard.has_cancelled(&next)
         {
             return None;
         }
@@ -228,8 +233,14 @@ impl State {
         outgoing: Outgoing,
         now: Instant,
     ) {
-        // Records may have been returned meanwhile, and they come first.
-        let is_next = |shard: &Shard| shard.continues(records.lsn) && !self.has_earlier_records(id, to);
+        let unsent =
+            |shard: &Shard| NewRecords { lsn: records.lsn, indexes: shard.begun()..records.indexes.end };
+        // Records may have been cancelled or returned meanwhile. Returned ones come first.
+        let is_next = |shard: &Shard| {
+            shard.continues(records.lsn)
+                && !shard.has_cancelled(&unsent(shard))
+                && !self.has_earlier_records(id, to)
+        };
         let Some(first) = self.shards.get(&id).filter(|shard| is_next(shard)).map(Shard::begun) else {
             return;
         };

@@ -27,6 +27,8 @@ pub(in crate::subscription) struct Progress {
     pub(in crate::subscription) scheduled: DueTally,
     /// The batch of the first record in the ack window that was not scheduled.
     pub(in crate::subscription) first_unscheduled: Option<Lsn>,
+    /// The cancelled records that are stored and unread. [`State::progress`] does not count them.
+    pub(in crate::subscription) cancelled: DueTally,
 }
 
 impl State {
@@ -57,6 +59,7 @@ impl State {
             open: shard.window.last_open(),
             scheduled: shard.window.due_tally(),
             first_unscheduled: shard.window.unscheduled_batches(0).next(),
+            cancelled: DueTally::default(),
         };
         self.shards.iter().map(progress).collect()
     }

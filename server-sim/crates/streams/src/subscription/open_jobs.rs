@@ -1,0 +1,155 @@
+//! Lists and cancels the unfinished jobs of a subscription.
+//!
+//! Both start the subscription on its owner, so they need no consumer. See `docs/decisions/0104-single-jobs.md`.
+
+use super::entries::Entry;
+use super::job_page::{JobPage, JobSource, MAX_TIME};
+use super::live::LiveSubscription;
+use super::part::Part;
+use super::redrive::original_id;
+use super::registry::Subscriptions;
+use super::saving::Extent;
+use super::schedule::UndueBatches;
+use super::serving::Claiming;
+use super::status::{shortened, signed};
+use crate::error::{Code, Result, ServerError};
+use crate::stream::due_times;
+use hstream_store::{ShardId, StoreError, StoredBatch, now_ms};
+use hstreamdb_proto::api::RecordId;
+use hstreamdb_proto::management::{CancelJobResponse, JobInfo, JobState, ListJobsRequest, ListJobsResponse};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+struct OpenJobs {
+    live: Arc<LiveSubscription>,
+    wanted: JobState,
+    /// For a list of scheduled jobs, the shards that have unread ones.
+    undue: BTreeMap<ShardId, UndueBatches>,
+    now: Instant,
+    now_ms: u64,
+}
+
+impl JobSource for OpenJobs {
+    fn find(&self, shard: ShardId, from: Part) -> Option<Part> {
+        let find_unread = |from| match self.wanted {
+            JobState::Waiting => Some(from),
+            _ => self.undue.get(&shard).map(|batches| batches.first_from(from)),
+        };
+        self.live.state().find_job_from(shard, from, self.wanted, find_unread, self.now)
+    }
+
+    fn select(&self, shard: ShardId, batch: &StoredBatch, first: u32, page: &mut JobPage) {
+        let times = due_times(batch, self.now_ms);
+        let state = self.live.state();
+        let describe = |first: u32| {
+            let (record, due_ms) =
+                (Part { lsn: batch.lsn, first }, times.get(first as usize).copied().unwrap_or(0));
+            let job =
+                state.open_job(shard, record, due_ms, self.now).filter(|job| job.state == self.wanted)?;
+            let job = JobInfo {
+                id: Some(record.id(shard)),
+                stage: job.stage.to_owned(),
+                attempts: job.attempts,
+                due_ms: job.due_ms.map(signed),
+                worker: job.worker.map(|name| shortened(name.to_owned())),
+                ..JobInfo::default()
+            };
+            Some((first as usize, job))
+        };
+        let jobs: Vec<_> = (first..batch.records).filter_map(describe).take(page.room()).collect();
+        drop(state);
+        if jobs.is_empty() {
+            return;
+        }
+        let (unpacked, is_retried) = (page.unpack(batch), self.live.streams.hides(shard));
+        for (index, job) in jobs {
+            let encoded = unpacked.as_ref().and_then(|unpacked| unpacked.records().get(index));
+            let original_id = encoded.filter(|_| is_retried).and_then(original_id);
+            page.push(JobInfo { original_id, ..job }, batch, encoded);
+        }
+    }
+}
+
+impl Subscriptions {
+    /// Returns a page of jobs. It has their content if `check_read` accepts the name of their stream.
+    ///
+    /// # Errors
+    /// INVALID_ARGUMENT for the limit or the cursor, and the errors of [`Subscriptions::serve`]. Dead letters can be
+    /// listed on any node.
+    #[doc(hidden)]
+    pub async fn list_jobs(
+        self: &Arc<Self>,
+        request: &ListJobsRequest,
+        check_read: impl FnOnce(&str) -> Result<()>,
+    ) -> Result<ListJobsResponse> {
+        let (id, wanted) = (&request.subscription_id, request.state());
+        let entry = self.find(id).await?;
+        let definition = entry.definition();
+        if wanted == JobState::Dead {
+            return self.list_dead_letters(&definition, request, check_read).await;
+        }
+        let page = JobPage::new(request, check_read(&definition.stream_name).is_ok())?;
+        let live = self.serve(id, Claiming::IfPlacedHere).await?.0;
+        let undue = match wanted {
+            JobState::Scheduled => self.find_undue(&entry, &live, &page).await?,
+            _ => BTreeMap::new(),
+        };
+        let (now, shards) = (Instant::now(), self.get(id)?.start.keys().copied().collect());
+        live.refresh();
+        self.fill_page(page, shards, Arc::new(OpenJobs { live, wanted, undue, now, now_ms: now_ms() })).await
+    }
+
+    /// Finds the scheduled jobs in a backlog with the index that the lag keeps, so that each batch is searched once.
+    async fn find_undue(
+        &self,
+        entry: &Entry,
+        live: &LiveSubscription,
+        page: &JobPage,
+    ) -> Result<BTreeMap<ShardId, UndueBatches>> {
+        let shards = live.state().progress();
+        let ids: Vec<_> = shards.iter().map(|at| at.shard).collect();
+        self.log.catch_up(&ids).await?;
+        self.streams.catch_up().await?;
+        let (mut undue, deadline) = (BTreeMap::new(), Instant::now() + MAX_TIME);
+        for at in shards {
+            let Some(listed) = page.start_in(at.shard) else { continue };
+            let unread = Part::start_of(at.delivered.saturating_add(1));
+            match self.undue_batches(entry, at.shard, unread, listed, deadline).await {
+                Err(StoreError::ShardNotFound(_)) => {}
+                found => undue.extend(found?.map(|batches| (at.shard, batches))),
+            }
+        }
+        Ok(undue)
+    }
+
+    /// Cancels a job. The cancellation is durable on return.
+    ///
+    /// # Errors
+    /// NOT_FOUND if the subscription has no such record, FAILED_PRECONDITION if it has too many cancellations, and the
+    /// errors of [`Subscriptions::serve`]. After a plain UNAVAILABLE, the job may be cancelled.
+    #[doc(hidden)]
+    pub async fn cancel_job(self: &Arc<Self>, id: &str, job: RecordId) -> Result<CancelJobResponse> {
+        let live = self.serve(id, Claiming::IfPlacedHere).await?.0;
+        if !self.get(id)?.start.contains_key(&job.shard_id) {
+            let text = format!(
+                "{id} has no job {job}: it is a dead letter, a finished retry or a record of another stream"
+            );
+            return Err(ServerError::plain(Code::NotFound, text));
+        }
+        let Some(batch) = self.batch_of_job(job).await? else {
+            return Ok(CancelJobResponse { was_delivered: false, was_finished: true });
+        };
+        let due_ms = due_times(&batch, now_ms()).get(job.batch_index as usize).copied().unwrap_or(0);
+        let outcome = live.state().cancel(job.shard_id, Part::of(job), due_ms, Instant::now())?;
+        live.wake.notify_one();
+        live.dirty.notify_one();
+        // A finished job may have been cancelled by a call whose write has failed.
+        live.write(Extent::Checkpoints).await.map_err(|error| {
+            let text =
+                format!("the cancellation of job {job} may not have been stored; repeat the call: {error}");
+            ServerError::plain(Code::Unavailable, text)
+        })?;
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,57 @@
+//! Lists, cancels and retries single jobs.
+//!
+//! The calls fail with `WrongServer` on any node but the subscription's owner. The caller then forwards them.
+
+use super::subscriptions::checked;
+use crate::auth::Right;
+use crate::error::{Class, Code, Result, ServerError};
+use crate::node_state::access::Access;
+use hstreamdb_proto::api::RecordId;
+use hstreamdb_proto::management::{self as wire, JobState};
+
+/// A node without this feature would deliver a cancelled job, and redrive a retried one.
+pub(crate) const FEATURE: &str = "changes of single jobs";
+
+pub(crate) async fn list(node: &Access, request: &wire::ListJobsRequest) -> Result<wire::ListJobsResponse> {
+    let subscriptions = checked(node, Right::Describe, &request.subscription_id)?;
+    let state = JobState::try_from(request.state).map_err(|_| invalid("the state is unknown"))?;
+    if request.reason.is_some() && state != JobState::Dead {
+        return Err(invalid("only dead jobs have a reason; set the state to dead"));
+    }
+    subscriptions.list_jobs(request, |stream| node.stream(Right::Read, stream).map(drop)).await
+}
+
+/// Needs the rights of a seek.
+pub(crate) async fn cancel(
+    node: &Access,
+    request: &wire::CancelJobRequest,
+) -> Result<wire::CancelJobResponse> {
+    let id = &request.subscription_id;
+    checked(node, Right::Read, id)?.cancel_job(id, changeable(node, request.id)?).await
+}
+
+/// Needs the rights of a redrive.
+pub(crate) async fn retry(node: &Access, request: &wire::RetryJobRequest) -> Result<wire::RetryJobResponse> {
+    let id = &request.subscription_id;
+    let subscriptions = checked(node, Right::Read, id)?;
+    node.subscription(Right::Write, id)?;
+    let authorise = |dead_letters: &str| node.consuming(dead_letters).map(drop);
+    let copy = subscriptions.retry_job(id, changeable(node, request.id)?, authorise).await?;
+    Ok(wire::RetryJobResponse { id: Some(copy) })
+}
+
+/// Returns the id of a job, if every node would respect its change.
+fn changeable(node: &Access, id: Option<RecordId>) -> Result<RecordId> {
+    node.ownership.check_features(&[FEATURE.to_owned()].into()).map_err(|shortfall| {
+        let nodes = shortfall.listed_nodes();
+        let text = format!(
+            "nothing was changed, because this needs release 0.9 on every node; upgrade these nodes: {nodes}"
+        );
+        ServerError::plain(Code::FailedPrecondition, text)
+    })?;
+    id.ok_or_else(|| invalid("the id of the job is missing"))
+}
+
+fn invalid(text: &str) -> ServerError {
+    ServerError::new(Class::InvalidRequest, text)
+}
