@@ -12,6 +12,8 @@ import type {
   ConnectorInfo,
   ConnectorTest,
   ConsumerInfo,
+  Finding,
+  JobPage,
   Node,
   NodeStats,
   ProducerName,
@@ -22,6 +24,7 @@ import type {
   Schema,
   ShardInfo,
   SourceStream,
+  StorageUsage,
   StreamInfo,
   StreamReplicas,
   StreamRetention,
@@ -127,6 +130,25 @@ export abstract class Calls extends Emitter<ClientEvents> {
    */
   checkRetention(options?: CallOptions): Promise<RetentionReport> {
     return this.call('check_retention', {}, options)
+  }
+
+  /**
+   * Lists the conditions of the whole cluster that need an operator, the most severe first. Each has a stable
+   * code, a subject and a remedy.
+   *
+   * Rejects with `UnimplementedError`.
+   */
+  listFindings(options?: CallOptions): Promise<Finding[]> {
+    return this.call('list_findings', {}, options)
+  }
+
+  /**
+   * Lists the use of the store by stream, queue, table, view, query and connector, or by the owners with `name`.
+   *
+   * Rejects with `UnimplementedError`.
+   */
+  storageUsage(options?: { name?: string | undefined } & CallOptions): Promise<StorageUsage> {
+    return this.call('storage_usage', {}, options)
   }
 
   /**
@@ -304,6 +326,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
       replicationFactor?: number | undefined
       offset?: 'earliest' | 'latest' | undefined
       idempotencyWindowSecs?: number | undefined
+      backoffOnLostWorker?: boolean | undefined
     } & CallOptions,
   ): Promise<QueueInfo> {
     return this.call('create_queue', { name }, options)
@@ -321,6 +344,52 @@ export abstract class Calls extends Emitter<ClientEvents> {
   }
 
   /**
+   * Returns a page of the jobs of a queue or another subscription, without using an attempt. By default, these
+   * are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `nextCursor` as `cursor` until a page has
+   * none, because a page can be empty before the end. `reason` selects the dead jobs with that reason.
+   *
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`.
+   */
+  listJobs(
+    queue: string,
+    options?: {
+      state?: 'waiting' | 'scheduled' | 'running' | 'dead' | undefined
+      cursor?: string | undefined
+      limit?: number | undefined
+      reason?: string | undefined
+    } & CallOptions,
+  ): Promise<JobPage> {
+    return this.call('list_jobs', { queue }, options)
+  }
+
+  /**
+   * Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
+   * received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
+   * continues, and no other follows.
+   *
+   * Rejects with `NotFoundError` also if the queue has no such job; `FailedPreconditionError` if a node runs a release
+   * before 0.9, or the queue has too many cancellations; `UnimplementedError`; `OutcomeUnknownError`.
+   */
+  cancelJob(
+    queue: string,
+    id: RecordId | string,
+    options?: CallOptions,
+  ): Promise<'cancelled' | 'delivered' | 'finished'> {
+    return this.call('cancel_job', { queue, id }, options)
+  }
+
+  /**
+   * Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It leaves
+   * that list, and a later redrive skips it.
+   *
+   * Rejects with `NotFoundError` also if the queue has no such dead letter; `FailedPreconditionError` if it has been
+   * retried before, or a node runs a release before 0.9; `UnimplementedError`; `OutcomeUnknownError`.
+   */
+  retryJob(queue: string, id: RecordId | string, options?: CallOptions): Promise<RecordId> {
+    return this.call('retry_job', { queue, id }, options)
+  }
+
+  /**
    * Returns the settings and the position of a subscription.
    *
    * Rejects with `NotFoundError`.
@@ -333,10 +402,12 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Changes the settings of a subscription, also while consumers run. The arguments are the options of
    * `createSubscription`, and an omitted one stays unchanged. A `maxDeliveries` of 0 removes the limit, and
    * also the dead-letter stream unless the call names one. A `backoffBaseMs` of 0 removes the back-off. If one
-   * argument is invalid, nothing changes.
+   * argument is invalid, nothing changes. `shared` and `strictOrder` change only while no consumer is attached.
+   * With `backoffOnLostWorker`, a record that was running at two lost workers waits for the back-off.
    *
-   * Rejects with `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no setting is
-   * given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`.
+   * Rejects with `NotFoundError` also if the dead-letter stream does not exist; `FailedPreconditionError` for another
+   * sharing or order of a queue, or while there are consumers; `InvalidArgumentError` if no setting is given or one is
+   * invalid; `UnimplementedError`; `OutcomeUnknownError`.
    */
   alterSubscription(
     subscription: string,
@@ -349,6 +420,9 @@ export abstract class Calls extends Emitter<ClientEvents> {
       backoffBaseMs?: number | undefined
       backoffMaxMs?: number | undefined
       holdRecords?: boolean | undefined
+      backoffOnLostWorker?: boolean | undefined
+      shared?: boolean | undefined
+      strictOrder?: boolean | undefined
     } & CallOptions,
   ): Promise<SubscriptionSettings> {
     return this.call('alter_subscription', { subscription }, options)

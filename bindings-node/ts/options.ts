@@ -253,6 +253,8 @@ export interface HandlerOptions {
   onUnreadable?: 'acknowledge' | 'skip' | 'stop' | 'nack' | 'reject' | undefined
   /** Compatibility. Payload kind that a per-record handler accepts. A record of another kind counts as a failure. Default: any. */
   expect?: 'any' | 'raw' | 'hrecord' | undefined
+  /** Compatibility. Let a stop or a close wait beyond its timeout for calls that cannot be ended: threads in Python, and promises in Node.js. They keep their records until they end or reach their own time limit. Default: true in edition 2027, otherwise false. */
+  stopWaitsForCalls?: boolean | undefined
 }
 
 /** Options of the readers. */

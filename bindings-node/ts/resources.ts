@@ -44,10 +44,16 @@ export interface StreamHolder {
   name?: string
   /** Number of records that the reader has not durably processed. */
   records: number
-  /** Size of those records. */
+  /** Size of the records that it holds: these, and the processed ones after the oldest of them. */
   bytes: number
   /** Append time of the oldest of them, in milliseconds since the Unix epoch. */
   oldestMs?: number
+  /** A record that is not due yet, if it keeps processed records after it. */
+  scheduledRecord?: RecordId
+  /** When that record is due, in milliseconds since the Unix epoch. */
+  scheduledMs?: number
+  /** That condition and its remedy, as text for people. */
+  cause?: string
 }
 
 /** The size of a stream, and the readers that hold its records. */
@@ -105,6 +111,73 @@ export interface RetentionReport {
   losses: ReaderLoss[]
   /** The streams whose holds exceed the size limit or do not protect all records, in order of their names. */
   holds: HoldNotice[]
+}
+
+/** A condition that needs an operator. */
+export interface Finding {
+  /** A stable name, such as "store_full". Later servers may add others. */
+  code: string
+  /** One of "critical", "error" and "warning". */
+  severity: string
+  /** The type of the subject, such as "store", "node", "stream", "subscription" or "view". */
+  subjectKind: string
+  /** Name of the subject. It is empty for the cluster and the store, and if the token may not see it. */
+  subject: string
+  /** The condition, as text for people. */
+  text: string
+  /** What to do, and what is lost by it. */
+  remedy: string
+  /** A shell command for the first step of the remedy. */
+  command?: string
+  /** Number of affected records. */
+  records?: number
+  /** The affected space in the store, with all replicas. */
+  bytes?: number
+}
+
+/** A stream or a hidden log. */
+export interface StoragePart {
+  /** Its purpose, such as "records", "journal" or "change_log". */
+  role: string
+  /** Name of the stream. A hidden log has none. */
+  stream?: string
+  /** Its size. */
+  bytes: number
+  /** Number of its replicas. */
+  replicas: number
+  /** Size of the records that at least one holder has not processed. */
+  heldBytes: number
+  /** The largest 10 holders, the largest first. */
+  holders: StreamHolder[]
+}
+
+/** An object with its streams and hidden logs. */
+export interface StorageOwner {
+  /**
+   * One of "stream", "queue", "subscription", "table", "view", "query" and "connector". Later servers may add
+   * others.
+   */
+  kind: string
+  /** Name of the object. */
+  name: string
+  /** Size of all its parts. */
+  bytes: number
+  /** Its streams and hidden logs, the largest first. */
+  parts: StoragePart[]
+}
+
+/** The use of the store. All sizes include the replicas. */
+export interface StorageUsage {
+  /** Size of the log; on NATS, that of the whole account. */
+  usedBytes: number
+  /** The space that is left for records, if the store has a known limit. */
+  freeBytes?: number
+  /** The largest 1,000 owners that the token may see, the largest first. */
+  owners: StorageOwner[]
+  /** Metadata, overhead, space that is not reclaimed yet, and owners that are not listed. */
+  otherBytes: number
+  /** Whether a size is an estimate, or could not be measured in time. */
+  isEstimate: boolean
 }
 
 /** The replica count of a stream. */
@@ -203,6 +276,45 @@ export interface QueueInfo {
   shardCount: number
   /** Seconds for which the queue remembers an idempotency key. */
   idempotencyWindowSecs: number
+  /** Whether a job that was running at two lost workers waits for the back-off. */
+  backoffOnLostWorker: boolean
+}
+
+/** A job in a list. Its key, preview and reason need the right to read its stream. */
+export interface JobInfo {
+  /** The id with which it is cancelled or retried. */
+  id: RecordId
+  /** For a dead or retried job, the id that its append returned. */
+  originalId?: RecordId
+  /**
+   * One of "waiting", "held_back", "rejected", "scheduled", "delayed", "sent", "started", "cancelled" and
+   * "dead". Later servers may add others.
+   */
+  stage: string
+  /** The first 256 bytes of its key. */
+  key?: string
+  /** The first KiB of its payload as text. Binary data is in hexadecimal. */
+  payloadPreview?: string
+  /** Size of the whole payload in bytes. */
+  payloadBytes: number
+  /** Number of attempts that have begun. */
+  attempts: number
+  /** When it was appended, retried or dead-lettered, in milliseconds since the Unix epoch. */
+  appendedMs: number
+  /** Its delivery time or the end of its delay, in milliseconds since the Unix epoch. */
+  dueMs?: number
+  /** Name of the attached consumer that has it. */
+  worker?: string
+  /** Why it became a dead letter. */
+  reason?: string
+}
+
+/** A part of a list of jobs. */
+export interface JobPage {
+  /** The jobs, in the order of their ids. */
+  jobs: JobInfo[]
+  /** The cursor of the next page, unless the list has ended. Even an empty page can have one. */
+  nextCursor?: string
 }
 
 /** The settings and the position of a subscription. */
@@ -233,6 +345,8 @@ export interface SubscriptionSettings {
   maxUnackedRecords: number
   /** The settings that control redelivery. */
   policy: SubscriptionPolicy
+  /** Whether a record that was running at two lost workers waits for the back-off. */
+  backoffOnLostWorker: boolean
 }
 
 /** The record that holds a subscription up. */
@@ -304,6 +418,12 @@ export interface SubscriptionStatus {
   scheduledRecords: number
   /** When the first of them is due, in milliseconds since the Unix epoch. */
   nextScheduledMs?: number
+  /** Number of attached consumers that receive nothing, because others own all shards. */
+  consumersWithoutShard: number
+  /** The unacknowledged record that was running at the most lost workers, if there were at least two. */
+  crashingRecord?: BlockingRecord
+  /** Number of those workers. */
+  lostWorkers: number
 }
 
 /** The lag of a subscription in one shard. */

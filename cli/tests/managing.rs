@@ -253,3 +253,32 @@ fn doctor_warns_of_holds_and_lost_records_and_still_succeeds() {
         false
     );
 }
+
+#[test]
+fn a_queue_is_listed_paused_and_purged_and_one_job_is_cancelled() {
+    let cluster = Cluster::start(&[]);
+    let run = |words: &str| json(&cluster, &words.split(' ').collect::<Vec<_>>());
+    run("queue create q");
+    run("sub create other --stream q");
+    cluster.with_input(&["append", "q"], b"a\x1b[2J\nb\nc\n");
+    let shown = cluster.printed(&["queue", "jobs", "q", "--limit", "1"]);
+    assert!(shown.contains("a\\u{1b}[2J"), "{shown}");
+    let rest = run(&format!("queue jobs q --cursor {}", shown.split_whitespace().last().unwrap()));
+    assert_eq!(rest["jobs"][0]["payload_preview"], "b");
+    assert_eq!(
+        run(&format!("queue cancel q {}", rest["jobs"][0]["id"].as_str().unwrap()))["outcome"],
+        "cancelled"
+    );
+
+    run("queue pause q");
+    let listed = json!({"name": "q", "is_paused": true, "workers": 0, "waiting": 2, "scheduled": 0, "running": 0,
+        "dead": 0, "is_estimate": false});
+    assert_eq!(run("queue list"), json!([listed]));
+    run("queue resume q --max-unacked-records 5");
+    run("queue resume q");
+    assert_eq!(run("sub describe q")["max_unacked_records"], 5);
+
+    assert_ne!(cluster.run(&["queue", "purge", "q"]).0, Some(0));
+    assert_eq!(run("queue status q")["waiting_records"], 2);
+    assert_eq!(run("queue purge q --force"), json!({"jobs_before": 2, "jobs_after": 0}));
+}

@@ -14,6 +14,10 @@
     stream_storage/3,
     check_retention/1,
     check_retention/2,
+    list_findings/1,
+    list_findings/2,
+    storage_usage/1,
+    storage_usage/2,
     raise_replicas/1,
     raise_replicas/2,
     lower_replicas/1,
@@ -46,6 +50,12 @@
     create_queue/3,
     delete_queue/2,
     delete_queue/3,
+    list_jobs/2,
+    list_jobs/3,
+    cancel_job/3,
+    cancel_job/4,
+    retry_job/3,
+    retry_job/4,
     get_subscription/2,
     get_subscription/3,
     alter_subscription/2,
@@ -180,7 +190,10 @@
     connector_retry/0,
     connector_test/0,
     consumer_info/0,
+    finding/0,
     hold_notice/0,
+    job_info/0,
+    job_page/0,
     node_info/0,
     node_failure/0,
     node_stats/0,
@@ -195,6 +208,9 @@
     source_column/0,
     source_stream/0,
     stat_refusal/0,
+    storage_owner/0,
+    storage_part/0,
+    storage_usage/0,
     stream_holder/0,
     stream_info/0,
     stream_replicas/0,
@@ -361,6 +377,31 @@
 %% <li>`user_agent': The consumer's user agent.</li>
 %% </ul>
 
+-type finding() :: #{
+    code := binary(),
+    severity := binary(),
+    subject_kind := binary(),
+    subject := binary(),
+    text := binary(),
+    remedy := binary(),
+    command := binary() | undefined,
+    records := integer() | undefined,
+    bytes := integer() | undefined
+}.
+%% A condition that needs an operator.
+%% <ul>
+%% <li>`code': A stable name, such as "store_full". Later servers may add others.</li>
+%% <li>`severity': One of "critical", "error" and "warning".</li>
+%% <li>`subject_kind': The type of the subject, such as "store", "node", "stream", "subscription" or "view".</li>
+%% <li>`subject': Name of the subject. It is empty for the cluster and the store, and if the token may not see
+%% it.</li>
+%% <li>`text': The condition, as text for people.</li>
+%% <li>`remedy': What to do, and what is lost by it.</li>
+%% <li>`command': A shell command for the first step of the remedy.</li>
+%% <li>`records': Number of affected records.</li>
+%% <li>`bytes': The affected space in the store, with all replicas.</li>
+%% </ul>
+
 -type hold_notice() :: #{
     stream := binary(),
     held_bytes_above_limit := integer(),
@@ -371,6 +412,45 @@
 %% <li>`stream': Name of the stream.</li>
 %% <li>`held_bytes_above_limit': The amount by which the held records exceed the size limit.</li>
 %% <li>`text': The condition, as text for people.</li>
+%% </ul>
+
+-type job_info() :: #{
+    id := #record_id{},
+    original_id := #record_id{} | undefined,
+    stage := binary(),
+    key := binary() | undefined,
+    payload_preview := binary() | undefined,
+    payload_bytes := integer(),
+    attempts := integer(),
+    appended_ms := integer(),
+    due_ms := integer() | undefined,
+    worker := binary() | undefined,
+    reason := binary() | undefined
+}.
+%% A job in a list. Its key, preview and reason need the right to read its stream.
+%% <ul>
+%% <li>`id': The id with which it is cancelled or retried.</li>
+%% <li>`original_id': For a dead or retried job, the id that its append returned.</li>
+%% <li>`stage': One of "waiting", "held_back", "rejected", "scheduled", "delayed", "sent", "started", "cancelled" and
+%% "dead". Later servers may add others.</li>
+%% <li>`key': The first 256 bytes of its key.</li>
+%% <li>`payload_preview': The first KiB of its payload as text. Binary data is in hexadecimal.</li>
+%% <li>`payload_bytes': Size of the whole payload in bytes.</li>
+%% <li>`attempts': Number of attempts that have begun.</li>
+%% <li>`appended_ms': When it was appended, retried or dead-lettered, in milliseconds since the Unix epoch.</li>
+%% <li>`due_ms': Its delivery time or the end of its delay, in milliseconds since the Unix epoch.</li>
+%% <li>`worker': Name of the attached consumer that has it.</li>
+%% <li>`reason': Why it became a dead letter.</li>
+%% </ul>
+
+-type job_page() :: #{
+    jobs := [job_info()],
+    next_cursor := binary() | undefined
+}.
+%% A part of a list of jobs.
+%% <ul>
+%% <li>`jobs': The jobs, in the order of their ids.</li>
+%% <li>`next_cursor': The cursor of the next page, unless the list has ended. Even an empty page can have one.</li>
 %% </ul>
 
 -type node_info() :: #{
@@ -458,7 +538,8 @@
     ack_timeout_secs := integer(),
     backlog_duration_secs := integer(),
     shard_count := integer(),
-    idempotency_window_secs := integer()
+    idempotency_window_secs := integer(),
+    backoff_on_lost_worker := boolean()
 }.
 %% The current settings of a job queue.
 %% <ul>
@@ -474,6 +555,7 @@
 %% unlimited.</li>
 %% <li>`shard_count': Number of shards.</li>
 %% <li>`idempotency_window_secs': Seconds for which the queue remembers an idempotency key.</li>
+%% <li>`backoff_on_lost_worker': Whether a job that was running at two lost workers waits for the back-off.</li>
 %% </ul>
 
 -type reader_loss() :: #{
@@ -590,20 +672,75 @@
 %% <li>`message': The node's error message.</li>
 %% </ul>
 
+-type storage_owner() :: #{
+    kind := binary(),
+    name := binary(),
+    bytes := integer(),
+    parts := [storage_part()]
+}.
+%% An object with its streams and hidden logs.
+%% <ul>
+%% <li>`kind': One of "stream", "queue", "subscription", "table", "view", "query" and "connector". Later servers may
+%% add others.</li>
+%% <li>`name': Name of the object.</li>
+%% <li>`bytes': Size of all its parts.</li>
+%% <li>`parts': Its streams and hidden logs, the largest first.</li>
+%% </ul>
+
+-type storage_part() :: #{
+    role := binary(),
+    stream := binary() | undefined,
+    bytes := integer(),
+    replicas := integer(),
+    held_bytes := integer(),
+    holders := [stream_holder()]
+}.
+%% A stream or a hidden log.
+%% <ul>
+%% <li>`role': Its purpose, such as "records", "journal" or "change_log".</li>
+%% <li>`stream': Name of the stream. A hidden log has none.</li>
+%% <li>`bytes': Its size.</li>
+%% <li>`replicas': Number of its replicas.</li>
+%% <li>`held_bytes': Size of the records that at least one holder has not processed.</li>
+%% <li>`holders': The largest 10 holders, the largest first.</li>
+%% </ul>
+
+-type storage_usage() :: #{
+    used_bytes := integer(),
+    free_bytes := integer() | undefined,
+    owners := [storage_owner()],
+    other_bytes := integer(),
+    is_estimate := boolean()
+}.
+%% The use of the store. All sizes include the replicas.
+%% <ul>
+%% <li>`used_bytes': Size of the log; on NATS, that of the whole account.</li>
+%% <li>`free_bytes': The space that is left for records, if the store has a known limit.</li>
+%% <li>`owners': The largest 1,000 owners that the token may see, the largest first.</li>
+%% <li>`other_bytes': Metadata, overhead, space that is not reclaimed yet, and owners that are not listed.</li>
+%% <li>`is_estimate': Whether a size is an estimate, or could not be measured in time.</li>
+%% </ul>
+
 -type stream_holder() :: #{
     kind := binary(),
     name := binary() | undefined,
     records := integer(),
     bytes := integer(),
-    oldest_ms := integer() | undefined
+    oldest_ms := integer() | undefined,
+    scheduled_record := #record_id{} | undefined,
+    scheduled_ms := integer() | undefined,
+    cause := binary() | undefined
 }.
 %% A reader that holds a stream's records.
 %% <ul>
 %% <li>`kind': One of "subscription", "table", "view", "query" and "connector". Later servers may add others.</li>
 %% <li>`name': Name of the reader, if the token may see it.</li>
 %% <li>`records': Number of records that the reader has not durably processed.</li>
-%% <li>`bytes': Size of those records.</li>
+%% <li>`bytes': Size of the records that it holds: these, and the processed ones after the oldest of them.</li>
 %% <li>`oldest_ms': Append time of the oldest of them, in milliseconds since the Unix epoch.</li>
+%% <li>`scheduled_record': A record that is not due yet, if it keeps processed records after it.</li>
+%% <li>`scheduled_ms': When that record is due, in milliseconds since the Unix epoch.</li>
+%% <li>`cause': That condition and its remedy, as text for people.</li>
 %% </ul>
 
 -type stream_info() :: #{
@@ -767,13 +904,15 @@
 -type subscription_settings() :: #{
     ack_timeout_secs := integer(),
     max_unacked_records := integer(),
-    policy := subscription_policy()
+    policy := subscription_policy(),
+    backoff_on_lost_worker := boolean()
 }.
 %% The settings of a subscription after a change.
 %% <ul>
 %% <li>`ack_timeout_secs': Seconds after which the server redelivers an unacknowledged record.</li>
 %% <li>`max_unacked_records': Number of unacknowledged records at which the server suspends delivery.</li>
 %% <li>`policy': The settings that control redelivery.</li>
+%% <li>`backoff_on_lost_worker': Whether a record that was running at two lost workers waits for the back-off.</li>
 %% </ul>
 
 -type subscription_status() :: #{
@@ -796,7 +935,10 @@
     removed_unread_records := integer(),
     is_removed_unread_lower_bound := boolean(),
     scheduled_records := integer(),
-    next_scheduled_ms := integer() | undefined
+    next_scheduled_ms := integer() | undefined,
+    consumers_without_shard := integer(),
+    crashing_record := blocking_record() | undefined,
+    lost_workers := integer()
 }.
 %% The states of the unacknowledged records of a subscription, and what holds them up.
 %% <ul>
@@ -823,6 +965,11 @@
 %% <li>`is_removed_unread_lower_bound': Whether more records than that may have been removed.</li>
 %% <li>`scheduled_records': Number of scheduled records that are not due yet. The lag does not include them.</li>
 %% <li>`next_scheduled_ms': When the first of them is due, in milliseconds since the Unix epoch.</li>
+%% <li>`consumers_without_shard': Number of attached consumers that receive nothing, because others own all
+%% shards.</li>
+%% <li>`crashing_record': The unacknowledged record that was running at the most lost workers, if there were at least
+%% two.</li>
+%% <li>`lost_workers': Number of those workers.</li>
 %% </ul>
 
 -type table_health() :: #{
@@ -941,6 +1088,31 @@ check_retention(Client) -> check_retention(Client, #{}).
 -spec check_retention(client(), options()) -> {ok, retention_report()} | {error, error()}.
 check_retention(Client, Options) ->
     manage(Client, check_retention, [], named, Options).
+
+%% @equiv list_findings(Client, #{})
+-spec list_findings(client()) -> {ok, [finding()]} | {error, error()}.
+list_findings(Client) -> list_findings(Client, #{}).
+
+%% @doc Lists the conditions of the whole cluster that need an operator, the most severe first. Each has a stable
+%% code, a subject and a remedy.
+%%
+%% Errors: `unimplemented'.
+-spec list_findings(client(), options()) -> {ok, [finding()]} | {error, error()}.
+list_findings(Client, Options) ->
+    manage(Client, list_findings, [], named, Options).
+
+%% @equiv storage_usage(Client, #{})
+-spec storage_usage(client()) -> {ok, storage_usage()} | {error, error()}.
+storage_usage(Client) -> storage_usage(Client, #{}).
+
+%% @doc Lists the use of the store by stream, queue, table, view, query and connector, or by the owners with `name'.
+%%
+%% Options: `name'.
+%%
+%% Errors: `unimplemented'.
+-spec storage_usage(client(), options()) -> {ok, storage_usage()} | {error, error()}.
+storage_usage(Client, Options) ->
+    manage(Client, storage_usage, [], named, Options).
 
 %% @equiv raise_replicas(Client, #{})
 -spec raise_replicas(client()) -> {ok, [stream_replicas()]} | {error, error()}.
@@ -1195,7 +1367,8 @@ create_queue(Client, Name) -> create_queue(Client, Name, #{}).
 %% whether they become jobs. An existing queue keeps its settings.
 %%
 %% Options: `order_by_key', `max_deliveries', `backoff_base_ms', `backoff_max_ms', `ack_timeout_secs',
-%% `backlog_duration_secs', `shard_count', `replication_factor', `offset', `idempotency_window_secs'.
+%% `backlog_duration_secs', `shard_count', `replication_factor', `offset', `idempotency_window_secs',
+%% `backoff_on_lost_worker'.
 %%
 %% Errors: `failed_precondition' if an existing stream, subscription or queue of this name does not fit;
 %% `invalid_argument'; `unimplemented'.
@@ -1218,6 +1391,50 @@ delete_queue(Client, Name) -> delete_queue(Client, Name, #{}).
 delete_queue(Client, Name, Options) ->
     manage(Client, delete_queue, [{name, hstreamdb_term:text(Name)}], named, Options).
 
+%% @equiv list_jobs(Client, Queue, #{})
+-spec list_jobs(client(), text()) -> {ok, job_page()} | {error, error()}.
+list_jobs(Client, Queue) -> list_jobs(Client, Queue, #{}).
+
+%% @doc Returns a page of the jobs of a queue or another subscription, without using an attempt. By default, these are
+%% the first 100 waiting jobs; `limit' can be up to 1,000. Pass `next_cursor' as `cursor' until a page has none,
+%% because a page can be empty before the end. `reason' selects the dead jobs with that reason.
+%%
+%% Options: `state', `cursor', `limit', `reason'.
+%%
+%% Errors: `not_found'; `invalid_argument'; `unimplemented'.
+-spec list_jobs(client(), text(), options()) -> {ok, job_page()} | {error, error()}.
+list_jobs(Client, Queue, Options) ->
+    manage(Client, list_jobs, [{queue, hstreamdb_term:text(Queue)}], named, Options).
+
+%% @equiv cancel_job(Client, Queue, Id, #{})
+-spec cancel_job(client(), text(), #record_id{} | binary()) ->
+    {ok, cancelled | delivered | finished} | {error, error()}.
+cancel_job(Client, Queue, Id) -> cancel_job(Client, Queue, Id, #{}).
+
+%% @doc Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has received
+%% it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt continues, and no other
+%% follows.
+%%
+%% Errors: `not_found' also if the queue has no such job; `failed_precondition' if a node runs a release before 0.9,
+%% or the queue has too many cancellations; `unimplemented'; `outcome_unknown'.
+-spec cancel_job(client(), text(), #record_id{} | binary(), options()) ->
+    {ok, cancelled | delivered | finished} | {error, error()}.
+cancel_job(Client, Queue, Id, Options) ->
+    manage(Client, cancel_job, [{queue, hstreamdb_term:text(Queue)}, {id, Id}], named, Options).
+
+%% @equiv retry_job(Client, Queue, Id, #{})
+-spec retry_job(client(), text(), #record_id{} | binary()) -> {ok, #record_id{}} | {error, error()}.
+retry_job(Client, Queue, Id) -> retry_job(Client, Queue, Id, #{}).
+
+%% @doc Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It leaves that
+%% list, and a later redrive skips it.
+%%
+%% Errors: `not_found' also if the queue has no such dead letter; `failed_precondition' if it has been retried before,
+%% or a node runs a release before 0.9; `unimplemented'; `outcome_unknown'.
+-spec retry_job(client(), text(), #record_id{} | binary(), options()) -> {ok, #record_id{}} | {error, error()}.
+retry_job(Client, Queue, Id, Options) ->
+    manage(Client, retry_job, [{queue, hstreamdb_term:text(Queue)}, {id, Id}], named, Options).
+
 %% @equiv get_subscription(Client, Subscription, #{})
 -spec get_subscription(client(), text()) -> {ok, subscription_details()} | {error, error()}.
 get_subscription(Client, Subscription) -> get_subscription(Client, Subscription, #{}).
@@ -1236,13 +1453,16 @@ alter_subscription(Client, Subscription) -> alter_subscription(Client, Subscript
 %% @doc Changes the settings of a subscription, also while consumers run. The arguments are the options of
 %% `create_subscription', and an omitted one stays unchanged. A `max_deliveries' of 0 removes the limit, and also the
 %% dead-letter stream unless the call names one. A `backoff_base_ms' of 0 removes the back-off. If one argument is
-%% invalid, nothing changes.
+%% invalid, nothing changes. `shared' and `strict_order' change only while no consumer is attached. With
+%% `backoff_on_lost_worker', a record that was running at two lost workers waits for the back-off.
 %%
 %% Options: `ack_timeout_secs', `max_unacked_records', `redeliver_on_disconnect', `max_deliveries',
-%% `dead_letter_stream', `backoff_base_ms', `backoff_max_ms', `hold_records'.
+%% `dead_letter_stream', `backoff_base_ms', `backoff_max_ms', `hold_records', `backoff_on_lost_worker', `shared',
+%% `strict_order'.
 %%
-%% Errors: `not_found' also if the dead-letter stream does not exist; `invalid_argument' if no setting is given or one
-%% is invalid; `unimplemented'; `outcome_unknown'.
+%% Errors: `not_found' also if the dead-letter stream does not exist; `failed_precondition' for another sharing or
+%% order of a queue, or while there are consumers; `invalid_argument' if no setting is given or one is invalid;
+%% `unimplemented'; `outcome_unknown'.
 -spec alter_subscription(client(), text(), options()) -> {ok, subscription_settings()} | {error, error()}.
 alter_subscription(Client, Subscription, Options) ->
     manage(Client, alter_subscription, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).

@@ -110,6 +110,31 @@ class ClientCalls:
         `ClosedError`.
         """
 
+    def list_findings(self, *, timeout: Optional[Seconds] = None) -> Future[List[resources.Finding]]:
+        """Lists the conditions of the whole cluster that need an operator, the most severe first. Each has a
+        stable code, a subject and a remedy.
+
+        Result: `List[Finding]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def storage_usage(
+        self,
+        *,
+        name: Optional[str] = None,
+        timeout: Optional[Seconds] = None,
+    ) -> Future[resources.StorageUsage]:
+        """Lists the use of the store by stream, queue, table, view, query and connector, or by the owners with
+        `name`.
+
+        Result: `StorageUsage`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
     def raise_replicas(
         self,
         *,
@@ -353,6 +378,7 @@ class ClientCalls:
         replication_factor: Optional[int] = None,
         offset: Optional[Literal["earliest", "latest"]] = None,
         idempotency_window_secs: Optional[Union[int, timedelta]] = None,
+        backoff_on_lost_worker: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
     ) -> Future[resources.QueueInfo]:
         """Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter
@@ -377,6 +403,52 @@ class ClientCalls:
         Raises `NotFoundError`; `FailedPreconditionError` if the subscription is not a queue, or is in use
         and `force` is not set; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
         `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_jobs(
+        self,
+        queue: str,
+        *,
+        state: Optional[Literal["waiting", "scheduled", "running", "dead"]] = None,
+        cursor: Optional[str] = None,
+        limit: Optional[int] = None,
+        reason: Optional[str] = None,
+        timeout: Optional[Seconds] = None,
+    ) -> Future[resources.JobPage]:
+        """Returns a page of the jobs of a queue or another subscription, without using an attempt. By default,
+        these are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `next_cursor` as `cursor`
+        until a page has none, because a page can be empty before the end. `reason` selects the dead jobs
+        with that reason.
+
+        `state`: `"waiting"`, `"scheduled"`, `"running"`, `"dead"`.
+
+        Result: `JobPage`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def cancel_job(self, queue: str, id: Id, *, timeout: Optional[Seconds] = None) -> Future[str]:
+        """Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
+        received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
+        continues, and no other follows.
+
+        Result: `str`.
+
+        Raises `NotFoundError` also if the queue has no such job; `FailedPreconditionError` if a node runs a
+        release before 0.9, or the queue has too many cancellations; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def retry_job(self, queue: str, id: Id, *, timeout: Optional[Seconds] = None) -> Future[RecordId]:
+        """Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It
+        leaves that list, and a later redrive skips it.
+
+        Result: `RecordId`.
+
+        Raises `NotFoundError` also if the queue has no such dead letter; `FailedPreconditionError` if it
+        has been retried before, or a node runs a release before 0.9; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def get_subscription(
@@ -405,16 +477,22 @@ class ClientCalls:
         backoff_base_ms: Optional[Union[int, timedelta]] = None,
         backoff_max_ms: Optional[Union[int, timedelta]] = None,
         hold_records: Optional[bool] = None,
+        backoff_on_lost_worker: Optional[bool] = None,
+        shared: Optional[bool] = None,
+        strict_order: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
     ) -> Future[resources.SubscriptionSettings]:
         """Changes the settings of a subscription, also while consumers run. The arguments are the options of
         `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the
         limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
-        the back-off. If one argument is invalid, nothing changes.
+        the back-off. If one argument is invalid, nothing changes. `shared` and `strict_order` change only
+        while no consumer is attached. With `backoff_on_lost_worker`, a record that was running at two lost
+        workers waits for the back-off.
 
         Result: `SubscriptionSettings`.
 
-        Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
+        Raises `NotFoundError` also if the dead-letter stream does not exist; `FailedPreconditionError` for
+        another sharing or order of a queue, or while there are consumers; `InvalidArgumentError` if no
         setting is given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`; or, like every
         call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
@@ -1260,6 +1338,26 @@ class SyncClientCalls:
         `ClosedError`.
         """
 
+    def list_findings(self, *, timeout: Optional[Seconds] = None) -> List[resources.Finding]:
+        """Lists the conditions of the whole cluster that need an operator, the most severe first. Each has a
+        stable code, a subject and a remedy.
+
+        Result: `List[Finding]`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
+    def storage_usage(self, *, name: Optional[str] = None, timeout: Optional[Seconds] = None) -> resources.StorageUsage:
+        """Lists the use of the store by stream, queue, table, view, query and connector, or by the owners with
+        `name`.
+
+        Result: `StorageUsage`.
+
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
+        """
+
     def raise_replicas(
         self,
         *,
@@ -1492,6 +1590,7 @@ class SyncClientCalls:
         replication_factor: Optional[int] = None,
         offset: Optional[Literal["earliest", "latest"]] = None,
         idempotency_window_secs: Optional[Union[int, timedelta]] = None,
+        backoff_on_lost_worker: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
     ) -> resources.QueueInfo:
         """Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter
@@ -1516,6 +1615,52 @@ class SyncClientCalls:
         Raises `NotFoundError`; `FailedPreconditionError` if the subscription is not a queue, or is in use
         and `force` is not set; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
         `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def list_jobs(
+        self,
+        queue: str,
+        *,
+        state: Optional[Literal["waiting", "scheduled", "running", "dead"]] = None,
+        cursor: Optional[str] = None,
+        limit: Optional[int] = None,
+        reason: Optional[str] = None,
+        timeout: Optional[Seconds] = None,
+    ) -> resources.JobPage:
+        """Returns a page of the jobs of a queue or another subscription, without using an attempt. By default,
+        these are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `next_cursor` as `cursor`
+        until a page has none, because a page can be empty before the end. `reason` selects the dead jobs
+        with that reason.
+
+        `state`: `"waiting"`, `"scheduled"`, `"running"`, `"dead"`.
+
+        Result: `JobPage`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def cancel_job(self, queue: str, id: Id, *, timeout: Optional[Seconds] = None) -> str:
+        """Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
+        received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
+        continues, and no other follows.
+
+        Result: `str`.
+
+        Raises `NotFoundError` also if the queue has no such job; `FailedPreconditionError` if a node runs a
+        release before 0.9, or the queue has too many cancellations; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def retry_job(self, queue: str, id: Id, *, timeout: Optional[Seconds] = None) -> RecordId:
+        """Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It
+        leaves that list, and a later redrive skips it.
+
+        Result: `RecordId`.
+
+        Raises `NotFoundError` also if the queue has no such dead letter; `FailedPreconditionError` if it
+        has been retried before, or a node runs a release before 0.9; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def get_subscription(
@@ -1544,16 +1689,22 @@ class SyncClientCalls:
         backoff_base_ms: Optional[Union[int, timedelta]] = None,
         backoff_max_ms: Optional[Union[int, timedelta]] = None,
         hold_records: Optional[bool] = None,
+        backoff_on_lost_worker: Optional[bool] = None,
+        shared: Optional[bool] = None,
+        strict_order: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
     ) -> resources.SubscriptionSettings:
         """Changes the settings of a subscription, also while consumers run. The arguments are the options of
         `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the
         limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
-        the back-off. If one argument is invalid, nothing changes.
+        the back-off. If one argument is invalid, nothing changes. `shared` and `strict_order` change only
+        while no consumer is attached. With `backoff_on_lost_worker`, a record that was running at two lost
+        workers waits for the back-off.
 
         Result: `SubscriptionSettings`.
 
-        Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
+        Raises `NotFoundError` also if the dead-letter stream does not exist; `FailedPreconditionError` for
+        another sharing or order of a queue, or while there are consumers; `InvalidArgumentError` if no
         setting is given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`; or, like every
         call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """

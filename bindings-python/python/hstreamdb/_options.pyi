@@ -140,6 +140,8 @@ class HandlerOptions(TypedDict, total=False):
     #: Default: nack in edition 2027, otherwise acknowledge.
     on_unreadable: Union[Literal["acknowledge", "skip", "stop", "nack", "reject"], None]
     expect: Union[Literal["any", "raw", "hrecord"], None]
+    #: Default: true in edition 2027, otherwise false.
+    stop_waits_for_calls: Union[bool, None]
 
 class ReaderOptions(TypedDict, total=False):
     from_: Union[Offset, StreamPosition, None]

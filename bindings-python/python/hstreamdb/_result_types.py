@@ -54,19 +54,58 @@ class StreamRetention(_StreamRetention):
         return _repr_with_attributes(self)
 
 
-class StreamHolder(NamedTuple):
-    """A reader that holds a stream's records."""
-
+class _StreamHolder(NamedTuple):
     #: One of "subscription", "table", "view", "query" and "connector". Later servers may add others.
     kind: str
     #: Name of the reader, if the token may see it.
     name: Optional[str]
     #: Number of records that the reader has not durably processed.
     records: int
-    #: Size of those records.
+    #: Size of the records that it holds: these, and the processed ones after the oldest of them.
     bytes: int
     #: Append time of the oldest of them, in milliseconds since the Unix epoch.
     oldest_ms: Optional[int]
+
+
+class StreamHolder(_StreamHolder):
+    """A reader that holds a stream's records.
+
+    The tuple has the first 5 fields. The others are only attributes.
+    """
+
+    #: A record that is not due yet, if it keeps processed records after it.
+    scheduled_record: Optional[RecordId] = None
+    #: When that record is due, in milliseconds since the Unix epoch.
+    scheduled_ms: Optional[int] = None
+    #: That condition and its remedy, as text for people.
+    cause: Optional[str] = None
+
+    def __new__(
+        cls,
+        kind: str,
+        name: Optional[str],
+        records: int,
+        bytes: int,
+        oldest_ms: Optional[int],
+        scheduled_record: Optional[RecordId] = None,
+        scheduled_ms: Optional[int] = None,
+        cause: Optional[str] = None,
+    ) -> "StreamHolder":
+        result = super().__new__(
+            cls,
+            kind,
+            name,
+            records,
+            bytes,
+            oldest_ms,
+        )
+        result.scheduled_record = scheduled_record
+        result.scheduled_ms = scheduled_ms
+        result.cause = cause
+        return result
+
+    def __repr__(self) -> str:
+        return _repr_with_attributes(self)
 
 
 class _StreamStorage(NamedTuple):
@@ -165,6 +204,74 @@ class RetentionReport(NamedTuple):
     holds: List[HoldNotice]
 
 
+class Finding(NamedTuple):
+    """A condition that needs an operator."""
+
+    #: A stable name, such as "store_full". Later servers may add others.
+    code: str
+    #: One of "critical", "error" and "warning".
+    severity: str
+    #: The type of the subject, such as "store", "node", "stream", "subscription" or "view".
+    subject_kind: str
+    #: Name of the subject. It is empty for the cluster and the store, and if the token may not see it.
+    subject: str
+    #: The condition, as text for people.
+    text: str
+    #: What to do, and what is lost by it.
+    remedy: str
+    #: A shell command for the first step of the remedy.
+    command: Optional[str]
+    #: Number of affected records.
+    records: Optional[int]
+    #: The affected space in the store, with all replicas.
+    bytes: Optional[int]
+
+
+class StoragePart(NamedTuple):
+    """A stream or a hidden log."""
+
+    #: Its purpose, such as "records", "journal" or "change_log".
+    role: str
+    #: Name of the stream. A hidden log has none.
+    stream: Optional[str]
+    #: Its size.
+    bytes: int
+    #: Number of its replicas.
+    replicas: int
+    #: Size of the records that at least one holder has not processed.
+    held_bytes: int
+    #: The largest 10 holders, the largest first.
+    holders: List[StreamHolder]
+
+
+class StorageOwner(NamedTuple):
+    """An object with its streams and hidden logs."""
+
+    #: One of "stream", "queue", "subscription", "table", "view", "query" and "connector". Later servers may add others.
+    kind: str
+    #: Name of the object.
+    name: str
+    #: Size of all its parts.
+    bytes: int
+    #: Its streams and hidden logs, the largest first.
+    parts: List[StoragePart]
+
+
+class StorageUsage(NamedTuple):
+    """The use of the store. All sizes include the replicas."""
+
+    #: Size of the log; on NATS, that of the whole account.
+    used_bytes: int
+    #: The space that is left for records, if the store has a known limit.
+    free_bytes: Optional[int]
+    #: The largest 1,000 owners that the token may see, the largest first.
+    owners: List[StorageOwner]
+    #: Metadata, overhead, space that is not reclaimed yet, and owners that are not listed.
+    other_bytes: int
+    #: Whether a size is an estimate, or could not be measured in time.
+    is_estimate: bool
+
+
 class StreamReplicas(NamedTuple):
     """The replica count of a stream."""
 
@@ -245,9 +352,7 @@ class SubscriptionPolicy(_SubscriptionPolicy):
         return _repr_with_attributes(self)
 
 
-class QueueInfo(NamedTuple):
-    """The current settings of a job queue."""
-
+class _QueueInfo(NamedTuple):
     #: Name of the queue, of its stream and of its subscription.
     name: str
     #: The stream of the jobs that have failed permanently, unless it was removed from the subscription.
@@ -270,15 +375,122 @@ class QueueInfo(NamedTuple):
     idempotency_window_secs: int
 
 
-class SubscriptionSettings(NamedTuple):
-    """The settings of a subscription after a change."""
+class QueueInfo(_QueueInfo):
+    """The current settings of a job queue.
 
+    The tuple has the first 10 fields. The others are only attributes.
+    """
+
+    #: Whether a job that was running at two lost workers waits for the back-off.
+    backoff_on_lost_worker: bool = False
+
+    def __new__(
+        cls,
+        name: str,
+        dead_letter_stream: Optional[str],
+        order_by_key: bool,
+        max_deliveries: int,
+        backoff_base_ms: int,
+        backoff_max_ms: int,
+        ack_timeout_secs: int,
+        backlog_duration_secs: int,
+        shard_count: int,
+        idempotency_window_secs: int,
+        backoff_on_lost_worker: bool = False,
+    ) -> "QueueInfo":
+        result = super().__new__(
+            cls,
+            name,
+            dead_letter_stream,
+            order_by_key,
+            max_deliveries,
+            backoff_base_ms,
+            backoff_max_ms,
+            ack_timeout_secs,
+            backlog_duration_secs,
+            shard_count,
+            idempotency_window_secs,
+        )
+        result.backoff_on_lost_worker = backoff_on_lost_worker
+        return result
+
+    def __repr__(self) -> str:
+        return _repr_with_attributes(self)
+
+
+class JobInfo(NamedTuple):
+    """A job in a list. Its key, preview and reason need the right to read its stream."""
+
+    #: The id with which it is cancelled or retried.
+    id: RecordId
+    #: For a dead or retried job, the id that its append returned.
+    original_id: Optional[RecordId]
+    #: One of "waiting", "held_back", "rejected", "scheduled", "delayed", "sent", "started", "cancelled" and "dead".
+    #: Later servers may add others.
+    stage: str
+    #: The first 256 bytes of its key.
+    key: Optional[str]
+    #: The first KiB of its payload as text. Binary data is in hexadecimal.
+    payload_preview: Optional[str]
+    #: Size of the whole payload in bytes.
+    payload_bytes: int
+    #: Number of attempts that have begun.
+    attempts: int
+    #: When it was appended, retried or dead-lettered, in milliseconds since the Unix epoch.
+    appended_ms: int
+    #: Its delivery time or the end of its delay, in milliseconds since the Unix epoch.
+    due_ms: Optional[int]
+    #: Name of the attached consumer that has it.
+    worker: Optional[str]
+    #: Why it became a dead letter.
+    reason: Optional[str]
+
+
+class JobPage(NamedTuple):
+    """A part of a list of jobs."""
+
+    #: The jobs, in the order of their ids.
+    jobs: List[JobInfo]
+    #: The cursor of the next page, unless the list has ended. Even an empty page can have one.
+    next_cursor: Optional[str]
+
+
+class _SubscriptionSettings(NamedTuple):
     #: Seconds after which the server redelivers an unacknowledged record.
     ack_timeout_secs: int
     #: Number of unacknowledged records at which the server suspends delivery.
     max_unacked_records: int
     #: The settings that control redelivery.
     policy: SubscriptionPolicy
+
+
+class SubscriptionSettings(_SubscriptionSettings):
+    """The settings of a subscription after a change.
+
+    The tuple has the first 3 fields. The others are only attributes.
+    """
+
+    #: Whether a record that was running at two lost workers waits for the back-off.
+    backoff_on_lost_worker: bool = False
+
+    def __new__(
+        cls,
+        ack_timeout_secs: int,
+        max_unacked_records: int,
+        policy: SubscriptionPolicy,
+        backoff_on_lost_worker: bool = False,
+    ) -> "SubscriptionSettings":
+        result = super().__new__(
+            cls,
+            ack_timeout_secs,
+            max_unacked_records,
+            policy,
+        )
+        result.backoff_on_lost_worker = backoff_on_lost_worker
+        return result
+
+    def __repr__(self) -> str:
+        return _repr_with_attributes(self)
 
 
 class BlockingRecord(NamedTuple):
@@ -351,6 +563,12 @@ class SubscriptionStatus(_SubscriptionStatus):
     scheduled_records: int = 0
     #: When the first of them is due, in milliseconds since the Unix epoch.
     next_scheduled_ms: Optional[int] = None
+    #: Number of attached consumers that receive nothing, because others own all shards.
+    consumers_without_shard: int = 0
+    #: The unacknowledged record that was running at the most lost workers, if there were at least two.
+    crashing_record: Optional[BlockingRecord] = None
+    #: Number of those workers.
+    lost_workers: int = 0
 
     def __new__(
         cls,
@@ -374,6 +592,9 @@ class SubscriptionStatus(_SubscriptionStatus):
         is_removed_unread_lower_bound: bool = False,
         scheduled_records: int = 0,
         next_scheduled_ms: Optional[int] = None,
+        consumers_without_shard: int = 0,
+        crashing_record: Optional[BlockingRecord] = None,
+        lost_workers: int = 0,
     ) -> "SubscriptionStatus":
         result = super().__new__(
             cls,
@@ -398,6 +619,9 @@ class SubscriptionStatus(_SubscriptionStatus):
         result.is_removed_unread_lower_bound = is_removed_unread_lower_bound
         result.scheduled_records = scheduled_records
         result.next_scheduled_ms = next_scheduled_ms
+        result.consumers_without_shard = consumers_without_shard
+        result.crashing_record = crashing_record
+        result.lost_workers = lost_workers
         return result
 
     def __repr__(self) -> str:
@@ -713,7 +937,10 @@ __all__ = [
     "ConnectorRetry",
     "ConnectorTest",
     "ConsumerInfo",
+    "Finding",
     "HoldNotice",
+    "JobInfo",
+    "JobPage",
     "Node",
     "NodeFailure",
     "NodeStats",
@@ -727,6 +954,9 @@ __all__ = [
     "SourceColumn",
     "SourceStream",
     "StatRefusal",
+    "StorageOwner",
+    "StoragePart",
+    "StorageUsage",
     "StreamHolder",
     "StreamReplicas",
     "StreamRetention",

@@ -53,6 +53,8 @@ forms! {
     /// `"earliest"`, `"latest"`, a record id, or a time as `datetime`, ISO 8601 text, milliseconds since 1970 or
     /// a `timedelta` before now.
     Offset => offset;
+    /// A record id, or its text.
+    RecordId => |id| record_id::argument(id).map(Value::RecordId);
     /// Any iterable of record ids, or a single one.
     RecordIds => |ids| record_id::list_argument(ids).map(Value::from);
     /// Time spans, in seconds or as `timedelta`.

@@ -131,6 +131,35 @@ impl ClientBase {
         self.call(py, "check_retention", timeout, named_values![])
     }
 
+    /// Lists the conditions of the whole cluster that need an operator, the most severe first. Each has a
+    /// stable code, a subject and a remedy.
+    ///
+    /// Result: `List[Finding]`.
+    ///
+    /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
+    #[pyo3(signature = (*, timeout = None))]
+    fn list_findings<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "list_findings", timeout, named_values![])
+    }
+
+    /// Lists the use of the store by stream, queue, table, view, query and connector, or by the owners with
+    /// `name`.
+    ///
+    /// Result: `StorageUsage`.
+    ///
+    /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
+    #[pyo3(signature = (*, name = None, timeout = None))]
+    fn storage_usage<'py>(
+        &self,
+        py: Python<'py>,
+        name: Option<String>,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "storage_usage", timeout, named_values![name])
+    }
+
     /// Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default.
     /// Returns the streams that got more replicas, which include those that the store keeps together with
     /// `stream`. The store copies the records in the background.
@@ -433,7 +462,7 @@ impl ClientBase {
     /// Raises `FailedPreconditionError` if an existing stream, subscription or queue of this name does not
     /// fit; `InvalidArgumentError`; `UnimplementedError`; or, like every call, `UnavailableError`,
     /// `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (name, *, order_by_key = None, max_deliveries = None, backoff_base_ms = None, backoff_max_ms = None, ack_timeout_secs = None, backlog_duration_secs = None, shard_count = None, replication_factor = None, offset = None, idempotency_window_secs = None, timeout = None))]
+    #[pyo3(signature = (name, *, order_by_key = None, max_deliveries = None, backoff_base_ms = None, backoff_max_ms = None, ack_timeout_secs = None, backlog_duration_secs = None, shard_count = None, replication_factor = None, offset = None, idempotency_window_secs = None, backoff_on_lost_worker = None, timeout = None))]
     fn create_queue<'py>(
         &self,
         py: Python<'py>,
@@ -448,6 +477,7 @@ impl ClientBase {
         replication_factor: Option<&Bound<'py, PyAny>>,
         offset: Option<String>,
         idempotency_window_secs: Option<&Bound<'py, PyAny>>,
+        backoff_on_lost_worker: Option<bool>,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let max_deliveries = integer("max_deliveries", max_deliveries)?;
@@ -469,7 +499,8 @@ impl ClientBase {
             shard_count,
             replication_factor,
             offset,
-            idempotency_window_secs
+            idempotency_window_secs,
+            backoff_on_lost_worker
         ];
         self.call(py, "create_queue", timeout, values)
     }
@@ -491,6 +522,71 @@ impl ClientBase {
         self.call(py, "delete_queue", timeout, named_values![name, force])
     }
 
+    /// Returns a page of the jobs of a queue or another subscription, without using an attempt. By default,
+    /// these are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `next_cursor` as `cursor`
+    /// until a page has none, because a page can be empty before the end. `reason` selects the dead jobs
+    /// with that reason.
+    ///
+    /// `state`: `"waiting"`, `"scheduled"`, `"running"`, `"dead"`.
+    ///
+    /// Result: `JobPage`.
+    ///
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (queue, *, state = None, cursor = None, limit = None, reason = None, timeout = None))]
+    fn list_jobs<'py>(
+        &self,
+        py: Python<'py>,
+        queue: String,
+        state: Option<String>,
+        cursor: Option<String>,
+        limit: Option<&Bound<'py, PyAny>>,
+        reason: Option<String>,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let limit = integer("limit", limit)?;
+        self.call(py, "list_jobs", timeout, named_values![queue, state, cursor, limit, reason])
+    }
+
+    /// Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
+    /// received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
+    /// continues, and no other follows.
+    ///
+    /// Result: `str`.
+    ///
+    /// Raises `NotFoundError` also if the queue has no such job; `FailedPreconditionError` if a node runs a
+    /// release before 0.9, or the queue has too many cancellations; `UnimplementedError`;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (queue, id, *, timeout = None))]
+    fn cancel_job<'py>(
+        &self,
+        py: Python<'py>,
+        queue: String,
+        id: RecordId,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "cancel_job", timeout, named_values![queue, id])
+    }
+
+    /// Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It
+    /// leaves that list, and a later redrive skips it.
+    ///
+    /// Result: `RecordId`.
+    ///
+    /// Raises `NotFoundError` also if the queue has no such dead letter; `FailedPreconditionError` if it
+    /// has been retried before, or a node runs a release before 0.9; `UnimplementedError`;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (queue, id, *, timeout = None))]
+    fn retry_job<'py>(
+        &self,
+        py: Python<'py>,
+        queue: String,
+        id: RecordId,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "retry_job", timeout, named_values![queue, id])
+    }
+
     /// Returns the settings and the position of a subscription.
     ///
     /// Result: `Tuple[Subscription, Dict[int, int]]` with the subscription and, for each shard, the batch
@@ -510,14 +606,17 @@ impl ClientBase {
     /// Changes the settings of a subscription, also while consumers run. The arguments are the options of
     /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the
     /// limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
-    /// the back-off. If one argument is invalid, nothing changes.
+    /// the back-off. If one argument is invalid, nothing changes. `shared` and `strict_order` change only
+    /// while no consumer is attached. With `backoff_on_lost_worker`, a record that was running at two lost
+    /// workers waits for the back-off.
     ///
     /// Result: `SubscriptionSettings`.
     ///
-    /// Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
+    /// Raises `NotFoundError` also if the dead-letter stream does not exist; `FailedPreconditionError` for
+    /// another sharing or order of a queue, or while there are consumers; `InvalidArgumentError` if no
     /// setting is given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`; or, like every
     /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, hold_records = None, timeout = None))]
+    #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, hold_records = None, backoff_on_lost_worker = None, shared = None, strict_order = None, timeout = None))]
     fn alter_subscription<'py>(
         &self,
         py: Python<'py>,
@@ -530,6 +629,9 @@ impl ClientBase {
         backoff_base_ms: Option<&Bound<'py, PyAny>>,
         backoff_max_ms: Option<&Bound<'py, PyAny>>,
         hold_records: Option<bool>,
+        backoff_on_lost_worker: Option<bool>,
+        shared: Option<bool>,
+        strict_order: Option<bool>,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let ack_timeout_secs = integer("ack_timeout_secs", ack_timeout_secs)?;
@@ -546,7 +648,10 @@ impl ClientBase {
             dead_letter_stream,
             backoff_base_ms,
             backoff_max_ms,
-            hold_records
+            hold_records,
+            backoff_on_lost_worker,
+            shared,
+            strict_order
         ];
         self.call(py, "alter_subscription", timeout, values)
     }

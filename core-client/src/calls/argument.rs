@@ -2,7 +2,7 @@
 
 use crate::{
     admin::{
-        Column, ConnectorKind, ResourceKind, Schema, StartFrom, Stat, StreamOptions, StreamRate,
+        Column, ConnectorKind, JobState, ResourceKind, Schema, StartFrom, Stat, StreamOptions, StreamRate,
         SubscriptionOptions,
     },
     cluster::NodeAddress,
@@ -50,6 +50,8 @@ pub enum ArgumentKind {
     Count,
     /// The values for the placeholders of a statement: a list, a map, or their JSON text with type labels.
     Parameters,
+    /// A record id, or its text.
+    RecordId,
 }
 
 /// A type that an argument can have.
@@ -196,16 +198,23 @@ impl Argument for Offset {
     }
 }
 
+impl Argument for RecordId {
+    const KIND: ArgumentKind = ArgumentKind::RecordId;
+
+    fn from_value(value: Value, name: Name) -> Result<Self> {
+        match value {
+            Value::RecordId(id) => Ok(id),
+            Value::Text(text) => name.parse(&text),
+            other => Err(name.expected("a record id", &other)),
+        }
+    }
+}
+
 impl Argument for Vec<RecordId> {
     const KIND: ArgumentKind = ArgumentKind::RecordIds;
 
     fn from_value(value: Value, name: Name) -> Result<Self> {
-        let id = |value| match value {
-            Value::RecordId(id) => Ok(id),
-            Value::Text(text) => name.parse(&text),
-            other => Err(name.expected("a record id", &other)),
-        };
-        each(value).into_iter().map(id).collect()
+        each(value).into_iter().map(|value| RecordId::from_value(value, name)).collect()
     }
 }
 
@@ -291,6 +300,7 @@ macro_rules! named {
 
 named! {
     ConnectorKind, "kind of connector": &["source", "sink"];
+    JobState, "state of jobs": JobState::NAMES;
     ResourceKind, "kind of resource": ResourceKind::NAMES;
     StartFrom, "start position": StartFrom::NAMES;
     StreamRate, "rate": StreamRate::NAMES;

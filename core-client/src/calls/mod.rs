@@ -15,12 +15,13 @@ pub use argument::ArgumentKind;
 
 use crate::{
     admin::{
-        AlterStreamOptions, AlterSubscriptionOptions, ClusterDescription, ClusterRates, ClusterStats,
-        ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorTest, ConsumerInfo, DeleteStreamOptions,
-        NodeStats, ParsedSql, ProducerName, QueryInfo, QueueInfo, QueueOptions, ResourceKind,
-        RetentionReport, Row, Schema, ShardInfo, SourceStream, StartFrom, Stat, StreamInfo, StreamOptions,
-        StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions,
-        SubscriptionSettings, SubscriptionStatus, TrimOptions, ViewInfo,
+        AlterStreamOptions, AlterSubscriptionOptions, CancelOutcome, ClusterDescription, ClusterRates,
+        ClusterStats, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorTest, ConsumerInfo,
+        DeleteStreamOptions, Finding, JobPage, JobState, ListJobsOptions, NodeStats, ParsedSql, ProducerName,
+        QueryInfo, QueueInfo, QueueOptions, ResourceKind, RetentionReport, Row, Schema, ShardInfo,
+        SourceStream, StartFrom, Stat, StorageUsage, StreamInfo, StreamOptions, StreamRate, StreamReplicas,
+        StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions, SubscriptionSettings,
+        SubscriptionStatus, TrimOptions, ViewInfo,
         subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
     },
     client::Client,
@@ -288,6 +289,17 @@ calls! {
         [Unimplemented],
         |client| client.check_retention();
 
+        /// Lists the conditions of the whole cluster that need an operator, the most severe first. Each has a stable
+        /// code, a subject and a remedy.
+        list_findings() -> Vec<Finding>,
+        [Unimplemented],
+        |client| client.list_findings();
+
+        /// Lists the use of the store by stream, queue, table, view, query and connector, or by the owners with `name`.
+        storage_usage(; name: Option<String>) -> StorageUsage,
+        [Unimplemented],
+        |client| client.storage_usage(name.as_deref());
+
         /// Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default. Returns
         /// the streams that got more replicas, which include those that the store keeps together with `stream`. The
         /// store copies the records in the background.
@@ -409,7 +421,7 @@ calls! {
             order_by_key: Option<bool>, max_deliveries: Option<u32>, backoff_base_ms: Option<u32>,
             backoff_max_ms: Option<u32>, ack_timeout_secs: Option<u32>, backlog_duration_secs: Option<u32>,
             shard_count: Option<u32>, replication_factor: Option<u32>, offset: Option<StartFrom>,
-            idempotency_window_secs: Option<u32>
+            idempotency_window_secs: Option<u32>, backoff_on_lost_worker: Option<bool>
         ) -> QueueInfo,
         [
             FailedPrecondition "if an existing stream, subscription or queue of this name does not fit",
@@ -419,7 +431,7 @@ calls! {
             &name,
             QueueOptions {
                 order_by_key, max_deliveries, backoff_base_ms, backoff_max_ms, ack_timeout_secs, backlog_duration_secs,
-                shard_count, replication_factor, offset, idempotency_window_secs,
+                shard_count, replication_factor, offset, idempotency_window_secs, backoff_on_lost_worker,
             },
         );
 
@@ -432,6 +444,36 @@ calls! {
         ],
         |client| client.delete_queue(&name, force);
 
+        /// Returns a page of the jobs of a queue or another subscription, without using an attempt. By default, these
+        /// are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `next_cursor` as `cursor` until a page has
+        /// none, because a page can be empty before the end. `reason` selects the dead jobs with that reason.
+        list_jobs(
+            queue: String; state: Option<JobState>, cursor: Option<String>, limit: Option<u32>, reason: Option<String>
+        ) -> JobPage,
+        [NotFound, InvalidArgument, Unimplemented],
+        |client| client.list_jobs(&queue, ListJobsOptions { state: state.unwrap_or_default(), cursor, limit, reason });
+
+        /// Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
+        /// received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
+        /// continues, and no other follows.
+        cancel_job(queue: String, id: RecordId) -> CancelOutcome,
+        [
+            NotFound "also if the queue has no such job",
+            FailedPrecondition "if a node runs a release before 0.9, or the queue has too many cancellations",
+            Unimplemented, OutcomeUnknown
+        ],
+        |client| client.cancel_job(&queue, id);
+
+        /// Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It leaves
+        /// that list, and a later redrive skips it.
+        retry_job(queue: String, id: RecordId) -> RecordId,
+        [
+            NotFound "also if the queue has no such dead letter",
+            FailedPrecondition "if it has been retried before, or a node runs a release before 0.9",
+            Unimplemented, OutcomeUnknown
+        ],
+        |client| client.retry_job(&queue, id);
+
         /// Returns the settings and the position of a subscription.
         get_subscription(subscription: String) -> SubscriptionDetails,
         [NotFound],
@@ -440,15 +482,18 @@ calls! {
         /// Changes the settings of a subscription, also while consumers run. The arguments are the options of
         /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit, and
         /// also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes the back-off. If one
-        /// argument is invalid, nothing changes.
+        /// argument is invalid, nothing changes. `shared` and `strict_order` change only while no consumer is attached.
+        /// With `backoff_on_lost_worker`, a record that was running at two lost workers waits for the back-off.
         alter_subscription(
             subscription: String;
             ack_timeout_secs: Option<u32>, max_unacked_records: Option<u32>, redeliver_on_disconnect: Option<bool>,
             max_deliveries: Option<u32>, dead_letter_stream: Option<String>, backoff_base_ms: Option<u32>,
-            backoff_max_ms: Option<u32>, hold_records: Option<bool>
+            backoff_max_ms: Option<u32>, hold_records: Option<bool>, backoff_on_lost_worker: Option<bool>,
+            shared: Option<bool>, strict_order: Option<bool>
         ) -> SubscriptionSettings,
         [
             NotFound "also if the dead-letter stream does not exist",
+            FailedPrecondition "for another sharing or order of a queue, or while there are consumers",
             InvalidArgument "if no setting is given or one is invalid",
             Unimplemented, OutcomeUnknown
         ],
@@ -456,7 +501,7 @@ calls! {
             &subscription,
             AlterSubscriptionOptions {
                 ack_timeout_secs, max_unacked_records, redeliver_on_disconnect, max_deliveries, dead_letter_stream,
-                backoff_base_ms, backoff_max_ms, hold_records,
+                backoff_base_ms, backoff_max_ms, hold_records, backoff_on_lost_worker, shared, strict_order,
             },
         );
 

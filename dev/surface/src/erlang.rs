@@ -213,6 +213,7 @@ fn argument_type(kind: ArgumentKind) -> &'static str {
         ArgumentKind::Text | ArgumentKind::Word(_) | ArgumentKind::Node => "text()",
         ArgumentKind::TextList => "[text()]",
         ArgumentKind::Offset => "offset()",
+        ArgumentKind::RecordId => "#record_id{} | binary()",
         ArgumentKind::RecordIds => "[#record_id{}]",
         ArgumentKind::Seconds => "[number()]",
         ArgumentKind::Json => "text() | map()",

@@ -237,6 +237,7 @@ fn taken(kind: ArgumentKind) -> String {
         ArgumentKind::TextList => "readonly string[]".into(),
         ArgumentKind::Word(words) => union(words),
         ArgumentKind::Offset => "Offset".into(),
+        ArgumentKind::RecordId => "RecordId | string".into(),
         ArgumentKind::RecordIds => "readonly (RecordId | string)[]".into(),
         ArgumentKind::Seconds => "readonly number[]".into(),
         ArgumentKind::Json => "string | Readonly<Row>".into(),

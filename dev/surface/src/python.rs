@@ -35,8 +35,15 @@ const RESULTS: &[(&str, &str, &str)] = &[
 const BY_HAND: &[&str] = &["Shard", "Stream", "Subscription"];
 
 /// Released tuples that have gained fields, each with its length. Programs unpack them, so later fields are attributes.
-const TUPLE_LENGTHS: &[(&str, usize)] =
-    &[("StreamRetention", 4), ("StreamStorage", 4), ("SubscriptionPolicy", 6), ("SubscriptionStatus", 16)];
+const TUPLE_LENGTHS: &[(&str, usize)] = &[
+    ("QueueInfo", 10),
+    ("StreamHolder", 5),
+    ("SubscriptionSettings", 3),
+    ("StreamRetention", 4),
+    ("StreamStorage", 4),
+    ("SubscriptionPolicy", 6),
+    ("SubscriptionStatus", 16),
+];
 
 /// Additional members of the generated classes.
 const MEMBERS: &[(&str, &str)] = &[
@@ -335,6 +342,7 @@ fn parameter(kind: ArgumentKind) -> &'static str {
         ArgumentKind::Text | ArgumentKind::Word(_) => "String",
         ArgumentKind::TextList => "Vec<String>",
         ArgumentKind::Offset => "Offset",
+        ArgumentKind::RecordId => "RecordId",
         ArgumentKind::RecordIds => "RecordIds",
         ArgumentKind::Seconds => "Intervals",
         ArgumentKind::Node => "Node",
@@ -387,6 +395,7 @@ fn argument_type(argument: &ArgumentSpec) -> String {
         ArgumentKind::Word(words) => return one_of(words),
         ArgumentKind::TextList => "Sequence[str]",
         ArgumentKind::Offset => "Offset",
+        ArgumentKind::RecordId => "Id",
         ArgumentKind::RecordIds => "Union[Id, Iterable[Id]]",
         ArgumentKind::Seconds => "Sequence[Seconds]",
         ArgumentKind::Node => "Union[str, Node]",
@@ -508,6 +517,8 @@ fn class(spec: &StructSpec) -> &'static str {
         "ConsumerInfo" => "ConsumerInfo",
         // After `from hstreamdb import *`, the short name would hide that of the standard library.
         "QueueInfo" => "QueueInfo",
+        // Likewise for the class of an application.
+        "JobInfo" => "JobInfo",
         name => name.strip_suffix("Info").unwrap_or(name),
     }
 }

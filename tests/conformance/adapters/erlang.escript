@@ -407,7 +407,11 @@ until(Condition) ->
 manage(Client, #{<<"name">> := Name, <<"arguments">> := Given, <<"placed">> := Placed}) ->
     Taken = [argument(maps:get(Each, Given, undefined)) || Each <- Placed],
     Named = maps:without([<<"options">> | Placed], Given),
-    Options = maps:map(fun(_, Value) -> argument(Value) end, maps:merge(Named, maps:get(<<"options">>, Given, #{}))),
+    Convert = fun
+        (<<"cursor">>, Text) -> Text;
+        (_, Value) -> argument(Value)
+    end,
+    Options = maps:map(Convert, maps:merge(Named, maps:get(<<"options">>, Given, #{}))),
     Function = binary_to_existing_atom(Name),
     case apply(hstreamdb, Function, [Client | Taken] ++ [Options]) of
         ok -> {ok, result(Function, undefined)};

@@ -98,7 +98,7 @@ def given(value):
     if isinstance(value, dict) and "columns" in value:
         return hstreamdb.Schema(value["owner"], [hstreamdb.Column(**given(column)) for column in value["columns"]])
     if isinstance(value, dict):
-        return {name: given(member) for name, member in value.items()}
+        return {name: member if name == "cursor" else given(member) for name, member in value.items()}
     if isinstance(value, list):
         return [given(member) for member in value]
     if isinstance(value, str) and re.fullmatch(r"[0-9]{16,}", value):

@@ -65,6 +65,8 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "create_queue" => |client| client.create_queue("q", Default::default());
         "delete_queue" => |client| client.delete_queue("q", false);
         "check_retention" => |client| client.check_retention();
+        "list_findings" => |client| client.list_findings();
+        "storage_usage" => |client| client.storage_usage(None);
         "list_shard_readers" => |client| client.list_shard_readers();
         "delete_shard_reader" => |client| client.delete_shard_reader("r");
         "read_shard_reader" => |client| client.read_shard_reader("r", 1, Duration::from_millis(50));
@@ -131,6 +133,9 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "subscription_status" => |client| client.subscription_status("c");
         "alter_subscription" => |client| client.alter_subscription("c", AlterSubscriptionOptions::new().ack_timeout_secs(1));
         "seek_subscription" => |client| client.seek_subscription("c", Offset::Latest, false);
+        "list_jobs" => |client| client.list_jobs("c", Default::default());
+        "cancel_job" => |client| client.cancel_job("c", "1-2-3".parse().unwrap());
+        "retry_job" => |client| client.retry_job("c", "1-2-3".parse().unwrap());
         "redrive_subscription" => |client| client.redrive_subscription("c");
         "subscription_policy" => |client| client.subscription_policy("c");
         "list_consumers" => |client| client.list_consumers("c");

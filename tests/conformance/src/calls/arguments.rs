@@ -33,6 +33,7 @@ fn value(kind: ArgumentKind, name: &str, node: &str) -> Result<Value> {
         ArgumentKind::TextList => Stat::ALL.iter().take(2).map(|stat| stat.name()).collect(),
         ArgumentKind::Word(words) => words.last().copied().into(),
         ArgumentKind::Offset => "latest".into(),
+        ArgumentKind::RecordId => format!("{ID}-8-9").into(),
         ArgumentKind::RecordIds => json!([format!("{ID}-8-9"), "7-8-9"]),
         ArgumentKind::Seconds => json!([60]),
         ArgumentKind::Node => node.into(),

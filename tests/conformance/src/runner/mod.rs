@@ -60,6 +60,7 @@ pub async fn run(
         appended: 0,
         started: Vec::new(),
         times: HashMap::new(),
+        last_answer: Value::Null,
         within: if hopeless { BROKEN_RECEIVE_TIMEOUT } else { HANG_TIMEOUT },
     };
     run.connect().await?;
@@ -85,6 +86,8 @@ struct Run {
     appended: usize,
     started: Vec<(String, Vec<u8>)>,
     times: HashMap<String, u64>,
+    /// The last answer that was checked.
+    last_answer: Value,
     within: Duration,
 }
 
@@ -298,6 +301,7 @@ impl Run {
             let is_short = answer.contains_key("short");
             let answer = Value::Object(answer);
             if expect::holds(&answer, expected, is_short) {
+                self.last_answer = answer;
                 return Ok(());
             }
             ensure!(eventually && Instant::now() < end, "the answer is {answer}, not {expected}");
@@ -345,6 +349,10 @@ impl Run {
     async fn filled(&self, value: &Value) -> Result<Value> {
         Ok(match value {
             Value::String(text) if text == "$timeout" => json!(self.within.as_secs() * 1000),
+            Value::String(text) if text.starts_with("$answer") => {
+                let found = self.last_answer.pointer(&text.replacen('$', "/", 1));
+                found.cloned().ok_or_else(|| anyhow::anyhow!("{text} is not in {}", self.last_answer))?
+            }
             Value::String(text) if text.starts_with('$') => self.meaning(text).await?,
             Value::Array(items) => {
                 let mut filled = Vec::with_capacity(items.len());
