@@ -2,9 +2,10 @@
 
 use super::listing::Page;
 use super::{
-    charts, connectors, lineage, log_tail, overview, previews, queries, records, search, store, streams,
-    subscriptions, tables,
+    charts, connectors, lineage, log_tail, overview, previews, queries, queues, records, search, store,
+    streams, subscriptions, tables,
 };
+use crate::http::rest::findings;
 use std::collections::BTreeMap;
 use std::path::Path;
 use ts_rs::{Config, TS, TypeVisitor};
@@ -58,10 +59,15 @@ fn generated() -> String {
     all.visit::<previews::TrimPreview>();
     all.visit::<Page<queries::Row>>();
     all.visit::<queries::Detail>();
+    all.visit::<queues::List>();
+    all.visit::<queues::DeadLetterGroup>();
+    all.visit::<crate::http::rest::jobs::JobPage>();
     all.visit::<records::Newest>();
     all.visit::<records::Detail>();
     all.visit::<search::Found>();
     all.visit::<store::Store>();
+    all.visit::<findings::Findings>();
+    all.visit::<findings::StorageUsage>();
     all.visit::<streams::List>();
     all.visit::<streams::Detail>();
     all.visit::<Page<subscriptions::Row>>();

@@ -11,7 +11,7 @@
 //! | `view` | the inputs that most endpoints need |
 //! | `listing` | filtering, sorting and pagination |
 //! | `log_tail` | the tail of a connector's log |
-//! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `tables`, `lineage`, `records`, `store` | the endpoints of each view |
+//! | `overview`, `streams`, `subscriptions`, `queues`, `connectors`, `queries`, `tables`, `lineage`, `records`, `store` | the endpoints of each view |
 //! | `holders`, `lost_records` | the holders of a stream; the records that a reader has lost |
 //! | `columns` | the declared columns of a stream or a table |
 //! | `search` | finds records by time and key |
@@ -36,6 +36,7 @@ mod overview;
 mod page;
 mod previews;
 mod queries;
+mod queues;
 mod records;
 mod sampler;
 mod samples;
@@ -85,6 +86,8 @@ pub(super) fn routes(context: &HttpContext) -> Router<HttpContext> {
         .route("/console/subscriptions/{id}", get(subscriptions::show))
         .route("/console/subscriptions/{id}/charts", get(charts::subscription))
         .route("/console/subscriptions/{id}/seek-preview", get(previews::seek))
+        .route("/console/queues", get(queues::list))
+        .route("/console/queues/{name}/reasons", get(queues::reasons))
         .route("/console/connectors", get(connectors::list))
         .route("/console/connectors/{name}", get(connectors::show))
         .route("/console/connectors/{name}/log", get(log_tail::show))

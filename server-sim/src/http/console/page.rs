@@ -35,13 +35,13 @@ macro_rules! files {
 const FILES: &[File] = files! {
     "image/svg+xml": "icon.svg";
     "text/plain; charset=utf-8": "uplot/LICENSE";
-    "text/css; charset=utf-8": "console.css" "forms.css" "charts.css" "lineage.css" "uplot/uPlot.min.css";
+    "text/css; charset=utf-8": "console.css" "forms.css" "charts.css" "lineage.css" "queues.css" "uplot/uPlot.min.css";
     "text/javascript; charset=utf-8":
         "main.js" "address.js" "server.js" "elements.js" "text.js" "table.js" "json.js" "dialog.js" "fields.js"
         "charts.js" "uplot/uPlot.iife.min.js" "overview.js" "store.js" "streams.js" "stream_actions.js" "records.js"
         "search.js" "subscriptions.js" "subscription_actions.js" "connectors.js" "queries.js" "sql.js" "statement.js"
         "queue_actions.js" "tables.js" "table_rows.js" "columns.js" "results.js" "status.js" "lineage.js" "layout.js"
-        "listing.js" "holds.js" "edition.js";
+        "listing.js" "holds.js" "edition.js" "queues.js" "jobs.js" "findings.js" "storage.js";
 };
 
 pub(super) fn routes() -> Router<HttpContext> {

@@ -10,7 +10,6 @@ use crate::http::problem::Problem;
 use crate::node_state::resources::Resources;
 use crate::records::content::Content;
 use crate::records::decoder::Unpacked;
-use crate::records::labels::write_plain;
 use crate::shard_tail::{largest, newest as newest_batches};
 use crate::store::{LogStore, ReadLimits, ShardId, StoreError, StoredBatch};
 use axum::extract::{Path, Query, State};
@@ -18,6 +17,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use hstream_records::internal::{preview, shorten};
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
@@ -36,10 +36,6 @@ const MAX_LIST_BYTES: usize = 8 << 20;
 /// Maximum payload bytes shown in a list, and for a single record.
 pub(super) const MAX_PREVIEW_BYTES: usize = 1024;
 const MAX_DETAIL_BYTES: usize = 1 << 20;
-/// Maximum ratio between the sizes of a labelled and a plain value.
-const MAX_LABEL_EXPANSION: usize = 16;
-/// Maximum bytes of binary data shown.
-const MAX_BINARY_BYTES: usize = 4096;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -275,11 +271,13 @@ pub(super) fn describe(id: RecordId, time_ms: u64, encoded: &[u8], limit: usize)
     let HStreamRecord { header, payload } = HStreamRecord::decode(encoded).unwrap_or_default();
     let header = header.unwrap_or_default();
     let mut scratch = Vec::new();
-    let (kind, (text, is_cut)) = match Content::read(encoded, &mut scratch) {
-        Content::Object(text) => (Kind::Json, shorten_plain(text, limit)),
-        Content::Text(text) => (Kind::Text, shorten(text, limit)),
-        Content::Binary(bytes) => (Kind::Binary, digits(bytes, limit.min(MAX_BINARY_BYTES))),
+    let content = Content::read(encoded, &mut scratch);
+    let kind = match content {
+        Content::Object(_) => Kind::Json,
+        Content::Text(_) => Kind::Text,
+        Content::Binary(_) => Kind::Binary,
     };
+    let (text, is_cut) = preview(content, limit);
     let attributes = header.attributes.into_iter().map(|(name, value)| (name, shorten(&value, limit).0));
     Record {
         id: id.to_string(),
@@ -293,27 +291,6 @@ pub(super) fn describe(id: RecordId, time_ms: u64, encoded: &[u8], limit: usize)
     }
 }
 
-/// Like [`shorten`], with plain values instead of type labels.
-fn shorten_plain(json: &str, limit: usize) -> (String, bool) {
-    // Labels shrink, so a longer prefix is converted.
-    let (prefix, is_cut) = shorten(json, limit.saturating_mul(MAX_LABEL_EXPANSION));
-    let mut plain = String::new();
-    write_plain(&prefix, &mut plain);
-    let (text, is_longer) = shorten(&plain, limit);
-    (text, is_cut || is_longer)
-}
-
-/// Truncates a text to `limit` bytes, and returns whether it was longer.
-fn shorten(text: &str, limit: usize) -> (String, bool) {
-    let end = text.floor_char_boundary(limit);
-    (text.get(..end).unwrap_or_default().to_owned(), end < text.len())
-}
-
-fn digits(bytes: &[u8], limit: usize) -> (String, bool) {
-    let shown = bytes.iter().take(limit).map(|byte| format!("{byte:02x}"));
-    (shown.collect::<Vec<_>>().join(" "), bytes.len() > limit)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -324,8 +301,11 @@ mod tests {
     #[test]
     fn sql_values_are_shown_without_their_labels() {
         let json = r#"{"n":{"$numberLong":"7"},"day":{"$date":"2026-01-05"},"x":1.50}"#;
-        assert_eq!(shorten_plain(json, 40), (r#"{"n":7,"day":"2026-01-05","x":1.50}"#.to_owned(), false));
-        assert_eq!(shorten_plain(json, 6), (r#"{"n":7"#.to_owned(), true));
+        assert_eq!(
+            preview(Content::Object(json), 40),
+            (r#"{"n":7,"day":"2026-01-05","x":1.50}"#.to_owned(), false)
+        );
+        assert_eq!(preview(Content::Object(json), 6), (r#"{"n":7"#.to_owned(), true));
     }
 
     fn stored(payloads: &[&[u8]], declared_count: u32) -> StoredBatch {
@@ -370,7 +350,7 @@ mod tests {
             (2 * MAX_PREVIEW_BYTES, MAX_PREVIEW_BYTES, true, "k")
         );
         assert_eq!(shorten("é", 1), (String::new(), true));
-        assert_eq!(digits(&[1, 2, 3], 2), ("01 02".to_owned(), true));
+        assert_eq!(preview(Content::Binary(&[1, 2, 3]), 2), ("01 02".to_owned(), true));
     }
 
     #[test]

@@ -11,7 +11,7 @@ export CHROMIUM
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 node --test --test-timeout=300000 --test-reporter=spec --test-reporter-destination=stdout \
-    --test-reporter=tap --test-reporter-destination="$out" page.test.mjs actions.test.mjs proxy.test.mjs
+    --test-reporter=tap --test-reporter-destination="$out" page.test.mjs actions.test.mjs queues.test.mjs proxy.test.mjs
 status=$?
 count() { sed -n "s/^# $1 \([0-9][0-9]*\)$/\1/p" "$out" | tail -n 1; }
 passed=$(count pass)

@@ -1,21 +1,5 @@
 // Types of the JSON responses. `cargo test -p hstream-server --lib console::answers` generates this file.
 
-export type Alert = {
-  name: string
-  why: string
-  records: number
-  since_ms: number | null
-  is_estimate: boolean
-}
-
-/**
- * The number of alerts of one kind, and the most severe ones.
- */
-export type Alerts = {
-  total: number
-  first: Array<Alert>
-}
-
 /**
  * Series with one value for each time. Unknown values are `null`.
  */
@@ -124,6 +108,17 @@ export type Consumer = {
 }
 
 /**
+ * The dead letters with one reason.
+ */
+export type DeadLetterGroup = {
+  /**
+   * Empty for those without one.
+   */
+  reason: string
+  jobs: number
+}
+
+/**
  * The subscriptions and queries that have a stream as their dead-letter stream, as one caller sees them.
  */
 export type DeadLetterUsers = {
@@ -160,6 +155,58 @@ export type DropReason = {
   why: string
 }
 
+/**
+ * A condition that needs an operator.
+ */
+export type Finding = {
+  /**
+   * A stable name, such as `store_full`. Later releases may add others.
+   */
+  code: string
+  /**
+   * `critical`, `error` or `warning`.
+   */
+  severity: string
+  /**
+   * `cluster`, `store`, `node`, `peer`, `stream`, `subscription`, `table`, `view`, `query` or `connector`.
+   */
+  subject_kind: string
+  /**
+   * Empty for the cluster and the store, and if the token may not see the subject.
+   */
+  subject: string
+  /**
+   * The condition, as text for people.
+   */
+  text: string
+  /**
+   * What to do, and what is lost by it.
+   */
+  remedy: string
+  /**
+   * A shell command for the first step of the remedy.
+   */
+  command: string | null
+  /**
+   * The number of affected records.
+   */
+  records: number | null
+  /**
+   * The affected space in the store, with all replicas.
+   */
+  bytes: number | null
+}
+
+/**
+ * The findings of the whole cluster that the token may see.
+ */
+export type Findings = {
+  /**
+   * The most severe first.
+   */
+  findings: Array<Finding>
+}
+
 export type Found = {
   records: Array<Record>
   /**
@@ -174,6 +221,64 @@ export type Found = {
    * The position in each shard that has not ended. Empty at the end of the search.
    */
   next: Array<string>
+}
+
+/**
+ * A job. Its key, preview and reason need the right to read its stream.
+ */
+export type JobInfo = {
+  id: string
+  /**
+   * For a dead or retried job, the id that its append returned.
+   */
+  original_id: string | null
+  /**
+   * `waiting`, `held_back`, `rejected`, `scheduled`, `delayed`, `sent`, `started`, `cancelled` or `dead`.
+   */
+  stage: string
+  /**
+   * The first 256 bytes of its key.
+   */
+  key: string | null
+  /**
+   * The first KiB of its payload as text. Binary data is in hexadecimal.
+   */
+  payload_preview: string | null
+  payload_bytes: number
+  /**
+   * Number of attempts that have begun.
+   */
+  attempts: number
+  /**
+   * When it was appended, retried or dead-lettered.
+   */
+  append_time: string | null
+  /**
+   * Its delivery time, or the end of its delay.
+   */
+  due_time: string | null
+  /**
+   * The attached consumer that has it.
+   */
+  worker: string | null
+  /**
+   * Why it became a dead letter.
+   */
+  reason: string | null
+}
+
+/**
+ * A part of a list of jobs.
+ */
+export type JobPage = {
+  /**
+   * In the order of their ids.
+   */
+  jobs: Array<JobInfo>
+  /**
+   * Null at the end of the list. Even an empty page can have one.
+   */
+  next_cursor: string | null
 }
 
 export type Lineage = {
@@ -196,14 +301,6 @@ export type LogTail = {
 export type LostRecords = {
   records: number
   is_lower_bound: boolean
-}
-
-/**
- * A notice about under-replicated streams.
- */
-export type MissingReplicas = {
-  is_reachable: boolean
-  text: string
 }
 
 export type Newest = {
@@ -289,18 +386,6 @@ export type Overview = {
   connectors: number | null
   queries: number | null
   traffic: Traffic
-  missing_copies: Array<MissingReplicas>
-  failed_connectors: Alerts
-  /**
-   * Other connectors with a wrong table, a warning or a request that keeps failing.
-   */
-  troubled_connectors: Alerts
-  failed_queries: Alerts
-  /**
-   * Running queries with an old unread record.
-   */
-  slow_queries: Alerts
-  waiting_subscriptions: Alerts
 }
 
 /**
@@ -318,6 +403,28 @@ export type Page<R> = {
    * Whether the caller's token may hide further rows.
    */
   is_restricted: boolean
+}
+
+/**
+ * A reader that holds records.
+ */
+export type PartHolder = {
+  /**
+   * `subscription`, `table`, `view`, `query` or `connector`.
+   */
+  kind: string
+  /**
+   * Null if the token may not see the reader.
+   */
+  name: string | null
+  /**
+   * Records that the reader has not durably processed.
+   */
+  records: number
+  /**
+   * Size of the records that it holds.
+   */
+  bytes: number
 }
 
 export type Peer = {
@@ -416,6 +523,31 @@ export type QueryDetail = {
   results: number
   dropped: number
   held_bytes: number
+}
+
+export type Queue = {
+  name: string
+  is_paused: boolean
+  /**
+   * Finished jobs per second.
+   */
+  acks: number
+  status: SubscriptionStatus | null
+}
+
+export type QueueList = {
+  can_create: boolean
+  /**
+   * Number of rows that match the filter.
+   */
+  total: number
+  page: number
+  pages: number
+  rows: Array<Queue>
+  /**
+   * Whether the caller's token may hide further rows.
+   */
+  is_restricted: boolean
 }
 
 /**
@@ -519,6 +651,69 @@ export type SeekPreview = {
   consumers: number
 }
 
+/**
+ * An object with its streams and hidden logs.
+ */
+export type StorageOwner = {
+  /**
+   * `stream`, `queue`, `subscription`, `table`, `view`, `query` or `connector`. Later releases may add others.
+   */
+  kind: string
+  name: string
+  bytes: number
+  parts: Array<StoragePart>
+}
+
+/**
+ * A stream or a hidden log.
+ */
+export type StoragePart = {
+  /**
+   * Its purpose, such as `records`, `journal` or `change_log`.
+   */
+  role: string
+  /**
+   * Null for a hidden log.
+   */
+  stream_name: string | null
+  bytes: number
+  replicas: number
+  /**
+   * Size of the records that at least one holder has not processed.
+   */
+  held_bytes: number
+  /**
+   * The largest 10 holders.
+   */
+  holders: Array<PartHolder>
+}
+
+/**
+ * The use of the store. All sizes include the replicas.
+ */
+export type StorageUsage = {
+  /**
+   * The size of the log; on NATS, that of the whole account.
+   */
+  used_bytes: number
+  /**
+   * The space that is left for records. Null without a known limit.
+   */
+  free_bytes: number | null
+  /**
+   * The largest 1,000 owners that the token may see, the largest first.
+   */
+  owners: Array<StorageOwner>
+  /**
+   * Metadata, overhead, space that is not reclaimed yet, and owners that are not listed.
+   */
+  other_bytes: number
+  /**
+   * Whether a size is an estimate, or could not be measured in time.
+   */
+  is_estimate: boolean
+}
+
 export type Store = {
   /**
    * Whether the store is on NATS, where `bytes` covers the whole account with all replicas.
@@ -600,6 +795,7 @@ export type StreamHolder = {
   records: number
   bytes: number
   oldest_ms: number | null
+  cause: string | null
 }
 
 export type StreamHolds = {
@@ -751,6 +947,9 @@ export type SubscriptionStatus = {
   reasons: Array<string>
   summary: string
   blocking: SubscriptionBlocker | null
+  crashing: SubscriptionBlocker | null
+  consumers: number
+  rejected: number
   in_flight: number
   waiting: number
   delayed: number

@@ -7,10 +7,12 @@ import { element, fill } from './elements.js'
 import { lineage } from './lineage.js'
 import { condition, overview } from './overview.js'
 import { queries, query } from './queries.js'
+import { queue, queues } from './queues.js'
 import { record } from './records.js'
 import { search } from './search.js'
 import { Refused, ask, reason } from './server.js'
 import { sql } from './sql.js'
+import { storage } from './storage.js'
 import { stream, streams } from './streams.js'
 import { subscription, subscriptions } from './subscriptions.js'
 import { oneTable, tables } from './tables.js'
@@ -65,6 +67,8 @@ function chosen() {
       return part === 'find' ? search(name) : stream(name)
     case 'subscriptions':
       return name === undefined ? subscriptions() : subscription(name)
+    case 'queues':
+      return name === undefined ? queues() : queue(name)
     case 'connectors':
       return name === undefined ? connectors() : connector(name)
     case 'queries':
@@ -73,6 +77,8 @@ function chosen() {
       return name === undefined ? tables() : oneTable(name)
     case 'lineage':
       return lineage()
+    case 'storage':
+      return storage()
     case 'sql':
       return sql()
     case 'records':

@@ -1,13 +1,20 @@
-// Dialogs that create and delete job queues.
+// Dialogs that create, pause, purge and delete job queues.
 
-import { link } from './address.js'
+import { address, link } from './address.js'
 import { dialog } from './dialog.js'
 import { element } from './elements.js'
 import { SECONDS, checkbox, confirmName, field, input, limit, limitOf, select } from './fields.js'
 import { call } from './server.js'
-import { stored } from './text.js'
+import { count, stored } from './text.js'
 
-export function createQueue() {
+/** The most jobs that the workers of a new queue have together. */
+const DEFAULT_WINDOW = 10_000
+
+/** @type {Map<string, number>} that limit for the queues that this page has paused */
+const windows = new Map()
+
+/** @param {string} view where the new queue is shown */
+export function createQueue(view = 'subscriptions') {
   dialog({
     title: 'Create a job queue',
     content: [
@@ -32,7 +39,7 @@ export function createQueue() {
         idempotency_window_secs: limitOf(values, 'window') || undefined,
         offset: values('offset') || undefined,
       })
-      location.assign(link(['subscriptions', name]))
+      location.assign(link([view, name]))
       return ['The queue ', stored(name), ' is ready.', warning === undefined ? null : [' Warning: ', stored(warning)]]
     },
   })
@@ -51,8 +58,67 @@ export function deleteQueue(name) {
     isDestructive: true,
     async submit(values) {
       await call('DELETE', `queues/${encodeURIComponent(name)}?force=${values('force') === 'true'}`)
-      location.assign(link(['subscriptions']))
+      location.assign(link(address().path.slice(0, 1)))
       return ['Deleted the queue ', stored(name), '.']
+    },
+  })
+}
+
+/** @param {import('./answers.js').SubscriptionDetail} queue */
+export function pauseQueue({ id, max_unacked: before }) {
+  dialog({
+    title: ['Pause ', stored(id)],
+    content: [
+      element('p', {}, 'Workers finish the jobs that they have, and receive no others. Appends continue.'),
+      before === DEFAULT_WINDOW
+        ? null
+        : element(
+            'p',
+            { class: 'note' },
+            `This replaces the limit of ${count(before)} jobs at a time. Set it again when you resume.`,
+          ),
+    ],
+    verb: 'Pause',
+    async submit() {
+      await call('PATCH', `subscriptions/${encodeURIComponent(id)}`, { max_unacked_records: 0 })
+      windows.set(id, before)
+      return ['Paused the queue ', stored(id), '.']
+    },
+  })
+}
+
+/** @param {string} name */
+export function resumeQueue(name) {
+  const value = String(windows.get(name) ?? DEFAULT_WINDOW)
+  dialog({
+    title: ['Resume ', stored(name)],
+    content: field(
+      'Most jobs at a time, for all workers',
+      input('window', { type: 'number', min: '1', required: true, value }),
+    ),
+    verb: 'Resume',
+    async submit(values) {
+      await call('PATCH', `subscriptions/${encodeURIComponent(name)}`, {
+        max_unacked_records: Number(values('window')),
+      })
+      return ['Resumed the queue ', stored(name), '.']
+    },
+  })
+}
+
+/** @param {string} name */
+export function purgeQueue(name) {
+  dialog({
+    title: ['Purge ', stored(name)],
+    content: [
+      element('p', {}, 'Discards all waiting, scheduled and running jobs. Dead jobs and retried ones stay.'),
+      confirmName(name),
+    ],
+    verb: 'Purge',
+    isDestructive: true,
+    async submit() {
+      await call('POST', `subscriptions/${encodeURIComponent(name)}/seek`, { to: 'latest', force: true })
+      return ['Purged the queue ', stored(name), '.']
     },
   })
 }
