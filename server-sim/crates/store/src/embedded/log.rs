@@ -225,7 +225,7 @@ impl LogStore for SegmentLog {
     }
 
     fn room(&self, _shard: ShardId, priority: Priority) -> Option<u64> {
-        Space::of(&self.shared).room(priority)
+        Space::recent(&self.shared).room(priority)
     }
 
     fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {

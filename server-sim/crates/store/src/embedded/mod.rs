@@ -196,6 +196,7 @@ async fn open_log(
         housekeeping: Notify::new(),
         retention_changed: Arc::default(),
         copied_bytes: 0.into(),
+        last_free: None.into(),
         start_len: AtomicU64::new(0),
         syncs: sync_times(),
     });

@@ -15,6 +15,7 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Instant;
 use tokio::sync::{Notify, Semaphore};
 
 /// The shared state of a log.
@@ -46,6 +47,8 @@ pub struct Shared {
     pub start_len: AtomicU64,
     /// Size of the output of the running compaction.
     pub copied_bytes: AtomicU64,
+    /// The last reading of the free space, and its time.
+    pub last_free: Mutex<Option<(u64, Instant)>>,
     /// How long the writer's syncs take, in seconds.
     pub syncs: Histogram,
 }

@@ -6,7 +6,9 @@
 use super::shared::Shared;
 use crate::StoreError;
 use crate::condition::Priority;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 /// Segments are smaller by this factor while space is low.
 pub const SMALL_SEGMENT_DIVISOR: u64 = 4;
@@ -16,6 +18,9 @@ const LOW_SEGMENTS: u64 = 2;
 const METADATA_DIVISOR: u64 = 8;
 /// While space is tight, a copy must free this fraction of its input, and this fraction of a full segment.
 const MIN_GAIN_DIVISORS: (u64, u64) = (16, 256);
+/// Readings that can be reused. They are far from full, and of a real disk: a simulated one may get a limit.
+const AMPLE_BYTES: Range<u64> = (1 << 30)..u64::MAX;
+const MAX_READING_AGE: Duration = Duration::from_secs(1);
 
 /// The free space at one moment.
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +38,27 @@ impl Space {
         let max_borrowed = reserve - Priority::Freeing.share_of(reserve) - reserve / METADATA_DIVISOR;
         let borrowed = shared.copied_bytes.load(Ordering::Relaxed).min(max_borrowed);
         let free = shared.disk.free_space().ok().map(|free| free.saturating_add(borrowed));
-        Space { free, reserve, segment: u64::from(shared.options.segment_bytes) }
+        *shared.last_free.lock() = free.map(|free| (free, Instant::now()));
+        Space::with(shared, free)
+    }
+
+    /// Like [`Space::of`], without a system call if the last write has just found ample space.
+    pub fn recent(shared: &Shared) -> Space {
+        let last = *shared.last_free.lock();
+        match last {
+            Some((free, at)) if AMPLE_BYTES.contains(&free) && at.elapsed() < MAX_READING_AGE => {
+                Space::with(shared, Some(free))
+            }
+            _ => Space::of(shared),
+        }
+    }
+
+    fn with(shared: &Shared, free: Option<u64>) -> Space {
+        Space {
+            free,
+            reserve: shared.options.reserve_bytes,
+            segment: u64::from(shared.options.segment_bytes),
+        }
     }
 
     fn kept_from(self, priority: Priority) -> u64 {
