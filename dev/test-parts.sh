@@ -2,7 +2,7 @@
 # The parts of `make test-all`. Each is a function part_NAME, can run alone, and should take at most 20 minutes on two cores,
 # except for `repeats`.
 
-all_parts=(client consumer_simulation server sql sql_engine sql_comparison jetstream connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
+all_parts=(client consumer_simulation server sql sql_engine sql_comparison jetstream full_store connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
 
 # shellcheck source=dev/database-versions.sh
 source dev/database-versions.sh
@@ -78,6 +78,11 @@ part_jetstream() {
     HSTREAM_TEST_STORE=nats rust_suite jetstream "$tests_for_any_store"
     suite failover-jetstream env STORE=nats FAILOVER_ROUNDS="$(size 8 30)" dev/failover.sh
     suite failover-distant-jetstream env STORE=nats FAILOVER_STORE_ROUND_TRIP_MS=20 FAILOVER_ROUNDS="$(size 5 30)" dev/failover.sh
+}
+
+part_full_store() {
+    build
+    suite full-store tests/full_store/test.sh
 }
 
 part_connectors() {

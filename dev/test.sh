@@ -92,6 +92,7 @@ run_test_system() {
     suite failover-jetstream target/debug/failover-jetstream --rounds 3
     suite sql-duckdb tests/sql/test.sh
     suite capture tests/capture/test.sh
+    suite full-store tests/full_store/test.sh
     suite postgresql tests/postgresql/test.sh
     suite guides tests/guides/test.sh --one-language
     suite published tests/compat/python/test.sh

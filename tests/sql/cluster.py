@@ -18,15 +18,23 @@ NODES = 3
 
 
 @contextmanager
+def started_nats(folder: Path, settings: str = "") -> Iterator[str]:
+    """Yields the address of a NATS server with these further settings."""
+    config, log = folder / "nats.conf", folder / "nats.log"
+    config.write_text(f'listen: "127.0.0.1:-1"\nmax_payload: 8MB\njetstream {{ store_dir: "{folder}" }}\n{settings}\n')
+    with log.open("w") as output, subprocess.Popen([NATS, "-c", config], stderr=output) as nats:
+        try:
+            yield poll("NATS to start", lambda: re.search(r"client connections on (\S+)\n", log.read_text()))[1]
+        finally:
+            nats.kill()
+
+
+@contextmanager
 def started_cluster(postgres_ports: Sequence[int] = ()) -> Iterator[list[Server]]:
     """The ids of the nodes count from 1."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory(prefix="hstream-sql-")))
-        config, log = folder / "nats.conf", folder / "nats.log"
-        config.write_text(f'listen: "127.0.0.1:-1"\nmax_payload: 8MB\njetstream {{ store_dir: "{folder}" }}\n')
-        nats = stack.enter_context(subprocess.Popen([NATS, "-c", config], stderr=stack.enter_context(log.open("w"))))
-        stack.callback(nats.kill)
-        address = poll("NATS to start", lambda: re.search(r"client connections on (\S+)\n", log.read_text()))[1]
+        address = stack.enter_context(started_nats(folder))
         ports = [free_port() for _ in range(NODES)]
         shared = ["--store", f"nats://{address}", "--auto-init", "--lease-ms", "4000"]
         shared += ["--seed-nodes", ",".join(f"127.0.0.1:{port}" for port in ports)]
