@@ -170,7 +170,30 @@ impl Access {
         Ok(self.node.as_server())
     }
 
-    /// Checks a right on the stream of a subscription. `read-only` does not count as [`Right::Read`] here.
+    /// Checks the right to receive and settle the records of a stream's subscriptions.
+    ///
+    /// # Errors
+    /// [`Class::PermissionDenied`].
+    pub(crate) fn fetching(&self, stream: &str) -> Result<&Resources> {
+        match self.caller.rights().allow_fetching(&StreamPattern::One(stream.to_owned())) {
+            true => Ok(self.node.as_server()),
+            false => self.consuming(stream),
+        }
+    }
+
+    /// Like [`Access::fetching`], for the stream of a subscription.
+    ///
+    /// # Errors
+    /// As [`Access::subscription`].
+    pub(crate) fn fetching_from(&self, id: &str) -> Result<&Resources> {
+        let resources = self.node.as_server();
+        match self.caller.rights().allow_fetching(&ALL_STREAMS) {
+            true => Ok(resources),
+            false => self.fetching(&resources.subscriptions.get(id)?.stream_name),
+        }
+    }
+
+    /// Checks a right on the stream of a subscription. `read-only` and `read-ack` do not count as [`Right::Read`] here.
     ///
     /// # Errors
     /// [`Class::PermissionDenied`]; [`Class::SubscriptionNotFound`], unless the caller has the right on all

@@ -48,3 +48,38 @@ async fn only_the_first_creation_needs_rights_and_a_changed_queue_gives_warnings
     assert_eq!(call("owner", Method::GET, "/v1/streams", Value::Null).await.1, json!([]));
     node.shutdown(Duration::from_secs(5)).await;
 }
+
+#[tokio::test]
+async fn read_ack_consumes_and_changes_nothing_else() {
+    let dir = tempfile::tempdir().unwrap();
+    let tokens = Tokens::new(
+        ["owner", "worker read-ack:q* write:q*", "other read-ack:r read-only:q"].map(str::to_owned),
+    );
+    let node = start_node(NodeConfig { tokens, ..with_http(dir.path()) }).await.unwrap();
+    let address = node.http_address().unwrap();
+    let post = async |token, path, body| call_as(address, token, Method::POST, path, body).await;
+    for token in ["owner", "worker"] {
+        assert_eq!(post(token, "/v1/queues", json!({"name": "q"})).await.0, 200);
+    }
+    post("owner", "/v1/streams/q", json!({"data": 1})).await;
+    assert_eq!(post("other", "/v1/subscriptions/q/fetch", json!({})).await.0, 403);
+    let (_, fetched) = post("worker", "/v1/subscriptions/q/fetch", json!({"wait_ms": 60_000})).await;
+    for (token, status) in [("other", 403), ("worker", 200)] {
+        assert_eq!(
+            post(token, "/v1/subscriptions/q/ack", json!({"lease": fetched["lease"]})).await.0,
+            status
+        );
+    }
+    for (method, path, body) in [
+        (Method::POST, "/v1/subscriptions", json!({"subscription_id": "new", "stream_name": "q"})),
+        (Method::POST, "/v1/subscriptions/q/seek", json!({"to": "latest"})),
+        (Method::POST, "/v1/subscriptions/q/redrive", json!({})),
+        (Method::PATCH, "/v1/subscriptions/q", json!({"hold_records": false})),
+        (Method::DELETE, "/v1/subscriptions/q", Value::Null),
+        (Method::DELETE, "/v1/queues/q", Value::Null),
+    ] {
+        let (status, problem) = call_as(address, "worker", method, path, body).await;
+        assert_eq!(status, 403, "{path}: {problem}");
+    }
+    node.shutdown(Duration::from_secs(5)).await;
+}

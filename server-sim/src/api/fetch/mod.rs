@@ -9,7 +9,6 @@ mod relay;
 pub(super) use call::Responses;
 
 use super::response_encoder::encoded;
-use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::ServerError;
 use crate::node_state::access::Access;
@@ -36,9 +35,9 @@ pub(super) async fn fetch(
     let id = call.first.subscription_id.clone();
     // The first message may arrive long after the token was accepted.
     let node = &node.current().map_err(status)?;
-    let stream = node.subscription(Right::Read, &id).and_then(|resources| resources.subscriptions.get(&id));
+    let stream = node.fetching_from(&id).and_then(|resources| resources.subscriptions.get(&id));
     let stream = stream.map_err(status)?.stream_name.clone();
-    let revoked = node.revoked(move |node| node.consuming(&stream).map(drop)).boxed().shared();
+    let revoked = node.revoked(move |node| node.fetching(&stream).map(drop)).boxed().shared();
     call.rest = call.rest.take_until(revoked.clone()).boxed();
     Ok(encoded(route(node, call).await?.map(|responses| until_revoked(responses, revoked))))
 }
@@ -55,7 +54,7 @@ async fn route(node: &Access, call: Call) -> Result<Response<Responses>, Status>
     let id = &call.first.subscription_id;
     // Check existence first: every node knows it, whereas finding the owner may wait until this node is
     // ready.
-    let Resources { subscriptions, .. } = node.subscription(Right::Read, id).map_err(status)?;
+    let Resources { subscriptions, .. } = node.fetching_from(id).map_err(status)?;
     subscriptions.get(id).map_err(status)?;
     placement::owner(node, Kind::Subscription, id).await.map_err(status)?;
     match subscriptions.serve(id, Claiming::IfPlacedHere).await {
@@ -73,7 +72,7 @@ pub(super) async fn fetch_forwarded(
 ) -> Result<Response<Responses>, Status> {
     let call = Call::begin(request).await?;
     let id = &call.first.subscription_id;
-    let Resources { subscriptions, .. } = node.subscription(Right::Read, id).map_err(status)?;
+    let Resources { subscriptions, .. } = node.fetching_from(id).map_err(status)?;
     match subscriptions.serve(id, Claiming::Anyhow).await {
         Ok(serving) => call.answer(node, serving).await.map(encoded),
         Err(NotServed::Elsewhere(owner)) => {

@@ -121,10 +121,11 @@ impl Principal {
             return Ok(());
         }
         self.check_all(Right::Read, streams)?;
-        let text = format!(
-            "{} has the right read-only on {streams}; subscriptions and polled readers need read",
-            self.name
-        );
+        let (right, limit) = match self.rights.allow_fetching(streams) {
+            true => ("read-ack", "it only consumes from existing subscriptions, and this call needs read"),
+            false => ("read-only", "subscriptions and polled readers need read, or read-ack to consume"),
+        };
+        let text = format!("{} has the right {right} on {streams}; {limit}", self.name);
         Err(ServerError::new(Class::PermissionDenied, text))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Rights are written as words: `read`, `write:clicks`, `manage:orders-*,returns-*`, or `all` for everything. The word
 //! `connectors` allows the included connectors, and concerns no stream. `read-only` is `read` without subscriptions and
-//! polled readers, whose positions other clients share.
+//! polled readers, whose positions other clients share. `read-ack` adds consuming from existing subscriptions.
 
 use hstreamdb_proto::parse::name;
 use std::fmt;
@@ -55,11 +55,13 @@ enum Grant {
     Whole(Right),
     /// [`Right::Read`] for records and rows alone.
     ReadOnly,
+    /// Also receiving and settling the records of existing subscriptions.
+    ReadAck,
 }
 
 impl Grant {
     fn all() -> impl Iterator<Item = Grant> {
-        Right::ALL.into_iter().map(Grant::Whole).chain([Grant::ReadOnly])
+        Right::ALL.into_iter().map(Grant::Whole).chain([Grant::ReadOnly, Grant::ReadAck])
     }
 
     fn word(self) -> &'static str {
@@ -68,13 +70,14 @@ impl Grant {
             // Earlier releases refuse a word that starts like a right. They could take any other as a part of the
             // token.
             Grant::ReadOnly => "read-only",
+            Grant::ReadAck => "read-ack",
         }
     }
 
     fn includes(self, other: Right) -> bool {
         match self {
             Grant::Whole(right) => right.includes(other),
-            Grant::ReadOnly => Right::Read.includes(other),
+            Grant::ReadOnly | Grant::ReadAck => Right::Read.includes(other),
         }
     }
 }
@@ -136,7 +139,7 @@ impl fmt::Display for StreamPattern {
 pub enum ParseRightError {
     /// The word does not start with a known right.
     #[error(
-        "rights are all, describe, read, read-only, write and manage, as in read:orders-*, and connectors"
+        "rights are all, describe, read, read-ack, read-only, write and manage, as in read:orders-*, and connectors"
     )]
     Word,
     /// The text after the colon is not a list of stream names or prefixes.
@@ -210,6 +213,14 @@ impl Rights {
         self.any(|granted, of| granted == Grant::Whole(Right::Read) && of.hold(names))
     }
 
+    /// Returns whether the existing subscriptions of every stream that matches `names` may be consumed.
+    #[doc(hidden)]
+    pub fn allow_fetching(&self, names: &StreamPattern) -> bool {
+        self.any(|granted, of| {
+            matches!(granted, Grant::Whole(Right::Read) | Grant::ReadAck) && of.hold(names)
+        })
+    }
+
     fn any(&self, holds: impl Fn(Grant, &StreamPattern) -> bool) -> bool {
         self.streams.as_ref().is_none_or(|granted| granted.iter().any(|(right, names)| holds(*right, names)))
     }
@@ -233,11 +244,11 @@ impl Rights {
         known.any(|known| known.eq_ignore_ascii_case(right))
     }
 
-    /// Whether a line starts with `read-only`, which tokens and user names of earlier releases can do too.
-    pub(super) fn starts_with_read_only(line: &str) -> bool {
-        line.split([':', ' ', '\t'])
-            .next()
-            .is_some_and(|word| word.eq_ignore_ascii_case(Grant::ReadOnly.word()))
+    /// Whether a line starts with `read-only` or `read-ack`, as tokens and user names of earlier releases can.
+    pub(super) fn starts_with_limited_read(line: &str) -> bool {
+        line.split([':', ' ', '\t']).next().is_some_and(|word| {
+            [Grant::ReadOnly, Grant::ReadAck].iter().any(|grant| word.eq_ignore_ascii_case(grant.word()))
+        })
     }
 
     /// Whether a word is a right or starts like one, as `readonly` does.
@@ -369,7 +380,7 @@ mod tests {
 
         #[test]
         fn rights_are_read_as_they_are_written(
-            words in proptest::collection::vec("(describe|read|read-only|write|manage)(:[a-c]{1,3}\\*?(,[a-c]{1,3}\\*?){0,2})?", 1..4),
+            words in proptest::collection::vec("(describe|read|read-ack|read-only|write|manage)(:[a-c]{1,3}\\*?(,[a-c]{1,3}\\*?){0,2})?", 1..4),
             name in "[a-c]{1,4}",
         ) {
             let held = rights(&words.join(" ")).unwrap();

@@ -118,7 +118,7 @@ impl Entry {
         let has_rights = rest
             .iter()
             .any(|word| word.starts_with(NAME_PREFIX) || word.contains(':') || Rights::resembles_right(word));
-        if !has_rights && Rights::starts_with_read_only(line) {
+        if !has_rights && Rights::starts_with_limited_read(line) {
             return Err(ParseEntryError::MissingToken);
         }
         // The right to connectors is useless alone, so among ordinary words it stays a part of the token.

@@ -70,7 +70,7 @@ impl TokenFile {
                       write or manage after it",
                 ));
             }
-            if Rights::starts_with_read_only(content) {
+            if Rights::starts_with_limited_read(content) {
                 self.warnings.push(about(&"its first word looks like a right, but is used as the token"));
             }
             self.entries.push(entry);
@@ -97,7 +97,8 @@ mod tests {
             ("longtoken1 read:orders,\n    clicks\n", "line 1: the colon must be followed"),
             ("longtoken1 read:orders\n    clicks\n", "line 2: it is indented"),
             ("longtoken1\nread-only:orders\n", "line 2: the token is missing"),
-            ("longtoken1 readonly\n", "line 1: rights are"),
+            ("longtoken1\nread-ack:orders\n", "line 2: the token is missing"),
+("longtoken1 readonly\n", "line 1: rights are"),
             ("longtoken1 # note\n", "line 1: a comment"),
         ] {
             let why = parse(text).unwrap_err();
