@@ -218,7 +218,10 @@ impl ClusterTransport {
                 first = first.or(outcomes.into_iter().next());
             }
             match first {
-                Some(AnnotatedOutcome { outcome: Some(outcome), duplicates, refused }) => {
+                Some(AnnotatedOutcome { outcome: Some(outcome), duplicates, refused, warning }) => {
+                    if let Some(text) = warning {
+                        self.cluster.warn_once("idempotency window", &text);
+                    }
                     Ok((outcome, duplicates, refused))
                 }
                 _ => Err(Status::unavailable("the response ended without an outcome for the batch")),

@@ -43,9 +43,21 @@ pub(super) fn append_annotated(
     let append = |node: Access, index, AnnotatedBatch { batch, skipped_sequences }| async move {
         let batch = batch.unwrap_or_default();
         let producer = stamp(&batch);
-        let appended =
-            append::append_annotated(&node, batch.shard_id, batch.records, producer, skipped_sequences);
-        let (outcome, duplicates, refused) = match appended.await {
+        let appended = append::append_annotated(
+            &node,
+            batch.shard_id,
+            batch.records.clone(),
+            producer,
+            skipped_sequences,
+        )
+        .await;
+        let warning = match appended {
+            Ok(AnnotatedAppend::Stored(_)) => {
+                append::key_expiry_warning(&node, batch.shard_id, batch.records)
+            }
+            _ => None,
+        };
+        let (outcome, duplicates, refused) = match appended {
             Ok(AnnotatedAppend::Stored(appended)) => (outcome(index, Ok(appended)), vec![], vec![]),
             Ok(AnnotatedAppend::Duplicates(found)) => {
                 (AppendOutcome { batch: index, ..Default::default() }, found, vec![])
@@ -53,7 +65,7 @@ pub(super) fn append_annotated(
             Ok(AnnotatedAppend::Refused(error, refused)) => (outcome(index, Err(error)), vec![], refused),
             Err(error) => (outcome(index, Err(error)), vec![], vec![]),
         };
-        AnnotatedOutcome { outcome: Some(outcome), duplicates, refused }
+        AnnotatedOutcome { outcome: Some(outcome), duplicates, refused, warning }
     };
     respond(node, request.into_inner().batches, append, MAX_ANNOTATED_PER_MESSAGE, |outcomes| {
         AppendAnnotatedResponse { outcomes }

@@ -11,6 +11,7 @@ use crate::records::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
 use crate::store::{Appended, LogStore, NewBatch, ProducerStamp, ShardId, StoreError};
 use bytes::Bytes;
 use futures::{FutureExt as _, TryFutureExt as _};
+use hstream_store::condition::Priority;
 use hstream_streams::idempotency::{AnnotatedAppend, Placed};
 use hstreamdb_proto::annotations::BatchAnnotations;
 use hstreamdb_proto::api::BatchedRecord;
@@ -45,6 +46,21 @@ pub(crate) async fn append(
     .await
 }
 
+/// Like [`append`], for the rows of a statement, which may use a share of the store's reserve.
+pub(crate) async fn append_rows(
+    node: &Access,
+    shard: ShardId,
+    records: Bytes,
+    priority: Priority,
+) -> Result<Appended> {
+    timed(node, async {
+        let (Resources { log, .. }, batch, entry) = admit(node, shard, Some(records), None, false).await?;
+        let attempt = || log.append_if(shard, batch.clone(), priority.into()).err_into();
+        entry.finish_here(store(node, &**log, shard, false, attempt).await)
+    })
+    .await
+}
+
 /// Like [`append`], for a batch that may have annotations.
 pub(crate) async fn append_annotated(
     node: &Access,
@@ -60,6 +76,13 @@ pub(crate) async fn append_annotated(
         entry.finish_here(store(node, &**log, shard, batch.producer.is_some(), attempt).await)
     })
     .await
+}
+
+/// Returns a warning if the stream forgets an idempotency key of a stored batch before its record is due.
+pub(crate) fn key_expiry_warning(node: &Access, shard: ShardId, records: Bytes) -> Option<String> {
+    let annotations = BatchAnnotations::decode(records).ok().filter(|found| !found.due_ms.is_empty())?;
+    let streams = &node.as_server().streams;
+    streams.key_expiry_warning(&*streams.by_shard(shard)?, annotations.digests(), &annotations.due_ms)
 }
 
 /// Like [`append`], for a batch that the server has built. Omits its duplicates, and returns the outcome of each

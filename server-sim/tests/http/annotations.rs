@@ -107,3 +107,19 @@ async fn records_wait_for_their_own_time_or_that_of_the_request() {
     poll("two records wait", async || status().await["scheduled_records"] == 2).await;
     node.shutdown(Duration::from_secs(5)).await;
 }
+
+#[tokio::test]
+async fn a_key_that_expires_before_its_record_is_due_gives_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let safe =
+        json!([{"data": 1, "delay_ms": 600_001}, {"data": 2, "delay_ms": 600_000, "idempotency_key": "a"}]);
+    let (status, stored) = post(&node, "/records", &[], safe).await;
+    assert_eq!((status, stored.get("warning")), (200, None));
+    for path in ["", "/records"] {
+        let (_, stored) =
+            post(&node, path, &[], json!({"data": 3, "delay_ms": 600_001, "idempotency_key": "b"})).await;
+        assert!(stored["warning"].as_str().unwrap().contains("only 600 s"), "{stored}");
+    }
+    node.shutdown(Duration::from_secs(5)).await;
+}

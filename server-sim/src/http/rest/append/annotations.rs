@@ -42,7 +42,7 @@ pub(super) struct AppendHeaders {
 /// A record's entries in the annotations of its batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Annotations {
-    digest: Digest,
+    pub(super) digest: Digest,
     /// 0 for none, a positive Unix time, or a negated delay.
     pub(super) due_ms: i64,
 }

@@ -72,6 +72,7 @@ pub(super) struct Batches {
     spans: BTreeMap<ShardId, (RecordId, RecordId)>,
     /// `None` if the number of records is unbounded.
     ids: Option<Ids>,
+    warning: Option<String>,
 }
 
 /// Restores the request order of record ids, because batches are stored in any order.
@@ -123,6 +124,7 @@ impl Batches {
             duplicates: 0,
             spans,
             ids,
+            warning: None,
         })
     }
 
@@ -181,7 +183,7 @@ impl Batches {
     async fn admit(
         &mut self,
         line: u64,
-        Annotations { due_ms, .. }: Annotations,
+        Annotations { digest, due_ms }: Annotations,
     ) -> Result<(), AppendFailure> {
         if self.annotations.is_none() {
             // The earlier batches have no room for annotations.
@@ -193,6 +195,10 @@ impl Batches {
             && let Err(refusal) = self.node.as_server().streams.check_schedule(&self.stream, &[due_ms])
         {
             return self.refuse_line(line, refusal.error).await;
+        }
+        if due_ms != 0 && self.warning.is_none() {
+            self.warning =
+                self.node.as_server().streams.key_expiry_warning(&self.stream, &[digest], &[due_ms]);
         }
         Ok(())
     }
@@ -326,7 +332,17 @@ impl Batches {
         let (ids, is_duplicate) = self.ids.unwrap_or_default().in_order();
         let duplicates = (self.duplicates > 0).then_some(self.duplicates);
         let is_duplicate = if duplicates.is_some() { is_duplicate } else { Vec::new() };
-        Ok((Stored { stored: self.stored, duplicates, is_duplicate, ids: Vec::new(), shards }, ids))
+        Ok((
+            Stored {
+                stored: self.stored,
+                duplicates,
+                is_duplicate,
+                ids: Vec::new(),
+                shards,
+                warning: self.warning,
+            },
+            ids,
+        ))
     }
 
     /// Stores the records before an invalid line, and reports their number with the error.

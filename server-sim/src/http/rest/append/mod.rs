@@ -44,6 +44,9 @@ struct Appended {
     /// Present and true if the idempotency key was already stored. The id is then that of the original.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_duplicate: bool,
+    /// Present if the stream forgets an idempotency key before its record is due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -79,6 +82,7 @@ async fn append_record(
         rid: Rid { batch_id, batch_index, shard_id },
         id: id.to_string(),
         is_duplicate: stored.duplicates.is_some(),
+        warning: stored.warning,
     }))
 }
 

@@ -24,6 +24,9 @@ pub(super) struct Stored {
     pub(super) ids: Vec<String>,
     /// The first and last record id of each shard.
     pub(super) shards: BTreeMap<String, Span>,
+    /// Present if the stream forgets an idempotency key before its record is due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) warning: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
