@@ -4,6 +4,7 @@ use crate::{
     client::Client,
     cluster::{NodeAddress, Target},
     error::Result,
+    record::RecordId,
     retry::Operation,
     spelling::advice,
     value::{Count, described},
@@ -56,10 +57,16 @@ described! {
         pub name: Option<String>,
         /// Number of records that the reader has not durably processed.
         pub records: u64 as Count,
-        /// Size of those records.
+        /// Size of the records that it holds: these, and the processed ones after the oldest of them.
         pub bytes: u64 as Count,
         /// Append time of the oldest of them, in milliseconds since the Unix epoch.
         pub oldest_ms: Option<i64>,
+        /// A record that is not due yet, if it keeps processed records after it.
+        pub scheduled_record: Option<RecordId>,
+        /// When that record is due, in milliseconds since the Unix epoch.
+        pub scheduled_ms: Option<i64>,
+        /// That condition and its remedy, as text for people.
+        pub cause: Option<String>,
     }
 }
 
@@ -105,6 +112,20 @@ described! {
     }
 }
 
+pub(super) fn holder(holder: wire::StreamHolder) -> StreamHolder {
+    let wire::StreamHolder { kind, name, records, bytes, oldest_ms, scheduled } = holder;
+    StreamHolder {
+        kind,
+        name,
+        records,
+        bytes,
+        oldest_ms,
+        scheduled_record: scheduled.as_ref().and_then(|hold| hold.record_id).map(RecordId::from),
+        scheduled_ms: scheduled.as_ref().map(|hold| hold.due_ms),
+        cause: scheduled.map(|hold| hold.text),
+    }
+}
+
 impl Client {
     /// Returns the size of a stream, its size limit and its holders.
     ///
@@ -121,13 +142,6 @@ impl Client {
                 "Holds are neither listed nor in force, because the node at {node} runs a release before 0.8."
             ));
         }
-        let holder = |wire::StreamHolder { kind, name, records, bytes, oldest_ms }| StreamHolder {
-            kind,
-            name,
-            records,
-            bytes,
-            oldest_ms,
-        };
         Ok(StreamStorage {
             bytes: storage.bytes,
             records: storage.records,

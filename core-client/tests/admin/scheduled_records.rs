@@ -149,3 +149,26 @@ async fn a_lookup_finds_the_times_of_waiting_records_also_of_later_appends() {
         assert_eq!(times.of(id).await.unwrap().map(|ms| (ms - appended_ms + 500) / 1000), expected);
     }
 }
+
+#[simulated_test]
+async fn a_hold_counts_only_unprocessed_records_and_names_the_scheduled_one() {
+    let (_node, client) = queue(SubscriptionOptions::new().hold_records(true)).await;
+    let (id, consumer) = (append(&client, 90).await.unwrap(), client.consumer("sub").start().await.unwrap());
+    for _ in 0..3 {
+        append(&client, 0).await.unwrap();
+        consumer.ack(receive(&consumer).await.ids()).unwrap();
+    }
+    consumer.stop(WAIT_TIMEOUT).await.unwrap();
+    let refusal = client.trim_stream("s", Offset::Latest).await.unwrap_err().to_string();
+    for part in ["(1 unprocessed)", &format!("Record {id} is scheduled"), "3 processed records"] {
+        assert!(refusal.contains(part), "{refusal}");
+    }
+    append(&client, 0).await.unwrap();
+    let due_ms = client.subscription_status("sub").await.unwrap().next_scheduled_ms;
+    let holder = async || client.stream_storage("s").await.unwrap().holders.remove(0);
+    let before = holder().await;
+    assert_eq!((before.records, before.scheduled_record, before.scheduled_ms), (2, Some(id), due_ms));
+    sleep(90 * SECOND).await;
+    let due = holder().await;
+    assert_eq!((due.records, due.cause), (2, None));
+}

@@ -29,6 +29,7 @@ struct StreamHolder {
     records: u64,
     bytes: u64,
     oldest_ms: Option<i64>,
+    cause: Option<String>,
 }
 
 /// Returns the holds with the caller's rights, unless the call fails or is slow.
@@ -36,12 +37,13 @@ pub(super) async fn holds_of(calls: &Calls, stream: &str) -> Option<StreamHolds>
     let call = calls.manage(wire::GetStreamStorageRequest { stream_name: stream.to_owned() });
     let mut storage = tokio::time::timeout(HOLDS_TIMEOUT, call).await.ok()?.ok()?;
     storage.holders.sort_by_key(|holder| Reverse(holder.bytes));
-    let holder = |wire::StreamHolder { kind, name, records, bytes, oldest_ms }| StreamHolder {
+    let holder = |wire::StreamHolder { kind, name, records, bytes, oldest_ms, scheduled }| StreamHolder {
         kind,
         name,
         records,
         bytes,
         oldest_ms,
+        cause: scheduled.map(|hold| hold.text),
     };
     Some(StreamHolds {
         total: storage.holders.len(),

@@ -30,7 +30,7 @@ impl Sizes {
                 if !held.contains(&stream.id) {
                     return None;
                 }
-                tokio::time::timeout(HOLDS_TIMEOUT, streams.holds(&stream)).await.ok()?.ok()
+                tokio::time::timeout(HOLDS_TIMEOUT, streams.held_totals(&stream)).await.ok()?.ok()
             };
             let (storage, holds) = tokio::join!(streams.storage(&stream), holds);
             Some((stream, storage.ok()?, holds))
@@ -68,7 +68,7 @@ pub(super) fn write(node: &NodeContext, Sizes(sizes): &Sizes, page: &mut Page<'_
     )?;
     page.gauges(
         "hstream_stream_held_bytes",
-        "Size of the records that the holders of a stream have not processed.",
+        "Size of the records that the holders of a stream keep.",
         sizes.iter().filter_map(|(stream, _, holds)| {
             Some(([("stream", stream.name.as_str())], holds.as_ref()?.held_bytes))
         }),

@@ -51,11 +51,18 @@ struct StreamHolder {
     name: Option<String>,
     /// Records that the reader has not durably processed.
     records: u64,
-    /// Their size.
+    /// The size of the records that it holds: these, and the processed ones after the oldest of them.
     bytes: u64,
     /// The append time of the oldest of them.
     #[schema(format = DateTime)]
     oldest_time: Option<String>,
+    /// A record that is not due yet, if it keeps processed records after it.
+    scheduled_record: Option<String>,
+    /// When that record is due.
+    #[schema(format = DateTime)]
+    scheduled_time: Option<String>,
+    /// That condition and its remedy, as text for people.
+    cause: Option<String>,
 }
 
 /// Returns the size of a stream, its size limit and its holders.
@@ -66,12 +73,15 @@ async fn stream_storage(
     PathParams(stream_name): PathParams<String>,
 ) -> Result<Json<StreamStorage>, Problem> {
     let storage = calls.manage(wire::GetStreamStorageRequest { stream_name: stream_name.clone() }).await?;
-    let holder = |wire::StreamHolder { kind, name, records, bytes, oldest_ms }| StreamHolder {
+    let holder = |wire::StreamHolder { kind, name, records, bytes, oldest_ms, scheduled }| StreamHolder {
         kind,
         name,
         records,
         bytes,
         oldest_time: oldest_ms.and_then(time),
+        scheduled_record: scheduled.as_ref().and_then(|hold| hold.record_id).map(|id| id.to_string()),
+        scheduled_time: scheduled.as_ref().and_then(|hold| time(hold.due_ms)),
+        cause: scheduled.map(|hold| hold.text),
     };
     Ok(Json(StreamStorage {
         stream_name,

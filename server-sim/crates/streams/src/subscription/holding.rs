@@ -5,13 +5,19 @@ use super::entries::Entry;
 use super::lag::progress;
 use super::live::read_checkpoints;
 use super::registry::Subscriptions;
+use super::schedule::Rank;
 use super::serving::Serving;
 use super::settings_keys::{self, HOLDS};
+use super::snapshot::Snapshot;
+use super::state::Progress;
 use crate::error::Result;
-use crate::stream::holds::{Positions, ReadCursor, Reader, ReaderCatalog, ReaderId};
+use crate::stream::holds::{
+    Positions, ReadCursor, Reader, ReaderCatalog, ReaderId, Unprocessed, scheduled_hold,
+};
 use async_trait::async_trait;
 use hstream_cluster::ownership::Kind;
-use hstream_store::Expect;
+use hstream_store::{Expect, concurrently, now_ms};
+use hstreamdb_proto::api::RecordId;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,6 +81,26 @@ impl Subscriptions {
         }
     }
 
+    /// Counts the unprocessed records of one shard, from its stored progress.
+    async fn unprocessed_in(&self, at: Progress, snapshot: Option<&Snapshot>) -> Result<Unprocessed> {
+        let unread = self.log.measure(at.shard, at.delivered).await?.lag.records.saturating_sub(at.begun);
+        let records = unread + at.unacked + at.scheduled.due + at.scheduled.undue;
+        let first_held = self.log.trim_point(at.shard)?.max(at.committed.saturating_add(1));
+        let oldest = snapshot.and_then(|snapshot| {
+            let oldest = snapshot.schedule?.oldest;
+            let is_first =
+                !snapshot.open.iter().any(|open| (first_held..oldest.record.lsn).contains(&open.lsn));
+            (is_first && oldest.record.lsn >= first_held && oldest.due_ms > now_ms()).then_some(oldest)
+        });
+        let Some(Rank { due_ms, record }) = oldest else {
+            return Ok(Unprocessed { records, scheduled: None });
+        };
+        let held = self.log.measure(at.shard, record.lsn.saturating_sub(1)).await?.lag.records;
+        let id = RecordId { shard_id: at.shard, batch_id: record.lsn, batch_index: record.first };
+        let processed = held.saturating_sub(records + u64::from(record.first));
+        Ok(Unprocessed { records, scheduled: (processed > 0).then(|| scheduled_hold(id, due_ms, processed)) })
+    }
+
     fn entry_of(&self, reader: &ReaderId) -> Option<Arc<Entry>> {
         self.entry(&reader.name).ok().filter(|entry| entry.definition().reader_id() == *reader)
     }
@@ -100,6 +126,26 @@ impl ReaderCatalog for Subscriptions {
             |shard| checkpoints.get(&shard).copied().filter(|_| now.incarnation == before.incarnation);
         let shards = progress(&now, |shard| (checkpoint(shard), None));
         Ok(shards.iter().map(|at| (at.shard, (at.committed.saturating_add(1), 0))).collect())
+    }
+
+    async fn unprocessed(&self, reader: &ReaderId) -> Result<Option<Unprocessed>> {
+        let Some(definition) = self.entry_of(reader).map(|entry| entry.definition()) else { return Ok(None) };
+        let mut shards = self.stored_progress(&definition).await?;
+        shards.retain(|at| !self.streams.hides(at.shard));
+        let snapshots = match shards.iter().any(|at| at.scheduled.undue > 0) {
+            true => Snapshot::read(&definition, &*self.meta).await?,
+            false => Default::default(),
+        };
+        let count =
+            |at: Progress| self.unprocessed_in(at, snapshots.get(&at.shard).map(|(snapshot, _)| snapshot));
+        let shards = concurrently::try_all(shards.into_iter().map(count)).await?;
+        Ok(Some(Unprocessed {
+            records: shards.iter().map(|shard| shard.records).sum(),
+            scheduled: shards
+                .into_iter()
+                .filter_map(|shard| shard.scheduled)
+                .max_by_key(|hold| hold.processed_records),
+        }))
     }
 
     async fn read_positions(&self, reader: &ReaderId) -> Result<Positions> {

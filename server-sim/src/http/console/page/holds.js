@@ -36,12 +36,13 @@ export function holders(holds) {
       ? null
       : element('p', {}, tag('warn', 'over the limit'), ` Held records exceed the size limit by ${bytes(excess)}.`),
     notice === null ? null : element('p', {}, tag('warn', 'warning'), ' ', stored(notice)),
+    listed.map(({ cause }) => (cause === null ? null : element('p', {}, stored(cause)))),
     table(
       'Holders',
       [
         { title: 'Name', cell: holderLink },
         { title: 'Kind', cell: (holder) => holder.kind },
-        { title: 'Held records', isNumber: true, cell: (holder) => count(holder.records) },
+        { title: 'Unprocessed', isNumber: true, cell: (holder) => count(holder.records) },
         { title: 'Size', isNumber: true, needs: 'wide', cell: (holder) => bytes(holder.bytes) },
         { title: 'Oldest', needs: 'wide', cell: ({ oldest_ms: oldest }) => (oldest === null ? '–' : moment(oldest)) },
       ],

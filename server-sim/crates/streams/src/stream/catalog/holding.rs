@@ -9,6 +9,7 @@ use super::super::index::{Altered, Held};
 use super::super::{Stream, StreamId};
 use super::{NewStream, Streams, not_found, shard_ids};
 use crate::error::{Class, Result, ServerError};
+use futures::future::{BoxFuture, FutureExt as _};
 use hstream_records::internal::Schema;
 use hstream_store::{Lsn, Measured, ReadLimits, ShardId, concurrently};
 use std::collections::{BTreeSet, HashMap};
@@ -179,19 +180,60 @@ impl Streams {
     /// Returns any store error.
     #[doc(hidden)]
     pub async fn holds(&self, stream: &Stream) -> Result<StreamHolds> {
-        let holds = holders_of(stream.id, self.readers.known()).into_iter().map(|holder| async move {
+        self.holds_among(stream, self.readers.known()).await
+    }
+
+    /// Returns an unstarted [`Streams::holds`] for each stream that has holders. It lists the readers only once.
+    #[doc(hidden)]
+    pub fn holds_by_stream(&self) -> HashMap<StreamId, BoxFuture<'_, Result<StreamHolds>>> {
+        let mut holders = HashMap::<StreamId, Vec<ListedReader>>::new();
+        for ListedReader { reader, catalog } in self.readers.known() {
+            for id in BTreeSet::from_iter(&reader.held) {
+                let listed = ListedReader { reader: reader.clone(), catalog: catalog.clone() };
+                holders.entry(*id).or_default().push(listed);
+            }
+        }
+        let holds = holders.into_iter().filter_map(|(id, readers)| {
+            let stream = self.by_id(id)?;
+            Some((id, async move { self.holds_among(&stream, readers).await }.boxed()))
+        });
+        holds.collect()
+    }
+
+    async fn holds_among(&self, stream: &Stream, readers: Vec<ListedReader>) -> Result<StreamHolds> {
+        let holds = Self::known_holds(stream, readers).await;
+        Ok(StreamHolds {
+            holders: self.measure_holds(stream, &holds).await?,
+            ..self.totals(stream, &holds).await?
+        })
+    }
+
+    /// Like [`Streams::holds`], without the holders, which take further reads.
+    ///
+    /// # Errors
+    /// Returns any store error.
+    #[doc(hidden)]
+    pub async fn held_totals(&self, stream: &Stream) -> Result<StreamHolds> {
+        self.totals(stream, &Self::known_holds(stream, self.readers.known()).await).await
+    }
+
+    async fn known_holds(stream: &Stream, readers: Vec<ListedReader>) -> Vec<Hold> {
+        let holds = holders_of(stream.id, readers).into_iter().map(|holder| async move {
             // A reader whose positions cannot be read holds everything.
             let positions = holder.catalog.positions(&holder.reader.id).await.unwrap_or_default();
             Hold { holder, positions }
         });
-        let holds = concurrently::all(holds).await;
+        concurrently::all(holds).await
+    }
+
+    async fn totals(&self, stream: &Stream, holds: &[Hold]) -> Result<StreamHolds> {
         if holds.is_empty() {
             return Ok(StreamHolds::default());
         }
-        let all = self.measure_after(stream, &|shard| released(&holds, shard)).await?;
+        let all = self.measure_after(stream, &|shard| released(holds, shard)).await?;
         let limit = self.retention_bytes(stream);
         Ok(StreamHolds {
-            holders: self.measure_holds(stream, &holds).await?,
+            holders: Vec::new(),
             held_bytes: all.bytes,
             bytes_above_limit: if limit == 0 { 0 } else { all.bytes.saturating_sub(limit) },
             earlier_records_expire_ms: self.earlier_records_expire_ms(stream, all),
@@ -202,9 +244,14 @@ impl Streams {
         let holders = concurrently::try_all(holds.iter().map(|hold| async move {
             let Measured { lag, bytes, .. } =
                 self.measure_after(stream, &|shard| processed(&hold.positions, shard)).await?;
+            let ListedReader { reader, catalog } = &hold.holder;
+            // If its progress cannot be read, all held records count.
+            let open =
+                if lag.records > 0 { catalog.unprocessed(&reader.id).await.ok().flatten() } else { None };
             Ok(Holder {
-                reader: hold.holder.reader.id.clone(),
-                records: lag.records,
+                reader: reader.id.clone(),
+                records: open.as_ref().map_or(lag.records, |open| open.records.min(lag.records)),
+                scheduled: open.and_then(|open| open.scheduled),
                 bytes,
                 oldest_ms: lag.oldest_ms,
             })

@@ -9,6 +9,7 @@ pub(crate) mod removals;
 pub(super) mod status;
 pub(super) mod tally;
 
-pub use reader::{Positions, Reader, ReaderCatalog, ReaderId, ReaderKind};
+pub use reader::{Positions, Reader, ReaderCatalog, ReaderId, ReaderKind, Unprocessed};
 pub use removals::{ReadCursor, RemovedUnread};
+pub(crate) use status::scheduled_hold;
 pub use status::{Holder, StreamHolds};

@@ -5,6 +5,7 @@ use super::removals::ReadCursor;
 use crate::error::{Class, Result, ServerError};
 use async_trait::async_trait;
 use hstream_store::{Lsn, ShardId, concurrently};
+use hstreamdb_proto::management::ScheduledHold;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -84,6 +85,14 @@ pub(in crate::stream) fn cursor_at(positions: &Positions, shard: ShardId) -> Rea
     ReadCursor::at(shard, processed(positions, shard), acked)
 }
 
+/// The records after a reader's positions that it has not durably processed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Unprocessed {
+    pub records: u64,
+    /// The scheduled record that keeps the most processed ones.
+    pub scheduled: Option<ScheduledHold>,
+}
+
 /// The readers of one type.
 #[async_trait]
 pub trait ReaderCatalog: Send + Sync + 'static {
@@ -97,6 +106,11 @@ pub trait ReaderCatalog: Send + Sync + 'static {
     ///
     /// This must work on any node, and while the store is full. The result is empty for a deleted reader.
     async fn positions(&self, reader: &ReaderId) -> Result<Positions>;
+
+    /// Counts the unprocessed records of a reader that processes records out of order.
+    async fn unprocessed(&self, _reader: &ReaderId) -> Result<Option<Unprocessed>> {
+        Ok(None)
+    }
 
     /// Asks a reader to store its positions soon, because a trim is waiting for them.
     fn request_checkpoint(&self, _reader: &ReaderId) {}

@@ -3,6 +3,8 @@
 use super::reader::ReaderId;
 use crate::error::ServerError;
 use hstream_store::now_ms;
+use hstreamdb_proto::api::RecordId;
+use hstreamdb_proto::management::ScheduledHold;
 use tonic::Code;
 
 /// Maximum number of holders that an error names.
@@ -13,9 +15,22 @@ const MAX_NAMED_HOLDERS: usize = 8;
 pub struct Holder {
     pub reader: ReaderId,
     pub records: u64,
+    /// Size of these records, and of the processed ones after the oldest of them.
     pub bytes: u64,
     /// Append time of the oldest held record, in Unix milliseconds.
     pub oldest_ms: Option<u64>,
+    pub scheduled: Option<ScheduledHold>,
+}
+
+/// Describes a record that is not due yet, and keeps the processed records after it.
+pub(crate) fn scheduled_hold(record: RecordId, due_ms: u64, processed_records: u64) -> ScheduledHold {
+    let text = format!(
+        "Record {record} is scheduled for {}, and until then keeps {processed_records} processed {} after it. \
+         Keep long delays in a stream or queue of their own.",
+        hstream_records::decoder::timestamp(due_ms),
+        if processed_records == 1 { "record" } else { "records" }
+    );
+    ScheduledHold { record_id: Some(record), due_ms: due_ms.cast_signed(), processed_records, text }
 }
 
 /// The holds of a stream.
@@ -65,9 +80,14 @@ pub(in crate::stream) fn refusal(
             hstream_records::decoder::timestamp(ms)
         )
     });
+    let scheduled = holders.iter().find_map(|holder| holder.scheduled.as_ref());
+    let (wait, cause) = match scheduled {
+        Some(hold) => ("wait for the scheduled record or cancel it", format!(". {}", hold.text)),
+        None => ("let the holders catch up", String::new()),
+    };
     let text = format!(
-        "records of stream {stream} are held by {}, and nothing was trimmed; let the holders catch up{earlier}, or trim with \
-         force, in which case they lose the records",
+        "records of stream {stream} are held by {}, and nothing was trimmed; {wait}{earlier}, or trim with \
+         force, in which case the holders lose the records{cause}",
         names.join(", ")
     );
     ServerError::plain(Code::FailedPrecondition, text)
