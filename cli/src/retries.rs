@@ -15,15 +15,19 @@ pub(crate) struct Retries {
     /// Maximum delay before a redelivery
     #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     backoff_max: Option<u32>,
+    /// Whether a record that was running at two lost workers waits for the back-off
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    backoff_on_lost_worker: Option<bool>,
 }
 
 impl Retries {
     /// Returns the flags as the arguments of a call.
-    pub(crate) fn arguments(&self) -> [(&'static str, Value); 3] {
+    pub(crate) fn arguments(&self) -> [(&'static str, Value); 4] {
         [
             ("max_deliveries", self.max_deliveries.into()),
             ("backoff_base_ms", self.backoff_base.into()),
             ("backoff_max_ms", self.backoff_max.into()),
+            ("backoff_on_lost_worker", self.backoff_on_lost_worker.into()),
         ]
     }
 }

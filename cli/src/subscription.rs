@@ -26,7 +26,7 @@ pub(crate) enum Subscription {
     Describe(Id),
     /// Create a subscription
     Create(Create),
-    /// Change the ack timeout, the window, the back-off, the delivery limit or the hold, also while consumers run
+    /// Change the settings; all but --shared and --strict-order can change while consumers run
     #[command(after_help = "--backoff-max 0s selects 10m.")]
     Alter(Alter),
     /// Delete a subscription
@@ -123,7 +123,7 @@ pub(crate) struct Alter {
 // With a flattened field, clap does not fill the group.
 #[group(required = true, multiple = true, args = [
     "ack_timeout", "max_unacked_records", "redeliver_on_disconnect", "dead_letter_stream", "max_deliveries",
-    "backoff_base", "backoff_max", "hold_records",
+    "backoff_base", "backoff_max", "hold_records", "backoff_on_lost_worker", "shared", "strict_order",
 ])]
 struct Settings {
     /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds
@@ -143,6 +143,12 @@ struct Settings {
     /// Whether the stream keeps its records until they are acknowledged, beyond its retention time and size limit
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     hold_records: Option<bool>,
+    /// Whether all consumers share every shard; add --strict-order for order per key, or --strict-order false for none
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    shared: Option<bool>,
+    /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    strict_order: Option<bool>,
 }
 
 impl Subscription {
@@ -189,6 +195,8 @@ impl Subscription {
                     ("redeliver_on_disconnect", settings.redeliver_on_disconnect.into()),
                     ("dead_letter_stream", settings.dead_letter_stream.clone().into()),
                     ("hold_records", settings.hold_records.into()),
+                    ("shared", settings.shared.into()),
+                    ("strict_order", settings.strict_order.into()),
                 ];
                 show.call(
                     client,
@@ -255,13 +263,15 @@ fn lag_table(lag: &SubscriptionLag) -> String {
 }
 
 /// Writes the summary, and a table of the numbers and the blocking record. A tilde marks estimates.
-fn status_text(status: &SubscriptionStatus) -> String {
+pub(crate) fn status_text(status: &SubscriptionStatus) -> String {
     let number = |records: u64| Some(format!("{}{records}", if status.is_estimate { "~" } else { "" }));
     let time = |ms: Option<i64>| {
         Some(DateTime::from_timestamp_millis(ms?)?.to_rfc3339_opts(SecondsFormat::Secs, true))
     };
+    let positive = |count: u32| (count > 0).then(|| count.to_string());
     let mut rows = vec![
         ("Consumers", Some(status.consumers.to_string())),
+        ("  Without a Shard", positive(status.consumers_without_shard)),
         ("In Flight", number(status.in_flight_records)),
         ("Waiting", number(status.waiting_records)),
         ("Delayed", number(status.delayed_records)),
@@ -276,9 +286,12 @@ fn status_text(status: &SubscriptionStatus) -> String {
         let bound = if status.is_removed_unread_lower_bound { "at least " } else { "" };
         rows.push(("Removed Unread", Some(format!("{bound}{}", status.removed_unread_records))));
     }
-    if let Some(record) = &status.blocking_record {
+    for (title, record) in
+        [("Blocking Record", &status.blocking_record), ("Crashing Record", &status.crashing_record)]
+    {
+        let Some(record) = record else { continue };
         rows.extend([
-            ("Blocking Record", Some(record.id.to_string())),
+            (title, Some(record.id.to_string())),
             ("  Key", record.key.as_ref().map(|key| format!("{key:?}"))),
             ("  State", Some(record.state.clone())),
             ("  Attempts", Some(record.attempts.to_string())),
@@ -286,6 +299,7 @@ fn status_text(status: &SubscriptionStatus) -> String {
             ("  Due", time(record.due_ms)),
         ]);
     }
+    rows.push(("  Lost Workers", positive(status.lost_workers)));
     let rows = rows.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?]));
     format!("{}\n{}", plain(&status.summary), table(["Name", "Value"], rows))
 }

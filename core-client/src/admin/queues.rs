@@ -2,8 +2,15 @@
 
 use super::subscriptions::StartFrom;
 use crate::{
-    client::Client, cluster::Target, error::Result, retry::Operation, value::described, warning::warn,
+    client::Client,
+    cluster::Target,
+    error::{Error, ErrorKind, Result},
+    retry::Operation,
+    spelling::advice,
+    value::described,
+    warning::warn,
 };
+use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::{CreateQueueRequest, DeleteQueueRequest};
 
 /// Options for [`Client::create_queue`]. By default, jobs run in no order, and are retried for more than an hour.
@@ -20,6 +27,7 @@ pub struct QueueOptions {
     pub(crate) replication_factor: Option<u32>,
     pub(crate) offset: Option<StartFrom>,
     pub(crate) idempotency_window_secs: Option<u32>,
+    pub(crate) backoff_on_lost_worker: Option<bool>,
 }
 
 impl QueueOptions {
@@ -47,6 +55,11 @@ impl QueueOptions {
     /// Sets the maximum milliseconds before a retry. Default: 5 minutes; maximum: 24 hours.
     pub fn backoff_max_ms(self, ms: u32) -> Self {
         QueueOptions { backoff_max_ms: Some(ms), ..self }
+    }
+
+    /// Sets whether a job that was running at two lost workers waits for the back-off. Default: only with an edition.
+    pub fn backoff_on_lost_worker(self, backs_off: bool) -> Self {
+        QueueOptions { backoff_on_lost_worker: Some(backs_off), ..self }
     }
 
     /// Sets the seconds that a consumer has for a job unless it extends them, as this client does. Default: 60.
@@ -107,6 +120,8 @@ described! {
         pub shard_count: u32,
         /// Seconds for which the queue remembers an idempotency key.
         pub idempotency_window_secs: u32,
+        /// Whether a job that was running at two lost workers waits for the back-off.
+        pub backoff_on_lost_worker: bool,
     }
 }
 
@@ -129,8 +144,18 @@ impl Client {
     /// - `FailedPrecondition` if a subscription of this name is not a queue, if the given order or number of shards
     ///   differs, or if the stream already has records and no [`offset`](QueueOptions::offset) is given.
     /// - `InvalidArgument`.
-    /// - `Unimplemented` unless all nodes support queues.
+    /// - `Unimplemented` unless all nodes support queues and the given options.
     pub async fn create_queue(&self, name: &str, options: QueueOptions) -> Result<QueueInfo> {
+        let operation = Operation::repeatable("create queue");
+        let by_default = self
+            .cluster
+            .settings()
+            .defaults(Scope::Queue)
+            .any(|entry| entry == ("backoff_on_lost_worker", "true"));
+        let is_required = options.backoff_on_lost_worker == Some(true);
+        if is_required {
+            self.node_with_worker_settings(operation.name, name).await?;
+        }
         let request = CreateQueueRequest {
             name: name.to_owned(),
             order_by_key: options.order_by_key,
@@ -143,9 +168,22 @@ impl Client {
             replication_factor: options.replication_factor,
             offset: options.offset.map(|offset| offset.to_wire() as i32),
             idempotency_window_secs: options.idempotency_window_secs,
+            backoff_on_lost_worker: options.backoff_on_lost_worker,
+            default_backoff_on_lost_worker: by_default,
         };
-        let queue =
-            self.manage(Operation::repeatable("create queue"), Some(name), Target::Any, request).await?;
+        let queue = self.manage(operation, Some(name), Target::Any, request).await?;
+        if queue.backoff_on_lost_worker.is_none() && options.backoff_on_lost_worker.unwrap_or(by_default) {
+            let text = advice(
+                "a node before 0.9 has ignored {backoff_on_lost_worker}; upgrade it, and alter the queue's subscription",
+            );
+            if is_required {
+                let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(name);
+                return Err(error
+                    .with_message(format!("the queue exists, but {text}"))
+                    .with_may_have_been_applied(true));
+            }
+            self.cluster.warn_once("backoff_on_lost_worker", &format!("queue {name:?}: {text}"));
+        }
         queue.warnings.iter().for_each(|text| warn(text));
         Ok(QueueInfo {
             name: name.to_owned(),
@@ -158,6 +196,7 @@ impl Client {
             backlog_duration_secs: queue.backlog_duration_secs,
             shard_count: queue.shard_count,
             idempotency_window_secs: queue.idempotency_window_secs,
+            backoff_on_lost_worker: queue.backoff_on_lost_worker.unwrap_or(false),
         })
     }
 

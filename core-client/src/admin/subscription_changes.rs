@@ -33,6 +33,9 @@ pub struct AlterSubscriptionOptions {
     pub(crate) backoff_base_ms: Option<u32>,
     pub(crate) backoff_max_ms: Option<u32>,
     pub(crate) hold_records: Option<bool>,
+    pub(crate) backoff_on_lost_worker: Option<bool>,
+    pub(crate) shared: Option<bool>,
+    pub(crate) strict_order: Option<bool>,
 }
 
 impl AlterSubscriptionOptions {
@@ -94,6 +97,28 @@ impl AlterSubscriptionOptions {
         self.hold_records = Some(holds);
         self
     }
+
+    /// Sets whether a record that was running at two lost workers waits for the back-off.
+    pub fn backoff_on_lost_worker(mut self, backs_off: bool) -> Self {
+        self.backoff_on_lost_worker = Some(backs_off);
+        self
+    }
+
+    /// Sets whether all consumers share every shard. No consumer may be attached, and the acknowledgements are kept.
+    ///
+    /// To share a subscription without strict order, also set [`strict_order`](Self::strict_order): to true for order
+    /// per key, or to false for none.
+    pub fn shared(mut self, is_shared: bool) -> Self {
+        self.shared = Some(is_shared);
+        self
+    }
+
+    /// Sets whether a record waits until all earlier records of its key are acknowledged or dead-lettered. No consumer
+    /// may be attached.
+    pub fn strict_order(mut self, is_strict: bool) -> Self {
+        self.strict_order = Some(is_strict);
+        self
+    }
 }
 
 described! {
@@ -107,16 +132,18 @@ described! {
         pub max_unacked_records: u32,
         /// The settings that control redelivery.
         pub policy: SubscriptionPolicy,
+        /// Whether a record that was running at two lost workers waits for the back-off.
+        pub backoff_on_lost_worker: bool,
     }
 }
 
 impl Client {
-    /// Changes the ack timeout, the window, the back-off, the delivery limit or the hold of a subscription. Attached
-    /// consumers keep running. If one setting is invalid, none changes.
+    /// Changes the settings of a subscription. Attached consumers keep running. If one setting is invalid, none changes.
     ///
     /// # Errors
     /// - `NotFound` if the subscription or the dead-letter stream does not exist.
     /// - `InvalidArgument` for a malformed id, or if no setting is given or one is invalid.
+    /// - `FailedPrecondition` for a change of the sharing or the order of a job queue, or while there are consumers.
     /// - `PermissionDenied` unless the token may read the stream. With a dead-letter stream, a change of the ack
     ///   timeout, the back-off or the delivery limit also needs the right to write to that stream. A hold needs the
     ///   right to manage the stream.
@@ -137,11 +164,17 @@ impl Client {
             backoff_base_ms: options.backoff_base_ms.map(u64::from),
             backoff_max_ms: options.backoff_max_ms.map(u64::from),
             hold_records: options.hold_records,
+            backoff_on_lost_worker: options.backoff_on_lost_worker,
+            shared: options.shared,
+            strict_order: options.strict_order,
         };
         let operation = Operation::once("alter subscription");
+        let has_worker_settings =
+            options.backoff_on_lost_worker.or(options.shared).or(options.strict_order).is_some();
         // An earlier release would ignore the field. A node that knows it forwards the call only to an owner that does
         // too.
         let target = match options.hold_records {
+            _ if has_worker_settings => self.node_with_worker_settings(operation.name, id).await?,
             Some(_) => {
                 let holding = SubscriptionPolicy { hold_records: true, ..SubscriptionPolicy::default() };
                 self.node_for(operation.name, &holding, id).await?
@@ -150,9 +183,17 @@ impl Client {
         };
         let wire::SubscriptionSettings { ack_timeout_secs, max_unacked_records, policy } =
             self.manage(operation, Some(id), target, request).await?;
+        let backs_off = policy.as_ref().and_then(|policy| policy.queue?.backoff_on_lost_worker);
+        // Behind a load balancer, the call may have reached another node than the one that was asked.
+        if has_worker_settings && backs_off.is_none() {
+            let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(id);
+            return Err(error.with_may_have_been_applied(true).with_message(
+                "a node before 0.9 has applied the settings except shared, strict_order and \
+                 backoff_on_lost_worker; upgrade it",
+            ));
+        }
         let (_, policy) = SubscriptionPolicy::from_wire(policy.unwrap_or_default());
         if options.hold_records == Some(true) {
-            // Behind a load balancer, the call may have reached another node than the one that was asked.
             if !policy.hold_records {
                 let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(id);
                 return Err(error.with_message(
@@ -163,6 +204,23 @@ impl Client {
                 self.warn_of_partial_hold(id, &subscription.stream).await;
             }
         }
-        Ok(SubscriptionSettings { ack_timeout_secs, max_unacked_records, policy })
+        Ok(SubscriptionSettings {
+            ack_timeout_secs,
+            max_unacked_records,
+            policy,
+            backoff_on_lost_worker: backs_off.unwrap_or(false),
+        })
+    }
+
+    /// Finds a node that has `backoff_on_lost_worker`, and can change the sharing and the order. It checks the others.
+    pub(super) async fn node_with_worker_settings(
+        &self,
+        operation: &'static str,
+        id: &str,
+    ) -> Result<Target<'static>> {
+        let refusal = "the server has no backoff_on_lost_worker, and cannot change shared or strict_order; \
+                       nothing was changed: upgrade all nodes to 0.9";
+        // They came with the same release as editions.
+        self.supporting_node(operation, id, |node| (!node.edition).then_some(refusal)).await
     }
 }

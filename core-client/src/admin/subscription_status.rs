@@ -58,6 +58,12 @@ described! {
         pub scheduled_records: u64 as Count,
         /// When the first of them is due, in milliseconds since the Unix epoch.
         pub next_scheduled_ms: Option<i64>,
+        /// Number of attached consumers that receive nothing, because others own all shards.
+        pub consumers_without_shard: u32,
+        /// The unacknowledged record that was running at the most lost workers, if there were at least two.
+        pub crashing_record: Option<BlockingRecord>,
+        /// Number of those workers.
+        pub lost_workers: u32,
     }
 }
 
@@ -121,6 +127,9 @@ impl Client {
             is_removed_unread_lower_bound: status.is_removed_unread_lower_bound,
             scheduled_records: status.scheduled_records,
             next_scheduled_ms: status.next_scheduled_ms,
+            consumers_without_shard: status.consumers_without_shard,
+            crashing_record: status.crashing_record.map(blocking_record),
+            lost_workers: status.lost_workers,
         })
     }
 }

@@ -1,10 +1,10 @@
 //! Tests of the status of a subscription, and of changes to its settings.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, soon};
 use hstream_server::store::now_ms;
 use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{
-    AlterSubscriptionOptions, Client, Consumer, DeleteStreamOptions, ErrorKind, RecordId,
+    AlterSubscriptionOptions, Client, Consumer, DeleteStreamOptions, ErrorKind, QueueOptions, RecordId,
     SubscriptionOptions, SubscriptionStatus,
 };
 use std::time::Duration;
@@ -103,6 +103,7 @@ async fn an_invalid_change_changes_nothing() {
         (valid().ack_timeout_secs(0), ErrorKind::InvalidArgument),
         (valid().max_unacked_records(u32::MAX), ErrorKind::InvalidArgument),
         (valid().backoff_max_ms(99), ErrorKind::InvalidArgument),
+        (valid().strict_order(true).max_deliveries(3), ErrorKind::InvalidArgument),
         (valid().max_deliveries(3), ErrorKind::InvalidArgument),
         (valid().max_deliveries(3).dead_letter_stream("missing"), ErrorKind::NotFound),
     ] {
@@ -136,4 +137,74 @@ async fn dead_letters_are_counted_for_each_subscription_until_a_redrive() {
     let status = status_with(&client, |status| status.rejected_records == 1).await;
     assert_eq!(status.reasons, ["dead_letters_unwritable"]);
     assert!(status.dead_letter_problem.unwrap().contains("stream dead was deleted"));
+}
+
+#[simulated_test]
+async fn a_subscription_becomes_shared_with_its_acknowledgements_and_delays() {
+    let keys = ["a", "b", "c", "b", "c", "d"];
+    let (_node, client, ids) = queue(SubscriptionOptions::new().max_unacked_records(3), &keys).await;
+    let share =
+        || client.alter_subscription("sub", AlterSubscriptionOptions::new().shared(true).strict_order(true));
+    let first = client.consumer("sub").start().await.unwrap();
+    assert_eq!(receive(&first, 3).await, ids[..3]);
+    let second = client.consumer("sub").start().await.unwrap();
+    let status = status_with(&client, |status| status.consumers_without_shard == 1).await;
+    assert_eq!(status.reasons, ["window_full", "consumers_without_shard"]);
+    assert_eq!(share().await.unwrap_err().kind(), ErrorKind::FailedPrecondition);
+    second.stop(WAIT_TIMEOUT).await.unwrap();
+    first.nack(&ids[..1], None).unwrap();
+    first.nack(&ids[1..2], Some(HOUR)).unwrap();
+    first.ack(&ids[2..3]).unwrap();
+    first.stop(WAIT_TIMEOUT).await.unwrap();
+    let unordered = client.alter_subscription("sub", AlterSubscriptionOptions::new().shared(true)).await;
+    assert_eq!(unordered.unwrap_err().kind(), ErrorKind::InvalidArgument);
+
+    let policy = share().await.unwrap().policy;
+    assert!(policy.shared && policy.strict_order);
+    let first = client.consumer("sub").start().await.unwrap();
+    let mut received = receive(&first, 3).await;
+    received.sort();
+    assert_eq!(received, [ids[0], ids[4], ids[5]]);
+    let _second = client.consumer("sub").start().await.unwrap();
+    let status = status_with(&client, |status| status.consumers == 2).await;
+    assert_eq!((status.consumers_without_shard, status.delayed_records, status.held_back_records), (0, 1, 1));
+    share().await.expect("a repeated call changes nothing");
+}
+
+#[simulated_test]
+async fn the_order_changes_only_after_the_leases_of_the_previous_owner() {
+    let (mut node, client, _) = queue(SubscriptionOptions::new(), &["k"]).await;
+    let consumer = client.consumer("sub").start().await.unwrap();
+    receive(&consumer, 1).await;
+    node.stop().await;
+    let _ = consumer.stop(Duration::ZERO).await;
+    node.start_again().await;
+    status_with(&client, |_| true).await;
+    let alter = || client.alter_subscription("sub", AlterSubscriptionOptions::new().strict_order(true));
+    assert_eq!(alter().await.unwrap_err().kind(), ErrorKind::FailedPrecondition);
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert!(alter().await.unwrap().policy.strict_order);
+}
+
+#[simulated_test]
+async fn the_edition_gives_only_new_queues_the_back_off_after_lost_workers() {
+    let node = TestNode::start().await;
+    let plain = node.client().await;
+    let url = format!("hstream://127.0.0.1:{}", node.address().port());
+    let client = client_builder().url(url).edition(2027).await.unwrap();
+    let backs_off = async |client: &Client, name, options| {
+        client.create_queue(name, options).await.unwrap().backoff_on_lost_worker
+    };
+    let options = QueueOptions::new();
+    assert!(!backs_off(&plain, "old", options).await && !backs_off(&client, "old", options).await);
+    assert!(backs_off(&client, "new", options).await);
+    assert!(!backs_off(&client, "off", options.backoff_on_lost_worker(false)).await);
+
+    let change = AlterSubscriptionOptions::new;
+    plain.alter_subscription("old", change().backoff_on_lost_worker(true)).await.unwrap();
+    assert!(
+        plain.alter_subscription("old", change().backoff_base_ms(5)).await.unwrap().backoff_on_lost_worker
+    );
+    let unshared = plain.alter_subscription("old", change().shared(false)).await;
+    assert_eq!(unshared.unwrap_err().kind(), ErrorKind::FailedPrecondition);
 }

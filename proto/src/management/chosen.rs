@@ -11,8 +11,7 @@ pub enum Comparison {
     Same,
     /// The resource is usable, but other settings differ. The text is a warning for the user.
     Differs(String),
-    /// A setting differs that decides which records are read or in which order, and that cannot be changed. The text is
-    /// an error for the user.
+    /// A setting differs that decides which records are read or in which order. The text is an error for the user.
     Conflicts(String),
 }
 
@@ -39,7 +38,8 @@ impl ChosenStreamSettings {
             difference("retention_bytes", self.retention_bytes, retention_bytes),
             difference("idempotency_window_secs", self.idempotency_window_secs, window_secs.unwrap_or(0)),
         ];
-        comparison("stream", &stream.stream_name, &fixed, &others)
+        let remedy = "which cannot be changed; use another name, or delete the stream";
+        comparison("stream", &stream.stream_name, &fixed, remedy, &others)
     }
 }
 
@@ -71,6 +71,10 @@ impl ChosenSubscriptionSettings {
             difference("strict_order", self.strict_order, queue.strict_order),
             difference("shared", self.shared, queue.shared),
         ];
+        let remedy = match stream == existing.stream_name && !queue.job_queue {
+            true => "which cannot be changed by creating it; alter it while no consumer is attached",
+            false => "which cannot be changed; use another name, or delete the subscription",
+        };
         let word = |offset: SpecialOffset| offset.as_str_name().to_lowercase();
         let limit = self.max_deliveries.map(max_deliveries_of);
         let others = [
@@ -92,7 +96,7 @@ impl ChosenSubscriptionSettings {
             difference("backoff_max_ms", self.backoff_max_ms.map(u64::from), queue.backoff_max_ms),
             difference("hold_records", self.hold_records, policy.hold_records),
         ];
-        comparison("subscription", &existing.subscription_id, &fixed, &others)
+        comparison("subscription", &existing.subscription_id, &fixed, remedy, &others)
     }
 }
 
@@ -101,15 +105,19 @@ fn difference<T: Debug + PartialEq>(setting: &str, chosen: Option<T>, actual: T)
     Some(format!("{setting} {actual:?} instead of {chosen:?}"))
 }
 
-fn comparison(kind: &str, name: &str, fixed: &[Option<String>], others: &[Option<String>]) -> Comparison {
+fn comparison(
+    kind: &str,
+    name: &str,
+    fixed: &[Option<String>],
+    remedy: &str,
+    others: &[Option<String>],
+) -> Comparison {
     let list = |differences: &[Option<String>]| {
         differences.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ")
     };
     let (fixed, others) = (list(fixed), list(others));
     if !fixed.is_empty() {
-        Comparison::Conflicts(format!(
-            "{kind} {name:?} exists with {fixed}, which cannot be changed; use another name, or delete the {kind}"
-        ))
+        Comparison::Conflicts(format!("{kind} {name:?} exists with {fixed}, {remedy}"))
     } else if !others.is_empty() {
         Comparison::Differs(format!(
             "{kind} {name:?} exists with {others}, and keeps these settings; change the {kind} or the options"

@@ -19,11 +19,13 @@ use hstreamdb_proto::parse::time;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The feature of the nodes that have `backoff_on_lost_worker`, and can change the sharing and the order.
+pub(crate) const WORKER_SETTINGS: &str = "worker settings";
 /// The time after which a lag is estimated without the newest appends of other nodes.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks the id of a subscription, and the caller's right on its stream.
-fn checked<'a>(node: &'a Access, right: Right, id: &str) -> Result<&'a Arc<Subscriptions>> {
+pub(super) fn checked<'a>(node: &'a Access, right: Right, id: &str) -> Result<&'a Arc<Subscriptions>> {
     node.cluster()?;
     check_name(Class::InvalidSubscriptionId, id)?;
     Ok(&node.subscription(right, id)?.subscriptions)
@@ -112,7 +114,7 @@ pub(crate) async fn status(
             failed => is_owner_missing = failed.is_some(),
         }
     }
-    let may_read = subscriptions.exists(id) && node.subscription(Right::Read, id).is_ok();
+    let may_read = subscriptions.exists(id) && node.fetching_from(id).is_ok();
     subscriptions.status(id, StatusRequest { may_read, is_owner_missing }).await
 }
 
@@ -197,7 +199,15 @@ pub(crate) async fn alter(
         },
         backoff_base_ms: request.backoff_base_ms,
         backoff_max_ms: request.backoff_max_ms,
+        backoff_on_lost_worker: request.backoff_on_lost_worker,
+        shared: request.shared,
+        strict_order: request.strict_order,
     };
+    let has_worker_settings =
+        change.backoff_on_lost_worker.or(change.shared).or(change.strict_order).is_some();
+    if has_worker_settings {
+        check_worker_settings(node)?;
+    }
     if request.hold_records == Some(true) {
         node.subscription(Right::Manage, id)?;
     }
@@ -213,10 +223,25 @@ pub(crate) async fn alter(
     if let Some(holds) = request.hold_records {
         subscriptions.set_hold(id, holds).await?;
     }
+    let mut policy = settings(subscriptions, &definition, queue);
+    if has_worker_settings {
+        // This tells the caller that no node has dropped the fields.
+        policy.queue.get_or_insert_default().backoff_on_lost_worker = Some(queue.backoff_on_lost_worker);
+    }
     Ok(wire::SubscriptionSettings {
         ack_timeout_secs: u32::try_from(definition.ack_timeout_secs).unwrap_or(0),
         max_unacked_records: u32::try_from(definition.max_unacked).unwrap_or(0),
-        policy: Some(settings(subscriptions, &definition, queue)),
+        policy: Some(policy),
+    })
+}
+
+/// Refuses `backoff_on_lost_worker` and changes of the sharing or the order, if a node would ignore them.
+pub(super) fn check_worker_settings(node: &Access) -> Result<()> {
+    node.ownership.check_features(&[WORKER_SETTINGS.to_owned()].into()).map_err(|shortfall| {
+        ServerError::new(
+            Class::Unimplemented,
+            format!("nothing was changed, because the call needs {shortfall}"),
+        )
     })
 }
 
@@ -257,5 +282,12 @@ fn redelivery(policy: &Policy) -> wire::RedeliveryPolicy {
 
 fn queue(settings: QueueSettings) -> wire::QueueSettings {
     let QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, shared, job_queue, .. } = settings;
-    wire::QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, shared, job_queue }
+    wire::QueueSettings {
+        backoff_base_ms,
+        backoff_max_ms,
+        strict_order,
+        shared,
+        job_queue,
+        backoff_on_lost_worker: settings.backoff_on_lost_worker.then_some(true),
+    }
 }

@@ -14,6 +14,9 @@ pub(super) struct SubscriptionStatus {
     reasons: Vec<String>,
     summary: String,
     blocking: Option<SubscriptionBlocker>,
+    crashing: Option<SubscriptionBlocker>,
+    consumers: u32,
+    rejected: u64,
     in_flight: u64,
     waiting: u64,
     delayed: u64,
@@ -39,7 +42,7 @@ struct SubscriptionBlocker {
 pub(super) async fn status_of(calls: &Calls, id: &str) -> Option<SubscriptionStatus> {
     let call = calls.manage(wire::GetSubscriptionStatusRequest { subscription_id: id.to_owned() });
     let status = tokio::time::timeout(STATUS_TIMEOUT, call).await.ok()?.ok()?;
-    let blocking = status.blocking_record.map(|record| {
+    let describe = |record| {
         let wire::BlockingRecord { record_id, key, state, attempts, consumer, due_ms, .. } = record;
         SubscriptionBlocker {
             id: record_id.unwrap_or_default().to_string(),
@@ -49,11 +52,14 @@ pub(super) async fn status_of(calls: &Calls, id: &str) -> Option<SubscriptionSta
             consumer,
             due_ms,
         }
-    });
+    };
     Some(SubscriptionStatus {
         reasons: status.reasons,
         summary: status.summary,
-        blocking,
+        blocking: status.blocking_record.map(describe),
+        crashing: status.crashing_record.map(describe),
+        consumers: status.consumers,
+        rejected: status.rejected_records,
         in_flight: status.in_flight_records,
         waiting: status.waiting_records,
         delayed: status.delayed_records,

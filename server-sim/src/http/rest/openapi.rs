@@ -19,7 +19,8 @@ const NAME_DESCRIPTION: &str = "Letters, digits, `-` and `_`; the first is a let
 /// Maximum name length.
 const MAX_NAME_LEN: usize = 255;
 /// The paths whose `POST` has other defaults with an edition.
-const PATHS_WITH_EDITION: [&str; 7] = [
+const PATHS_WITH_EDITION: [&str; 8] = [
+    "/v1/queues",
     "/v1/streams",
     "/v1/streams/{stream}",
     "/v1/streams/{stream}/records",

@@ -9,6 +9,7 @@ use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
 use hstreamdb_proto::api::SpecialOffset;
+use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::{CreateQueueRequest, DeleteQueueRequest};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -62,6 +63,8 @@ struct NewQueue {
     #[serde(default, deserialize_with = "given")]
     #[schema(minimum = 1, maximum = 604800, value_type = u32, required = false)]
     idempotency_window_secs: Option<u32>,
+    /// Whether a job that was running at two lost workers waits for the back-off. Default: only with the edition 2027.
+    backoff_on_lost_worker: Option<bool>,
 }
 
 /// The current settings of a job queue.
@@ -77,6 +80,9 @@ struct QueueInfo {
     backlog_duration: u32,
     shard_count: u32,
     idempotency_window_secs: u32,
+    /// Present if it is true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backoff_on_lost_worker: Option<bool>,
     /// The given settings that differ, and the protections that the queue lacks, one per line.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
@@ -101,6 +107,8 @@ async fn create_queue(calls: Calls, JsonBody(new): JsonBody<NewQueue>) -> Result
         replication_factor: new.replication_factor,
         offset: new.offset.map(|offset| SpecialOffset::from(offset) as i32),
         idempotency_window_secs: new.idempotency_window_secs,
+        backoff_on_lost_worker: new.backoff_on_lost_worker,
+        default_backoff_on_lost_worker: calls.defaults.is(Scope::Queue, "backoff_on_lost_worker", "true"),
     };
     let queue = calls.manage(request).await?;
     Ok(Json(QueueInfo {
@@ -114,6 +122,7 @@ async fn create_queue(calls: Calls, JsonBody(new): JsonBody<NewQueue>) -> Result
         backlog_duration: queue.backlog_duration_secs,
         shard_count: queue.shard_count,
         idempotency_window_secs: queue.idempotency_window_secs,
+        backoff_on_lost_worker: queue.backoff_on_lost_worker.filter(|is_set| *is_set),
         warning: Some(queue.warnings.join("\n")).filter(|text| !text.is_empty()),
     }))
 }

@@ -61,6 +61,12 @@ struct SubscriptionStatus {
     removed_unread_records: u64,
     /// Whether more records than that may have been removed.
     is_removed_unread_lower_bound: bool,
+    /// Number of attached consumers that receive nothing, because others own all shards.
+    consumers_without_shard: u32,
+    /// The unacknowledged record that was running at the most lost workers, if there were at least two.
+    crashing_record: Option<BlockingRecord>,
+    /// Number of those workers.
+    lost_workers: u32,
 }
 
 /// Under strict order, the record that holds back the most others. Otherwise the oldest record read for delivery.
@@ -90,7 +96,7 @@ async fn subscription_status(
     PathParams(id): PathParams<String>,
 ) -> Result<Json<SubscriptionStatus>, Problem> {
     let status = calls.manage(wire::GetSubscriptionStatusRequest { subscription_id: id }).await?;
-    let blocking_record = status.blocking_record.map(|record| BlockingRecord {
+    let describe = |record: wire::BlockingRecord| BlockingRecord {
         id: record.record_id.unwrap_or_default().to_string(),
         key: record.key,
         state: record.state,
@@ -98,11 +104,14 @@ async fn subscription_status(
         consumer: record.consumer,
         due_time: record.due_ms.and_then(time),
         held_back_records: record.held_back_records,
-    });
+    };
     Ok(Json(SubscriptionStatus {
         reasons: status.reasons,
         summary: status.summary,
-        blocking_record,
+        blocking_record: status.blocking_record.map(describe),
+        consumers_without_shard: status.consumers_without_shard,
+        crashing_record: status.crashing_record.map(describe),
+        lost_workers: status.lost_workers,
         consumers: status.consumers,
         in_flight_records: status.in_flight_records,
         waiting_records: status.waiting_records,

@@ -133,6 +133,9 @@ struct SubscriptionInfo {
     /// Present for the subscription of a job queue, which only `POST /v1/queues` can create.
     #[serde(skip_serializing_if = "Option::is_none")]
     job_queue: Option<bool>,
+    /// Present if it is true. Only `POST /v1/queues` and `PATCH` set it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backoff_on_lost_worker: Option<bool>,
     /// After a change: why a new hold does not protect all records yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
@@ -160,6 +163,7 @@ impl SubscriptionInfo {
             shared: queue.shared,
             hold_records,
             job_queue: queue.job_queue.then_some(true),
+            backoff_on_lost_worker: queue.backoff_on_lost_worker.then_some(true),
             warning: None,
         }
     }
@@ -336,11 +340,17 @@ struct SubscriptionChange {
     /// Whether the stream keeps its records until the subscription has acknowledged them. A hold needs the right to
     /// manage the stream.
     hold_records: Option<bool>,
+    /// Whether a record that was running at two lost workers waits for the back-off.
+    backoff_on_lost_worker: Option<bool>,
+    /// Whether all consumers share every shard. To share a subscription without strict order, also set `strict_order`.
+    shared: Option<bool>,
+    /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+    strict_order: Option<bool>,
 }
 
 /// Changes the settings of a subscription, also while consumers run.
 ///
-/// If one setting is invalid, none changes.
+/// `shared` and `strict_order` change only while no consumer is attached. If one setting is invalid, none changes.
 #[utoipa::path(patch, path = "/v1/subscriptions/{subscription}", tag = "Subscriptions",
     params(("subscription" = String, Path)), request_body = SubscriptionChange,
     responses((status = OK, body = SubscriptionInfo)))]
@@ -359,6 +369,9 @@ async fn alter_subscription(
         backoff_base_ms: change.backoff_base_ms.map(u64::from),
         backoff_max_ms: change.backoff_max_ms.map(u64::from),
         hold_records: change.hold_records,
+        backoff_on_lost_worker: change.backoff_on_lost_worker,
+        shared: change.shared,
+        strict_order: change.strict_order,
     };
     calls.manage(request).await?;
     // The owner may be another node.

@@ -52,6 +52,9 @@ async fn create_parts(node: &Access, request: &CreateQueueRequest, parts: &Parts
     node.stream(Right::Write, &parts.dead_letters.stream_name)?;
     let Resources { streams, subscriptions, .. } = node.consuming(name)?;
     node.check_no_older_node()?;
+    if request.backoff_on_lost_worker() {
+        subscriptions::check_worker_settings(node)?;
+    }
     let window_secs = request.idempotency_window_secs;
     streams.check_window(window_secs, parts.jobs.backlog_duration_secs)?;
     if let Some(existing) = streams.by_name(name) {
@@ -112,10 +115,14 @@ async fn compare(
     let warnings = [
         compare_stream(node, request, jobs)?,
         warning(chosen.compare(name, &definition.to_wire(name), &policy))?,
+request.backoff_on_lost_worker.filter(|given| *given != settings.backoff_on_lost_worker()).map(|given| {
+format!("queue {name:?} exists with backoff_on_lost_worker {}, and keeps it; alter its subscription", !given) }),
     ];
+    let asks_for_backoff = request.backoff_on_lost_worker() || request.default_backoff_on_lost_worker;
     let narrowed = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
     Ok(CreateQueueResponse {
         order_by_key: settings.strict_order,
+        backoff_on_lost_worker: settings.backoff_on_lost_worker.or(asks_for_backoff.then_some(false)),
         max_deliveries: definition.policy.delivery_limit(),
         backoff_base_ms: narrowed(settings.backoff_base_ms),
         backoff_max_ms: narrowed(settings.backoff_max_ms),
@@ -165,7 +172,9 @@ async fn risks(node: &Access, definition: &Definition) -> Result<Vec<String>> {
                 .to_owned(),
         );
     } else if let Some(jobs) = streams.by_id(definition.stream) {
-        risks.extend(streams.holds(&jobs).await?.notice().map(|notice| format!("can lose jobs: {notice}")));
+        risks.extend(
+            streams.held_totals(&jobs).await?.notice().map(|notice| format!("can lose jobs: {notice}")),
+        );
     }
     let problem = subscriptions.dead_letter_problem(definition).await?;
     risks.extend(problem.map(|problem| format!("cannot store dead letters: {problem}")));

@@ -81,6 +81,8 @@ fn settings(request: &CreateQueueRequest) -> Result<QueueSettings> {
     let mut settings = QueueSettings::default();
     (settings.backoff_base_ms, settings.backoff_max_ms) = (base_ms.into(), max_ms.into());
     (settings.strict_order, settings.shared, settings.job_queue) = (request.order_by_key(), true, true);
+    settings.backoff_on_lost_worker =
+        request.backoff_on_lost_worker.unwrap_or(request.default_backoff_on_lost_worker);
     settings.check().map(|()| settings)
 }
 

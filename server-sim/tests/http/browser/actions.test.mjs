@@ -137,6 +137,18 @@ test('a stream is created, appended to, changed, trimmed and deleted', async () 
   assert.equal(await call('GET', 'streams/trial'), 404)
 })
 
+test('a subscription becomes shared with strict order', async () => {
+  await call('POST', 'streams', { stream_name: 'narrow' })
+  await call('POST', 'subscriptions', { subscription_id: 'crowd', stream_name: 'narrow' })
+  await page.goto(url('#/subscriptions/crowd'))
+  await click('Share')
+  await confirm('Share')
+  await page.getByText('shared, strict order').waitFor()
+
+  await call('DELETE', 'subscriptions/crowd')
+  await call('DELETE', 'streams/narrow')
+})
+
 test('a trim of held records needs consent, and the holder shows its loss', async () => {
   await call('POST', 'streams', { stream_name: 'held', retention_bytes: 1 })
   await call('POST', 'subscriptions', { subscription_id: 'keeper', stream_name: 'held', hold_records: true })

@@ -35,6 +35,10 @@ pub struct QueueSettings {
     #[doc(hidden)]
     #[serde(skip)]
     pub job_queue: bool,
+    /// Whether a record that was running at two lost workers waits for the back-off.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub backoff_on_lost_worker: bool,
 }
 
 impl QueueSettings {

@@ -1,14 +1,17 @@
-//! Changes the ack timeout, the window, the policy and the back-off of a subscription.
+//! Changes the ack timeout, the window, the policy, the back-off, the sharing and the order of a subscription.
 
 use super::dead_letter_target::Makers;
 use super::definition::Definition;
+use super::entries::{Entry, Phase};
 use super::policy::{Policy, PolicyChange};
 use super::queue_settings::QueueSettings;
 use super::registry::{Subscriptions, in_task};
+use super::serving::Claiming;
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
 use crate::stream::Streams;
 use std::sync::Arc;
+use tonic::Code;
 
 /// A partial update of a subscription's settings. Fields that are `None` stay unchanged.
 #[doc(hidden)]
@@ -20,6 +23,9 @@ pub struct SettingsChange {
     /// 0 also removes the maximum.
     pub backoff_base_ms: Option<u64>,
     pub backoff_max_ms: Option<u64>,
+    pub backoff_on_lost_worker: Option<bool>,
+    pub shared: Option<bool>,
+    pub strict_order: Option<bool>,
 }
 
 impl SettingsChange {
@@ -28,7 +34,11 @@ impl SettingsChange {
     }
 
     fn sets_backoff(&self) -> bool {
-        self.backoff_base_ms.or(self.backoff_max_ms).is_some()
+        self.backoff_base_ms.or(self.backoff_max_ms).is_some() || self.backoff_on_lost_worker.is_some()
+    }
+
+    fn changes_order(&self, old: QueueSettings) -> bool {
+        self.shared == Some(!old.shared) || self.strict_order == Some(!old.strict_order)
     }
 
     /// Checks the caller's right to write to the old and the new dead-letter stream, if the change affects them.
@@ -62,8 +72,21 @@ impl SettingsChange {
         let queue = QueueSettings {
             backoff_base_ms: self.backoff_base_ms.unwrap_or(old.backoff_base_ms),
             backoff_max_ms: max_ms.unwrap_or(old.backoff_max_ms),
+            backoff_on_lost_worker: self.backoff_on_lost_worker.unwrap_or(old.backoff_on_lost_worker),
+            shared: self.shared.unwrap_or(old.shared),
+            strict_order: self.strict_order.unwrap_or(old.strict_order),
             ..old
         };
+        if old.job_queue && self.changes_order(old) {
+            let text =
+                "a job queue is always shared, and keeps its order; for another order, create another queue";
+            return Err(ServerError::plain(Code::FailedPrecondition, text));
+        }
+        if queue.shared && !old.shared && !queue.strict_order && self.strict_order.is_none() {
+            let text = "shared alone would end the order of records; also set strict_order, to true for order \
+                        per key or to false for none";
+            return Err(ServerError::new(Class::InvalidRequest, text));
+        }
         queue.check().map(|()| queue)
     }
 }
@@ -113,7 +136,8 @@ impl Subscriptions {
     /// valid.
     ///
     /// # Errors
-    /// Those of [`Subscriptions::set_policy_as`].
+    /// Those of [`Subscriptions::set_policy_as`]. FAILED_PRECONDITION for a change of the sharing or the order while
+    /// the subscription has consumers.
     #[doc(hidden)]
     pub async fn alter_as(
         self: &Arc<Self>,
@@ -122,13 +146,25 @@ impl Subscriptions {
         change: SettingsChange,
     ) -> Result<(Definition, QueueSettings)> {
         let (entry, claim) = self.to_change(id).await?;
+        if change.shared.or(change.strict_order).is_some() {
+            let old = entry.definition();
+            change.applied_to_definition(&old, &self.streams)?;
+            // Only a running subscription knows when the leases of its previous owner's consumers have ended.
+            if change.changes_order(self.queue_settings(&old).await?) {
+                self.serve(id, Claiming::IfPlacedHere).await?;
+            }
+        }
         let (this, caller) = (self.clone(), caller.clone());
         in_task(async move {
             let _guard = entry.operation_lock.lock().await;
             let old = this.settled_definition(&entry, &claim).await?;
             change.authorise(&caller, &old.policy)?;
             let new = change.applied_to_definition(&old, &this.streams)?;
-            let queue = change.applied_to_queue(this.queue_settings(&old).await?)?;
+            let old_queue = this.queue_settings(&old).await?;
+            let queue = change.applied_to_queue(old_queue)?;
+            if change.changes_order(old_queue) {
+                unload(&entry).await?;
+            }
 
             if let Some(stream) = new.policy.dead_letter.as_ref().filter(|_| change.sets_dead_letters()) {
                 let makers = Makers::read(&old, &*this.meta).await?;
@@ -138,7 +174,7 @@ impl Subscriptions {
                     live.set_makers(makers);
                 }
             }
-            if change.sets_backoff() {
+            if change.sets_backoff() || queue != old_queue {
                 this.ownership
                     .write(&claim, &*this.meta, vec![(QueueSettings::key(&old), queue.encode()?)])
                     .await?;
@@ -156,4 +192,37 @@ impl Subscriptions {
         })
         .await
     }
+}
+
+/// Stores the progress of a subscription without consumers, and stops it. Its next consumer restores it as after a
+/// failover, with the settings that are stored then.
+async fn unload(entry: &Entry) -> Result<()> {
+    // An instance from an earlier claim is never used again.
+    let Some(live) = entry.live().filter(|live| live.owned()) else { return Ok(()) };
+    let id = &live.definition.id;
+    let refusal = |state: &str, remedy: &str| {
+        let text = format!(
+            "subscription {id} {state}, so nothing was changed; to change shared or strict_order, {remedy}"
+        );
+        Err(ServerError::plain(Code::FailedPrecondition, text))
+    };
+    {
+        let mut state = live.state();
+        if state.has_consumers() {
+            return refusal("has attached consumers", "stop them first");
+        }
+        // Such a consumer may still start the records that it was sent, in the old order.
+        if state.has_running_leases() {
+            return refusal("has a disconnected consumer", "try again after its lease, by default 5 seconds");
+        }
+        state.end(ServerError::new(
+            Class::ServerNotAvailable,
+            format!("subscription {id} was changed; attach again"),
+        ));
+    }
+    live.stop.cancel();
+    live.flush().await?;
+    live.seal().await;
+    *entry.phase() = Phase::Idle;
+    Ok(())
 }

@@ -1,4 +1,4 @@
-// Dialogs that seek, redrive and delete subscriptions.
+// Dialogs that seek, redrive, share and delete subscriptions.
 
 import { link } from './address.js'
 import { dialog } from './dialog.js'
@@ -70,6 +70,26 @@ export function redriveSubscription({ id, status, dead_letter_stream: stream }) 
     async submit() {
       const { records } = await call('POST', `subscriptions/${encodeURIComponent(id)}/redrive`)
       return [`Returned ${counted(records, 'record')} to `, stored(id), '.']
+    },
+  })
+}
+
+/** @param {SubscriptionDetail} subscription */
+export function shareSubscription({ id }) {
+  dialog({
+    title: ['Share ', stored(id)],
+    content: [
+      element('p', {}, 'Lets all consumers share every shard, in strict order per key. The acknowledgements are kept.'),
+      element(
+        'p',
+        { class: 'note' },
+        'Stop all consumers first. A failing record then holds back its key, and records without a key run one at a time.',
+      ),
+    ],
+    verb: 'Share',
+    async submit() {
+      await call('PATCH', `subscriptions/${encodeURIComponent(id)}`, { shared: true, strict_order: true })
+      return ['Shared the subscription ', stored(id), '.']
     },
   })
 }

@@ -5,7 +5,7 @@ import { charts } from './charts.js'
 import { button, element, facts, fill, heading, slot, tag } from './elements.js'
 import { lostRecords } from './holds.js'
 import { deleteQueue } from './queue_actions.js'
-import { deleteSubscription, redriveSubscription, seekSubscription } from './subscription_actions.js'
+import { deleteSubscription, redriveSubscription, seekSubscription, shareSubscription } from './subscription_actions.js'
 import { filter, noneYet, pager, table } from './table.js'
 import { about, age, compact, count, counted, duration, moment, rate, stored } from './text.js'
 
@@ -13,7 +13,7 @@ import { about, age, compact, count, counted, duration, moment, rate, stored } f
 /** @import { Content } from './content.js' */
 
 /** @type {import('./charts.js').Chart[]} */
-const CHARTS = [
+export const CHARTS = [
   { title: 'Lag', format: count, formatAxis: compact, lines: ({ series }) => [['Records', series.records_behind]] },
   {
     title: 'Records per second',
@@ -124,7 +124,7 @@ export function subscription(id) {
 }
 
 /** @param {SubscriptionStatus} status */
-function reasons(status) {
+export function reasons(status) {
   if (status.reasons.length === 0) return null
   const problems = status.reasons.filter((reason) => reason !== 'scheduled')
   const tags = problems.map((reason) => [tag('warn', REASONS[reason] ?? reason.replaceAll('_', ' ')), ' '])
@@ -154,16 +154,16 @@ function states(status, hasDeadLetters) {
 
 /**
  * @param {SubscriptionBlocker} record
- * @param {boolean} isStrict
+ * @param {string} title
  */
-function blocking({ id, key, state, attempts, consumer, due_ms: due }, isStrict) {
+function blocking({ id, key, state, attempts, consumer, due_ms: due }, title) {
   /** @type {[string, import('./content.js').Content][]} */
   const known = [['Record', element('code', {}, id)]]
   if (key !== null) known.push(['Key', key === '' ? 'none' : stored(key)])
   known.push(['State', state], ['Attempts', count(attempts)])
   if (consumer !== null) known.push(['Consumer', stored(consumer)])
   if (due !== null) known.push([state === 'delayed' ? 'Due' : 'Times out', moment(due)])
-  return element('section', {}, element('h2', {}, isStrict ? 'Blocking record' : 'Oldest open record'), facts(known))
+  return element('section', {}, element('h2', {}, title), facts(known))
 }
 
 /**
@@ -215,10 +215,20 @@ function detail(container, seen, history) {
       ['Delivery', `${seen.job_queue ? 'job queue' : sharing}${seen.strict_order ? ', strict order' : ''}`],
       ['Holds records', seen.hold_records ? 'until they are acknowledged' : 'no'],
       ['Created', moment(seen.created_ms)],
+      ['Jobs', element('a', { href: link(['queues', seen.id]) }, 'List by state')],
     ]),
-    status?.blocking ? blocking(status.blocking, seen.strict_order) : null,
+    status?.crashing ? blocking(status.crashing, 'Record that loses workers') : null,
+    status?.blocking ? blocking(status.blocking, seen.strict_order ? 'Blocking record' : 'Oldest open record') : null,
     slot(history),
     element('h2', {}, 'Consumers'),
+    seen.shared || !seen.can_change
+      ? null
+      : element(
+          'p',
+          {},
+          'Each shard has one consumer. ',
+          button('Share', () => shareSubscription(seen)),
+        ),
     attached.length === 0
       ? element('p', { class: 'note' }, seen.missing === null ? 'No consumers are attached.' : 'Unknown.')
       : table(

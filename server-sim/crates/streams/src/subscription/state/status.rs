@@ -34,9 +34,13 @@ impl State {
         let mut status = WindowStatus {
             counts: self.counts(),
             consumers: self.consumer_count(),
+            consumers_without_shard: self.consumers_without_shard(),
             awaits_former: self.leases.awaits_former()
                 && self.shards.values().any(|shard| shard.has_former_holders),
             waits: self.waits_at(now),
+            crashing: self
+                .crashing_record()
+                .and_then(|(id, record, workers)| Some((self.as_blocker(id, record, 0, now)?, workers))),
             ..WindowStatus::default()
         };
         let open = self.shards.iter().filter(|(_, shard)| shard.window.last_open().is_some());
@@ -47,6 +51,19 @@ impl State {
             status.longest_waits.extend(self.longest_waits(shard, limit).map(|rank| (*id, rank)));
         }
         status
+    }
+
+    /// Returns whether a consumer, attached or not, may still start the records that it was sent.
+    pub(in crate::subscription) fn has_running_leases(&self) -> bool {
+        self.leases.first_end().is_some()
+    }
+
+    fn consumers_without_shard(&self) -> usize {
+        let working = self
+            .consumers
+            .values()
+            .filter(|consumer| !consumer.departing && !consumer.is_stopping() && !consumer.suspended);
+        if self.queue.shared { 0 } else { working.count().saturating_sub(self.shards.len()) }
     }
 
     /// Returns the oldest record and the one that is due last, of both the delayed and the scheduled records.

@@ -68,11 +68,14 @@ pub struct WindowCounts {
 pub(super) struct WindowStatus {
     pub(super) counts: WindowCounts,
     pub(super) consumers: usize,
+    pub(super) consumers_without_shard: usize,
     pub(super) awaits_former: bool,
     pub(super) waits: Waits,
     pub(super) next_due_ms: Option<u64>,
     /// At most one for each shard.
     pub(super) blockers: Vec<Blocker>,
+    /// The record that has lost the most workers, and their number.
+    pub(super) crashing: Option<(Blocker, u32)>,
     /// The delayed and scheduled records that are the most likely to expire before they are due.
     pub(super) longest_waits: Vec<(ShardId, Rank)>,
     /// The records of stored windows that were removed. The next owner adds them to the subscription's total.
@@ -153,10 +156,7 @@ impl Subscriptions {
             Some(blocker) => Some(self.started_blocker(&blocker).await.unwrap_or(blocker)),
             None => None,
         };
-        let key = match blocker.as_ref().filter(|_| request.may_read) {
-            Some(blocker) => self.key_of(blocker.shard, blocker.record).await,
-            None => None,
-        };
+        let (crashing, lost_workers) = window.crashing.unzip();
         let dead_letters = self.count_dead_letters(&definition).await?;
         let lag = MeasuredLag::of(lags.iter().map(|lag| lag.value.lag.records).sum::<u64>(), &lags);
         let mut removed = self.streams.removed_unread(&definition.reader_id()).await;
@@ -164,7 +164,10 @@ impl Subscriptions {
         let mut status = wire::SubscriptionStatus {
             reasons: Vec::new(),
             summary: String::new(),
-            blocking_record: blocker.map(|blocker| blocker.into_wire(key)),
+            blocking_record: self.described(blocker, request).await,
+            crashing_record: self.described(crashing, request).await,
+            lost_workers: lost_workers.unwrap_or(0),
+            consumers_without_shard: u32::try_from(window.consumers_without_shard).unwrap_or(u32::MAX),
             consumers: u32::try_from(consumers).unwrap_or(u32::MAX),
             in_flight_records: counts.in_flight,
             waiting_records: lag
@@ -214,6 +217,17 @@ impl Subscriptions {
         running.collect()
     }
 
+    /// Converts a record, with its key if the caller may see that.
+    async fn described(
+        &self,
+        record: Option<Blocker>,
+        request: StatusRequest,
+    ) -> Option<wire::BlockingRecord> {
+        let record = record?;
+        let key = if request.may_read { self.key_of(record.shard, record.record).await } else { None };
+        Some(record.into_wire(key))
+    }
+
     /// Returns the started record for which a blocker waits itself.
     async fn started_blocker(&self, blocker: &Blocker) -> Option<Blocker> {
         blocker.started_earlier.first()?;
@@ -249,11 +263,11 @@ impl Subscriptions {
     }
 }
 
-fn signed(ms: u64) -> i64 {
+pub(super) fn signed(ms: u64) -> i64 {
     i64::try_from(ms).unwrap_or(i64::MAX)
 }
 
-fn shortened(mut text: String) -> String {
+pub(super) fn shortened(mut text: String) -> String {
     let end = (0..=MAX_TEXT_BYTES).rev().find(|end| text.is_char_boundary(*end));
     text.truncate(end.unwrap_or(0));
     text

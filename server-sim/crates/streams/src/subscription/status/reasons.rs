@@ -38,6 +38,11 @@ pub(super) fn explain(
         let text =
             format!("The {kinds} records have reached the memory limit, so no further records are read.");
         reasons.push(("memory_full", text));
+        if status.scheduled_records > lag - status.waiting_records {
+            let text = "Later records wait behind the schedule even if they are due now; raise the node's \
+                        memory limit, and keep scheduled records in a stream or queue of their own.";
+            reasons.push(("schedule_full", text.to_owned()));
+        }
     }
     if status.is_window_full && undelivered > 0 {
         let held = counted(status.in_flight_records, "record");
@@ -57,6 +62,26 @@ pub(super) fn explain(
     }
     if reasons.is_empty() && waits.has_due_records && status.waiting_records > 0 {
         reasons.push(("reading", "The server is reading further records from the store.".to_owned()));
+    }
+    if let Some(record) = &status.crashing_record {
+        let text = format!(
+            "Record {} was running at {}, and may be what ends them; it {}.",
+            record.record_id.unwrap_or_default(),
+            counted(status.lost_workers.into(), "lost worker"),
+            state_of(record, now_ms)
+        );
+        reasons.insert(0, ("workers_lost", text));
+    }
+    if status.consumers_without_shard > 0
+        && window > 0
+        && (status.waiting_records > 0 || waits.has_busy_consumers())
+    {
+        let text = format!(
+            "No shard is left for {} of {} consumers; to use them all, stop them and alter the subscription \
+             to shared with strict_order, which keeps its acknowledgements and the order of each key.",
+            status.consumers_without_shard, status.consumers
+        );
+        reasons.push(("consumers_without_shard", text));
     }
     if let Some((id, expiry_ms)) = expiring {
         let left = time_until(expiry_ms, now_ms);

@@ -59,6 +59,11 @@ impl Waits {
         self.by_cause.range(..=Cause::Stalled).next().is_some()
     }
 
+    /// Returns whether records wait for the handlers of a consumer.
+    pub(super) fn has_busy_consumers(&self) -> bool {
+        [Cause::Busy, Cause::HandlerOrder].iter().any(|cause| self.by_cause.contains_key(cause))
+    }
+
     /// Returns the name and the sentence of each reason.
     pub(in crate::subscription) fn reasons(&self) -> impl Iterator<Item = (&'static str, String)> {
         self.by_cause.iter().map(|(cause, wait)| wait.reason(*cause))

@@ -14,6 +14,7 @@ const BACKOFF: QueueSettings = QueueSettings {
     strict_order: false,
     shared: false,
     job_queue: false,
+    backoff_on_lost_worker: false,
 };
 
 impl Side {

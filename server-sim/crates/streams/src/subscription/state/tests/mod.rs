@@ -42,6 +42,7 @@ const PLAIN: QueueSettings = QueueSettings {
     strict_order: false,
     shared: false,
     job_queue: false,
+    backoff_on_lost_worker: false,
 };
 const STRICT: QueueSettings = QueueSettings { strict_order: true, ..PLAIN };
 const SHARED: QueueSettings = QueueSettings { shared: true, ..PLAIN };
