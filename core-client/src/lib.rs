@@ -82,13 +82,13 @@ pub mod query {
 pub use admin::{
     AdminAnswer, AlterStreamOptions, AlterSubscriptionOptions, BlockingRecord, ClusterDescription,
     ClusterRates, ClusterStats, Column, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorRetry,
-    ConnectorState, ConnectorTest, ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, HoldNotice,
-    NodeFailure, NodeStats, ParsedSql, ProducerName, QueryInfo, QueryKind, QueueInfo, ReaderLoss,
+    ConnectorState, ConnectorTest, ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, Finding,
+    HoldNotice, NodeFailure, NodeStats, ParsedSql, ProducerName, QueryInfo, QueryKind, QueueInfo, ReaderLoss,
     ResourceKind, RetentionReport, Schema, SeekOptions, ShardInfo, ShardLag, SourceColumn, SourceStream,
-    Stat, StatRefusal, StatSubject, StatUnit, StatValues, StreamHolder, StreamInfo, StreamRate,
-    StreamReplicas, StreamRetention, StreamStorage, SubscriptionDetails, SubscriptionInfo, SubscriptionLag,
-    SubscriptionPolicy, SubscriptionSettings, SubscriptionStatus, TableHealth, TaskState, TrimOptions,
-    ViewInfo,
+    Stat, StatRefusal, StatSubject, StatUnit, StatValues, StorageOwner, StoragePart, StorageUsage,
+    StreamHolder, StreamInfo, StreamRate, StreamReplicas, StreamRetention, StreamStorage,
+    SubscriptionDetails, SubscriptionInfo, SubscriptionLag, SubscriptionPolicy, SubscriptionSettings,
+    SubscriptionStatus, TableHealth, TaskState, TrimOptions, ViewInfo,
 };
 
 /// Former paths of the items in [`query`].

@@ -30,6 +30,24 @@ tests:
               summary: "Appends to stream orders are failing on node a"
               description: "Check the producers' errors and the node's log for the cause."
 
+  - name: a finding is one alert for all nodes, unless it has an alert of its own
+    interval: 1m
+    input_series:
+      - series: hstream_findings{job="hstream",instance="a",code="stopped_holder",severity="warning"}
+        values: "2x20"
+      - series: hstream_findings{job="hstream",instance="b",code="stopped_holder",severity="warning"}
+        values: "2x20"
+      - series: hstream_findings{job="hstream",instance="a",code="table_full",severity="critical"}
+        values: "1x20"
+    alert_rule_test:
+      - alertname: HStreamFinding
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: hstream, code: stopped_holder }
+            exp_annotations:
+              summary: "Findings with the code stopped_holder: 2"
+              description: "`hstream doctor` and the console's overview have their subjects and remedies."
+
   - name: streams that cannot be reached or lack copies are one alert each, however many nodes tell it
     interval: 1m
     input_series:

@@ -252,6 +252,16 @@ groups:
           summary: "Query {{ $labels.query }} is lagging: its oldest unread record is {{ $value | humanizeDuration }} old"
           description: "The query is blocked, fails repeatedly or cannot keep up with its input. The console and `SHOW QUERIES;` show the cause."
 
+      - alert: HStreamFinding
+        # The other codes have alerts of their own, or only give advice.
+        expr: |
+          max by (job, code) (hstream_findings{code=~"check_incomplete|dead_letters|dead_letters_unwritable|expires_before_due|query_failing|stopped_holder|store_space_low|store_almost_full|store_unlimited|table_differs|workers_lost"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Findings with the code {{ $labels.code }}: {{ $value }}"
+          description: "`hstream doctor` and the console's overview have their subjects and remedies."
+
       - alert: HStreamRefusesCalls
         expr: rate(hstream_refused_total[5m]) > 0
         for: 5m

@@ -8,6 +8,5 @@ pub(crate) mod dead_letter_users;
 mod included;
 pub(crate) mod named_producer;
 pub(crate) mod postgres_sessions;
-pub(crate) mod problems;
 pub(crate) mod resources;
 pub(crate) mod running_statements;

@@ -25,26 +25,33 @@ pub(crate) async fn of_stream(
     let stream =
         streams.find(name).await?.ok_or_else(|| ServerError::new(Class::StreamNotFound, name.as_str()))?;
     let holds = streams.holds(&stream).await?;
-    let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
-    let holder = |holder: &Holder| wire::StreamHolder {
-        kind: holder.reader.kind.to_string(),
-        name: node.sees_reader(&holder.reader).then(|| holder.reader.name.clone()),
-        records: holder.records,
-        bytes: holder.bytes,
-        oldest_ms: holder.oldest_ms.map(signed),
-    };
     Ok(wire::StreamStorage {
         bytes,
         records,
         is_estimate,
         retention_bytes,
-        holders: holds.holders.iter().map(holder).collect(),
+        holders: holds.holders.iter().map(|holder| wire_holder(node, holder)).collect(),
         held_bytes: holds.held_bytes,
         held_bytes_above_limit: holds.bytes_above_limit,
         earlier_records_expire_ms: holds.earlier_records_expire_ms.map(signed),
         notice: holds.notice(),
         idempotency_window_secs: Some(streams.idempotency_window_secs(&stream)),
     })
+}
+
+fn signed(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX)
+}
+
+pub(super) fn wire_holder(node: &Access, holder: &Holder) -> wire::StreamHolder {
+    wire::StreamHolder {
+        kind: holder.reader.kind.to_string(),
+        name: node.sees_reader(&holder.reader).then(|| holder.reader.name.clone()),
+        records: holder.records,
+        bytes: holder.bytes,
+        oldest_ms: holder.oldest_ms.map(signed),
+        scheduled: holder.scheduled.clone(),
+    }
 }
 
 /// Reports the losses and the holds that the caller may see.
@@ -88,9 +95,10 @@ async fn hold_notice(node: &Access, stream: Arc<Stream>) -> Option<wire::HoldNot
 }
 
 /// Describes the held records above the size limit, and names the largest holder.
-fn excess(node: &Access, holds: &StreamHolds) -> Option<String> {
+pub(super) fn excess(node: &Access, holds: &StreamHolds) -> Option<String> {
     let bytes = Some(holds.bytes_above_limit).filter(|bytes| *bytes > 0)?;
-    let reader = &holds.holders.iter().max_by_key(|holder| holder.bytes)?.reader;
+    let Holder { reader, scheduled, .. } = holds.holders.iter().max_by_key(|holder| holder.bytes)?;
+    let cause = scheduled.as_ref().map(|hold| format!(" {}", hold.text)).unwrap_or_default();
     let holder = if node.sees_reader(reader) { reader.to_string() } else { format!("a {}", reader.kind) };
-    Some(format!("Held records exceed the size limit by {bytes} bytes, and {holder} holds the most."))
+    Some(format!("Held records exceed the size limit by {bytes} bytes, and {holder} holds the most.{cause}"))
 }

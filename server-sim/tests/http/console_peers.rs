@@ -54,6 +54,10 @@ async fn a_killed_peer_is_offline_until_it_returns() {
         assert!(peer.bytes > 100_000, "{peers:?}");
     }
 
+    let client = hstreamdb::Client::connect(&node.node.url()).await.unwrap();
+    let (usage, one) = (client.storage_usage(None).await.unwrap(), client.stream_storage("s").await.unwrap());
+    assert_eq!(usage.owners[0].bytes, 3 * one.bytes);
+
     let killed = nats.leader_of(&format!("peers_log_r3_{}", shard % 8)).unwrap();
     nats.kill(killed).unwrap();
     let has_failed_over = |peers: &[Peer]| {
@@ -61,6 +65,13 @@ async fn a_killed_peer_is_offline_until_it_returns() {
         !peers[killed].is_online && peers[killed].leads == 0 && others.all(|(_, peer)| peer.is_current())
     };
     peers_when(address, "only the killed peer is offline", has_failed_over).await;
+    eventually("the peer and the account are findings", DEADLINE, async || {
+        let found = client.list_findings().await.ok()?;
+        let has =
+            |code: &str, subject: &str| found.iter().any(|one| one.code == code && one.subject == subject);
+        (has("peer_down", &format!("peer-{killed}")) && has("store_unlimited", "")).then_some(())
+    })
+    .await;
 
     nats.restart(killed).unwrap();
     peers_when(address, "the peer has caught up", are_current).await;

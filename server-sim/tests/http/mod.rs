@@ -9,6 +9,8 @@ mod console_peers;
 mod console_tools;
 mod cross_origin;
 mod edition;
+mod findings;
+mod jobs;
 mod large;
 mod metrics;
 mod queues;

@@ -1,11 +1,12 @@
-//! Tests of the client's management calls with a server that has only the admin commands.
+//! Tests of the client's management calls with a server that lacks some of them.
 
 use crate::support::fetch::subscription;
-use crate::support::{append, connect, create};
-use crate::upgrade::release::{Feature, old_server_that};
+use crate::support::{append, connect, create, poll};
+use crate::upgrade::release::{Feature, old_server_that, old_version, preceding_server};
+use crate::upgrade::seats;
 use crate::upgrade::stored_state::{client_of, start};
-use hstream_testkit::Store;
 use hstream_testkit::nats::{Nats, NatsOptions};
+use hstream_testkit::{RpcProxy, Store, server_binary};
 use hstreamdb::{AlterStreamOptions, Offset};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,4 +42,26 @@ async fn client_falls_back_to_admin_commands() {
     assert_eq!((limited.retention_bytes, storage.retention_bytes, storage.records), (1 << 30, 1 << 30, 2));
     assert_eq!(client.raise_replicas(None, None).await.unwrap(), []);
     assert_eq!(client.replica_notices().await.unwrap(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
+async fn the_findings_name_a_node_that_has_none() {
+    let (old, new) = (preceding_server(), server_binary());
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let mut seats = seats(&nats, logs.path());
+    std::thread::scope(|scope| {
+        for (seat, release) in seats.iter_mut().zip([&old, &new, &new]) {
+            scope.spawn(move || seat.start(release));
+        }
+    });
+    let proxy = RpcProxy::start(seats[1].options.port).await.unwrap();
+    let client = hstreamdb::Client::connect(&proxy.url()).await.unwrap();
+    poll("only a node of 0.8 is unchecked", async || {
+        let mut found = client.list_findings().await.unwrap();
+        found.retain(|one| one.code == "check_incomplete");
+        found.len() == usize::from(old_version().starts_with("0.8"))
+            && found.iter().all(|one| one.subject == "1" && one.remedy.contains("upgrade"))
+    })
+    .await;
 }

@@ -7,7 +7,7 @@ use crate::cluster::bootstrap::BootstrapError;
 use crate::cluster::{MemberState, NodeId};
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
-use crate::node_state::problems::problems;
+use crate::operations::findings::node_problems;
 use hstreamdb_proto::api::NodeState;
 use tonic::Code;
 
@@ -29,9 +29,7 @@ fn state_name(state: NodeState) -> &'static str {
 }
 
 pub(super) fn check(node: &Access) -> CommandOutput {
-    let rows = problems(node)
-        .into_iter()
-        .map(|problem| [problem.resource.to_owned(), problem.notice, problem.advice.to_owned()]);
+    let rows = node_problems(node).into_iter().map(|problem| problem.into_row());
     CommandOutput::table(["Resource", "Notice", "Advice"], rows)
 }
 

@@ -1,6 +1,6 @@
-//! Console endpoint for the overview: cluster health and alerts.
+//! Console endpoint for the overview: the nodes and the totals.
 
-use super::cluster::{ClusterStats, NodeReport, NodeSummary};
+use super::cluster::{NodeReport, NodeSummary};
 use super::connectors;
 use super::queries::{self, Row};
 use super::streams::Traffic;
@@ -8,16 +8,9 @@ use super::view::View;
 use crate::cluster::{Member, MemberState, Phase};
 use crate::http::problem::Problem;
 use crate::store::now_ms;
-use crate::stream::ReplicaWarning;
 use axum::Json;
 use serde::Serialize;
 use std::collections::HashSet;
-
-/// Maximum alerts of each kind that are listed by name. The rest are only counted.
-const MAX_NAMED_ALERTS: usize = 5;
-/// A query, or a subscription without consumers, raises an alert if its oldest unread record is older than
-/// this.
-const LAG_ALERT_MS: u64 = 60_000;
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -41,14 +34,6 @@ pub(super) struct Overview {
     connectors: Option<usize>,
     queries: Option<usize>,
     traffic: Traffic,
-    missing_copies: Vec<MissingReplicas>,
-    failed_connectors: Alerts,
-    /// Other connectors with a wrong table, a warning or a request that keeps failing.
-    troubled_connectors: Alerts,
-    failed_queries: Alerts,
-    /// Running queries with an old unread record.
-    slow_queries: Alerts,
-    waiting_subscriptions: Alerts,
 }
 
 #[derive(Debug, Serialize)]
@@ -96,43 +81,12 @@ enum NodePhase {
     NoLease,
 }
 
-/// A notice about under-replicated streams.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-struct MissingReplicas {
-    is_reachable: bool,
-    text: String,
-}
-
-/// The number of alerts of one kind, and the most severe ones.
-#[derive(Debug, Default, PartialEq, Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-struct Alerts {
-    total: usize,
-    first: Vec<Alert>,
-}
-
-#[derive(Debug, PartialEq, Serialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-struct Alert {
-    name: String,
-    why: String,
-    records: u64,
-    since_ms: Option<u64>,
-    is_estimate: bool,
-}
-
 pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Overview>, Problem> {
     let members = node.members();
-    let connectors = async { connectors::rows(&node, &connectors::all(&node).await?, &seen).await };
-    let (connectors, queries) = tokio::join!(connectors, queries::all(&node));
+    let (connectors, queries) = tokio::join!(connectors::all(&node), queries::all(&node));
     let (connectors, queries) = (connectors.ok(), queries.ok());
-    let (failed, others): (Vec<_>, _) = connectors.iter().flatten().partition(|row| row.status == "FAILED");
     let rows = queries.iter().flatten().map(|shown| Row::of(shown, &seen)).collect::<Vec<_>>();
     let streams: HashSet<u64> = node.visible_streams("").iter().map(|stream| stream.id.0).collect();
-    let subscriptions = node.visible_subscriptions("");
-    let subscriptions: HashSet<&str> =
-        subscriptions.iter().map(|definition| definition.id.as_str()).collect();
     let describe = |member: &Member| {
         let report = seen.nodes.get(&member.id);
         let (mut shown, id) = (Node::of(member), member.id);
@@ -160,23 +114,11 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
         is_restricted: !node.sees_all_streams(),
         nodes: members.nodes.values().map(describe).collect(),
         streams: streams.len(),
-        subscriptions: subscriptions.len(),
+        subscriptions: node.visible_subscriptions("").len(),
         connectors: connectors.as_ref().map(Vec::len),
         queries: queries.as_ref().map(Vec::len),
         traffic: Traffic::of(&seen.traffic(|id| streams.contains(&id))),
-        missing_copies: node.replica_warnings().into_iter().map(MissingReplicas::from).collect(),
-        failed_connectors: connector_alerts(&failed, |row| Some(&row.line)),
-        troubled_connectors: connector_alerts(&others, |row| row.trouble.as_ref()),
-        failed_queries: aborted(&rows),
-        slow_queries: slow(&rows, now_ms()),
-        waiting_subscriptions: waiting(|id| subscriptions.contains(id), &seen, now_ms()),
     }))
-}
-
-impl From<ReplicaWarning> for MissingReplicas {
-    fn from(ReplicaWarning { is_reachable, text, .. }: ReplicaWarning) -> Self {
-        MissingReplicas { is_reachable, text }
-    }
 }
 
 impl Node {
@@ -221,103 +163,5 @@ impl Node {
         self.is_read_only = statistics.is_read_only;
         self.log_bytes = Some(statistics.log_bytes);
         self.free_bytes = statistics.free_bytes;
-    }
-}
-
-/// Lists the connectors for which `why` returns a reason.
-fn connector_alerts(all: &[&connectors::Row], why: fn(&connectors::Row) -> Option<&String>) -> Alerts {
-    let found = all.iter().filter_map(|connector| Some((connector, why(connector)?)));
-    let total = found.clone().count();
-    let trouble = found.take(MAX_NAMED_ALERTS).map(|(connector, why)| Alert {
-        name: connector.name.clone(),
-        why: why.clone(),
-        records: connector.records,
-        is_estimate: false,
-        since_ms: None,
-    });
-    Alerts { total, first: trouble.collect() }
-}
-
-/// Lists aborted queries, which do not restart by themselves.
-fn aborted(all: &[Row]) -> Alerts {
-    let aborted = || all.iter().filter(|query| query.status == "ABORTED");
-    let first = aborted().take(MAX_NAMED_ALERTS).map(|query| Alert {
-        name: query.name.clone(),
-        why: query.trouble.clone().unwrap_or_default(),
-        records: query.records_behind,
-        is_estimate: query.is_estimate,
-        since_ms: None,
-    });
-    Alerts { total: aborted().count(), first: first.collect() }
-}
-
-/// Lists running queries with an old unread record, oldest first.
-fn slow(all: &[Row], now_ms: u64) -> Alerts {
-    let is_slow = |query: &&Row| {
-        ["RUNNING", "RESUMING"].contains(&query.status)
-            && query.oldest_ms.is_some_and(|oldest| waits_long(oldest, now_ms))
-    };
-    let mut slow: Vec<&Row> = all.iter().filter(is_slow).collect();
-    slow.sort_by_key(|query| query.oldest_ms);
-    let first = slow.iter().take(MAX_NAMED_ALERTS).map(|query| Alert {
-        name: query.name.clone(),
-        why: query.trouble.clone().unwrap_or_default(),
-        records: query.records_behind,
-        is_estimate: query.is_estimate,
-        since_ms: query.oldest_ms,
-    });
-    Alerts { total: slow.len(), first: first.collect() }
-}
-
-fn waits_long(oldest_ms: u64, now_ms: u64) -> bool {
-    now_ms.saturating_sub(oldest_ms) > LAG_ALERT_MS
-}
-
-/// Lists subscriptions with no consumers and an old unread record, oldest first.
-fn waiting(is_seen: impl Fn(&str) -> bool, seen: &ClusterStats, now_ms: u64) -> Alerts {
-    let waits = |oldest_ms: u64| oldest_ms > 0 && waits_long(oldest_ms, now_ms);
-    let mut waiting: Vec<_> = seen
-        .subscriptions
-        .values()
-        .filter(|(_, subscription)| is_seen(&subscription.id))
-        .map(|(_, subscription)| subscription)
-        .filter(|subscription| subscription.consumer_count == 0 && waits(subscription.oldest_ms))
-        .collect();
-    waiting.sort_unstable_by_key(|subscription| (subscription.oldest_ms, &subscription.id));
-    let first = waiting.iter().take(MAX_NAMED_ALERTS).map(|subscription| Alert {
-        name: subscription.id.clone(),
-        why: "no consumer is attached".to_owned(),
-        records: subscription.records_behind,
-        is_estimate: seen.estimated.contains(&subscription.id),
-        since_ms: Some(subscription.oldest_ms),
-    });
-    Alerts { total: waiting.len(), first: first.collect() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cluster::NodeId;
-    use hstreamdb_proto::internal::SubscriptionFigures;
-
-    #[test]
-    fn backlogged_subscriptions_without_consumers_are_listed_oldest_first() {
-        let mut seen = ClusterStats::default();
-        for (id, oldest_ms, consumer_count) in
-            [("new", 950_000, 0), ("old", 10, 0), ("older", 5, 0), ("read", 1, 2), ("done", 0, 0)]
-        {
-            let statistics = SubscriptionFigures {
-                id: id.into(),
-                oldest_ms,
-                consumer_count,
-                records_behind: 3,
-                ..Default::default()
-            };
-            seen.subscriptions.insert(id.into(), (NodeId(1), statistics));
-        }
-        let found = waiting(|_| true, &seen, 1_000_000);
-        let names: Vec<_> = found.first.iter().map(|trouble| trouble.name.as_str()).collect();
-        assert_eq!((found.total, names), (2, vec!["older", "old"]));
-        assert_eq!((found.first[0].records, found.first[0].since_ms), (3, Some(5)));
     }
 }

@@ -15,16 +15,18 @@
 //! | `subscription_states` | the states of the records of subscriptions, and dead letters |
 //! | `idempotency` | memory and duplicates of idempotency keys |
 //! | `storage` | size, holds and replicas of streams |
+//! | `findings` | the number of findings by code, and waiting dead letters |
 //! | `losses` | records that readers have lost, or are about to lose |
 //! | `queries` | state, lag and dropped records of queries |
 //!
-//! All values are read at scrape time. A scrape reads the offsets of each sink, and on NATS it looks up the
-//! positions of lagging readers that have moved.
+//! All values but the findings are read at scrape time. A scrape reads the offsets of each sink, and on NATS it looks
+//! up the positions of lagging readers that have moved.
 
 mod calls;
 mod cluster;
 mod connectors;
 mod exporter;
+mod findings;
 mod format;
 mod idempotency;
 mod log;
@@ -111,6 +113,7 @@ impl Collector for Snapshot {
         idempotency::write(&self.node, &mut page)?;
         storage::write(&self.node, &self.sizes, &mut page)?;
         losses::write(self, &mut page)?;
+        findings::write(&self.node, &self.scrapes.findings, &mut page)?;
         queries::write(self, &mut page)?;
         exporter::write(self, &mut page)
     }

@@ -1,5 +1,6 @@
 //! Counts and times the scrapes of `/metrics`.
 
+use super::findings::RecentFindings;
 use prometheus_client::metrics::histogram::Histogram as Buckets;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,12 +13,18 @@ pub(super) struct Scrapes {
     pub(super) count: AtomicU64,
     /// In milliseconds.
     pub(super) took: Buckets,
+    pub(super) findings: RecentFindings,
 }
 
 impl Default for Scrapes {
     fn default() -> Self {
         let took = Buckets::new((0..10).map(|ten| f64::from(ten * 10)));
-        Scrapes { lock: tokio::sync::Mutex::default(), count: AtomicU64::new(0), took }
+        Scrapes {
+            lock: tokio::sync::Mutex::default(),
+            count: AtomicU64::new(0),
+            took,
+            findings: RecentFindings::default(),
+        }
     }
 }
 

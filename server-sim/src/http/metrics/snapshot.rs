@@ -54,8 +54,14 @@ impl Snapshot {
         let queries = timeout(STORE_TIMEOUT, node.as_server().queries.list());
         let lags = node.as_server().subscriptions.measured_lags();
         let expiries = timeout(STORE_TIMEOUT, node.as_server().streams.unread_expiries());
-        let (lags, (connectors, sink_lags, retained, health), queries, sizes, expiries) =
-            tokio::join!(lags, connectors, queries, Sizes::measure(&node), expiries);
+        let (lags, (connectors, sink_lags, retained, health), queries, sizes, expiries, ()) = tokio::join!(
+            lags,
+            connectors,
+            queries,
+            Sizes::measure(&node),
+            expiries,
+            scrapes.findings.refresh(&node)
+        );
         let queries = queries.unwrap_or_default();
         Snapshot {
             node,

@@ -70,6 +70,13 @@ pub(crate) fn check_unbroken(warnings: &[Warning]) -> Result<()> {
     Ok(())
 }
 
+impl Definition {
+    /// Returns the number of records that a table had lost at its last `CLEAR WARNINGS`.
+    pub(crate) fn cleared_losses(&self) -> u64 {
+        self.cleared_rows.get(GONE).copied().unwrap_or(0)
+    }
+}
+
 /// Like [`dropped_rows`] for a view or a table, without the rows whose warning was cleared.
 pub(super) fn uncleared_rows(
     view: &Definition,

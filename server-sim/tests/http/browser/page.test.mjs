@@ -106,6 +106,16 @@ test('the overview has the NATS peer, and the memory and CPU of every node', asy
   await page.getByRole('figure', { name: 'Memory' }).getByText('Node 3').waitFor()
 })
 
+test('the overview has the findings with their remedies, and the storage view has the owners', async () => {
+  await cluster.call(2, 'POST', 'v1/sql', { sql: 'PAUSE QUERY late' })
+  await page.goto(cluster.url(1))
+  const paused = page.getByRole('listitem').filter({ hasText: 'Query late is paused' })
+  await paused.getByText('RESUME QUERY late').waitFor()
+  await page.getByRole('link', { name: 'Storage' }).click()
+  await page.getByRole('table', { name: 'Storage by owner' }).getByRole('link', { name: 'orders' }).click()
+  await page.getByRole('heading', { level: 1, name: 'orders' }).waitFor()
+})
+
 test('a hidden page sends no requests', async () => {
   await page.goto(cluster.url(1) + '#/streams')
   await page.getByRole('link', { name: 'a-ord' }).waitFor()

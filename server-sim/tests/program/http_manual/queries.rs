@@ -245,8 +245,10 @@ async fn metrics_and_console_report_query_progress_and_dropped_records() {
     server.ride(&[500]).await;
     server.wait_for("/v1/queries/late", json!({"status": "ABORTED"})).await;
     let overview = server.get("/console/overview").await;
-    let aborted = &overview["failed_queries"]["first"][0];
-    assert_eq!((&overview["queries"], &aborted["name"]), (&json!(1), &json!("late")));
-    assert!(aborted["why"].as_str().unwrap().contains("result stream"), "{aborted}");
+    let listed = server.get("/v1/findings").await;
+    let aborted =
+        listed["findings"].as_array().unwrap().iter().find(|one| one["code"] == "query_aborted").unwrap();
+    assert_eq!((&overview["queries"], &aborted["subject"]), (&json!(1), &json!("late")));
+    assert!(aborted["text"].as_str().unwrap().contains("result stream"), "{aborted}");
     assert_eq!(value(&metrics().await, r#"hstream_query_state{query="late",state="aborted"}"#), 1.0);
 }

@@ -1,17 +1,14 @@
-// The overview: alerts, traffic and nodes.
+// The overview: findings, traffic and nodes.
 
 import { link } from './address.js'
 import { TRAFFIC, charts } from './charts.js'
 import { command, element, fill, slot, tag } from './elements.js'
+import { findings } from './findings.js'
 import { store } from './store.js'
 import { table } from './table.js'
-import { about, bytes, count, counted, duration, moment, percent, rate, stored } from './text.js'
+import { bytes, count, duration, moment, percent, rate, stored } from './text.js'
 
-/** @import { Alert, Alerts, Node, Overview, Traffic } from './answers.js' */
-/** @import { Content } from './content.js' */
-
-/** Free log space, in bytes, at which an alert is raised. */
-const LITTLE = 1e9
+/** @import { Node, Overview, Traffic } from './answers.js' */
 
 /** @type {import('./charts.js').Chart[]} */
 const PROCESSES = [
@@ -36,29 +33,30 @@ export function condition({ state, phase, missing, is_read_only: isReadOnly }) {
 
 /** @returns {import('./main.js').View} */
 export function overview() {
-  const [history, storage] = [charts('charts', [...TRAFFIC, ...PROCESSES]), store()]
+  const [found, history, storage] = [findings(), charts('charts', [...TRAFFIC, ...PROCESSES]), store()]
   return {
     title: 'Overview',
     path: () => 'overview',
-    show: (container, seen) => show(container, seen, history.container, storage.container),
-    also: (signal) => Promise.all([history.look(signal), storage.look(signal)]),
+    show: (container, seen) => show(container, seen, found.container, history.container, storage.container),
+    also: (signal) => Promise.all([found.look(signal), history.look(signal), storage.look(signal)]),
   }
 }
 
 /**
  * @param {Element} container
  * @param {Overview} seen
+ * @param {Element} found
  * @param {Element} history
  * @param {Element} storage
  */
-function show(container, seen, history, storage) {
+function show(container, seen, found, history, storage) {
   const { traffic } = seen
   const isEmpty = seen.streams === 0 && !seen.is_restricted
   fill(
     container,
     element('h1', { tabindex: '-1' }, 'Overview'),
     seen.is_founded ? null : uninitialised(),
-    attention(seen),
+    slot(found),
     isEmpty && seen.is_founded ? begin(seen.address) : null,
     element(
       'section',
@@ -72,6 +70,7 @@ function show(container, seen, history, storage) {
     ),
     slot(history),
     element('h2', {}, 'Nodes'),
+    summary(seen),
     nodes(seen),
     element('h2', {}, 'Store'),
     slot(storage),
@@ -109,95 +108,17 @@ function thing(name, number, path) {
 }
 
 /** @param {Overview} seen */
-function attention(seen) {
-  /** @type {HTMLElement[]} */
-  const found = []
-  const add = (/** @type {string} */ key, /** @type {string} */ mark, /** @type {Content[]} */ ...text) =>
-    found.push(element('li', { 'data-key': key, class: mark }, text))
-  for (const node of seen.nodes) {
-    const { word, mark } = condition(node)
-    if (mark === 'good' || mark === 'off') continue
-    const named = element('strong', {}, `Node ${node.id}`)
-    const since = node.since_ms === null ? null : [' since ', moment(node.since_ms)]
-    if (node.missing === null) add(`node ${node.id}`, mark, named, ` is ${word}`, since)
-    else
-      add(
-        `node ${node.id}`,
-        mark,
-        named,
-        ' reports no statistics and is excluded from the totals: ',
-        stored(node.missing),
-      )
-  }
-  for (const { id, free_bytes: free } of seen.nodes) {
-    if (free === null || free > LITTLE) continue
-    add(`room ${id}`, 'warn', element('strong', {}, `Node ${id}`), ` has only ${bytes(free)} of free space for records`)
-  }
-  for (const { is_reachable: isReachable, text } of seen.missing_copies) {
-    add(`copies ${text}`, isReachable ? 'warn' : 'bad', stored(text))
-  }
-  const more = (
-    /** @type {Alerts} */ { total, first },
-    /** @type {string} */ name,
-    /** @type {string} */ sort,
-    descending = true,
-  ) => {
-    if (total <= first.length) return
-    const all = link([name], { sort, descending })
-    add(`more ${name}`, 'warn', element('a', { href: all }, `${count(total - first.length)} more`))
-  }
-  const connector = (/** @type {string} */ name) => element('a', { href: link(['connectors', name]) }, stored(name))
-  const { failed_connectors: failed, troubled_connectors: troubled } = seen
-  for (const { name, why } of failed.first) {
-    add(`connector ${name}`, 'bad', 'Connector ', connector(name), ' ', stored(why))
-  }
-  for (const { name, why } of troubled.first) {
-    add(`connector ${name}`, 'warn', 'Connector ', connector(name), ': ', stored(why))
-  }
-  more({ total: failed.total + troubled.total, first: [...failed.first, ...troubled.first] }, 'connectors', 'failures')
-  const query = (/** @type {string} */ name) => element('a', { href: link(['queries', name]) }, stored(name))
-  const waiting = (/** @type {Alert} */ alert) => `${about(alert, counted(alert.records, 'record'))} pending`
-  for (const { name, why } of seen.failed_queries.first) {
-    add(`aborted ${name}`, 'bad', 'Query ', query(name), ' has stopped: ', stored(why))
-  }
-  more(seen.failed_queries, 'queries', 'status', false)
-  for (const alert of seen.slow_queries.first) {
-    const { name, why, since_ms: since } = alert
-    const reason = why === '' ? null : [': ', stored(why)]
-    add(
-      `slow ${name}`,
-      'warn',
-      'Query ',
-      query(name),
-      ` is lagging; ${waiting(alert)} since `,
-      moment(since ?? 0),
-      reason,
+function summary(seen) {
+  const marks = seen.nodes.map((node) => condition(node).mark).filter((mark) => mark !== 'off')
+  if (marks.every((mark) => mark === 'good')) {
+    return element(
+      'p',
+      { class: 'note' },
+      marks.length === 1 ? 'The node is healthy.' : `All ${marks.length} nodes are healthy.`,
     )
   }
-  more(seen.slow_queries, 'queries', 'oldest_ms')
-  for (const alert of seen.waiting_subscriptions.first) {
-    const { name, since_ms: since } = alert
-    const named = element('a', { href: link(['subscriptions', name]) }, stored(name))
-    add(
-      `subscription ${name}`,
-      'warn',
-      'Subscription ',
-      named,
-      ` has no consumer; ${waiting(alert)} since `,
-      moment(since ?? 0),
-    )
-  }
-  more(seen.waiting_subscriptions, 'subscriptions', 'oldest_ms')
-  const serving = seen.nodes.filter((node) => condition(node).mark === 'good').length
-  if (found.length === 0) {
-    const all = serving === 1 ? 'The node is healthy' : `All ${serving} nodes are healthy`
-    return element('p', { class: 'calm' }, tag('good', `${all}. There are no alerts.`))
-  }
-  return element(
-    'section',
-    { class: 'attention', 'aria-labelledby': 'attention' },
-    element('h2', { id: 'attention' }, 'Alerts'),
-    element('ul', {}, found),
+  return seen.nodes.map(({ id, missing }) =>
+    missing === null ? null : element('p', { class: 'note' }, `The totals exclude node ${id}: `, stored(missing)),
   )
 }
 

@@ -38,7 +38,7 @@ export async function send(method, path, body, signal) {
 
 /**
  * Reads from an endpoint of the console.
- * @param {string} path relative to `/console/`
+ * @param {string} path relative to `/console/`, unless it begins with a slash
  * @param {AbortSignal} signal
  * @param {object} [body] makes the request a POST
  * @returns {Promise<any>} the response; undefined if there is nothing new
@@ -46,7 +46,8 @@ export async function send(method, path, body, signal) {
  */
 export async function ask(path, signal, body) {
   const both = AbortSignal.any([signal, AbortSignal.timeout(WITHIN_MS)])
-  const response = await send(body === undefined ? 'GET' : 'POST', '/console/' + path, body, both)
+  const url = path.startsWith('/') ? path : '/console/' + path
+  const response = await send(body === undefined ? 'GET' : 'POST', url, body, both)
   return response.status === 204 ? undefined : response.json()
 }
 

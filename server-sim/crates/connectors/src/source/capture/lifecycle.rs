@@ -1,5 +1,6 @@
 //! Creates and removes the commit logs of sources, and allocates their epochs.
 
+use crate::definition::Definition;
 use crate::run::{Failure, Run};
 use hstream_records::commit_log::{Link, SourceLog};
 use hstream_store::{Expect, MetaStore, ShardId, ShardSpec, StoreError, concurrently, now_ms};
@@ -17,6 +18,14 @@ const MAX_ATTEMPTS: usize = 64;
 /// Returns the name of the log of the source with this producer id.
 pub(super) fn log_name(producer: u128) -> String {
     format!("{LOG_PREFIX}{producer:032x}")
+}
+
+impl Definition {
+    /// Returns the name that the commit log of a source has, whenever it has one.
+    #[doc(hidden)]
+    pub fn commit_log_name(&self) -> String {
+        log_name(self.producer())
+    }
 }
 
 async fn find(streams: &Streams, producer: u128) -> Result<Option<Arc<Stream>>> {

@@ -18,8 +18,12 @@ fn max_window_secs(backlog_secs: u32) -> u32 {
     if backlog_secs == 0 { MAX_WINDOW_SECS } else { backlog_secs.min(MAX_WINDOW_SECS) }
 }
 
-fn key_log_name(stream: &Stream) -> String {
-    format!("{KEY_LOG_PREFIX}{}", stream.id)
+impl Stream {
+    /// Returns the name that the stream's key log has, whenever it has one.
+    #[doc(hidden)]
+    pub fn key_log_name(&self) -> String {
+        format!("{KEY_LOG_PREFIX}{}", self.id)
+    }
 }
 
 impl Streams {
@@ -114,7 +118,7 @@ impl Streams {
 
     /// Returns the retention of a stream's key log, and its shard for `shard`, from the mirror.
     fn key_log(&self, stream: &Stream, shard: ShardId) -> Option<(u32, ShardId)> {
-        let key_log = self.read().entry(&key_log_name(stream))?.stream.clone();
+        let key_log = self.read().entry(&stream.key_log_name())?.stream.clone();
         Some((key_log.backlog_secs, key_log.shard_of(stream.shard(shard)?.start)?.id))
     }
 
@@ -122,7 +126,7 @@ impl Streams {
     pub(crate) async fn find_key_log(&self, shard: ShardId) -> Result<Option<ShardId>> {
         let stream = self.live_stream_of(shard)?;
         if self.key_log(&stream, shard).is_none() {
-            self.index.fetch(&live_key(&key_log_name(&stream))).await?;
+            self.index.fetch(&live_key(&stream.key_log_name())).await?;
         }
         let Some((_, pages)) = self.key_log(&stream, shard) else { return Ok(None) };
         self.log.catch_up(&[pages]).await?;
@@ -132,7 +136,7 @@ impl Streams {
     /// Returns the shard to which the keys of `shard` are saved. Creates the key log, or adapts it to the window.
     pub(crate) async fn prepare_key_log(&self, shard: ShardId) -> Result<ShardId> {
         let stream = self.live_stream_of(shard)?;
-        let (name, backlog_secs) = (key_log_name(&stream), self.idempotency_window_secs(&stream));
+        let (name, backlog_secs) = (stream.key_log_name(), self.idempotency_window_secs(&stream));
         let _preparing = self.keys.preparing.lock().await;
         match self.key_log(&stream, shard) {
             Some((secs, _)) if secs == backlog_secs => {}

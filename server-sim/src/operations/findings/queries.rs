@@ -1,0 +1,73 @@
+//! Finds the queries, views and tables that are stopped, full, late or wrong.
+
+use super::amounts::lag_above;
+use super::code::FindingCode::*;
+use super::finding::{Remedy, Subject};
+use crate::error::Result;
+use crate::node_state::access::Access;
+use crate::operations::query_progress::live_queries;
+use crate::query::QueryDetails;
+use hstreamdb_proto::api::TaskStatusPb::*;
+use hstreamdb_proto::management::Finding;
+use std::time::Duration;
+
+const MAX_LAG: Duration = Duration::from_secs(60);
+
+pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
+    let mut found = Vec::new();
+    for query in live_queries(node).await {
+        let reader = query.definition.reader_id();
+        let subject = Subject::new(reader.kind.as_str(), reader.name);
+        found.extend(of_state(&subject, &query));
+        for text in query.definition.source_differences(&query.report) {
+            found.push(subject.finding(
+                TableDiffers,
+                text,
+                "the warnings of a SELECT from the table have the details",
+            ));
+        }
+    }
+    Ok(found)
+}
+
+fn of_state(subject: &Subject, query: &QueryDetails) -> Option<Finding> {
+    let QueryDetails { definition, report, behind, is_estimate, .. } = query;
+    let resume = |text: &str| Remedy::sql(text, "RESUME QUERY", &definition.id);
+    let resumes = report.current_shortage(definition.intent).map(|shortage| shortage.resumes);
+    let trouble = report.trouble_or_wait(definition.intent);
+    let lagging = lag_above(*behind, *is_estimate, MAX_LAG).map(|lag| format!("is lagging, with {lag}"));
+    let (code, state, remedy) = match report.state(definition.intent, definition.terminated) {
+        TaskAborted if resumes == Some(true) => (
+            QueryLacksMemory,
+            "waits for memory",
+            "free memory, raise the memory limit or add a node; it then resumes by itself".into(),
+        ),
+        TaskAborted if resumes == Some(false) => (
+            QueryLacksMemory,
+            "has stopped for lack of memory",
+            resume("free memory on its node or raise that node's memory limit, and resume it"),
+        ),
+        TaskAborted => (QueryAborted, "is aborted", resume("correct the cause, and resume it")),
+        TaskResuming if trouble.is_some() => {
+            (QueryFailing, "has failed", "correct the cause; the node keeps retrying".into())
+        }
+        TaskPaused => (QueryStopped, "is paused", resume("resume it")),
+        // Unlike a terminated query, such a table still accepts writes.
+        TaskTerminated if definition.is_table() => (QueryStopped, "is terminated", resume("resume it")),
+        _ if report.full.is_some() => (
+            TableFull,
+            "accepts only deletions",
+            "delete rows, drop a column or raise the memory limit; it then continues by itself".into(),
+        ),
+        TaskRunning | TaskResuming => (
+            QueryLagging,
+            lagging.as_deref()?,
+            "if the lag keeps growing, reduce its input or add a node".into(),
+        ),
+        _ => return None,
+    };
+    let cause = trouble.map_or_else(String::new, |trouble| format!(": {trouble}"));
+    // A full table also refuses writes while it is stopped.
+    let code = if report.full.is_some() { TableFull } else { code };
+    Some(subject.finding(code, format!("{subject} {state}{cause}"), remedy))
+}
