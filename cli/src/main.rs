@@ -30,7 +30,7 @@ mod show;
 mod sql;
 mod stats;
 mod stdout;
-mod stopped_work;
+mod storage;
 mod stream;
 mod stream_storage;
 mod subscribe;
@@ -93,11 +93,16 @@ enum Command {
     /// Manage subscriptions and list their consumers
     #[command(subcommand, visible_alias = "sub")]
     Subscription(subscription::Subscription),
-    /// Create and delete job queues; `append` adds jobs, and `subscription` shows and changes a queue
+    /// Manage job queues, and list, cancel and retry their jobs; `append` adds jobs
     #[command(subcommand)]
     Queue(queue::Queue),
     /// Show statistics for streams, subscriptions and connectors
     Stats(stats::Stats),
+    /// List the use of the store by stream, queue, table, view, query and connector
+    Storage {
+        /// List only the owners with this name
+        name: Option<String>,
+    },
     /// Find the node that serves a resource
     Lookup(lookup::Lookup),
     /// Benchmark a cluster
@@ -115,11 +120,14 @@ enum Command {
     Call(call::Call),
     /// Run a server admin command; `hstream admin help` lists them
     Admin(admin::Admin),
-    /// Diagnose connection problems
+    /// Diagnose the connection, and list what is wrong in the cluster, with remedies
     Doctor {
         /// Check only the connection, so that problems of the nodes, such as a full disk, do not affect the exit code
         #[arg(long)]
         connection_only: bool,
+        /// The lowest severity of a finding that causes the exit code 1
+        #[arg(long, value_name = "SEVERITY", default_value = "critical")]
+        fail_on: doctor::Severity,
     },
     /// Save and select named connection settings
     #[command(subcommand)]
@@ -160,8 +168,8 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
     let show = Show { json: arguments.json };
     let connection = &arguments.connection;
     match &arguments.command {
-        Command::Doctor { connection_only } => {
-            return doctor::run(&connection.access()?, *connection_only, show).await;
+        Command::Doctor { connection_only, fail_on } => {
+            return doctor::run(&connection.access()?, *connection_only, *fail_on, show).await;
         }
         Command::Context(command) => return command.run(|| connection.given(), show),
         Command::Completions { shell } => return complete(*shell),
@@ -181,6 +189,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         Command::Subscription(command) => command.run(&client, defaults, show).await,
         Command::Queue(command) => command.run(&client, show).await,
         Command::Stats(command) => command.run(&client, show).await,
+        Command::Storage { name } => storage::run(&client, name.as_deref(), show).await,
         Command::Lookup(command) => command.run(&client, show).await,
         Command::Bench(command) => command.run(&client, show).await,
         Command::Init(command) => command.run(&client, show).await,

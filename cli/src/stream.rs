@@ -4,6 +4,7 @@ use crate::append::{self, Append};
 use crate::defaults::Defaults;
 use crate::read;
 use crate::show::{Show, options};
+use crate::storage::change_log_note;
 use crate::stream_storage;
 use crate::table::table;
 use anyhow::{Result, bail};
@@ -241,7 +242,8 @@ impl Stream {
                     }
                     (None, _) => client.trim_stream_with(&stream.name, *before, options).await?,
                 }
-                show.either(Value::Null, || "Done.".to_owned())
+                let note = change_log_note(client, show, &stream.name).await;
+                show.either(Value::Null, || format!("Done.{note}"))
             }
             Stream::Append { stream, separator, retry_interval, retry_limit } => {
                 let append = Append::of_lines(&stream.name, separator, *retry_interval, *retry_limit);

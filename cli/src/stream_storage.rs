@@ -1,8 +1,9 @@
 //! The `hstream stream` commands for the size, the retention and the replicas of a stream.
 
 use crate::show::{Show, rows};
+use crate::storage::change_log_note;
 use crate::table::table;
-use crate::text::plain;
+use crate::text::{plain, size};
 use anyhow::Result;
 use chrono::{DateTime, SecondsFormat};
 use hstreamdb::{AlterStreamOptions, Client, ErrorKind, StreamHolder, StreamStorage, bindings::Value};
@@ -22,6 +23,7 @@ pub(crate) async fn describe(client: &Client, show: Show, name: &str) -> Result<
     match client.stream_storage(name).await {
         Ok(storage) => {
             text = format!("{text}\n{}", storage_text(&storage));
+            text += &change_log_note(client, show, name).await;
             json["storage"] = Value::from(storage).into();
         }
         Err(error) if error.kind() == ErrorKind::Unimplemented => {}
@@ -49,6 +51,7 @@ fn storage_text(storage: &StreamStorage) -> String {
         parts
             .push(format!("Held records exceed the size limit by {}.", size(storage.held_bytes_above_limit)));
     }
+    parts.extend(storage.holders.iter().filter_map(|holder| holder.cause.as_deref()).map(plain));
     parts.extend(storage.idempotency_window_secs.map(window_text));
     parts.extend(storage.notice.as_deref().map(|notice| format!("Note: {}", plain(notice))));
     parts.join("\n")
@@ -150,13 +153,4 @@ fn replica_table(streams: &[hstreamdb::StreamReplicas]) -> String {
 
 fn limit(bytes: u64) -> String {
     if bytes == 0 { UNLIMITED.to_owned() } else { size(bytes) }
-}
-
-/// Formats a size with a binary unit.
-fn size(bytes: u64) -> String {
-    let units = [(50, "PiB"), (40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
-    match units.into_iter().find(|(shift, _)| bytes >> shift > 0) {
-        Some((shift, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
-        None => format!("{bytes} B"),
-    }
 }

@@ -42,6 +42,15 @@ pub(crate) fn records(count: u64) -> String {
     format!("{count} {}", if count == 1 { "record" } else { "records" })
 }
 
+/// Formats a size with a binary unit.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [(50, "PiB"), (40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
+    match units.into_iter().find(|(shift, _)| bytes >> shift > 0) {
+        Some((shift, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
+        None => format!("{bytes} B"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -76,3 +76,22 @@ fn certificates_are_explained() {
     let unknown = file("other", &other.cert.pem());
     is_one(&problems(&cluster, &["--service-url", &secure, "--tls-ca", &unknown]), "TLS", "not trusted");
 }
+
+#[test]
+fn a_held_change_log_is_named_everywhere_and_fails_doctor_only_on_request() {
+    let cluster = Cluster::start(&[]);
+    let sql = "CREATE TABLE t (id INTEGER PRIMARY KEY); CREATE VIEW v AS SELECT COUNT(*) AS n FROM t; \
+               SELECT * FROM v; TERMINATE QUERY v; INSERT INTO t VALUES (1) WITH (WAIT = TRUE);";
+    assert_eq!(cluster.run(&["sql", "-e", sql]).0, Some(0));
+    for words in ["storage", "stream describe t", "stream trim t --before latest --force"] {
+        let printed = cluster.printed(&Vec::from_iter(words.split(' ')));
+        assert!(printed.contains("change log") && printed.contains("view v ("), "{printed}");
+    }
+    assert_eq!(problems(&cluster, &["--service-url", &cluster.url]), []);
+    assert_eq!(problems(&cluster, &["--service-url", &cluster.url, "--fail-on", "error"]), []);
+    is_one(
+        &problems(&cluster, &["--service-url", &cluster.url, "--fail-on", "warning"]),
+        "view",
+        "RESUME QUERY v",
+    );
+}

@@ -1,15 +1,19 @@
-//! `hstream doctor`: checks each step of a connection separately, and then asks the nodes for their problems.
+//! `hstream doctor`: checks each step of a connection separately, and then shows the server's findings.
+
+mod findings;
+mod older_server;
+mod report;
+mod stopped_work;
+
+pub(crate) use report::Severity;
 
 use crate::access::{Access, HTTP_PORT, http_status, is_about_option, speaks_http, with_options};
-use crate::node_problems::{self, NodeProblem};
 use crate::show::Show;
-use crate::stopped_work::{self, StoppedWork};
-use crate::table::table;
-use crate::text::{self, plain};
+use crate::text;
 use anyhow::Result;
 use chrono::Utc;
 use hstreamdb::{Client, ErrorKind, Node, NodeState};
-use serde_json::{Value as Json, json};
+use report::Report;
 use std::error::Error as StdError;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -20,128 +24,31 @@ use tokio::time::timeout;
 /// Timeout for each step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The result of one step.
-struct Finding {
-    step: String,
-    is_ok: bool,
-    saw: String,
-    /// The suggested fix. A step that is ok and has one is a warning, which does not change the exit code.
-    advice: String,
-}
-
-#[derive(Default)]
-struct Findings(Vec<Finding>);
-
-impl Findings {
-    fn ok(&mut self, step: &str, saw: impl Into<String>) {
-        self.0.push(Finding { step: step.to_owned(), is_ok: true, saw: saw.into(), advice: String::new() });
-    }
-
-    fn warning(&mut self, step: &str, saw: String, advice: &str) {
-        self.0.push(Finding { step: step.to_owned(), is_ok: true, saw, advice: advice.to_owned() });
-    }
-
-    fn problem(&mut self, step: &str, saw: impl Into<String>, advice: impl Into<String>) {
-        self.0.push(Finding { step: step.to_owned(), is_ok: false, saw: saw.into(), advice: advice.into() });
-    }
-
-    fn show(self, show: Show) -> Result<ExitCode> {
-        let is_well = self.0.iter().all(|finding| finding.is_ok);
-        let json: Vec<Json> = self
-            .0
-            .iter()
-            .map(|found| json!({"step": found.step, "ok": found.is_ok, "saw": found.saw, "advice": found.advice}))
-            .collect();
-        show.either(json, || {
-            let word = |found: &Finding| match (found.is_ok, found.advice.is_empty()) {
-                (true, true) => "ok",
-                (true, false) => "WARNING",
-                (false, _) => "PROBLEM",
-            };
-            let rows = self.0.iter().map(|found| {
-                [plain(&found.step), word(found).to_owned(), plain(&found.saw), plain(&found.advice)]
-            });
-            table(["Step", "Result", "Seen", "What to do"], rows)
-        })?;
-        Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-    }
-}
-
 /// Checks the addresses in the options, then those that the cluster advertises. It connects to nothing else, and sends
 /// a token only as the options specify.
 ///
 /// # Errors
 /// An option is invalid.
-pub(crate) async fn run(access: &Access, is_connection_only: bool, show: Show) -> Result<ExitCode> {
+pub(crate) async fn run(
+    access: &Access,
+    is_connection_only: bool,
+    fail_on: Severity,
+    show: Show,
+) -> Result<ExitCode> {
     let _ = access.builder()?;
-    let mut findings = Findings::default();
+    let mut report = Report::default();
     let mut reached = false;
     for address in addresses(&access.service_url) {
-        reached |= check_address(&address, &mut findings).await;
+        reached |= check_address(&address, &mut report).await;
     }
-    if reached && let Some(client) = check_credentials(access, &mut findings).await? {
-        let nodes = check_advertised_addresses(&client, &mut findings).await;
+    if reached && let Some(client) = check_credentials(access, &mut report).await? {
+        let nodes = check_advertised_addresses(&client, &mut report).await;
         if !is_connection_only {
-            for NodeProblem { node, resource, notice, advice } in
-                node_problems::of_nodes(&client, &nodes).await
-            {
-                findings.problem(&resource, format!("node {node}: {notice}"), advice);
-            }
-            check_retention(&client, &mut findings).await;
-            check_work(&client, &mut findings).await;
+            findings::check(&client, &nodes, &mut report).await;
         }
         let _ = client.close(STEP_TIMEOUT).await;
     }
-    findings.show(show)
-}
-
-/// Warns of stopped queries and failed connectors. A full table is a problem, like a full disk.
-async fn check_work(client: &Client, findings: &mut Findings) {
-    let unknown = "stopped queries and connectors are unknown: try again when the store is reachable";
-    let stopped = match timeout(STEP_TIMEOUT, stopped_work::find(client)).await {
-        Ok(Ok(stopped)) => stopped,
-        Ok(Err(error)) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied) => {
-            return;
-        }
-        Ok(Err(error)) => return findings.warning("queries", error.to_string(), unknown),
-        Err(_) => return findings.warning("queries", "the check timed out".to_owned(), unknown),
-    };
-    for StoppedWork { kind, notice, advice, refuses_writes } in stopped {
-        match refuses_writes {
-            true => findings.problem(kind, notice, advice),
-            false => findings.warning(kind, notice, &advice),
-        }
-    }
-}
-
-/// Warns of lost records, and of holds that need attention.
-async fn check_retention(client: &Client, findings: &mut Findings) {
-    let unknown = "lost records and holds are unknown: try again when the store is reachable";
-    let report = match timeout(STEP_TIMEOUT, client.check_retention()).await {
-        Ok(Ok(report)) => report,
-        Ok(Err(error)) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied) => {
-            return;
-        }
-        Ok(Err(error)) => return findings.warning("retention", error.to_string(), unknown),
-        Err(_) => return findings.warning("retention", "the check timed out".to_owned(), unknown),
-    };
-    for hold in report.holds {
-        let advice = match hold.held_bytes_above_limit {
-            0 => "keep the holders running, so that they read these records in time",
-            _ => "resume or speed up the holders, end their holds, or raise the limit",
-        };
-        findings.warning("holds", format!("stream {}: {}", hold.stream, hold.text), advice);
-    }
-    for loss in report.losses {
-        let bound = if loss.is_lower_bound { "at least " } else { "" };
-        let records = text::records(loss.removed_unread_records);
-        let saw = format!("{} {} has lost {bound}{records} to retention or a trim", loss.kind, loss.name);
-        findings.warning(
-            "lost records",
-            saw,
-            "its results lack them; a hold or a longer retention prevents further losses",
-        );
-    }
+    report.show(show, fail_on)
 }
 
 /// `host:port` of each node in a URL.
@@ -157,16 +64,16 @@ fn addresses(url: &str) -> Vec<String> {
 }
 
 /// Checks name resolution and the TCP connection.
-async fn check_address(address: &str, findings: &mut Findings) -> bool {
+async fn check_address(address: &str, report: &mut Report) -> bool {
     let found = match timeout(STEP_TIMEOUT, lookup_host(address)).await {
         Ok(Ok(found)) => found.collect::<Vec<SocketAddr>>(),
         Ok(Err(error)) => {
             let advice = "check the spelling; test the name with `getent hosts NAME`; or use an IP address";
-            findings.problem("name", format!("{address} has no address: {error}"), advice);
+            report.problem("name", format!("{address} has no address: {error}"), advice);
             return false;
         }
         Err(_) => {
-            findings.problem(
+            report.problem(
                 "name",
                 format!("resolving {address} timed out"),
                 "the system's name server does not answer",
@@ -175,15 +82,15 @@ async fn check_address(address: &str, findings: &mut Findings) -> bool {
         }
     };
     let shown: Vec<String> = found.iter().map(|found| found.ip().to_string()).collect();
-    findings.ok("name", format!("{address} is {}", shown.join(", ")));
+    report.ok("name", format!("{address} is {}", shown.join(", ")));
     let begin = Instant::now();
     match connect(&found).await {
         Ok(()) => {
-            findings.ok("port", format!("{address} takes connections ({} ms)", begin.elapsed().as_millis()));
+            report.ok("port", format!("{address} takes connections ({} ms)", begin.elapsed().as_millis()));
             true
         }
         Err((saw, advice)) => {
-            findings.problem("port", format!("{address}: {saw}"), advice);
+            report.problem("port", format!("{address}: {saw}"), advice);
             false
         }
     }
@@ -209,11 +116,11 @@ async fn connect(addresses: &[SocketAddr]) -> Result<(), (String, &'static str)>
 ///
 /// # Errors
 /// A file or an option value is invalid.
-async fn check_credentials(access: &Access, findings: &mut Findings) -> Result<Option<Client>> {
+async fn check_credentials(access: &Access, report: &mut Report) -> Result<Option<Client>> {
     let error = match join(access).await {
         Ok(client) => {
-            findings.ok("TLS", if access.is_secure() { "the certificate is trusted" } else { "not used" });
-            findings.ok("token", if access.token.is_some() { "accepted" } else { "none is needed" });
+            report.ok("TLS", if access.is_secure() { "the certificate is trusted" } else { "not used" });
+            report.ok("token", if access.token.is_some() { "accepted" } else { "none is needed" });
             return Ok(Some(client));
         }
         Err(error) if is_about_option(&error) => return Err(with_options(error).into()),
@@ -221,7 +128,7 @@ async fn check_credentials(access: &Access, findings: &mut Findings) -> Result<O
     };
     let text = whole_text(&error);
     if error.kind() == ErrorKind::Unauthenticated && !speaks_http(&text) {
-        findings.ok("TLS", if access.is_secure() { "the certificate is trusted" } else { "not used" });
+        report.ok("TLS", if access.is_secure() { "the certificate is trusted" } else { "not used" });
         let (saw, advice) = match access.token {
             None => ("the server requires a token", "give it with --token or HSTREAM_TOKEN"),
             Some(_) => (
@@ -229,15 +136,15 @@ async fn check_credentials(access: &Access, findings: &mut Findings) -> Result<O
                 "compare it with the tokens of the server's configuration",
             ),
         };
-        findings.problem("token", saw, advice);
+        report.problem("token", saw, advice);
         return Ok(None);
     }
     if speaks_http(&text) {
-        findings.problem("server", "a web server answers", HTTP_PORT);
+        report.problem("server", "a web server answers", HTTP_PORT);
     } else if http_status(&text).is_some() {
-        findings.problem("gateway", text, "check that the nodes run, and read the gateway's error log");
+        report.problem("gateway", text, "check that the nodes run, and read the gateway's error log");
     } else if let Some(advice) = certificate_advice(&text) {
-        findings.problem("TLS", text, advice);
+        report.problem("TLS", text, advice);
     } else if has_tls_mismatch(access).await {
         let (saw, advice) = match access.is_secure() {
             true => {
@@ -248,9 +155,9 @@ async fn check_credentials(access: &Access, findings: &mut Findings) -> Result<O
                 "name its authority with --tls-ca, or write hstreams:// if the system trusts it",
             ),
         };
-        findings.problem("TLS", saw, advice);
+        report.problem("TLS", saw, advice);
     } else {
-        findings.problem(
+        report.problem(
             "server",
             text,
             "something listens there, but it does not answer as an HStreamDB server; its log may say why",
@@ -336,11 +243,11 @@ fn advice_for(node: &Node) -> String {
 
 /// Checks the advertised addresses, all of which the client must be able to reach. Returns the nodes to ask for
 /// their problems.
-async fn check_advertised_addresses(client: &Client, findings: &mut Findings) -> Vec<Node> {
+async fn check_advertised_addresses(client: &Client, report: &mut Report) -> Vec<Node> {
     let nodes = match client.describe_cluster().await {
         Ok(description) => description.nodes,
         Err(error) => {
-            findings.problem(
+            report.problem(
                 "cluster",
                 error.to_string(),
                 "the node answers, but does not know its cluster yet",
@@ -352,7 +259,7 @@ async fn check_advertised_addresses(client: &Client, findings: &mut Findings) ->
     for node in nodes {
         let name = format!("node {} at {}", node.id, node.address);
         if node.state != NodeState::Running {
-            findings.problem("cluster", format!("{name} is {}", node.state.name()), advice_for(&node));
+            report.problem("cluster", format!("{name} is {}", node.state.name()), advice_for(&node));
             // A node whose store is full loses its lease, and can still report the cause.
             to_ask.push(node);
             continue;
@@ -365,10 +272,10 @@ async fn check_advertised_addresses(client: &Client, findings: &mut Findings) ->
         };
         match reached {
             Ok(()) => {
-                findings.ok("advertised address", name);
+                report.ok("advertised address", name);
                 to_ask.push(node);
             }
-            Err(saw) => findings.problem(
+            Err(saw) => report.problem(
                 "advertised address",
                 format!("{name}: {saw}"),
                 "the cluster sends clients to this address: start the server with an --advertised-address that is reachable from here, or set host_mapping in the client",

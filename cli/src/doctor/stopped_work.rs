@@ -1,5 +1,6 @@
-//! Finds the stopped queries, full tables and failed or unhealthy connectors that `hstream doctor` names.
+//! Finds the stopped queries, full tables and failed or unhealthy connectors of a server before 0.9.
 
+use super::report::Severity;
 use hstreamdb::{Client, ConnectorHealth, ErrorKind, Result};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ pub(crate) struct StoppedWork {
     pub(crate) kind: &'static str,
     pub(crate) notice: String,
     pub(crate) advice: String,
-    pub(crate) refuses_writes: bool,
+    pub(crate) severity: Severity,
 }
 
 /// Returns the stopped work that the token may see.
@@ -55,7 +56,7 @@ fn of_query(query: &Json) -> Option<StoppedWork> {
     let resume = format!("RESUME QUERY {id} continues it");
     let (state, advice) = match text("status")? {
         "TASK_ABORTED" if is_set("neededMemoryBytes") => {
-            ("waits for memory", "free memory, raise the limit or add a node".to_owned())
+            ("waits for memory", format!("free memory on its node or raise the limit; {resume}"))
         }
         "TASK_ABORTED" => ("is aborted", format!("correct the cause; {resume}")),
         "TASK_RESUMING" if trouble.is_some() => {
@@ -73,7 +74,11 @@ fn of_query(query: &Json) -> Option<StoppedWork> {
         kind,
         notice: format!("{name} {state}{cause}"),
         advice,
-        refuses_writes: is_set("isFull"),
+        severity: match text("status")? {
+            _ if is_set("isFull") => Severity::Critical,
+            "TASK_ABORTED" | "TASK_RESUMING" => Severity::Error,
+            _ => Severity::Warning,
+        },
     })
 }
 
@@ -83,7 +88,7 @@ fn of_source_table(query: &Json) -> Vec<StoppedWork> {
         kind: "table",
         notice: notice.to_owned(),
         advice: "the warnings of a SELECT from the table have the details".to_owned(),
-        refuses_writes: false,
+        severity: Severity::Warning,
     };
     differences.filter_map(Json::as_str).map(work).collect()
 }
@@ -95,7 +100,7 @@ fn of_connector(connector: &Json) -> Option<StoppedWork> {
         kind: "connector",
         notice: format!("{name}: {}", text("dockerStatus").unwrap_or("failed")),
         advice: format!("`hstream connector logs {name}` has the details"),
-        refuses_writes: false,
+        severity: Severity::Error,
     })
 }
 
@@ -114,7 +119,7 @@ fn of_health(ConnectorHealth { name, tables, warnings, retry, .. }: ConnectorHea
         kind: "connector",
         notice: format!("{name}: {notice}"),
         advice: format!("`hstream connector describe {name}` has the details"),
-        refuses_writes: false,
+        severity: Severity::Warning,
     };
     notices.map(work).collect()
 }
