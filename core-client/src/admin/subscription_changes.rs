@@ -138,7 +138,8 @@ described! {
 }
 
 impl Client {
-    /// Changes the settings of a subscription. Attached consumers keep running. If one setting is invalid, none changes.
+    /// Changes the settings of a subscription. Attached consumers keep running.
+    /// If one setting is invalid, none changes.
     ///
     /// # Errors
     /// - `NotFound` if the subscription or the dead-letter stream does not exist.

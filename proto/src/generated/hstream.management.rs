@@ -429,7 +429,8 @@ pub struct QueueSettings {
     /// Whether `CreateQueue` has created the subscription. Since 0.8.
     #[prost(bool, tag = "5")]
     pub job_queue: bool,
-    /// Whether a record that was running at two lost workers waits for the back-off. Always set since 0.9.
+    /// Whether a record that was running at two lost workers waits for the back-off. Since 0.9. Set if it is true,
+    /// and in the response to a change of this setting, of `shared` or of `strict_order`.
     #[prost(bool, optional, tag = "6")]
     pub backoff_on_lost_worker: ::core::option::Option<bool>,
 }
@@ -649,7 +650,7 @@ pub struct CreateQueueResponse {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint32, tag = "10")]
     pub idempotency_window_secs: u32,
-    /// Always set since 0.9.
+    /// Since 0.9. Set if it is true, or if the request asks for true.
     #[prost(bool, optional, tag = "11")]
     pub backoff_on_lost_worker: ::core::option::Option<bool>,
 }

@@ -98,7 +98,7 @@ mod tests {
             ("longtoken1 read:orders\n    clicks\n", "line 2: it is indented"),
             ("longtoken1\nread-only:orders\n", "line 2: the token is missing"),
             ("longtoken1\nread-ack:orders\n", "line 2: the token is missing"),
-("longtoken1 readonly\n", "line 1: rights are"),
+            ("longtoken1 readonly\n", "line 1: rights are"),
             ("longtoken1 # note\n", "line 1: a comment"),
         ] {
             let why = parse(text).unwrap_err();

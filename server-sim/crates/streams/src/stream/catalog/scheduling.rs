@@ -76,22 +76,27 @@ impl Streams {
     }
 
     /// Returns a warning if the stream would forget the idempotency key of one of these records before it is due.
-#[doc(hidden)]
-pub fn key_expiry_warning(&self, stream: &Stream, digests: &[Digest], times: &[i64]) -> Option<String> {
-let now_ms = (self.clock)();
-let keyed = digests.iter().zip(times).filter(|(digest, _)| **digest != NO_KEY);
-let delay_secs = keyed.map(|(_, time)| due_ms(*time, now_ms)).max()?.saturating_sub(now_ms).div_ceil(1000);
-let window_secs = self.idempotency_window_secs(stream);
-let remedy = match delay_secs <= MAX_WINDOW_SECS.into() {
-true => "alter the stream to an idempotency window that exceeds the delay",
-false => "the idempotency window is at most 7 days, so let the handler skip repeats",
-};
-(delay_secs > window_secs.into()).then(|| format!(
+    #[doc(hidden)]
+    pub fn key_expiry_warning(&self, stream: &Stream, digests: &[Digest], times: &[i64]) -> Option<String> {
+        let now_ms = (self.clock)();
+        let keyed = digests.iter().zip(times).filter(|(digest, _)| **digest != NO_KEY);
+        let delay_secs =
+            keyed.map(|(_, time)| due_ms(*time, now_ms)).max()?.saturating_sub(now_ms).div_ceil(1000);
+        let window_secs = self.idempotency_window_secs(stream);
+        let remedy = match delay_secs <= MAX_WINDOW_SECS.into() {
+            true => "alter the stream to an idempotency window that exceeds the delay",
+            false => "the idempotency window is at most 7 days, so let the handler skip repeats",
+        };
+        (delay_secs > window_secs.into()).then(|| {
+            format!(
                 "a record is due in {delay_secs} s, but stream {} remembers its idempotency key for only \
-                 {window_secs} s, after which a repeated append stores it again; {remedy}", stream.name))
-}
+                 {window_secs} s, after which a repeated append stores it again; {remedy}",
+                stream.name
+            )
+        })
+    }
 
-/// Prepares a stream for the append of a batch with these entries of `BatchAnnotations.due_ms`.
+    /// Prepares a stream for the append of a batch with these entries of `BatchAnnotations.due_ms`.
     ///
     /// # Errors
     /// Those of [`Streams::check_schedule`], or any store error.
