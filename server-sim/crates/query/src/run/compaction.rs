@@ -82,8 +82,7 @@ impl Run {
                 break;
             }
             entry.parts.push(part);
-            let size = |change: &Change| change.key.len() + change.value.as_ref().map_or(0, Bytes::len);
-            bytes += changes.iter().map(size).sum::<usize>();
+            bytes += changes.iter().map(content_len).sum::<usize>();
             entry.changes.extend(changes);
         }
         if !entry.parts.is_empty() {
@@ -143,4 +142,8 @@ impl Run {
         }
         Ok(())
     }
+}
+
+pub(super) fn content_len(change: &Change) -> usize {
+    change.key.len() + change.value.as_ref().map_or(0, Bytes::len)
 }

@@ -4,7 +4,7 @@
 //! Such a pass rewrites every part once. It begins only if it frees space and the store can take it.
 
 use super::Run;
-use super::compaction::REWRITE_BYTES;
+use super::compaction::{REWRITE_BYTES, content_len};
 use super::rotation::Rotation;
 use crate::failure::Failure;
 use crate::journal::Entry;
@@ -164,7 +164,24 @@ impl Run {
         if self.table_run.is_some() && !self.shrinking.has_pass() {
             room = room.midpoint(self.journal.room(Priority::Normal));
         }
-        Ok(needed + needed.min(SPARED_BYTES) <= room)
+        let fits = |needed: usize| needed + needed.min(SPARED_BYTES) <= room;
+        // Parts can be far larger than the sampled ones, and a write that does not fit would block even a truncation.
+        Ok(fits(needed) && (room >= SHORT_BYTES + self.journal.len() || fits(self.next_round_bytes(parts)?)))
+    }
+
+    /// Returns the stored size of the round that rewrites the first of these parts.
+    fn next_round_bytes(&self, parts: &[(Lsn, u32)]) -> Result<usize, Failure> {
+        let (mut bytes, mut stored) = (0, 0);
+        for &(_, part) in parts {
+            if bytes > REWRITE_BYTES {
+                break;
+            }
+            let (changes, count) = self.copy_part(part, 0);
+            bytes += changes.iter().map(content_len).sum::<usize>();
+            let copied = changes.len().max(1);
+            stored += Entry { changes, ..Entry::default() }.stored_len()?.saturating_mul(count) / copied;
+        }
+        Ok(stored)
     }
 
     fn is_pass_worthwhile(&mut self) -> Result<bool, Failure> {
