@@ -82,7 +82,8 @@ class WorkQueues(SubscriptionCase):
 
         for concurrency in (1, 2):
             name, unfinished = self.subscribe([b"1"]), []
-            with ThreadPoolExecutor(1) as other_thread, self.client.consumer(name) as consumer:
+            leased = self.client.consumer(name, redeliver_on_lease_end=True)
+            with ThreadPoolExecutor(1) as other_thread, leased as consumer:
                 other_thread.submit(int).result()  # A thread that the handler starts may inherit its context.
                 consumer.run_records(outlast, concurrency=concurrency)
             self.assertEqual((unfinished, self.client.subscription_lag(name).records), ([1], 0))

@@ -53,9 +53,10 @@ pub(in crate::consumer) struct CallLimits {
 }
 
 impl CallLimits {
-    /// Whether a call keeps its records beyond the timeout of a stop.
-    pub fn outlasts_stop(&self) -> bool {
-        self.lasting_blocks_run.is_some_and(|blocks_run| blocks_run || self.stop_waits_for_calls)
+    /// Whether a call keeps its records beyond the timeout of a stop. `is_leased` is whether they move with the lease.
+    pub fn outlasts_stop(&self, is_leased: bool) -> bool {
+        self.lasting_blocks_run
+            .is_some_and(|blocks_run| (blocks_run && is_leased) || self.stop_waits_for_calls)
     }
 
     /// Returns the number of overdue calls that do not count towards `concurrency`.

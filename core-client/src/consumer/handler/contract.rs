@@ -33,8 +33,8 @@ pub fn with_reported_calls(mut options: RunOptions) -> RunOptions {
 
 /// Declares that the binding cannot end the code of a call. `blocks_run` is whether its run waits for that code anyway.
 ///
-/// If so, or with `stop_waits_for_calls`, a call keeps its records beyond the timeout of a stop, and the run returns
-/// after it.
+/// With `stop_waits_for_calls`, a call keeps its records beyond the timeout of a stop, and the run returns after it.
+/// In a job queue or with `redeliver_on_lease_end`, `blocks_run` is enough.
 pub fn with_lasting_calls(mut options: RunOptions, blocks_run: bool) -> RunOptions {
     options.limits.lasting_blocks_run = Some(blocks_run);
     options
