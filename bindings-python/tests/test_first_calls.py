@@ -106,7 +106,7 @@ class Messages(SubscriptionCase):
             with self.assertLogs("hstreamdb.handler") as logs, self.assertWarnsRegex(RuntimeWarning, "until_caught_up"):
                 consumer.run_records(handle, retries=1, retry_base_ms=1)
         steps = "|".join(record.getMessage().partition("(attempt ")[2] for record in logs.records)
-        self.assertRegex(steps, r"^1\); retrying\|2\); left unacknowledged, next delivery in about \d+ s\|1\)$")
+        self.assertRegex(steps, r"^1\); retrying\|1, try 2\); left unacknowledged, next delivery in about \d+ s\|1\)$")
 
     def test_an_append_without_a_server_ends_at_its_timeout(self) -> None:
         with Server() as server, hstreamdb.sync.connect(server.url, lazy_connect=True) as client:

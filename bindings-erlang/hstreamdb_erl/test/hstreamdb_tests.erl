@@ -69,7 +69,7 @@ whole_records_come_back(Url) ->
         Records,
         [{Key, Payload, Kind, Attributes} || #{key := Key, payload := Payload, kind := Kind, attributes := Attributes} <- Received]
     ),
-    ?assert(lists:all(fun(#{publish_time_ms := Time} = Record) -> Time > 0 andalso map_size(Record) =:= 7 end, Received)),
+    ?assert(lists:all(fun(#{publish_time_ms := Time} = Record) -> Time > 0 andalso map_size(Record) =:= 8 end, Received)),
     %% A retained record does not keep the whole batch in memory.
     Held = [{byte_size(Payload), binary:referenced_byte_size(Payload)} || #{payload := Payload} <- Received],
     ?assertEqual([], [Each || {Size, Memory} = Each <- Held, Memory > 8 * max(Size, 1)]),

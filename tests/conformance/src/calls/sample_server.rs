@@ -125,6 +125,7 @@ impl Shared {
             metadata::CAPABILITY_SESSION_LEASES,
             metadata::CAPABILITY_HOLDS,
             metadata::CAPABILITY_ANNOTATED_APPENDS,
+            metadata::CAPABILITY_EDITION_2027,
         ];
         let capabilities = capabilities.join(",").parse();
         response
