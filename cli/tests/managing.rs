@@ -280,5 +280,5 @@ fn a_queue_is_listed_paused_and_purged_and_one_job_is_cancelled() {
 
     assert_ne!(cluster.run(&["queue", "purge", "q"]).0, Some(0));
     assert_eq!(run("queue status q")["waiting_records"], 2);
-    assert_eq!(run("queue purge q --force"), json!({"jobs_before": 2, "jobs_after": 0}));
+    assert_eq!(run("queue purge q --force"), json!({"jobs_before": 2, "jobs_after": 0, "jobs_running": 0}));
 }

@@ -105,7 +105,9 @@ pub(super) async fn cancel(client: &Client, JobId { name, id }: &JobId, show: Sh
     let outcome = client.cancel_job(name, *id).await?;
     show.either(json!({ "outcome": outcome.name() }), || match outcome {
         CancelOutcome::Cancelled => format!("Job {id} is cancelled. No worker has received it."),
-        CancelOutcome::Finished => format!("Job {id} was already finished, dead or cancelled."),
+        CancelOutcome::Finished => {
+            format!("Job {id} was already finished, dead or cancelled. A retry of it has another id.")
+        }
         _ => format!(
             "Job {id} gets no further attempt. A worker has received it, so it may have run or still run."
         ),

@@ -200,15 +200,19 @@ async fn set_window(client: &Client, name: &str, window: u32, show: Show) -> Res
 }
 
 async fn purge(client: &Client, name: &str, force: bool, show: Show) -> Result<ExitCode> {
-    let count = async || anyhow::Ok(unfinished(&client.subscription_status(name).await?).iter().sum::<u64>());
-    let before = count().await?;
+    let status = client.subscription_status(name).await?;
+    let (before, running) = (unfinished(&status).iter().sum::<u64>(), status.in_flight_records);
     ensure!(
         force,
         "nothing was discarded; add --force to discard the unfinished jobs of {name} ({before} now)"
     );
     client.seek_subscription(name, Offset::Latest, true).await?;
-    let after = count().await?;
-    show.either(json!({ "jobs_before": before, "jobs_after": after }), || {
-        format!("{name} is purged. Unfinished jobs: {before} before, {after} now.")
+    let after: u64 = unfinished(&client.subscription_status(name).await?).iter().sum();
+    let overlap = match running {
+        0 => String::new(),
+        _ => format!(" Workers had {running}, which may still run beside later jobs of their keys."),
+    };
+    show.either(json!({ "jobs_before": before, "jobs_after": after, "jobs_running": running }), || {
+        format!("{name} is purged. Unfinished jobs: {before} before, {after} now.{overlap}")
     })
 }

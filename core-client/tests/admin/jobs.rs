@@ -144,6 +144,24 @@ async fn scheduled_and_delayed_jobs_that_were_read_are_cancelled() {
 }
 
 #[simulated_test]
+async fn a_job_of_a_stopped_worker_waits_and_its_dead_letter_has_a_reason() {
+    let (_node, client) = queue(QueueOptions::new().max_deliveries(1)).await;
+    let id = append(&client, "a", Duration::ZERO).await;
+    let consumer = client.consumer("q").await.unwrap();
+    receive(&consumer, 1).await;
+    drop(consumer);
+    sleep(3 * MINUTE).await;
+    let status = client.subscription_status("q").await.unwrap();
+    assert_eq!((status.in_flight_records, status.waiting_records), (0, 1));
+    assert_eq!(ids(&client, Waiting).await, [id]);
+
+    let _consumer = client.consumer("q").await.unwrap();
+    eventually("a dead letter", WAIT_TIMEOUT, async || numbers(&client).await == (0, 0, 1)).await;
+    let reason = jobs(&client, Dead).await.remove(0).reason;
+    assert_eq!(reason.as_deref(), Some("the worker stopped before it had finished this record"));
+}
+
+#[simulated_test]
 async fn a_dead_job_is_retried_once() {
     let (mut node, client) = queue(QueueOptions::new()).await;
     let all = append_many(&client, 4).await;

@@ -39,7 +39,7 @@ const REASONS: [(&str, FindingCode, &str); 6] = [
         SubscriptionMemoryFull,
         "finish its open records, raise the memory limit, or shrink the node's tables and views",
     ),
-    ("workers_lost", WorkersLost, "correct the handler, or cancel the job"),
+    ("workers_lost", WorkersLost, "correct the handler, or cancel the job once it is the only suspect"),
     (
         "consumers_without_shard",
         ConsumersWithoutShard,

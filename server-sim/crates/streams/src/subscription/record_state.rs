@@ -271,8 +271,12 @@ impl RecordState {
     }
 
     /// Returns the reason for a dead letter, if the attempt has ended with its consumer.
-    pub(super) fn loss_reason(self) -> Option<&'static str> {
-        (self.is_abandoned && self.lost_workers > 0).then_some("the worker was lost while it ran this record")
+    pub(super) fn loss_reason(self, is_job: bool) -> Option<&'static str> {
+        match (self.is_abandoned, self.lost_workers) {
+            (true, 1..) => Some("the worker was lost while it ran this record"),
+            (true, 0) if is_job => Some("the worker stopped before it had finished this record"),
+            _ => None,
+        }
     }
 
     /// Whether an application has or may have received the records since they were sent.

@@ -112,6 +112,7 @@ export function purgeQueue(name) {
     title: ['Purge ', stored(name)],
     content: [
       element('p', {}, 'Discards all waiting, scheduled and running jobs. Dead jobs and retried ones stay.'),
+      element('p', {}, 'Running handlers are not awaited, so later jobs of their keys can start beside them.'),
       confirmName(name),
     ],
     verb: 'Purge',

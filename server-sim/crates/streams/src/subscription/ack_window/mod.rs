@@ -273,6 +273,12 @@ impl AckWindow {
         self.crashing.last().copied()
     }
 
+    /// Returns the sizes of the crashing parts with at least this many lost workers.
+    pub(super) fn crashing_sizes(&self, lost_workers: u8) -> impl Iterator<Item = u32> {
+        let parts = self.crashing.range((lost_workers, Part::default())..);
+        parts.filter_map(|(_, part)| Some(self.slots.get(part)?.end - part.first))
+    }
+
     pub(super) fn key_order(&self) -> &KeyOrder {
         &self.order
     }

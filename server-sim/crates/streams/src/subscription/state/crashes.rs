@@ -20,6 +20,15 @@ impl State {
         of_shards.max().map(|((lost_workers, record), id)| (id, record, lost_workers.into()))
     }
 
+    /// Returns whether several crashing records have the most lost workers.
+    pub(super) fn is_crash_ambiguous(&self) -> bool {
+        let windows = || self.shards.values().map(|shard| &shard.window);
+        let Some((most, _)) = windows().filter_map(|window| window.most_crashing()).max() else {
+            return false;
+        };
+        windows().flat_map(|window| window.crashing_sizes(most)).take(2).map(u64::from).sum::<u64>() > 1
+    }
+
     /// Logs the crashing records that a consumer was running. Call this before its records are changed.
     pub(super) fn log_crashing(&self, id: ConsumerId, departure: Departure) {
         let mut parts = Vec::new();

@@ -36,7 +36,7 @@ fn search(records: impl Iterator<Item = (Part, JobState)>, wanted: JobState) -> 
 
 impl State {
     /// Without consumers, nothing acts on a deadline, so the stage alone does not tell the state.
-    fn job_state(&self, state: RecordState, now: Instant) -> JobState {
+    pub(super) fn job_state(&self, state: RecordState, now: Instant) -> JobState {
         let is_ahead = state.deadline > Some(now);
         let has_holder =
             || self.consumers.contains_key(&state.holder) || self.leases.is_running(state.holder);

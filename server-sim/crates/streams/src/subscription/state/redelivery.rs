@@ -88,7 +88,8 @@ impl State {
             _ if state.has_run() => {
                 // Records that have waited for these may be due now.
                 self.sent |= self.stops.holds(id, state.holder);
-                let (at, reason) = (state.deadline.unwrap_or(now), state.loss_reason().map(Into::into));
+                let (at, reason) =
+                    (state.deadline.unwrap_or(now), state.loss_reason(self.queue.job_queue).map(Into::into));
                 return self.fail(
                     id,
                     lsn,

@@ -2,11 +2,12 @@
 
 use super::State;
 use crate::subscription::part::Part;
-use crate::subscription::record_state::Stage;
+use crate::subscription::record_state::{RecordState, Stage};
 use crate::subscription::schedule::Rank;
 use crate::subscription::shard::Shard;
 use crate::subscription::status::{Blocker, WindowCounts, WindowStatus};
 use hstream_store::ShardId;
+use hstreamdb_proto::management::JobState;
 use tokio::time::Instant;
 
 /// The keys and delays that a status examines in all shards together. It holds the lock meanwhile.
@@ -41,6 +42,7 @@ impl State {
             crashing: self
                 .crashing_record()
                 .and_then(|(id, record, workers)| Some((self.as_blocker(id, record, 0, now)?, workers))),
+            is_crash_ambiguous: self.is_crash_ambiguous(),
             ..WindowStatus::default()
         };
         let open = self.shards.iter().filter(|(_, shard)| shard.window.last_open().is_some());
@@ -48,6 +50,11 @@ impl State {
         for (id, shard) in open {
             status.blockers.extend(self.blocker(*id, shard, limit, now));
             self.examine_delays(shard, limit, now, &mut status);
+            if self.consumers.is_empty() {
+                let parts = shard.window.parts_from(Part::default()).take(limit);
+                let freed = parts.filter(|(.., state)| self.is_freed_job(*state, now));
+                status.counts.in_flight -= freed.map(|(_, indexes, _)| indexes.len() as u64).sum::<u64>();
+            }
             status.longest_waits.extend(self.longest_waits(shard, limit).map(|rank| (*id, rank)));
         }
         status
@@ -56,6 +63,14 @@ impl State {
     /// Returns whether a consumer, attached or not, may still start the records that it was sent.
     pub(in crate::subscription) fn has_running_leases(&self) -> bool {
         self.leases.first_end().is_some()
+    }
+
+    /// Returns whether the last worker of a queue has left a job behind, which only the next delivery would move.
+    fn is_freed_job(&self, state: RecordState, now: Instant) -> bool {
+        self.queue.job_queue
+            && self.consumers.is_empty()
+            && matches!(state.stage, Stage::Sent | Stage::Started)
+            && self.job_state(state, now) == JobState::Waiting
     }
 
     fn consumers_without_shard(&self) -> usize {
@@ -121,7 +136,7 @@ impl State {
         let shard = self.shards.get(&id)?;
         let (_, state) = shard.window.among(record.lsn, record.first..record.first + 1).next()?;
         let is_due = state.stage == Stage::Delayed && state.deadline.is_some_and(|due| due <= now);
-        let state = if is_due { state.waiting() } else { state };
+        let state = if is_due || self.is_freed_job(state, now) { state.waiting() } else { state };
         Some(Blocker {
             shard: id,
             record,

@@ -76,6 +76,8 @@ pub(super) struct WindowStatus {
     pub(super) blockers: Vec<Blocker>,
     /// The record that has lost the most workers, and their number.
     pub(super) crashing: Option<(Blocker, u32)>,
+    /// Whether other records have lost as many.
+    pub(super) is_crash_ambiguous: bool,
     /// The delayed and scheduled records that are the most likely to expire before they are due.
     pub(super) longest_waits: Vec<(ShardId, Rank)>,
     /// The records of stored windows that were removed. The next owner adds them to the subscription's total.
@@ -197,6 +199,7 @@ impl Subscriptions {
             expiring.map(|(id, ms)| (id, signed(ms))),
             definition.max_unacked(),
             request.is_owner_missing,
+            window.is_crash_ambiguous,
             signed(now_ms()),
         );
         if removed.records > 0 {

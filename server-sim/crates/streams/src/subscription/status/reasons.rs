@@ -13,6 +13,7 @@ pub(super) fn explain(
     expiring: Option<(RecordId, i64)>,
     window: u64,
     is_owner_missing: bool,
+    is_crash_ambiguous: bool,
     now_ms: i64,
 ) -> (Vec<String>, String) {
     let undelivered =
@@ -64,8 +65,12 @@ pub(super) fn explain(
         reasons.push(("reading", "The server is reading further records from the store.".to_owned()));
     }
     if let Some(record) = &status.crashing_record {
+        let verdict = match is_crash_ambiguous {
+            true => "but so were others, and the cause is not known until they have run apart",
+            false => "and may be what ends them",
+        };
         let text = format!(
-            "Record {} was running at {}, and may be what ends them; it {}.",
+            "Record {} was running at {}, {verdict}; it {}.",
             record.record_id.unwrap_or_default(),
             counted(status.lost_workers.into(), "lost worker"),
             state_of(record, now_ms)

@@ -155,6 +155,20 @@ fn a_last_attempt_that_did_not_stay_alone_is_repeated_a_limited_number_of_times(
 }
 
 #[test]
+fn a_crash_is_ambiguous_while_several_records_have_lost_as_many_workers() {
+    let mut sim = Sim::limited(25, 1);
+    sim.append(1, 2);
+    for (started, is_ambiguous) in [(vec![0, 1], false), (vec![0, 1], true), (vec![0], false)] {
+        let consumer = sim.attach_reporting("a");
+        sim.receive(consumer);
+        sim.start(consumer, &(1, 1, started));
+        sim.detach(consumer);
+        sim.now += TIMEOUT;
+        assert_eq!(sim.state.is_crash_ambiguous(), is_ambiguous);
+    }
+}
+
+#[test]
 fn unreported_records_become_suspects_with_the_second_loss_if_attempts_are_left() {
     for (limit, expected) in [(2, [Some(Directive::Suspect); 2]), (3, [None, Some(Directive::Suspect)])] {
         let mut sim = Sim::limited(limit, 1);
