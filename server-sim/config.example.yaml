@@ -33,6 +33,8 @@ hserver:
   max-connections: 10000
   # Memory that queries, caches and buffers share. Default: the lowest limit of the cgroup, the rlimits and the machine.
   #  memory-limit: 512MiB
+  # Maximum memory of one table, view or continuous query.
+  max-state-size: 2GiB
   # The edition whose defaults the omitted keys get. It does not change the defaults of requests.
   edition: 2027
   # Pause the existing queries and views instead of starting them.

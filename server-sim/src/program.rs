@@ -77,6 +77,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
         ProcessSettings {
             log_format,
             memory_limit,
+            state_limit,
             pauses_queries,
             resumes_queries,
             pauses_connectors,
@@ -90,6 +91,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
         Err(text) => return fail(&text),
     };
     let limit = memory::apply_limit(memory_limit);
+    state_limit.apply();
     settings.node.limits = settings.node.limits.scaled();
     hstream_records::internal::expect_batches_of(settings.node.max_record_size as usize);
     if counts_delayed_records {

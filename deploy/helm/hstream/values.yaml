@@ -194,6 +194,9 @@ resources:
 # Default: resources.limits.memory, or else the machine's memory.
 memoryLimit: ""
 
+# The maximum memory of one table, view or continuous query, up to 32Gi. Default: 2Gi. Nodes before 0.9 do not start with this.
+maxStateSize: ""
+
 # The nodes pause all queries when they start. RESUME QUERY continues each.
 pauseQueries: false
 

@@ -201,6 +201,8 @@ def test_optional_server_settings_get_into_the_configuration() -> None:
     assert "edition" not in server({})
     assert server({"sqlDialect": 1})["sql-dialect"] == 1
     assert server({"memoryLimit": "512Mi"})["memory-limit"] == "512Mi"
+    assert server({"maxStateSize": "8Gi"})["max-state-size"] == "8Gi"
+    assert "max-state-size" not in server({})
     assert server({"pauseQueries": True})["pause-queries"] is True
     assert server({"pauseConnectors": True})["pause-connectors"] is True
     mutual = {"secret": "tls", "clientCertificates": True}

@@ -1,7 +1,7 @@
 //! Parses the YAML configuration file, which uses the keys of upstream servers.
 
 use super::http::{HostName, OptionalPort};
-use super::memory::MemorySize;
+use super::memory::{MemorySize, StateSize};
 use super::secret::Secret;
 use crate::auth::Token;
 use crate::listener::ExtraListener;
@@ -83,6 +83,7 @@ section! {
         max_record_size: u32,
         max_connections: u32,
         memory_limit: MemorySize,
+        max_state_size: StateSize,
         edition: u16,
         pause_queries: bool,
         auto_resume_queries: bool,

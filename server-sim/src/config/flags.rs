@@ -3,7 +3,7 @@
 use super::cluster::ClusterFlags;
 use super::connectors::ConnectorFlags;
 use super::http::{HostName, OptionalPort};
-use super::memory::MemorySize;
+use super::memory::{MemorySize, StateSize};
 use super::store::StoreFlags;
 use crate::auth::Token;
 use crate::backup::{BackupFlags, Command, with_help_of};
@@ -142,6 +142,9 @@ pub struct Arguments {
     /// [default: the lowest limit of the cgroup, the rlimits and the machine]
     #[arg(long, value_name = "SIZE", env = "HSTREAM_MEMORY_LIMIT")]
     pub(super) memory_limit: Option<MemorySize>,
+    /// Maximum memory of one table, view or continuous query, from 16MiB to 32GiB [default: 2GiB]
+    #[arg(long, value_name = "SIZE", env = "HSTREAM_MAX_STATE_SIZE")]
+    pub(super) max_state_size: Option<StateSize>,
     /// Edition whose defaults the other flags get, such as 2027; it does not change the defaults of requests
     #[arg(long, value_name = "YEAR", env = "HSTREAM_EDITION")]
     pub(super) edition: Option<u16>,

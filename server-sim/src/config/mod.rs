@@ -25,7 +25,7 @@ use crate::tls::TlsFiles;
 use file::{File, Server};
 use flags::Subcommand;
 use hstream_query::engine::{Dialect, Engine};
-use hstream_query::internal::WithDefaultDialect;
+use hstream_query::internal::{StateLimit, WithDefaultDialect};
 use hstreamdb_proto::edition::Scope;
 use http::HostName;
 use std::mem::take;
@@ -67,6 +67,7 @@ pub(crate) struct ProcessSettings {
     pub log_format: LogFormat,
     /// In bytes.
     pub memory_limit: Option<usize>,
+    pub state_limit: StateLimit,
     pub pauses_queries: bool,
     pub resumes_queries: bool,
     pub pauses_connectors: bool,
@@ -145,6 +146,10 @@ impl Arguments {
                 .map(|port| PostgresListen { address: SocketAddr::new(host, port), allows_plaintext }),
             log_format,
             memory_limit: self.memory_limit.or(file.hserver.memory_limit).map(|size| size.0),
+            state_limit: self
+                .max_state_size
+                .or(file.hserver.max_state_size)
+                .map_or(StateLimit::DEFAULT, |size| size.0),
             pauses_queries: self.pause_queries.or(file.hserver.pause_queries).unwrap_or_default(),
             resumes_queries: self
                 .auto_resume_queries

@@ -441,6 +441,20 @@ fn memory_limit_and_paused_queries_come_from_flags_or_the_file() {
 }
 
 #[test]
+fn the_state_size_comes_from_the_flag_or_the_file() {
+    let limit = |words: &[&str], yaml: &str| {
+        Ok::<_, String>(parse(words)?.process(&File::parse(yaml)?)?.state_limit.to_string())
+    };
+    let file = "hserver:\n  max-state-size: 8Gi\n";
+    assert_eq!(limit(&[], "").unwrap(), "2 GiB");
+    assert_eq!(limit(&[], file).unwrap(), "8 GiB");
+    assert_eq!(limit(&["--max-state-size", "1536MiB"], file).unwrap(), "1536 MiB");
+    for size in ["8", "33GiB"] {
+        assert!(limit(&["--max-state-size", size], "").unwrap_err().contains("between 16 MiB and 32 GiB"));
+    }
+}
+
+#[test]
 fn sections_may_be_empty() {
     for yaml in ["", "# nothing\n", "hserver:\nhstore:\n", "hserver:\n  tokens:\n  tls-key-path: ~\n"] {
         assert_eq!(settle(&[], yaml).unwrap().node.port, NodeConfig::default().port, "{yaml:?}");

@@ -2,11 +2,10 @@
 
 use crate::eviction::evict_largest;
 use crate::memory::{Holder, MemoryUsage, StateMemory, has_large_statements, snapshot_limit};
+use crate::state_limit::StateLimit;
 use hstream_store::memory;
 use std::fmt;
 
-/// The size at which a table is full on any node.
-const MAX_TABLE_BYTES: usize = 2 << 30;
 /// A full table needs room for this fraction of its size before it grows again, so that it does not alternate with each
 /// row.
 const MARGIN_SHARE: usize = 32;
@@ -31,7 +30,11 @@ impl fmt::Display for TableLimit {
                 memory::limit()
             ),
             TableLimit::Size => {
-                write!(f, "its rows have reached {} GiB; delete rows or drop a column", MAX_TABLE_BYTES >> 30)
+                write!(
+                    f,
+                    "its rows have reached {}; delete rows, drop a column or raise --max-state-size",
+                    StateLimit::current()
+                )
             }
         }
     }
@@ -59,7 +62,7 @@ impl Capacity {
     /// Returns the bytes by which one statement may enlarge the table.
     pub fn max_growth(&self) -> usize {
         // The journal entry and the echoes are further copies of the new rows.
-        if self.reached.is_some() { 0 } else { snapshot_limit(MAX_TABLE_BYTES) / 2 }
+        if self.reached.is_some() { 0 } else { snapshot_limit(StateLimit::DEFAULT.0) / 2 }
     }
 
     /// Notes the size of the table. Before the table counts as full, it waits for statements to end and evicts views.
@@ -70,7 +73,7 @@ impl Capacity {
         let margin = if self.reached.is_some() { (bytes / MARGIN_SHARE).max(MIN_MARGIN_BYTES) } else { 0 };
         let room = |holder| MemoryUsage::now().room(holder, bytes);
         let is_granted = || bytes + margin < granted && room(Holder::Recovery) > 0;
-        self.reached = if bytes + margin >= MAX_TABLE_BYTES {
+        self.reached = if bytes + margin >= StateLimit::current().0 {
             Some(TableLimit::Size)
         } else if self.reached.is_some() {
             let room = room(Holder::Table);

@@ -44,6 +44,7 @@ pub use crate::run::{RunHooks, SourceLog, flush_journal};
 pub use crate::scan::paging::advance_read;
 pub use crate::scan::threads::in_parallel;
 pub use crate::serve::serve_with_hold;
+pub use crate::state_limit::StateLimit;
 pub use crate::status::Fullness;
 pub use crate::table::{Published, Rejection, StatementRequest, TableHooks, TableLink};
 pub use hstream_records::commit_log::TableSchema;

@@ -72,6 +72,7 @@ pub mod scan;
 mod seed;
 mod serve;
 mod space;
+mod state_limit;
 mod state_table;
 mod status;
 mod step_size;

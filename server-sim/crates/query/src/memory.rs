@@ -6,6 +6,7 @@
 use crate::engine::SqlError;
 use crate::engine::cause::Cause;
 use crate::eviction::{Evictable, evict_largest};
+use crate::state_limit::StateLimit;
 use hstream_records::internal::MemoryPool;
 use hstream_store::memory::{self, LASTING, MemoryLimit};
 use parking_lot::Mutex;
@@ -166,9 +167,9 @@ impl MemoryUsage {
 
 /// Returns the room that is kept for the growth of states with these sizes.
 fn growth_bytes(limit: MemoryLimit, queries: usize, tables: usize) -> usize {
-    // An rlimit counts a doubled hash table at once. Otherwise only rehashing needs both copies, and no query exceeds 2
-    // GiB.
-    tables / TABLE_GROWTH_SHARE + if limit.counts_mappings { queries } else { (queries / 2).min(2 << 30) }
+    // An rlimit counts a doubled hash table at once. Otherwise only rehashing needs both copies, of one query at a time.
+    tables / TABLE_GROWTH_SHARE
+        + if limit.counts_mappings { queries } else { (queries / 2).min(StateLimit::stored_bytes()) }
 }
 
 fn reserved_bytes(limit: MemoryLimit) -> usize {

@@ -29,7 +29,8 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--log-format json --log-level debug --file-log-path logs/server.log --file-log-size 1000 --file-log-num 2",
     "--log-with-color --log-flush-immediately --reload-on-sighup --postgres-port 7005 --postgres-address 127.0.0.4 \
      --postgres-allow-plaintext",
-    "--memory-limit 256MiB --pause-queries --auto-resume-queries --pause-connectors --count-delayed-records",
+    "--memory-limit 256MiB --pause-queries --auto-resume-queries --pause-connectors --count-delayed-records \
+     --max-state-size 64MiB",
     "--for-tests --log-level warning --edition 2027",
     "--supervised 7000",
     // Flags of upstream deployments, which the server ignores.

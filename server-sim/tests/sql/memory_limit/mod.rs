@@ -3,6 +3,7 @@
 mod full_tables;
 mod many_readers;
 mod moves;
+mod state_size;
 
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};

@@ -32,6 +32,9 @@
 {{- with .Values.memoryLimit -}}
 {{- $_ := set $server "memory-limit" . -}}
 {{- end -}}
+{{- with .Values.maxStateSize -}}
+{{- $_ := set $server "max-state-size" . -}}
+{{- end -}}
 {{- if .Values.pauseQueries -}}
 {{- $_ := set $server "pause-queries" true -}}
 {{- end -}}

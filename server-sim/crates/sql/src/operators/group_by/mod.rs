@@ -36,7 +36,7 @@ use clock::Clock;
 use closed_windows::ClosedWindows;
 use eviction::Retention;
 use hstream_query::engine::{self, Context, Operator, Query, RowSet, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Cause, scaled};
+use hstream_query::internal::{Cause, StateLimit, scaled};
 use hstream_query::{part_of, split_state_prefix};
 use identity::IdentityOf;
 use input::{Input, Target};
@@ -50,8 +50,6 @@ use window::Windows;
 
 /// Minimum interval between steps, because each step emits a result for every changed group.
 const MIN_STEP_INTERVAL: Duration = Duration::from_millis(50);
-/// Memory limit for the groups of one query.
-const MAX_HELD_BYTES: usize = 2 << 30;
 /// A step aims to keep its new groups, and its results, below this fraction of the memory limit.
 const STEPS_PER_LIMIT: usize = 32;
 /// Maximum number of groups that expire in one step, unless the step has changed more.
@@ -149,7 +147,7 @@ impl GroupBy {
             prefers_large_steps: select.rules.large_steps && !grouping.is_distinct && !grouping.is_final,
             needs_time_order: grouping.needs_time_order(),
             due: None,
-            max_held_bytes: MAX_HELD_BYTES,
+            max_held_bytes: StateLimit::current().0,
             wall_clock,
         }
     }
@@ -214,13 +212,13 @@ impl GroupBy {
         self.held_bytes().saturating_sub(self.table.free_bytes())
     }
 
+    fn step_bytes(&self) -> usize {
+        scaled(self.max_held_bytes.min(StateLimit::DEFAULT.0) / STEPS_PER_LIMIT)
+    }
+
     fn memory_error(&self) -> SqlError {
-        let limit = match self.max_held_bytes {
-            MAX_HELD_BYTES => "2 GiB".to_owned(),
-            bytes => format!("{bytes} bytes"),
-        };
-        Cause::Limit
-            .error(format!("the groups of this query take more than {limit}: {}", self.memory_advice()))
+        let limit = StateLimit(self.max_held_bytes).with_advice(&self.memory_advice());
+        Cause::Limit.error(format!("the groups of this query take more than {limit}"))
     }
 
     fn memory_advice(&self) -> String {
@@ -413,7 +411,7 @@ impl Operator for GroupBy {
 
     fn max_step_rows(&self) -> usize {
         let group_bytes = self.table.slot_bytes().max(self.output.result_bytes());
-        (scaled(self.max_held_bytes / STEPS_PER_LIMIT) / group_bytes / self.windows.per_row() as usize).max(1)
+        (self.step_bytes() / group_bytes / self.windows.per_row() as usize).max(1)
     }
 
     fn step(&mut self, batches: &[engine::Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
@@ -426,7 +424,7 @@ impl Operator for GroupBy {
         }
         let mut expired = self.expire(&progress, &mut results);
         if self.emit == Emit::Closed {
-            self.emit_final(&mut expired, &mut results, scaled(self.max_held_bytes / STEPS_PER_LIMIT))?;
+            self.emit_final(&mut expired, &mut results, self.step_bytes())?;
         }
         let mut changes = self.retire_and_evict(&expired, &progress);
         self.store(&progress, &mut changes)?;

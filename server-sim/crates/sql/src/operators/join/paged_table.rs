@@ -18,6 +18,7 @@ use crate::state::changes::Changes;
 use crate::state::state_codec::{sized, write_sized};
 use crate::values::struct_codec::{varint, write_varint};
 use hashbrown::{DefaultHashBuilder, HashTable};
+use hstream_query::internal::StateLimit;
 use hstream_query::part_of;
 use std::collections::BTreeSet;
 use std::hash::BuildHasher as _;
@@ -27,8 +28,8 @@ const PAGE: u8 = 1;
 const PAGE_SLOTS: usize = 16;
 /// A page of this size takes no further row, because each change journals all of it.
 const PAGE_BYTES: usize = 512;
-/// More pages than the memory limit of a query allows.
-const MAX_PAGES: usize = 1 << 26;
+/// A page takes more than this. A stored number is corrupt if it skips more pages than a query can have.
+const MIN_PAGE_BYTES: usize = 32;
 /// The allocator's overhead per page.
 const ALLOCATION_BYTES: usize = 16;
 
@@ -329,9 +330,10 @@ impl SideTable for PagedTable {
     fn restore(&mut self, key: &[u8], value: &[u8], _: &KeyHasher) -> Option<()> {
         let (kind, number) = key.split_first()?;
         let number = u32::from_be_bytes(number.try_into().ok()?) as usize;
+        let max_skipped = StateLimit::stored_bytes() / MIN_PAGE_BYTES;
         match *kind {
             HEAD if number == self.stored_heads => self.heads.add(value).map(|_| self.stored_heads += 1),
-            PAGE if (self.pages.len()..MAX_PAGES).contains(&number) => self.restore_page(number, value),
+            PAGE if number.checked_sub(self.pages.len())? < max_skipped => self.restore_page(number, value),
             _ => None,
         }
     }

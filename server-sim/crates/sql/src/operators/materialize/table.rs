@@ -20,7 +20,7 @@ use crate::values::change::{Action, Change, Fields, is_truncation};
 use crate::values::record::{Records, WRONG_TYPE};
 use chrono::DateTime;
 use hstream_query::engine::{Rows, SqlError};
-use hstream_query::internal::{Cause, ChangeBuffer, Lineage, scaled, step_limit};
+use hstream_query::internal::{Cause, ChangeBuffer, Lineage, StateLimit, scaled, step_limit};
 use hstreamdb_proto::change::{Attributes, SnapshotMark};
 use hstreamdb_proto::sql_error::Fault;
 use smallvec::SmallVec;
@@ -30,10 +30,8 @@ use std::borrow::Cow;
 pub(crate) const MAX_ROW_BYTES: usize = 8 << 20;
 /// The size of the rows that one step should change at most. A small record can change a large row.
 const STEP_BYTES: usize = 64 << 20;
-/// A step that writes more than this fails, before it exhausts the memory.
-const MAX_STEP_GROWTH: usize = 2 << 30;
-/// The range of that bound for the table itself, whose run then repeats the step in smaller ones. It follows the memory
-/// limit.
+/// The range of the growth at which a step of the table itself fails, before it exhausts the memory. Its run then
+/// repeats the step in smaller ones. It follows the memory limit.
 const OWN_STEP_GROWTH: (usize, usize) = (2 * MAX_ROW_BYTES, 256 << 20);
 
 /// An attribute of all records of a source, also on a node of release 0.7.
@@ -152,7 +150,7 @@ impl Table {
         self.rows.rewrite_outdated(&mut outcome.changes);
         let records = Records::read(batches, None, |place, why| outcome.errors.leave_out(NO_ROW, place, why));
         let own_growth = (step_limit(usize::MAX) / 2).clamp(OWN_STEP_GROWTH.0, OWN_STEP_GROWTH.1);
-        let max_bytes = self.held_bytes() + if self.is_copy { MAX_STEP_GROWTH } else { own_growth };
+        let max_bytes = self.held_bytes() + if self.is_copy { StateLimit::current().0 } else { own_growth };
         let lineage = self.plan.source.lineage.clone();
         let mut rows = (0..records.len()).peekable();
         let all =
@@ -171,7 +169,8 @@ impl Table {
                 let (name, advice) = (&self.plan.name, self.memory_advice());
                 return Err(match self.is_copy {
                     true => {
-                        Cause::Limit.error(format!("the rows of table {name} take more than 2 GiB: {advice}"))
+                        let limit = StateLimit::current().with_advice(&advice);
+                        Cause::Limit.error(format!("the rows of table {name} take more than {limit}"))
                     }
                     false => Cause::Memory.error(format!(
                         "one step enlarges table {name} by more than {} MiB",

@@ -1,11 +1,12 @@
 //! Numbered slots for rows or partitions. Each occupied slot is one entry of the stored state.
 
 use crate::state::changes::Changes;
+use hstream_query::internal::StateLimit;
 use hstream_query::part_of;
 use std::ops::{Index, IndexMut};
 
-/// The memory limit of a query allows fewer slots than this, so a larger stored number is corrupt.
-const MAX_SLOTS: u32 = 1 << 27;
+/// A slot takes more than this. A stored number is corrupt if it skips more slots than a query can have.
+const MIN_SLOT_BYTES: usize = 16;
 
 #[derive(Debug, Default)]
 struct Entry<T> {
@@ -121,7 +122,8 @@ impl<T: Default> Slab<T> {
     /// Occupies the slot with a stored number. Returns `None` unless it is valid and above all earlier ones.
     pub(super) fn restore(&mut self, number: &[u8]) -> Option<u32> {
         let (slot, end) = (u32::from_be_bytes(number.try_into().ok()?), self.entries.len() as u32);
-        (end..MAX_SLOTS).contains(&slot).then_some(())?;
+        let skipped = slot.checked_sub(end)? as usize;
+        (skipped < StateLimit::stored_bytes() / MIN_SLOT_BYTES).then_some(())?;
         self.free.extend(end..slot);
         self.entries.resize_with(slot as usize, Entry::default);
         self.entries.push(Entry { is_occupied: true, is_stored: true, ..Entry::default() });

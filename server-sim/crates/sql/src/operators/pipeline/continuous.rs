@@ -6,12 +6,10 @@ use crate::operators::results::refused;
 use crate::operators::view_rows::ReadView;
 use crate::values::record;
 use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Cause, Holdup};
+use hstream_query::internal::{Cause, Holdup, StateLimit};
 use hstreamdb_proto::sql_error::Fault;
 use std::time::Duration;
 
-/// Memory limit for the state of all operators.
-const MAX_HELD_BYTES: usize = 2 << 30;
 /// Minimum interval between the steps of a query whose results change, because each step emits every changed row.
 const MIN_STEP_INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum wait for a watermark. One in event time may not advance at all, and the query then only polls it.
@@ -108,11 +106,9 @@ impl Operator for Continuous {
             self.pass(now, later, watermark_ms, &mut step)?;
             rest = later;
         }
-        if !batches.is_empty() && self.pipeline.held_bytes() > MAX_HELD_BYTES {
-            let advice = self.pipeline.memory_advice();
-            return Err(
-                Cause::Limit.error(format!("the state of this query takes more than 2 GiB: {advice}"))
-            );
+        if !batches.is_empty() && self.pipeline.held_bytes() > StateLimit::current().0 {
+            let limit = StateLimit::current().with_advice(&self.pipeline.memory_advice());
+            return Err(Cause::Limit.error(format!("the state of this query takes more than {limit}")));
         }
         Ok(step)
     }
