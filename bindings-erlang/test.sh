@@ -70,5 +70,7 @@ case ${1:-} in
 system) eunit 1 test/system/*_tests.erl ;;
 *) eunit "$(nproc)" "$@" ;;
 esac
+# A summary may show only the last lines.
+grep -rh -A 6 -e '\*failed\*' -e '\*timed out\*' "$logs"
 echo "erlang: $passed passed, $failed failed, $skipped skipped"
 [ "$failed" = 0 ] && [ "$passed" -gt 0 ]

@@ -93,21 +93,19 @@ readme({Server, Client}) ->
         form(Text)
      || Text <- [
             "init(_) -> {ok, []}.",
-            "handle_records(#{records := Records}, All) -> {ok, All ++ [Payload || #{payload := Payload} <- Records]}."
+            "handle_records(#{records := Records}, State) -> readme_test ! {billed, Records}, {ok, State}."
         ]
     ]],
     {ok, billing, Handler} = compile:forms(Billing),
     {module, billing} = code:load_binary(billing, "billing.erl", Handler),
+    true = register(readme_test, self()),
     {ok, Supervisor} = supervisor:start_link(shop, hstreamdb_server:url(Server)),
     ok = append(orders, <<"one">>),
     Before = processes(Supervisor),
     exit(hstreamdb_names:whereis_name(db), kill),
     ok = append(orders, <<"two">>),
     {ok, _} = hstreamdb:append_many(Client, "billing", [{"k", <<"a bill">>}]),
-    {{hstreamdb_consumer, _}, Consumer} = lists:keyfind({hstreamdb_consumer, "billing"}, 1, Before),
-    hstreamdb_server:eventually(fun() ->
-        nomatch =/= string:find(io_lib:format("~p", [sys:get_state(Consumer)]), "a bill")
-    end),
+    ?assertReceive({billed, [#{payload := <<"a bill">>}]}),
     %% Only the client was started again.
     ?assertMatch([{{hstreamdb_connection, db}, _}], Before -- processes(Supervisor)),
     stop(Supervisor).
