@@ -1,14 +1,17 @@
 #!/usr/bin/env bash
-# Runs the formatters, linters and type checkers of every language in check mode.
+# Runs the formatters, linters and type checkers of every language in check mode: dev/lint.sh [clippy|without-clippy]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 lint_rust() {
     cargo fmt --all --check
-    cargo clippy --locked --all-targets -- -D warnings
     # The bindings' generated code must match the core's tables.
     dev/build.sh -q -p hstreamdb-surface
     "${CARGO_TARGET_DIR:-target}/debug/hstreamdb-surface" --check
+}
+
+lint_clippy() {
+    cargo clippy --locked --all-targets -- -D warnings
     # The bindings are loaded by their languages and tested from there; as Rust test targets they would be empty.
     cargo clippy --locked -p hstreamdb-python -p hstreamdb-nif -p hstreamdb-node -p workspace-hack -p hstreamdb \
         --features hstreamdb-nif/workspace-hack,hstreamdb/opentelemetry -- -D warnings
@@ -55,4 +58,15 @@ lint_others() {
 }
 
 # The other tools use one core each, so they run beside cargo. Unlike a background job, both sides of a pipe get Ctrl-C.
-lint_others >&2 | lint_rust
+case ${1:-} in
+'') lint_others >&2 | {
+    lint_rust
+    lint_clippy
+} ;;
+clippy) lint_clippy ;;
+without-clippy) lint_others >&2 | lint_rust ;;
+*)
+    echo "usage: dev/lint.sh [clippy|without-clippy]" >&2
+    exit 2
+    ;;
+esac
