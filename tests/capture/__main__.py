@@ -1,4 +1,4 @@
-"""Runs the quick start and the histories. HSTREAM_TEST_ALL adds MySQL and a cluster."""
+"""Runs the quick start and the histories. HSTREAM_TEST_ALL adds MySQL, a cluster, and sources without a purpose."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ import quick_start
 
 
 def main() -> int:
-    checks: list[Callable[[], None]] = [quick_start.check, partial(histories.check, "postgresql", "node")]
+    checks: list[Callable[[], None]] = [quick_start.check, partial(histories.check, "postgresql", "node", "copy")]
     if os.environ.get("HSTREAM_TEST_ALL"):
-        checks.append(partial(histories.check, "postgresql", "cluster", seed=histories.SEED + 1))
-        checks.append(partial(histories.check, "mysql", "node"))
+        checks.append(partial(histories.check, "postgresql", "cluster", "copy", seed=histories.SEED + 1))
+        checks.append(partial(histories.check, "mysql", "node", "copy"))
+        checks.extend(partial(histories.check, kind, "node", "snapshot") for kind in ("postgresql", "mysql"))
     failed = 0
     for check in checks:
         try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import random
 import threading
+import time
 from contextlib import contextmanager
 from typing import Any, Iterator
 
@@ -17,6 +18,10 @@ from server import Row
 
 ACCOUNTS = ("checking", "savings")
 OWNERS = 12
+#: No statement of the application may take longer. It leaves room for a busy machine.
+MAX_WAIT_SECONDS = 10
+#: The value of rows that never change, so that only a snapshot sends it.
+ARCHIVED = "archived-entry"
 #: The sum of the balances is constant, and `turn` tells the states apart.
 TOTAL = """SELECT 1 AS id, SUM(c.balance + s.balance) AS balance, SUM(c.turn + s.turn) AS turns
     FROM checking AS c JOIN savings AS s ON c.id = s.id"""
@@ -24,6 +29,7 @@ SCHEMA = [
     "CREATE TABLE owners (id int PRIMARY KEY, email varchar(40) NOT NULL UNIQUE)",
     "CREATE TABLE cards (id int PRIMARY KEY, holder int NOT NULL, FOREIGN KEY (holder) REFERENCES owners (id))",
     "CREATE TABLE documents (id int PRIMARY KEY, turn int, body text)",
+    "CREATE TABLE archive (id int PRIMARY KEY, entry varchar(20), points int, note varchar(20))",
     *(
         f"""CREATE TABLE {name} (id int PRIMARY KEY, balance int NOT NULL, turn int NOT NULL, points int,
         note varchar(20), FOREIGN KEY (id) REFERENCES owners (id))"""
@@ -55,11 +61,11 @@ class Bank:
     def __init__(self, database: Database | Mysql, seed: int) -> None:
         self.database, self.oracle = database, Oracle()
         self.is_mysql = isinstance(database, Mysql)
-        self.tables = ["owners", "cards", "documents", *ACCOUNTS]
+        self.tables = ["owners", "cards", "documents", "archive", *ACCOUNTS]
         #: Its holder knows that the oracle has every committed state.
         self.lock = threading.RLock()
         self._random, self._numbers = random.Random(seed), itertools.count(OWNERS + 1)
-        self._notes = dict.fromkeys(ACCOUNTS, "note")
+        self._notes = dict.fromkeys(["archive", *ACCOUNTS], "note")
         self._connection = connect(database)
         for statement in SCHEMA:
             run(self._connection, statement.replace(" text", " longtext") if self.is_mysql else statement)
@@ -69,6 +75,7 @@ class Bank:
             *(f"INSERT INTO owners VALUES ({id}, 'owner-{id}')" for id in ids),
             *(f"INSERT INTO {name} VALUES ({id}, 1000, 0, {id}, 'note {id}')" for name in ACCOUNTS for id in ids),
             "INSERT INTO cards VALUES (1, 1)",
+            *(f"INSERT INTO archive VALUES ({id}, '{ARCHIVED}', {id}, 'note {id}')" for id in ids),
             # PostgreSQL stores this value out of line, and leaves it out of later changes.
             f"INSERT INTO documents VALUES (1, 0, '{self._random.randbytes(3000).hex()}'), (2, 0, '')",
         )
@@ -76,7 +83,10 @@ class Bank:
     def _commit(self, tables: list[str], *statements: str) -> None:
         with self.lock:
             for statement in ["BEGIN", *statements, "COMMIT"]:
+                started = time.monotonic()
                 run(self._connection, statement)
+                seconds = time.monotonic() - started
+                assert seconds < MAX_WAIT_SECONDS, f"the application has waited {seconds:.0f} s for {statement:.200}"
             rows = {name: run(self._connection, f"SELECT * FROM {name}") for name in tables}
             self.oracle.record({**rows, "total": run(self._connection, TOTAL)})
 
@@ -122,13 +132,26 @@ class Bank:
         change = "MODIFY points bigint NOT NULL" if self.is_mysql else "ALTER points TYPE bigint USING points * 3"
         self._commit([table], f"ALTER TABLE {table} {change}")
 
-    def add_table(self) -> None:
+    def alter(self, table: str, change: str) -> None:
+        self._commit([table], f"ALTER TABLE {table} {change}")
+
+    def add_generated_column(self, table: str) -> str:
+        name = f"doubled_{next(self._numbers)}"
+        self.alter(table, f"ADD {name} int GENERATED ALWAYS AS (id * 2) STORED")
+        return name
+
+    def drop_table(self, table: str) -> None:
+        self.tables = [name for name in self.tables if name != table]
+        self._commit([], f"DROP TABLE {table}")
+
+    def add_table(self, key: str = "PRIMARY KEY") -> str:
         name = f"branch_{next(self._numbers)}"
         with self.lock:
-            create = f"CREATE TABLE {name}_draft (id int PRIMARY KEY, city varchar(20))"
+            create = f"CREATE TABLE {name}_draft (id int {key}, city varchar(20))"
             self._commit([], create, f"INSERT INTO {name}_draft VALUES (1, 'Oslo'), (2, NULL)")
             self._commit([name], f"ALTER TABLE {name}_draft RENAME TO {name}")
             self.tables = [*self.tables, name]
+        return name
 
     def resize_document(self, characters: int) -> None:
         self._commit(["documents"], f"UPDATE documents SET body = repeat('x', {characters}) WHERE id = 2")

@@ -30,8 +30,8 @@ def options(**values: Any) -> str:
 class Copies:
     """SQL tables, a view with its sink, and a mirror whose role must obey the foreign keys unless it is a superuser."""
 
-    def __init__(self, bank: Bank, node: Server, destination: Database, is_superuser: bool) -> None:
-        self._bank, self._destination = bank, destination
+    def __init__(self, bank: Bank, node: Server, destination: Database, source: Row, is_superuser: bool) -> None:
+        self._bank, self._destination, self._source = bank, destination, source
         self._connection: Any = None
         #: Further SQL tables, with the tables that they copy.
         self.late_tables: dict[str, str] = {}
@@ -42,13 +42,12 @@ class Copies:
 
     def statements(self) -> list[str]:
         kind, user, name = ("mysql", "root", "bank") if self._bank.is_mysql else ("postgresql", "postgres", "postgres")
-        source = options(host="127.0.0.1", port=self._bank.database.port, user=user, database=name)
+        source = options(host="127.0.0.1", user=user, database=name, **self._source)
         tables = options(table_pattern="*", exclude_tables="*_draft")
-        repairs = options(on_schema_change="snapshot", on_lost_position="snapshot")
         login = options(user="mirror", password="mirror", database="postgres")
         sink = f"{options(host='127.0.0.1', port=self._destination.port)}, {login}"
         return [
-            f"CREATE SOURCE CONNECTOR bank FROM {kind} WITH ({source}, {tables}, {repairs})",
+            f"CREATE SOURCE CONNECTOR bank FROM {kind} WITH ({source}, {tables})",
             "CREATE TABLES FROM CONNECTOR bank",
             f"CREATE SINK CONNECTOR mirror TO postgresql WITH ({sink}, {options(source='bank')})",
             f"CREATE VIEW total AS {TOTAL}",
@@ -88,8 +87,18 @@ class Copies:
         listed = run(self._connection, "SELECT * FROM _hstream_tables WHERE connector = 'mirror'")
         run(self._connection, "COMMIT")
         states = {row["table_name"].rpartition(".")[2]: row for row in listed}
-        wrong = [name for name in tables if states.get(name, {}).get("state") != "in_sync"]
+        wrong = [name for name in tables if states.get(name, {}).get("state") != "in_sync" or states[name]["reason"]]
         return Reading("mirror", rows, {name: str(states.get(name, "not listed")) for name in wrong})
+
+    def problems(self, node: Server) -> dict[str, str]:
+        """What each status reports. The text is empty if it looks healthy."""
+        listed = "SELECT table_name, reason FROM _hstream_tables WHERE state NOT IN ('in_sync', 'dropped')"
+        with connect(self._destination) as connection:
+            found: dict[str, list[Any]] = {"_hstream_tables": run(connection, listed)}
+        for connector in ("bank", "mirror"):
+            status = node.request(f"/v1/connectors/{connector}")
+            found[connector] = status["warnings"] + [one for one in status["tables"] if one["state"] != "in_sync"]
+        return {place: "; ".join(map(str, problems)) for place, problems in found.items()}
 
     def _report(self) -> Reading:
         return Reading("report", {"total": run(self._connection, "SELECT * FROM total")})

@@ -1,7 +1,10 @@
 """Checks that each copy equals a state that the source has had, or says which table is wrong.
 
 A history applies events in a random order while the bank transfers money and every copy is read. After each event,
-all copies must become current and free of warnings. Usage: histories.py postgresql|mysql node|cluster [EVENT...]
+all copies must become current and free of warnings. No statement of the bank may wait for long, and no status may look
+healthy while a table or a column is missing.
+
+Usage: histories.py postgresql|mysql node|cluster copy|snapshot [EVENT...]
 """
 
 from __future__ import annotations
@@ -13,30 +16,39 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from typing import Callable, Sequence
 
 import database
 import mysql
 import server
-from bank import ACCOUNTS, Bank
+from bank import ACCOUNTS, ARCHIVED, MAX_WAIT_SECONDS, Bank
 from cluster import started_cluster
 from copies import Copies, Reading
 from processes import kill_connectors
+from relay import Relay
 from server import Server, poll
 
 SEED = int(os.environ.get("HSTREAM_TEST_SEED", "1"))
 #: After these events, rows must be right even if the read warns.
 HARMLESS = ["transfers", "kill_source", "kill_sinks", "kill_node", "crash_source", "fail_over_destination"]
+#: A source for copies follows these in place, so they are harmless too, and the view must not warn.
+CHEAP = ["add_column", "rename_column", "drop_column"]
 MIGRATIONS = ["add_column", "rename_column", "replace_column", "convert_column"]
 EVENTS = [*HARMLESS, *MIGRATIONS, "add_table", "large_row", "reset", "retention", "fail_over_source"]
+COPY_EVENTS = [*EVENTS, "drop_column", "deploy", "paused_deploy", "keyless_table", "generated_column"]
+SETTINGS = {"copy": {"purpose": "copy"}, "snapshot": {"on_schema_change": "snapshot", "on_lost_position": "snapshot"}}
 
 
 class History:
-    def __init__(self, bank: Bank, nodes: list[Server], destination: database.Database, seed: int) -> None:
+    def __init__(
+        self, bank: Bank, nodes: list[Server], destination: database.Database, relay: Relay | None, mode: str, seed: int
+    ) -> None:
         self._bank, self._nodes, self._destination = bank, nodes, destination
         self._random = random.Random(seed)
-        self._copies = Copies(bank, nodes[0], destination, is_superuser=seed % 2 == 0)
+        self._relay, self._cheap = relay, CHEAP if mode == "copy" else []
+        route = {"port": relay.port, "sslmode": "disable"} if relay else {"port": bank.database.port}
+        self._copies = Copies(bank, nodes[0], destination, {**route, **SETTINGS[mode]}, is_superuser=seed % 2 == 0)
         self._event = "start"
         #: The state that each copy has shown in the last round of reads, and its warnings.
         self._shown: dict[str, tuple[int | None, dict[str, str]]] = {}
@@ -71,7 +83,9 @@ class History:
     def _check(self) -> None:
         event, shown = self._event, {}
         for reading in self._copies.read(self._nodes[self._rounds % len(self._nodes)]):
-            is_strict = event == self._event and event in HARMLESS
+            is_strict = event == self._event and event in HARMLESS + self._cheap
+            if is_strict and event in self._cheap and reading.copy == "view":
+                assert not reading.warnings, f"{event} has disturbed the view: {reading.warnings}"
             shown[reading.copy] = (self._state_of(reading, is_strict), reading.warnings)
             # A join across nodes warns for as long as the transfers go on.
             if len(self._nodes) > 1 and "at different moments" in reading.warnings.get("total", ""):
@@ -117,12 +131,71 @@ class History:
         except TimeoutError as error:
             raise AssertionError(f"{pending()}\n{self._nodes[0].request('/v1/connectors')}") from error
 
-    def _await_status(self, connector: str, table: str, state: str) -> None:
+    def _await_status(self, connector: str, table: str, state: str | None) -> None:
+        """`None` waits until the table has left the status."""
+
         def is_reported() -> bool | None:
             tables = self._nodes[0].request(f"/v1/connectors/{connector}")["tables"]
-            return any(one["table"].endswith(table) and one["state"] == state for one in tables) or None
+            return next((one["state"] for one in tables if one["table"].endswith(table)), None) == state or None
 
         poll(f"{connector} to report {table} as {state}", is_reported)
+
+    def _await_problem(self, missing: str | None) -> None:
+        """Waits until every status names a missing table or column, or with `None` until all look healthy."""
+
+        def pending() -> dict[str, str]:
+            problems = self._copies.problems(self._nodes[0])
+            return {place: text for place, text in problems.items() if (missing not in text if missing else text)}
+
+        try:
+            poll("the statuses", lambda: not pending() or None)
+        except TimeoutError as error:
+            raise AssertionError(f"{missing or 'nothing'} is missing, but the statuses report {pending()}") from error
+
+    def _migrate(self, table: str) -> None:
+        for migration in self._random.choices(MIGRATIONS, [3, 3, 1, 1], k=4):
+            getattr(self._bank, migration)(table)
+            self._bank.transfer()
+
+    def drop_column(self) -> None:
+        table, column = self._random.choice(ACCOUNTS), f"spare_{self._rounds}"
+        self._bank.alter(table, f"ADD {column} int DEFAULT 7")
+        self._await_copies()
+        self._bank.alter(table, f"DROP COLUMN {column}")
+        self._bank.transfer()
+
+    def deploy(self) -> None:
+        """Migrations in a row, during a long snapshot of their table."""
+        assert self._relay
+        with self._relay.delaying(1.5 * MAX_WAIT_SECONDS) as delayed:
+            self.reset("archive")
+            poll("the snapshot", lambda: delayed.is_set() or None)
+            self._migrate("archive")
+
+    def paused_deploy(self) -> None:
+        """The source reads changes whose columns the database no longer has."""
+        self._nodes[0].execute("PAUSE CONNECTOR bank")
+        self._migrate(self._random.choice(ACCOUNTS))
+        self._nodes[0].execute("RESUME CONNECTOR bank")
+
+    def keyless_table(self) -> None:
+        """A selected table is reported until it gets a key. Dropping it leaves no alert."""
+        table = self._bank.add_table(key="NOT NULL")
+        self._await_problem(table)
+        self._bank.alter(table, "ADD PRIMARY KEY (id)")
+        self._await_copies()
+        self._bank.drop_table(table)
+        self._await_status("bank", table, None)
+        self._await_copies()
+        self._await_problem(None)
+
+    def generated_column(self) -> None:
+        """PostgreSQL's log lacks such a column, until it becomes an ordinary one."""
+        column = self._bank.add_generated_column("documents")
+        if not self._bank.is_mysql:
+            self._await_problem(column)
+            self._await_copies(["table documents", "mirror"], "documents")
+            self._bank.alter("documents", f"ALTER {column} DROP EXPRESSION")
 
     def transfers(self) -> None:
         """A burst, in which a commit of the log has several transactions."""
@@ -186,16 +259,19 @@ class History:
         self.reset("owners")
 
 
-def check(kind: str, topology: str, events: Sequence[str] = (), seed: int = SEED) -> None:
+def check(kind: str, topology: str, mode: str, events: Sequence[str] = (), seed: int = SEED) -> None:
+    choices = COPY_EVENTS if mode == "copy" else EVENTS
+    events = events or random.Random(seed).sample(choices, len(choices))
     with ExitStack() as stack:
         source = stack.enter_context(mysql.started() if kind == "mysql" else database.started("fsync=off"))
         destination = stack.enter_context(database.started("fsync=off"))
         is_cluster = topology == "cluster"
         nodes = stack.enter_context(started_cluster()) if is_cluster else [stack.enter_context(server.started())]
-        history = History(Bank(source, seed), nodes, destination, seed)
-        history.run(events or random.Random(seed).sample(EVENTS, len(EVENTS)))
-        print(f"{kind} on a {topology}, seed {seed}, reads: {dict(history.counts)}")
+        relay = stack.enter_context(closing(Relay(source.port, ARCHIVED))) if "deploy" in events else None
+        history = History(Bank(source, seed), nodes, destination, relay, mode, seed)
+        history.run(events)
+        print(f"{kind} on a {topology}, {mode}, seed {seed}, reads: {dict(history.counts)}")
 
 
 if __name__ == "__main__":
-    check(sys.argv[1], sys.argv[2], sys.argv[3:])
+    check(sys.argv[1], sys.argv[2], sys.argv[3], sys.argv[4:])

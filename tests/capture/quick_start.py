@@ -15,6 +15,7 @@ EXPORTED = "SELECT country, orders, total FROM revenue"
 CREATED = "SELECT (SELECT count(*) FROM pg_replication_slots), (SELECT count(*) FROM pg_publication)"
 RENAME = """ALTER TABLE orders RENAME total TO amount; UPDATE orders SET customer = 2 WHERE id = 1;
     INSERT INTO orders (customer, amount) VALUES (1, 100)"""
+WIDEN = "ALTER TABLE orders ALTER amount TYPE numeric(14,2); INSERT INTO orders (customer, amount) VALUES (1, 1)"
 
 
 def follow(installation: Installation, postgres: database.Database) -> None:
@@ -38,6 +39,9 @@ def follow(installation: Installation, postgres: database.Database) -> None:
 
     postgres.query(RENAME, "shop")
     await_rows("SE|4|134.40")
+    postgres.query(WIDEN, "shop")
+    await_rows("SE|5|135.40")
+    poll("a healthy sink", lambda: "in_sync" in installation.run("env/bin/hstream connector describe report") or None)
 
     # The snapshot after the migration has a temporary slot of its own.
     poll("one slot and one publication", lambda: postgres.query(CREATED, "shop") == ["1|1"] or None)
