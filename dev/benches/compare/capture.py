@@ -17,6 +17,7 @@ from typing import Any, Dict, Iterator, List, Tuple
 import database
 import servers
 from engines import OURS
+from migrations import Migrations
 from rest import Rest, answered
 
 ROWS, QUICK_ROWS = 2_000_000, 200_000
@@ -44,11 +45,11 @@ class Capture:
     def __init__(self, server: servers.Server, postgres: database.Database):
         self.server, self.postgres, self.rest = server, postgres, Rest(server)
 
-    def create(self) -> None:
+    def create(self, options: str = "") -> None:
         self.rest.sql(
             """CREATE SOURCE CONNECTOR bench FROM postgresql WITH ("host" = '127.0.0.1', "port" = %d,
-            "user" = 'postgres', "database" = 'postgres', "table" = 'events', "stream" = 'changes')"""
-            % self.postgres.port
+            "user" = 'postgres', "database" = 'postgres', "table" = 'events', "stream" = 'changes'%s)"""
+            % (self.postgres.port, options)
         )
 
     def stored(self) -> int:
@@ -165,6 +166,14 @@ def memory_for_transaction(ours: Capture, rows: int) -> int:
     return ours.peak_memory()
 
 
+def migration_figures(ours: Capture, rows: int) -> Dict[str, float]:
+    ours.postgres.query(INSERT.format(1, rows))
+    ours.create(""", "purpose" = 'copy'""")
+    ours.wait_for(rows)
+    migrations = Migrations(ours.rest, ours.postgres, rows)
+    return {**migrations.cheap(ours.stored), **migrations.deploy()}
+
+
 def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:
     rows = settings.records or (QUICK_ROWS if settings.quick else ROWS)
     rows -= rows % TRANSACTION_ROWS
@@ -190,4 +199,9 @@ def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:
         print(
             "Peak memory of the source for a transaction of %g million rows: %.1f MiB" % (large / 1e6, memory / 2**20)
         )
-    return {"rows": rows, "seconds, ours and the peer's": seconds, "latency": latency, "memory": memory}
+        with capture(settings.server, folder, postgres) as ours:
+            figures = migration_figures(ours, rows // 2)
+        print("Migrations of a copied table with %g million rows" % (rows / 2e6))
+        for name, figure in figures.items():
+            print("%-66s%10s" % (name, round(figure, 2)))
+    return {"rows": rows, "seconds, ours and the peer's": seconds, "latency": latency, "memory": memory, **figures}
