@@ -102,16 +102,40 @@ impl Connectors {
                 let is_captured = source.extension.confirmations && streams.contains(stream);
                 if is_captured && upstream.tables.iter().all(|table| table.stream != *stream) {
                     upstream.tables.extend(self.dropped_table(stream).await);
+                } else if is_captured && sink.source().is_none() && sink.has_tables() {
+                    self.add_unapplied_migrations(stream, health).await;
                 }
             }
             add_source(health, &streams, &source, &status, upstream);
         }
     }
 
+    async fn link_of(&self, stream: &str) -> Option<Link> {
+        let id = self.context.streams.by_name(stream)?.id.0;
+        Link::find(&*self.context.meta, id).await.ok()?
+    }
+
+    /// The sink of a stream writes only what the records have.
+    async fn add_unapplied_migrations(&self, stream: &str, health: &mut Health) {
+        let Some(link) = self.link_of(stream).await else { return };
+        let (Some(schema), table) = (link.latest(), link.table()) else { return };
+        if let Some(missing) = schema.missing_columns() {
+            health.warnings.insert(format!("columns of {stream}"), format!("the copy of {table} {missing}"));
+        }
+        if let names @ [_, ..] = &Vec::from_iter(schema.histories().map(|column| column.name))[..] {
+            let reason = format!(
+                "earlier rows lack the values of column {}, which a migration has added or renamed; run `hstream \
+                 connector reset {} {table}`, or use a sink with \"source\", which follows such migrations",
+                names.join(", "),
+                link.connector
+            );
+            table_of(health, stream, &table).worsen(TableState::Stale, &reason);
+        }
+    }
+
     /// A dropped table leaves the status of its source, but stays in the commit log for its copies.
     async fn dropped_table(&self, stream: &str) -> Option<TableHealth> {
-        let id = self.context.streams.by_name(stream)?.id.0;
-        let link = Link::find(&*self.context.meta, id).await.ok()??;
+        let link = self.link_of(stream).await?;
         let commit = last_commit(&*self.context.records, link.log).await.ok()??;
         let found = commit.table(link.stream_id).filter(|table| table.is_dropped)?;
         let (table, reason) = (found.table.clone(), found.reason.clone());

@@ -15,6 +15,12 @@ pub trait Bookkeeping {
     /// Creates a table unless it exists, and returns its quoted name.
     fn own_table(&mut self, name: &str, columns: &str) -> Result<String>;
 
+    /// Adds a column to such a table unless it has it. Returns false if that is not possible now.
+    fn ensure_column(&mut self, table: &str, name: &str, sql_type: &str) -> Result<bool>;
+
+    /// Returns the quoted names of the readable tables with this name, and for each whether it is the sink's own.
+    fn tables_named(&mut self, name: &str) -> Result<Vec<(String, bool)>>;
+
     /// Returns rows of text. The parameters must first occur in the order of their numbers.
     fn texts(&mut self, sql: &str, parameters: &[&str], doing: &str) -> Result<Vec<Vec<String>>>;
 }

@@ -14,10 +14,21 @@ use std::fmt;
 pub use hstreamdb_proto::change::field::{CHANGE, DELETED_AT, ORDER, RECORD_ID};
 
 /// The streams of a run.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Catalog {
     pub streams: Vec<Stream>,
     pub extension: Extension,
+    pub peers: Peers,
+}
+
+/// The field `hstream_mirrors` of a mirror's catalog, with the mirrors that its cluster has had at one time.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct Peers {
+    pub cluster: String,
+    /// Their connector ids.
+    pub ids: Vec<String>,
+    pub time_ms: u64,
 }
 
 /// The field `hstream` of the catalog, with the settings of an HStream runtime.
@@ -86,6 +97,8 @@ struct ConfiguredCatalog {
     streams: Vec<ConfiguredStream>,
     #[serde(default)]
     hstream: Extension,
+    #[serde(default)]
+    hstream_mirrors: Peers,
 }
 
 #[derive(Deserialize)]
@@ -147,7 +160,7 @@ impl Catalog {
         if streams.is_empty() && !is_mirror {
             return Err(Failure::system("the catalog has no streams, so there is nothing to write"));
         }
-        Ok(Catalog { streams, extension: catalog.hstream })
+        Ok(Catalog { streams, extension: catalog.hstream, peers: catalog.hstream_mirrors })
     }
 
     /// Returns the index of a stream. A null namespace equals a missing one.

@@ -106,6 +106,7 @@ impl Destination for Config {
         let options = &self.options(catalog)?;
         if let Some(catalog) = catalog.filter(|_| options.runtime.mirror) {
             notices::warn_of_json_nulls(&catalog.streams)?;
+            notices::warn_of_comparisons(&catalog.streams)?;
         }
         match &self.place {
             Target::Postgres(server) => postgres::check(server, options, catalog),

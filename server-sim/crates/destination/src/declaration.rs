@@ -14,6 +14,15 @@ pub struct Declaration {
     /// In the source's order, as is the key.
     pub columns: Vec<SourceColumn>,
     pub key: Vec<String>,
+    /// Whether the source is a copy, which leaves cheap migrations to this program.
+    #[serde(default)]
+    pub is_in_place: bool,
+    /// The selected columns that the source cannot capture.
+    #[serde(default)]
+    pub missing_columns: Vec<String>,
+    /// The source's warnings about values that copies compare differently.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -36,7 +45,22 @@ impl Declaration {
         let names = columns.iter().map(|column| column.name.clone());
         let key = names.filter(|name| inside("key").get(name).is_some()).collect();
         let text = |name: &str| schema["hstream_source"][name].as_str().map(str::to_owned);
-        Declaration { system: text("system").unwrap_or_default(), table_id: text("table_id"), columns, key }
+        let texts =
+            |name: &str| Vec::<String>::deserialize(&schema["hstream_source"][name]).unwrap_or_default();
+        Declaration {
+            system: text("system").unwrap_or_default(),
+            table_id: text("table_id"),
+            columns,
+            key,
+            is_in_place: schema["hstream_source"]["in_place"] == true,
+            missing_columns: texts("missing_columns"),
+            notes: texts("notes"),
+        }
+    }
+
+    /// Returns the missing columns that a copy does not compute itself.
+    pub fn lacking(&self, is_computed: impl Fn(&str) -> bool) -> Vec<String> {
+        self.missing_columns.iter().filter(|name| !is_computed(name)).cloned().collect()
     }
 
     pub fn column(&self, name: &str) -> Option<&SourceColumn> {
@@ -52,6 +76,11 @@ impl SourceColumn {
     /// A number that survives a rename.
     pub fn id(&self) -> Option<u64> {
         self.schema["hstream_source"]["id"].as_u64()
+    }
+
+    /// The JSON text of its value in the rows that are older than the column.
+    pub fn fill(&self) -> Option<&str> {
+        self.schema["hstream_source"]["fill"].as_str()
     }
 
     /// The type in the source's SQL.

@@ -2,7 +2,7 @@
 
 use crate::snapshot::Bound;
 use hstreamdb_proto::change::TableState;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 
@@ -29,6 +29,8 @@ pub enum Control<'a> {
     Table(Table<'a>),
     /// Asks to try a failed table again.
     Resume(Stream<'a>),
+    /// All tables that the source selects, but cannot capture.
+    Uncaptured(Vec<Uncaptured>),
 }
 
 #[derive(Debug, Deserialize)]
@@ -49,6 +51,25 @@ pub struct Table<'a> {
     pub state: TableState,
     #[serde(default)]
     pub reason: Option<String>,
+    /// Set if no further records follow.
+    #[serde(default)]
+    pub dropped: Option<Dropped>,
+}
+
+/// The meaning of a table that has left its source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Dropped {
+    Expected,
+    /// It counts as failed.
+    Unexpected,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Uncaptured {
+    pub namespace: Option<String>,
+    pub name: String,
+    pub reason: String,
 }
 
 /// A record; its data is the text of a JSON object.
@@ -91,6 +112,8 @@ struct Line<'a> {
     table: Option<&'a RawValue>,
     #[serde(borrow, default)]
     resume: Option<&'a RawValue>,
+    #[serde(borrow, default)]
+    uncaptured: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
@@ -134,7 +157,7 @@ impl Message<'_> {
     /// # Errors
     /// The line is not a valid message. Skipping it could lose a record.
     pub fn parse(line: &str) -> serde_json::Result<Message<'_>> {
-        let Line { kind, record, state, trace, snapshot, catalog, table, resume } =
+        let Line { kind, record, state, trace, snapshot, catalog, table, resume, uncaptured } =
             serde_json::from_str(line)?;
         Ok(match (&*kind, record, state, trace) {
             ("RECORD", Some(record), ..) => Message::Record(serde_json::from_str(record.get())?),
@@ -158,6 +181,7 @@ impl Message<'_> {
             ("SNAPSHOT", ..) => Message::Control(Control::Snapshot(content(snapshot)?)),
             ("CATALOG", ..) => Message::Control(Control::Catalog(content(catalog)?)),
             ("TABLE", ..) => Message::Control(Control::Table(content(table)?)),
+            ("UNCAPTURED", ..) => Message::Control(Control::Uncaptured(content(uncaptured)?)),
             ("RESUME", ..) => {
                 Message::Control(Control::Resume(content::<StreamState<'_>>(resume)?.stream_descriptor))
             }

@@ -5,13 +5,18 @@ use hstream_airbyte::{
     failure::{FailureKind, Result},
     output,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Sends a TARGET message. `id` changes when the table is dropped and created again. It is `None` if there is no table.
 /// It is empty if nothing identifies the table. `timeline` changes when the database may have lost commits.
 pub fn send_target(stream: &Stream, id: Option<&str>, is_empty: bool, timeline: Option<&str>) -> Result<()> {
+    output::send_json(&target(stream, id, is_empty, timeline))
+}
+
+/// Returns the message of [`send_target`].
+pub fn target(stream: &Stream, id: Option<&str>, is_empty: bool, timeline: Option<&str>) -> Value {
     let target = json!({"stream_descriptor": stream.descriptor(), "id": id, "is_empty": is_empty, "timeline": timeline});
-    output::send_json(&json!({"type": "TARGET", "target": target}))
+    json!({"type": "TARGET", "target": target})
 }
 
 /// Returns the result of checking one table. If the other tables would go on without it, a failure is only a warning.
@@ -42,6 +47,15 @@ pub fn warn_of_json_nulls(streams: &[Stream]) -> Result<()> {
         "JSON nulls",
         &format!("the JSON value null is copied as NULL in columns that allow both: {}", names.join(", ")),
     )
+}
+
+/// Repeats the source's first notes during the check of a mirror. Its other warnings must fit too.
+pub fn warn_of_comparisons(streams: &[Stream]) -> Result<()> {
+    const MAX_NOTES: usize = 16;
+    let notes = streams.iter().flat_map(|stream| {
+        stream.declaration.notes.iter().map(move |note| format!("table {stream}: {note}"))
+    });
+    notes.take(MAX_NOTES).try_for_each(|note| output::warn(&note, &note))
 }
 
 /// Counts of one transaction.

@@ -56,7 +56,7 @@ pub(crate) async fn check_catalog(
 ) -> Result<String, Failure> {
     let settings = definition.settings().map_err(Failure::lasting)?;
     if settings.source.is_some() {
-        return Ok(with_options(mirror::check_catalog(context, definition).await?.file(), &settings));
+        return Ok(with_options(mirror::check_catalog(context, definition).await?, &settings));
     }
     let sources = SourceSchemas::new(context, definition);
     let deduplicates = definition.sync_modes.iter().any(|mode| mode == DEDUPLICATES);

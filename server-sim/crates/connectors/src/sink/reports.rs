@@ -23,6 +23,8 @@ pub(super) struct Target {
     pub is_empty: Option<bool>,
     /// Changes when the database may have lost transactions.
     pub timeline: Option<String>,
+    /// Whether an enforced foreign key refers to the table of a mirror.
+    pub is_referenced: Option<bool>,
 }
 
 /// The last state that the destination has committed, or null.

@@ -15,6 +15,8 @@ pub(super) enum Wait {
     Confirmation,
     /// The program's input is closed, and the program is still flushing.
     InputEnded,
+    /// The program writes to the store's volume, which is full.
+    Space,
 }
 
 /// The next input for a program if no new records arrive.
@@ -53,6 +55,9 @@ impl Waits {
         if waits.len() < streams {
             return None;
         }
+        if waits.values().any(|(wait, _)| *wait == Wait::Space) {
+            return Some(("the store's volume is full, and the export directory is on it".to_owned(), None));
+        }
         let open = || waits.values().filter(|(_, unconfirmed)| *unconfirmed > 0);
         let handed_over = match open().map(|(_, unconfirmed)| unconfirmed).sum() {
             0 if waits.values().any(|(wait, _)| *wait == Wait::InputEnded) => {
@@ -64,7 +69,7 @@ impl Waits {
         };
         let next = open().filter_map(|(wait, _)| match wait {
             Wait::NoRecords(next) => *next,
-            Wait::Confirmation | Wait::InputEnded => None,
+            Wait::Confirmation | Wait::InputEnded | Wait::Space => None,
         });
         let next = next.max();
         let then = match next {

@@ -41,7 +41,7 @@ enum Item {
 /// Starts reading, and returns the batches in order.
 pub fn batches(config: &Config, catalog: &Catalog) -> impl Stream<Item = Result<Batch>> + use<> {
     let (sender, items) = mpsc::channel(QUEUE_MESSAGES);
-    let catalog = Catalog { streams: catalog.streams.clone(), extension: catalog.extension };
+    let catalog = catalog.clone();
     let mut queue = Queue {
         sender: sender.clone(),
         room: Arc::new(Semaphore::new(QUEUE_BYTES)),

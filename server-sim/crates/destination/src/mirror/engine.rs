@@ -18,6 +18,9 @@ pub trait Engine {
 
     fn begin(&mut self) -> Result<()>;
 
+    /// Makes other mirrors that call this wait until the end of the transaction.
+    fn lock_claims(&mut self) -> Result<()>;
+
     fn commit(&mut self, members: &mut [Member<Self::Table>]) -> Result<()>;
 
     /// Returns a quoted name that is the same for all streams that lead to one table.
@@ -59,6 +62,10 @@ pub struct Opened<T> {
     /// Changes if the table is dropped and created again.
     pub id: String,
     pub is_empty: bool,
+    /// Whether an enforced foreign key refers to it.
+    pub is_referenced: bool,
+    /// The source's columns that get no values.
+    pub lacking: Vec<String>,
 }
 
 /// A table of a mirror.

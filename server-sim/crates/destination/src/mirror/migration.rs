@@ -8,9 +8,16 @@ pub struct Migration<'a> {
     dropped: Vec<&'a str>,
     /// The previous and the current version of each column that both declarations have.
     pub kept: Vec<(&'a SourceColumn, &'a SourceColumn)>,
+    /// The new columns with a default, each with the JSON text of its value in the existing rows.
+    pub filled: Vec<(&'a SourceColumn, &'a str)>,
     pub changes_key: bool,
     /// A column that is taken for a renamed one only because of its place and its type.
     pub guessed: Option<&'a str>,
+}
+
+/// The reason why a table is stale if one of [`Migration::filled`] cannot be written.
+pub fn unfit_fill(column: &str) -> String {
+    format!("the default of the new column {column:?} does not fit, so the earlier rows lack it")
 }
 
 /// A change to the columns of a copy, by their names there.
@@ -60,6 +67,11 @@ impl<'a> Migration<'a> {
                 None => migration.dropped.push(&column.name),
             }
         }
+        let added = new
+            .columns
+            .iter()
+            .filter(|column| migration.kept.iter().all(|(_, kept)| kept.name != column.name));
+        migration.filled = added.filter_map(|column| Some((column, column.fill()?))).collect();
         let in_both_keys = migration
             .kept
             .iter()

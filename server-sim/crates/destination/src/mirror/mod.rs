@@ -4,15 +4,19 @@
 //! | --- | --- |
 //! | `session` | handles the runtime's messages, and sets failed tables aside |
 //! | `engine` | the operations of a database |
-//! | `ledger` | stores the state of each table |
+//! | `ledger`, `last_commit` | store the state of each table, and its time |
+//! | `ownership` | keeps two mirrors from writing one table |
 //! | `migration` | compares two declarations of a table |
 
 mod engine;
+mod last_commit;
 mod ledger;
 mod migration;
+mod ownership;
 mod session;
 
 pub use engine::{Engine, Member, Opened};
 pub use ledger::TABLES;
-pub use migration::{Alteration, Migration};
+pub use migration::{Alteration, Migration, unfit_fill};
+pub use ownership::warn_of_owners;
 pub use session::run;

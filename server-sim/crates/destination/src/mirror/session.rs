@@ -2,15 +2,16 @@
 
 use super::{
     engine::{Engine, Member, Opened},
-    ledger::{Condition, Ledger, Outage},
+    ledger::{Condition, Ledger, Outage, table_name},
     migration::Migration,
+    ownership::{Claim, Owner},
 };
 use crate::{
     bookkeeping::{Position, send_position},
-    catalog::{Catalog, Stream},
+    catalog::{Catalog, Peers, Stream},
     input::{Event, TimedStdin, read_messages},
     message::{self, Control, Message, state_of},
-    notices::send_target,
+    notices,
     snapshot::Bound,
 };
 use hstream_airbyte::{
@@ -32,6 +33,11 @@ struct Session<E: Engine> {
     engine: E,
     members: Vec<Member<E::Table>>,
     ledger: Ledger,
+    peers: Peers,
+    /// The entries of the other mirrors, once this transaction has read them.
+    owners: Option<Vec<Owner>>,
+    /// Whether this transaction has called [`Engine::lock_claims`].
+    may_claim: bool,
     position: Position,
     continues: bool,
     in_transaction: bool,
@@ -53,6 +59,9 @@ pub fn run<E: Engine>(mut engine: E, catalog: &Catalog) -> Result<()> {
         engine,
         members: Vec::new(),
         ledger,
+        peers: catalog.peers.clone(),
+        owners: None,
+        may_claim: false,
         position,
         continues: catalog.extension.continues,
         in_transaction: true,
@@ -79,10 +88,6 @@ pub fn run<E: Engine>(mut engine: E, catalog: &Catalog) -> Result<()> {
     })
 }
 
-fn table_name(namespace: Option<&str>, name: &str) -> String {
-    namespace.map_or_else(|| name.to_owned(), |namespace| format!("{namespace}.{name}"))
-}
-
 impl<E: Engine> Session<E> {
     fn take(&mut self, message: Message<'_>, line: &str) -> Result<()> {
         self.is_past_state |= matches!(message, Message::Record(_) | Message::Control(_));
@@ -100,18 +105,32 @@ impl<E: Engine> Session<E> {
             Message::Control(Control::Snapshot(snapshot)) => {
                 self.snapshot(self.find(&snapshot.stream_descriptor)?, snapshot.bound)
             }
-            Message::Control(Control::Catalog(catalog)) => Catalog::of_mirror(catalog.get())?
-                .streams
-                .into_iter()
-                .try_for_each(|stream| self.declare(stream)),
-            Message::Control(Control::Table(message::Table { stream_descriptor: stream, state, reason })) => {
-                self.ledger.entry(&table_name(stream.namespace.as_deref(), &stream.name)).upstream =
-                    Some(Condition { state, reason: reason.unwrap_or_default() });
+            Message::Control(Control::Catalog(catalog)) => {
+                let Catalog { streams, peers, .. } = Catalog::of_mirror(catalog.get())?;
+                self.peers = peers;
+                streams.into_iter().try_for_each(|stream| self.declare(stream))
+            }
+            Message::Control(Control::Table(table)) => self.set_upstream(table),
+            Message::Control(Control::Uncaptured(tables)) => {
+                self.ledger.set_uncaptured(tables);
                 Ok(())
             }
             Message::Control(Control::Resume(stream)) => self.resume(self.find(&stream)?),
             Message::Ended(..) | Message::Other => Ok(()),
         }
+    }
+
+    fn set_upstream(&mut self, table: message::Table<'_>) -> Result<()> {
+        let message::Table { stream_descriptor: stream, state, reason, dropped } = table;
+        let name = table_name(stream.namespace.as_deref(), &stream.name);
+        let has_returned = dropped.is_none() && self.ledger.entry(&name).dropped.is_some();
+        if has_returned && let Ok(index) = self.find(&stream) {
+            self.inspect(index)?;
+        }
+        let entry = self.ledger.entry(&name);
+        entry.upstream = Some(Condition { state, reason: reason.unwrap_or_default() });
+        (entry.dropped, entry.is_uncaptured) = (dropped, false);
+        Ok(())
     }
 
     fn find(&self, message::Stream { namespace, name }: &message::Stream<'_>) -> Result<usize> {
@@ -131,6 +150,7 @@ impl<E: Engine> Session<E> {
         let name = table_name(stream.namespace.as_deref(), &stream.name);
         let Some(index) = self.members.iter().position(|member| member.name == name) else {
             let entry = self.ledger.entry(&name);
+            entry.is_uncaptured = false;
             let (has_failed, has_table) = (entry.outage.is_some(), entry.table_id.is_some());
             self.members.push(Member::new(stream, name, self.continues));
             let index = self.members.len() - 1;
@@ -160,23 +180,54 @@ impl<E: Engine> Session<E> {
         })
     }
 
+    /// Returns the reason why a member must leave `target` to another mirror. It takes over from dropped mirrors.
+    fn other_mirror(&mut self, index: usize, target: &str) -> Result<Option<String>> {
+        let Member { stream, name, .. } = &self.members[index];
+        let entry = self.ledger.entry(name);
+        entry.claim.take_if(|claim| claim.target != target || entry.dropped.is_some());
+        if entry.claim.is_none() && !std::mem::replace(&mut self.may_claim, true) {
+            self.engine.lock_claims()?;
+            self.owners = None;
+        }
+        if self.owners.is_none() {
+            self.owners = Some(Owner::all(self.engine.bookkeeping())?);
+        }
+        for owner in self.owners.iter().flatten().filter(|owner| owner.has(stream, target)) {
+            if owner.is_gone(&self.peers) {
+                owner.remove(self.engine.bookkeeping())?;
+                continue;
+            }
+            // Otherwise both have written the table under release 0.8, and the other must fail too.
+            if owner.claim.is_some() {
+                (entry.claim, entry.table_id) = (None, None);
+            }
+            // The table will need all its records.
+            entry.outage = Some(Outage { reason: owner.refusal(target), since: None });
+            return Ok(Some(owner.refusal(target)));
+        }
+        Ok(None)
+    }
+
     fn open(&mut self, index: usize) -> Result<()> {
         self.begin()?;
         let target = self.engine.target_name(&self.members[index].stream)?;
-        let other = self.other_writer(index, &target);
-        let member = &mut self.members[index];
-        if let Some(other) = other {
-            member.target.clear();
-            return member.fail(Failure::config(format!(
+        let refusal = match self.other_writer(index, &target) {
+            Some(other) => Some(format!(
                 "the tables {other} and {} both lead to {target}; rename one, or leave it out of the source",
-                member.name
-            )));
+                self.members[index].name
+            )),
+            None => self.other_mirror(index, &target)?,
+        };
+        let member = &mut self.members[index];
+        if let Some(refusal) = refusal {
+            (member.target, member.id) = (String::new(), None);
+            return member.fail(Failure::config(refusal));
         }
         member.target = target;
         let entry = self.ledger.entry(&member.name);
         (member.table, member.is_current, self.is_linked) = (None, true, false);
         let migration = Migration::between(&entry.declaration, &member.stream.declaration);
-        let Opened { table, id, is_empty } =
+        let Opened { table, id, is_empty, is_referenced, lacking } =
             match self.engine.open(&member.stream, &migration, &member.rejections) {
                 Ok(opened) => opened,
                 Err(failure) => return member.fail(failure),
@@ -187,9 +238,22 @@ impl<E: Engine> Session<E> {
                 .note_lasting(|| format!("the column {column:?} has the values of the one that it replaces"));
         }
         if member.id.as_ref() != Some(&id) {
-            send_target(&member.stream, Some(&id), is_empty, self.engine.timeline())?;
+            let mut message = notices::target(&member.stream, Some(&id), is_empty, self.engine.timeline());
+            message["target"]["is_referenced"] = json!(is_referenced);
+            output::send_json(&message)?;
         }
         entry.declaration.clone_from(&member.stream.declaration);
+        entry.claim.get_or_insert_with(|| Claim::new(&member.target, &self.peers));
+        let (name, was_lacking) = (&member.name, !std::mem::replace(&mut entry.lacking, lacking).is_empty());
+        let subject = format!("missing columns of {name}");
+        // The table of a copy is stale instead.
+        match entry.lacking_reason().filter(|_| !entry.declaration.is_in_place) {
+            Some(reason) => output::warn(&subject, &format!("table {name}: {reason}"))?,
+            None if was_lacking => {
+                output::resolved(&subject, &format!("the columns of {name} were compared again"))?
+            }
+            None => {}
+        }
         // A restored dump has other ids too, but it has the rows.
         if entry.table_id.take_if(|known| *known != id && is_empty).is_some() {
             let reason =
@@ -218,11 +282,17 @@ impl<E: Engine> Session<E> {
             return Ok(());
         }
         self.begin()?;
-        if self.members[index].attempt(|table| self.engine.is_outdated(table))? {
+        // Another mirror may have taken a table that was dropped.
+        let was_dropped = self.is_dropped(index);
+        if self.members[index].attempt(|table| Ok(was_dropped || self.engine.is_outdated(table)?))? {
             self.open(index)
         } else {
             Ok(())
         }
+    }
+
+    fn is_dropped(&mut self, index: usize) -> bool {
+        self.ledger.entry(&self.members[index].name).dropped.is_some()
     }
 
     fn link(&mut self) -> Result<()> {
@@ -287,7 +357,12 @@ impl<E: Engine> Session<E> {
     /// definitions and sweeps.
     fn commit(&mut self) -> Result<()> {
         if self.inspected.elapsed() > INSPECTION_INTERVAL {
-            (0..self.members.len()).try_for_each(|index| self.inspect(index))?;
+            for index in 0..self.members.len() {
+                // The user may remove its copy.
+                if !self.is_dropped(index) {
+                    self.inspect(index)?;
+                }
+            }
             self.inspected = Instant::now();
         }
         if self.flush()? {
@@ -315,9 +390,9 @@ impl<E: Engine> Session<E> {
             Some(line) => self.position.store(self.engine.bookkeeping(), state_of(line))?,
             None => self.position.verify(self.engine.bookkeeping())?,
         }
-        self.ledger.store(self.engine.bookkeeping())?;
+        self.ledger.store(self.engine.bookkeeping(), self.position.state())?;
         self.engine.commit(&mut self.members)?;
-        self.in_transaction = false;
+        (self.in_transaction, self.may_claim, self.owners) = (false, false, None);
         (0..self.members.len()).try_for_each(|index| self.report(index))?;
         state.map_or(Ok(()), |line| output::send(line.as_bytes()))
     }

@@ -4,7 +4,7 @@ use super::{batch::Batch, connection::Connection, hazards, layout::Layout, locat
 use crate::{
     bookkeeping::POSITIONS,
     catalog::{Catalog, Stream},
-    mirror::TABLES,
+    mirror::{TABLES, warn_of_owners},
     notices::tolerate,
     plan::Identity,
     policy::Options,
@@ -48,9 +48,13 @@ pub fn check(server: &Server, options: &Options, catalog: Option<&Catalog>) -> R
         let checked = connection.atomically(|connection| check_table(connection, options, stream));
         tolerate(options, stream, checked.map(|layout| existing.extend((!layout.is_new).then_some(layout))))?;
     }
-    if options.runtime.mirror {
+    if let Some(catalog) = catalog.filter(|_| options.runtime.mirror) {
         [POSITIONS, TABLES].into_iter().try_for_each(|name| may_keep(&mut connection, name))?;
         hazards::warn_of_mirrored(&mut connection, &existing)?;
+        let targets =
+            catalog.streams.iter().map(|stream| Ok(Location::find(&mut connection, options, stream)?.sql()));
+        let targets = targets.collect::<Result<Vec<_>>>()?;
+        warn_of_owners(&mut connection, catalog, &targets)?;
     } else {
         let mut captured = existing.iter().filter(|layout| layout.is_captured);
         captured.try_for_each(|layout| hazards::warn_of_parents(&mut connection, layout))?;

@@ -40,7 +40,8 @@ const COLUMNS: &str = "WITH RECURSIVE resolved (number, type, modifier, is_array
         format_type(base.oid, CASE WHEN base.typcategory IN ('S', 'V') THEN -1 ELSE modifier END),
         base.typnamespace = 'pg_catalog'::regnamespace, is_array, is_not_null, a.attidentity::text,
         coalesce(to_jsonb(a) ->> 'attgenerated', '') <> '',
-        coalesce(pg_get_expr(d.adbin, d.adrelid), pg_get_expr(declared.typdefaultbin, 0))
+        coalesce(pg_get_expr(d.adbin, d.adrelid), pg_get_expr(declared.typdefaultbin, 0)),
+        EXISTS (SELECT FROM pg_constraint WHERE conrelid = a.attrelid AND contype = 'n' AND conkey[1] = a.attnum AND NOT convalidated)
     FROM resolved JOIN pg_type base ON base.oid = type JOIN pg_attribute a ON a.attrelid = $1::oid AND a.attnum = number
         JOIN pg_type declared ON declared.oid = a.atttypid LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
     WHERE base.typtype <> 'd' AND (is_array OR base.typcategory <> 'A' OR base.typlen <> -1)";
@@ -68,6 +69,8 @@ pub struct Column {
     pub is_built_in: bool,
     pub is_array: bool,
     pub is_not_null: bool,
+    /// Whether that constraint is `NOT VALID`, so that older rows can have NULL.
+    pub is_unvalidated: bool,
     /// False for `GENERATED ALWAYS AS IDENTITY`.
     pub is_updatable: bool,
     pub default: ColumnDefault,
@@ -103,6 +106,7 @@ impl Column {
             is_built_in: row.try_get(5)?,
             is_array: row.try_get(6)?,
             is_not_null: row.try_get(7)?,
+            is_unvalidated: row.try_get(11)?,
             is_updatable: identity != "a",
             default,
             creator,
@@ -118,6 +122,7 @@ impl Column {
             is_built_in: true,
             is_array: false,
             is_not_null: false,
+            is_unvalidated: false,
             is_updatable: true,
             default: ColumnDefault::Null,
             creator: Creator::Destination,

@@ -220,6 +220,33 @@ impl Bookkeeping for Connection {
         Ok(location.sql())
     }
 
+    fn ensure_column(&mut self, table: &str, name: &str, sql_type: &str) -> Result<bool> {
+        let found = "SELECT FROM pg_attribute WHERE attrelid = $1::regclass AND attname = $2::name";
+        if !self.rows(found, &[table, name], &format!("look at the table {table}"))?.is_empty() {
+            return Ok(true);
+        }
+        // Readers would queue behind a long wait for the lock.
+        let sql = format!(
+            "SET LOCAL lock_timeout = '1s'; ALTER TABLE {table} ADD IF NOT EXISTS {name} {sql_type}; SET LOCAL lock_timeout = '5min'"
+        );
+        Ok(self.atomically(|connection| connection.execute(&sql, "add a column")).is_ok())
+    }
+
+    fn tables_named(&mut self, name: &str) -> Result<Vec<(String, bool)>> {
+        // Reading a view or a table with row security would run another user's code.
+        const SCHEMAS: &str =
+            "SELECT nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE relname = $1::name AND relkind = 'r' AND relpersistence <> 't' AND NOT relrowsecurity
+                AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+                AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attname = 'connector_id')";
+        let own = Location::of_own_table(self, name)?.0.schema;
+        let schemas = self.texts(SCHEMAS, &[name], "look for the tables of other sinks")?.concat();
+        Ok(schemas
+            .iter()
+            .map(|schema| (format!("{}.{}", quoted(schema), quoted(name)), *schema == own))
+            .collect())
+    }
+
     fn texts(&mut self, sql: &str, parameters: &[&str], doing: &str) -> Result<Vec<Vec<String>>> {
         let texts = |row: &Row| (0..row.len()).map(|column| row.try_get(column).reason(doing)).collect();
         self.rows(sql, parameters, doing)?.iter().map(texts).collect()

@@ -58,6 +58,14 @@ impl Mapped {
         let encoding = if is_exact { encoding } else { encoding.rounding() };
         Mapped { column, encoding, kind, is_document }
     }
+
+    /// Returns a constant expression for a value in JSON text, unless the column would alter it.
+    pub fn constant(&self, json: &str) -> Option<String> {
+        let (mut text, mut replaced) = (String::new(), 0);
+        let push = if self.column.is_array { ColumnType::push_array } else { ColumnType::push };
+        push(self.encoding, &mut text, json, &mut replaced).ok()?;
+        (replaced == 0).then(|| self.column.cast(&format!("'{}'", text.replace('\'', "''"))))
+    }
 }
 
 pub struct Layout {
@@ -211,6 +219,7 @@ impl Layout {
                 None => continue,
             };
             let is_document = self.plan.is_document(&field.name);
+            column.is_not_null &= !(is_document && self.is_captured && column.is_unvalidated);
             column.is_not_null |= is_document && self.not_null.contains(&field.name);
             let is_exact = column.is_added() || self.plan.policy.is_mirror;
             self.mapped.push(Mapped::new(column, field.kind, is_document, is_exact));

@@ -3,7 +3,7 @@
 use super::{
     column::{Column, ColumnDefault},
     connection::{Connection, LOCKED},
-    layout::new_column_name,
+    layout::{Mapped, new_column_name},
     location::Location,
     relation::Relation,
     source_type::types_for,
@@ -11,7 +11,7 @@ use super::{
 use crate::{
     catalog::Stream,
     declaration::{Declaration, SourceColumn},
-    mirror::Migration,
+    mirror::{Migration, unfit_fill},
     name::{quoted, quoted_list},
     plan::is_same,
     policy::{CREATED, ExtraFields, Options},
@@ -22,12 +22,16 @@ use hstream_airbyte::{
     output,
 };
 
+/// One of [`Migration::filled`].
+type Fill<'a> = (&'a SourceColumn, &'a str);
+
 struct Migrator<'a> {
     connection: &'a mut Connection,
     location: Location,
     table: String,
     relation: Relation,
     declaration: &'a Declaration,
+    documents: &'a [String],
     rejections: &'a Rejections,
 }
 
@@ -50,14 +54,23 @@ pub fn migrate(
         return Ok(());
     }
     refuse_original(connection, &location, &relation, declaration)?;
-    let mut migrator =
-        Migrator { connection, table: location.sql(), location, relation, declaration, rejections };
+    let mut migrator = Migrator {
+        connection,
+        table: location.sql(),
+        location,
+        relation,
+        declaration,
+        documents: &stream.documents,
+        rejections,
+    };
     let existing = |field: &str| migrator.column(field).map(|(name, _)| name.clone());
     for alteration in migration.alterations(existing, new_column_name) {
         migrator.run(&alteration.sql(&migrator.table))?;
     }
+    let (prepared, absent): (Vec<Fill<'_>>, Vec<Fill<'_>>) =
+        migration.filled.iter().copied().partition(|(column, _)| migrator.column(&column.name).is_some());
     if options.extra_fields.is_none_or(|chosen| chosen == ExtraFields::Add) {
-        migrator.add_columns()?;
+        migrator.add_columns(&absent)?;
     }
     for (old, new) in migration.kept.iter().filter(|(old, new)| !old.has_type_of(new)) {
         migrator.change_type(old, new)?;
@@ -66,6 +79,7 @@ pub fn migrate(
         migrator.change_key()?;
     }
     migrator.accept_values(migration)?;
+    prepared.into_iter().try_for_each(|fill| migrator.fill_existing(fill))?;
     let mut relaxed = migration.kept.iter().filter(|(old, new)| old.is_not_null() && !new.is_not_null());
     relaxed.try_for_each(|(_, new)| migrator.allow_null(&new.name))
 }
@@ -149,15 +163,54 @@ impl Migrator<'_> {
         Err(Failure::config(cause))
     }
 
-    fn add_columns(&mut self) -> Result<()> {
+    fn add_columns(&mut self, fills: &[Fill<'_>]) -> Result<()> {
         for column in &self.declaration.columns {
             if self.column(&column.name).is_none() {
                 let added =
                     definition(self.connection, &self.declaration.system, column, !self.relation.is_marked)?;
-                self.run(&format!("ALTER TABLE {} ADD COLUMN {added}", self.table))?;
+                let sql = format!("ALTER TABLE {} ADD COLUMN {added}", self.table);
+                let default = match fills.iter().find(|(filled, _)| filled.name == column.name) {
+                    Some(fill) => self.default_clause(&sql, *fill)?,
+                    None => None,
+                };
+                self.run(&(sql + default.as_deref().unwrap_or_default()))?;
             }
         }
         Ok(())
+    }
+
+    /// Returns the end of the statement `adding`, with which PostgreSQL fills the rows without writing them.
+    fn default_clause(&mut self, adding: &str, fill: Fill<'_>) -> Result<Option<String>> {
+        // Only the catalog resolves domains and arrays, which decide the spelling of the value.
+        self.connection.execute("SAVEPOINT hstream_probe", "set a savepoint")?;
+        self.connection.execute_long(adding, &format!("follow the source with {adding}"))?;
+        self.relation = Relation::read(self.connection, &self.location)?.unwrap_or_default();
+        self.connection.execute("ROLLBACK TO hstream_probe; RELEASE hstream_probe", "undo a statement")?;
+        let table = &self.table;
+        Ok(self.constant(fill).map(|(name, value)| {
+            format!(" DEFAULT {value}; ALTER TABLE {table} ALTER COLUMN {name} DROP DEFAULT")
+        }))
+    }
+
+    /// Fills a column that the user has added already.
+    fn fill_existing(&mut self, fill: Fill<'_>) -> Result<()> {
+        let Some((name, value)) = self.constant(fill) else { return Ok(()) };
+        // Not every type has an equality.
+        self.run(&format!(
+            "UPDATE {} SET {name} = {value} WHERE {name}::text IS DISTINCT FROM {value}::text",
+            self.table
+        ))
+    }
+
+    /// Returns the quoted name of a column and the expression for its fill, or makes the table stale.
+    fn constant(&self, (source, json): Fill<'_>) -> Option<(String, String)> {
+        let (name, column) = self.column(&source.name)?;
+        let value = Mapped::new(column.clone(), source.kind(), self.documents.contains(&source.name), true)
+            .constant(json);
+        if value.is_none() {
+            self.rejections.note_lasting(|| unfit_fill(&source.name));
+        }
+        Some((quoted(name), value?))
     }
 
     /// Changes a column unless the user has given it another type than the source's.

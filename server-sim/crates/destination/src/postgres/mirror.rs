@@ -4,7 +4,8 @@
 //! deletions go children first and upserts parents first, in rounds, until no row that waits can be applied.
 
 use super::{
-    connection::Connection,
+    column::ColumnDefault,
+    connection::{CREATION_LOCK, Connection},
     cycles, hazards,
     layout::Layout,
     location::Location,
@@ -120,6 +121,10 @@ impl Engine for Mirror<'_> {
         self.connection.begin()
     }
 
+    fn lock_claims(&mut self) -> Result<()> {
+        self.connection.execute(CREATION_LOCK, "wait for other sinks that add tables")
+    }
+
     fn commit(&mut self, members: &mut [Member<Table>]) -> Result<()> {
         self.connection.execute("COMMIT", "commit")?;
         members.iter_mut().filter_map(|member| member.table.as_mut()).try_for_each(Table::committed)
@@ -144,7 +149,17 @@ impl Engine for Mirror<'_> {
             layout.rejections = rejections.clone();
             let mut table = Table::new(connection, layout)?;
             table.interference = hazards::interference(connection, &table.layout)?;
-            Ok(Opened { id: table.layout.relation.id.clone(), is_empty: table.expects_new_rows, table })
+            let relation = &table.layout.relation;
+            let lacking = stream.declaration.lacking(|name| {
+                relation.columns.get(name).is_some_and(|column| column.default == ColumnDefault::Generated)
+            });
+            Ok(Opened {
+                id: relation.id.clone(),
+                is_empty: table.expects_new_rows,
+                is_referenced: relation.is_referenced && !connection.is_replica,
+                lacking,
+                table,
+            })
         })
     }
 

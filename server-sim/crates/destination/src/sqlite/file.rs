@@ -117,6 +117,17 @@ impl Bookkeeping for File<'_> {
         self.connection.execute_batch(&sql).reason(&format!("create the table {table}")).map(|()| table)
     }
 
+    fn ensure_column(&mut self, table: &str, name: &str, sql_type: &str) -> Result<bool> {
+        Ok(self.connection.prepare(&format!("SELECT {name} FROM {table}")).is_ok()
+            || self.connection.execute_batch(&format!("ALTER TABLE {table} ADD {name} {sql_type}")).is_ok())
+    }
+
+    fn tables_named(&mut self, name: &str) -> Result<Vec<(String, bool)>> {
+        let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name = $1";
+        let found = self.texts(sql, &[name], "look for the tables of other sinks")?.concat();
+        Ok(found.iter().map(|name| (quoted(name), true)).collect())
+    }
+
     fn texts(&mut self, sql: &str, parameters: &[&str], doing: &str) -> Result<Vec<Vec<String>>> {
         let mut statement = self.connection.prepare(sql).reason(doing)?;
         let width = statement.column_count();

@@ -215,6 +215,24 @@ impl<'a> Layout<'a> {
         output::log("INFO", &format!("the primary key of the table {:?} is now ({key})", self.name))
     }
 
+    /// Gives all rows a value in the column of a field, if there is one. Returns false if the column would alter it.
+    pub fn fill(&mut self, field: &str, json: &str) -> Result<bool> {
+        let (Some(column), mut replaced) = (self.plan.columns.of_field(field), 0) else { return Ok(true) };
+        let convert = if self.mapped[column].is_document { Affinity::document } else { Affinity::value };
+        if convert(self.mapped[column].affinity, Some(json), &mut 0).is_none() && self.may_untype(column)? {
+            self.untype(column)?;
+        }
+        let Some(value) = convert(self.mapped[column].affinity, Some(json), &mut replaced) else {
+            return Ok(false);
+        };
+        let (table, name) = (quoted(&self.name), quoted(&self.plan.columns.names()[column]));
+        let sql = format!("UPDATE {table} SET {name} = ?1 WHERE {name} IS NOT ?1");
+        self.connection
+            .execute(&sql, [value])
+            .reason(&format!("fill the column {name} of the table {table}"))?;
+        Ok(replaced == 0)
+    }
+
     /// Gives the copies of captured columns their declared types. The table must be empty.
     pub fn follow_source_types(&mut self) -> Result<()> {
         let changes = self.type_changes();

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     bookkeeping::Bookkeeping,
     catalog::Stream,
-    mirror::{Alteration, Engine, Member, Migration, Opened},
+    mirror::{Alteration, Engine, Member, Migration, Opened, unfit_fill},
     name::quoted,
     policy::Options,
     skipped::Rejections,
@@ -27,6 +27,11 @@ use std::path::Path;
 pub struct Mirror<'a> {
     file: File<'a>,
     options: &'a Options,
+}
+
+/// See [`Engine::target_name`].
+pub fn target_name(options: &Options, stream: &Stream) -> String {
+    quoted(&table_name(options, stream).to_ascii_lowercase())
 }
 
 impl<'a> Mirror<'a> {
@@ -67,12 +72,29 @@ impl<'a> Mirror<'a> {
         let mut layout = Layout::read(connection, self.options, stream)?;
         layout.plan.check_columns()?;
         layout.apply()?;
+        for (column, json) in &migration.filled {
+            if !layout.fill(&column.name, json)? {
+                rejections.note_lasting(|| unfit_fill(&column.name));
+            }
+        }
         if !layout.follow_source_with_rows()? {
             rejections.note_lasting(|| "the earlier rows do not fit the new key".to_owned());
         }
         former_key.iter().try_for_each(|alteration| self.alter(&name, alteration))?;
         let table = Table::open(connection, self.options, stream, rejections.clone())?;
-        Ok(Opened { id: table.layout.mark.clone().unwrap_or_default(), is_empty: table.is_empty()?, table })
+        let lacking = stream.declaration.lacking(|name| {
+            relation
+                .columns
+                .iter()
+                .any(|column| column.is_generated && column.name.eq_ignore_ascii_case(name))
+        });
+        Ok(Opened {
+            id: table.layout.mark.clone().unwrap_or_default(),
+            is_empty: table.is_empty()?,
+            is_referenced: false,
+            lacking,
+            table,
+        })
     }
 
     /// Ends the run if a failure has rolled the transaction back, as `ON CONFLICT ROLLBACK` does.
@@ -94,13 +116,18 @@ impl<'a> Engine for Mirror<'a> {
         self.file.begin()
     }
 
+    /// Every transaction locks the whole file.
+    fn lock_claims(&mut self) -> Result<()> {
+        Ok(())
+    }
+
     fn commit(&mut self, members: &mut [Member<Table<'a>>]) -> Result<()> {
         self.file.commit()?;
         members.iter_mut().filter_map(|member| member.table.as_mut()).try_for_each(Table::committed)
     }
 
     fn target_name(&mut self, stream: &Stream) -> Result<String> {
-        Ok(quoted(&table_name(self.options, stream).to_ascii_lowercase()))
+        Ok(target_name(self.options, stream))
     }
 
     fn open(

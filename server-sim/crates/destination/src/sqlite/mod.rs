@@ -30,6 +30,7 @@ pub use mirror::Mirror;
 use crate::{
     bookkeeping::{Position, send_position},
     catalog::{Catalog, EarlierRecords, Stream},
+    mirror::warn_of_owners,
     name::quoted,
     notices::{send_target, tolerate},
     policy::Options,
@@ -280,6 +281,11 @@ pub fn check(path: &Path, options: &Options, catalog: Option<&Catalog>) -> Resul
     // Only a write shows that the file is not read-only.
     while_busy(&connection, || connection.execute_batch("BEGIN IMMEDIATE")).reason(&doing)?;
     connection.execute_batch("PRAGMA user_version = 0; ROLLBACK").reason(&doing)?;
+    if let Some(catalog) = catalog.filter(|_| options.runtime.mirror && path.exists()) {
+        let targets =
+            Vec::from_iter(catalog.streams.iter().map(|stream| mirror::target_name(options, stream)));
+        warn_of_owners(&mut File::new(&connection, path)?, catalog, &targets)?;
+    }
     let unknown = [Stream::unknown()];
     let streams = catalog.map_or(&unknown[..], |catalog| &catalog.streams);
     streams.iter().try_for_each(|stream| {

@@ -200,7 +200,48 @@ fn two_names_never_share_a_table(database: &Database) {
     mirror.expect("T", "failed the tables t and T both lead to", &["1 1"]);
 }
 
+fn new_columns_are_filled_and_missing_ones_reported(database: &Database) {
+    let mut mirror = Mirror::new(database, true, &[("n", "!id:integer")]);
+    mirror.apply(&[put("n", 1, "id", 1)]);
+    database.run("ALTER TABLE n ADD early int");
+    let mut later = table("n", "!id:integer early:integer note:text");
+    let schema = &mut later["stream"]["json_schema"];
+    for (column, fill) in [("early", "7"), ("note", r#""it's\\""#)] {
+        schema["properties"]["value"]["properties"][column]["hstream_source"]["fill"] = json!(fill);
+    }
+    schema["hstream_source"] =
+        json!({"system": "postgresql", "in_place": true, "missing_columns": ["twice"]});
+    mirror.apply(&[json!({"type": "CATALOG", "catalog": {"streams": [later]}})]);
+    mirror.catalog["streams"][0] = later;
+    mirror.expect("n", "stale it lacks the values of column twice", &[r"1 7 it's\"]);
+    let stored = if matches!(database, Database::Postgres(_)) { "STORED" } else { "" };
+    database.run(&format!(
+        "ALTER TABLE n ADD twice int GENERATED ALWAYS AS (id * 2) {stored}; UPDATE n SET early = 8"
+    ));
+    mirror.apply(&[]);
+    mirror.expect("n", "in_sync", &[r"1 8 it's\ 2"]);
+}
+
+fn a_table_has_one_mirror_until_that_is_known_to_be_dropped(database: &Database) {
+    Mirror::new(database, true, &[("u", "!id:integer")]).apply(&[put("u", 1, "id", 1)]);
+    let mut second = Mirror::new(database, true, &[("second", "!id:integer"), ("u", "!id:integer")]);
+    assert!(second.setup.run_check(Some(&second.catalog)).text.contains("belongs to the mirror u"));
+    let replace = [resume("u"), truncate("u"), put("u", 2, "id", 2)];
+    // The owner exists, is of another cluster, or is newer than the list.
+    for peers in [json!({"ids": ["u"], "time_ms": 1}), json!({"cluster": "other", "time_ms": 1}), json!({})] {
+        second.catalog["hstream_mirrors"] = peers;
+        assert_eq!(*failed_since(&second.apply(&replace)), Value::Null);
+        assert_eq!(database.rows("SELECT id FROM u"), ["1"]);
+    }
+    second.catalog["hstream_mirrors"] = json!({"time_ms": 1});
+    second.apply(&replace);
+    assert_eq!(database.rows("SELECT id FROM u"), ["2"]);
+    assert_eq!(database.rows("SELECT connector FROM _hstream_tables WHERE table_name = 'u'"), ["second"]);
+}
+
 fn as_a_replica(database: &Database) {
+    new_columns_are_filled_and_missing_ones_reported(database);
+    a_table_has_one_mirror_until_that_is_known_to_be_dropped(database);
     two_names_never_share_a_table(database);
     foreign_keys_hold_and_never_cascade(database, true);
     a_snapshot_survives_restarts_and_moves_unique_values(database, true);

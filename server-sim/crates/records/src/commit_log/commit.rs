@@ -28,6 +28,8 @@ pub struct Commit {
     pub is_partial: bool,
     /// All tables of the source.
     pub tables: Vec<TableCommit>,
+    /// Changes after [`SourceLog::uncaptured`](super::SourceLog::uncaptured) has. It is 0 if there are none.
+    pub uncaptured_hash: u64,
     /// The data from which the source's next run continues. Readers ignore it.
     pub writer_state: Bytes,
 }
@@ -51,6 +53,8 @@ pub struct TableCommit {
     pub is_dropped: bool,
     /// The newest [`TableSchema::version`](super::TableSchema::version). Its link was stored before this entry.
     pub schema_version: u32,
+    /// For each of `ends`, the last LSN before the newest complete snapshot. Empty if that is the first, or unknown.
+    pub superseded: Vec<Lsn>,
 }
 
 impl TableCommit {
@@ -81,6 +85,7 @@ impl Commit {
             reason: table.reason.clone(),
             is_dropped: table.is_dropped,
             schema_version: table.schema_version,
+            superseded: table.superseded.clone(),
         };
         let stored = StoredCommit {
             number: self.number,
@@ -91,6 +96,7 @@ impl Commit {
             commit_time_us: self.commit_time_us,
             is_partial: self.is_partial,
             tables: self.tables.iter().map(table).collect(),
+            uncaptured_hash: self.uncaptured_hash,
             writer_state: self.writer_state.clone(),
         };
         let mut batch = Batch::default();
@@ -121,6 +127,7 @@ impl Commit {
             reason: table.reason,
             is_dropped: table.is_dropped,
             schema_version: table.schema_version,
+            superseded: table.superseded,
         };
         Ok(Commit {
             lsn: batch.lsn,
@@ -134,6 +141,7 @@ impl Commit {
             commit_time_us: stored.commit_time_us,
             is_partial: stored.is_partial,
             tables: stored.tables.into_iter().map(table).collect(),
+            uncaptured_hash: stored.uncaptured_hash,
             writer_state: stored.writer_state,
         })
     }
@@ -159,6 +167,8 @@ struct StoredCommit {
     tables: Vec<StoredTable>,
     #[prost(bytes = "bytes", tag = "9")]
     writer_state: Bytes,
+    #[prost(fixed64, tag = "10")]
+    uncaptured_hash: u64,
 }
 
 #[derive(Message)]
@@ -181,4 +191,6 @@ struct StoredTable {
     is_dropped: bool,
     #[prost(uint32, tag = "9")]
     schema_version: u32,
+    #[prost(uint64, repeated, tag = "10")]
+    superseded: Vec<u64>,
 }

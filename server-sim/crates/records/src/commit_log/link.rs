@@ -13,6 +13,31 @@ use serde_json::Value;
 pub struct SourceLog {
     /// The only shard of the log. A connector that is created again has another.
     pub log: ShardId,
+    /// The selected tables that have no stream.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uncaptured: Vec<Uncaptured>,
+}
+
+/// A table that a source selects, but cannot capture.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Uncaptured {
+    /// As in [`Link`].
+    pub namespace: Option<String>,
+    /// The table's name without the namespace.
+    pub name: String,
+    /// The cause and the remedy.
+    pub reason: String,
+}
+
+impl Uncaptured {
+    /// Like [`Link::table`].
+    pub fn table(&self) -> String {
+        qualified(self.namespace.as_deref(), &self.name)
+    }
+}
+
+fn qualified(namespace: Option<&str>, name: &str) -> String {
+    namespace.map_or_else(|| name.to_owned(), |namespace| format!("{namespace}.{name}"))
 }
 
 impl SourceLog {
@@ -91,9 +116,7 @@ impl Link {
 
     /// Returns the table's name as [`TableCommit::table`](super::TableCommit::table) has it.
     pub fn table(&self) -> String {
-        self.namespace
-            .as_ref()
-            .map_or_else(|| self.name.clone(), |namespace| format!("{namespace}.{}", self.name))
+        qualified(self.namespace.as_deref(), &self.name)
     }
 
     /// Returns the newest schema.

@@ -1,6 +1,7 @@
 //! Writes a destination's input: records, periodic states and a final stream status.
 
 mod filling;
+mod space;
 
 use super::batch_cursor::BatchCursor;
 use super::bounds::Bounds;
@@ -191,6 +192,9 @@ impl<'a> Feed<'a> {
             self.lines.truncation(shard.id, stream.created_ms, has_tables, &mut self.buffer);
         }
         loop {
+            if let Some(end) = self.await_space().await {
+                return Ok(end);
+            }
             let had_repairs = self.lines.repaired > 0;
             let filled = self.fill().await;
             if !had_repairs && self.lines.repaired > 0 {
@@ -357,7 +361,7 @@ impl<'a> Feed<'a> {
         self.in_a_row = 0;
         let now = Instant::now();
         let (state, end) = (self.state_due(), self.end_due());
-        let due = [state, end, self.rollback_due()].into_iter().flatten().min();
+        let due = [state, end, self.rollback_due(), self.space_check_due()].into_iter().flatten().min();
         let next = state.map(|due| (due, Next::State)).or_else(|| Some((end?, Next::End)));
         let next = next.map(|(due, next)| (SystemTime::now() + due.saturating_duration_since(now), next));
         let is_confirming = state.is_none() && self.stream_context.extension().is_declared();

@@ -40,14 +40,30 @@ impl Mirror<'_> {
     pub fn send_conditions(&mut self) {
         for table in self.tables.iter_mut().filter(|table| !table.position.is_omitted) {
             let mut condition = table.condition(self.is_partial);
-            if let (TableState::InSync, Some(reason)) = (condition.state, &self.source_failure) {
-                condition = Condition { state: TableState::Failed, reason: reason.clone() };
+            if let (TableState::InSync, Some(stop)) = (condition.state, &self.source_stop) {
+                condition.clone_from(stop);
             }
-            if table.sent.as_ref() != Some(&condition) {
+            let has_ended = table.commit.is_dropped && !(table.is_active() && table.is_behind());
+            table.position.is_omitted = has_ended && table.is_in_place();
+            if table.position.is_omitted {
+                let text = format!("the copy of {} was left as it is: {}", table.name, condition.reason);
+                self.run.log.line(Level::WARN, &text);
+                self.run.progress.note(text);
+            } else if table.sent.as_ref() == Some(&condition) && table.has_ended == has_ended {
+                continue;
+            }
+            if has_ended {
+                messages::dropped(
+                    &mut self.buffer,
+                    &table.name,
+                    &condition.reason,
+                    table.position.is_omitted,
+                );
+            } else {
                 messages::condition(&mut self.buffer, &table.name, &condition);
-                table.sent = Some(condition);
-                self.open.began.get_or_insert_with(Instant::now);
             }
+            (table.sent, table.has_ended) = (Some(condition), has_ended);
+            self.open.began.get_or_insert_with(Instant::now);
         }
     }
 
@@ -59,8 +75,12 @@ impl Mirror<'_> {
             return;
         }
         let start = self.start.clone().unwrap_or_default();
-        let mut position =
-            MirrorPosition { run: self.run.number, state: self.unconfirmed.newest + 1, ..start };
+        let mut position = MirrorPosition {
+            run: self.run.number,
+            state: self.unconfirmed.newest + 1,
+            commit_time_us: self.commit_time_us,
+            ..start
+        };
         position
             .tables
             .extend(self.tables.iter().map(|table| (table.commit.table.clone(), table.position.clone())));
@@ -174,9 +194,11 @@ impl Mirror<'_> {
         }
         if let Some(table) =
             self.tables.iter_mut().find(|table| Some(&table.name) == target.stream_descriptor.as_ref())
-            && std::mem::take(&mut table.is_new)
         {
-            table.position.had_rows = target.is_empty == Some(false);
+            table.needs_history = target.is_referenced != Some(false);
+            if std::mem::take(&mut table.is_new) {
+                table.position.had_rows = target.is_empty == Some(false);
+            }
         }
         Ok(())
     }
@@ -253,12 +275,12 @@ impl Mirror<'_> {
                 table: table.commit.table.clone(),
                 stream: table.commit.stream.clone(),
                 state,
-                reason,
+                // The status has a warning for a paused source.
+                reason: if state == TableState::InSync { String::new() } else { reason },
             }
         };
-        self.run
-            .progress
-            .set_tables(self.tables.iter().filter(|table| !table.position.is_omitted).map(health).collect());
+        let written = self.tables.iter().filter(|table| !table.position.is_omitted).map(health);
+        self.run.progress.set_tables(written.chain(self.report_uncaptured()).collect());
     }
 
     /// Reports a skipped record before a state covers it.

@@ -1,10 +1,10 @@
 //! Follows the commit log of a mirror's source, and keeps the list of tables current.
 
 use super::exchange::Halt;
-use super::messages;
 use super::position::MirrorPosition;
 use super::state::Mirror;
-use super::table::Table;
+use super::table::{Condition, Table};
+use super::{messages, peers};
 use crate::run::Failure;
 use crate::sink::generations;
 use crate::sink::offsets::ONE_BATCH;
@@ -45,11 +45,15 @@ impl Mirror<'_> {
         let (mut is_backlog, mut upkeep_at) = (true, Instant::now());
         loop {
             if upkeep_at <= Instant::now() {
-                is_backlog |= self.resume_tables() | self.admit_other_writers().await?;
-                self.source_failure = self.failure_of_source();
+                is_backlog |= self.resume_tables().await? | self.admit_other_writers().await?;
+                self.source_stop = self.stop_of_source();
                 upkeep_at = Instant::now() + UPKEEP_INTERVAL;
             }
-            if !(self.declare().await? && self.merge(std::mem::take(&mut is_backlog)).await?) {
+            if !self.declare().await? {
+                return Ok(());
+            }
+            self.tables.iter_mut().for_each(|table| table.skip_superseded(&*run.records));
+            if !self.merge(std::mem::take(&mut is_backlog)).await? {
                 return Ok(());
             }
             self.send_conditions();
@@ -92,18 +96,19 @@ impl Mirror<'_> {
         }
     }
 
-    fn failure_of_source(&self) -> Option<String> {
+    fn stop_of_source(&self) -> Option<Condition> {
         let (catalog, name) = (self.sources.context.catalog.read(), self.sources.definition.source()?);
         let (source, status) = (catalog.definition(name)?, catalog.status(name)?);
         let activity = (**status).clone().under(source.intent).activity;
-        stop_reason(source, activity).filter(|_| activity != Activity::Paused)
+        let state = if activity == Activity::Paused { TableState::InSync } else { TableState::Failed };
+        stop_reason(source, activity).map(|reason| Condition { state, reason })
     }
 
     /// Fails between two commits. If the source was deleted, the destination first stores that for its readers.
     async fn fail_without_log(&mut self, error: StoreError) -> Result<(), Halt> {
         let StoreError::ShardNotFound(_) = error else { return Err(Failure::from(error).into()) };
         let failure = source_is_gone(self.sources.definition.source().unwrap_or_default());
-        self.source_failure = Some(failure.why.clone());
+        self.source_stop = Some(Condition { state: TableState::Failed, reason: failure.why.clone() });
         self.state();
         self.flush().await?;
         self.listen_until(|mirror| mirror.unconfirmed.states.is_empty()).await?;
@@ -113,6 +118,11 @@ impl Mirror<'_> {
     /// Makes a commit the next goal. Returns whether it has a new table, which may have a backlog.
     async fn adopt(&mut self, log: ShardId, commit: Commit) -> Result<bool, Failure> {
         self.is_partial = commit.is_partial;
+        self.commit_time_us = match commit.commit_time_us {
+            // The source has only taken snapshots.
+            0 => commit.time_ms.saturating_mul(1000).cast_signed(),
+            time => time,
+        };
         let (mut is_listed, mut has_new) = (vec![false; self.tables.len()], false);
         for listed in commit.tables {
             let known = self.by_name.get(&listed.table).copied();
@@ -141,6 +151,7 @@ impl Mirror<'_> {
             (table.commit.state, table.commit.is_dropped) = (TableState::Failed, true);
             "the source no longer captures it".clone_into(&mut table.commit.reason);
         }
+        self.adopt_uncaptured(commit.uncaptured_hash).await?;
         Ok(has_new)
     }
 
@@ -199,10 +210,12 @@ impl Mirror<'_> {
     /// Sends the declarations that the next records need. Returns false if the run stops.
     async fn declare(&mut self) -> Result<bool, Halt> {
         let streams: Vec<_> = self.tables.iter_mut().filter_map(Table::declaration).collect();
-        if streams.is_empty() {
+        if !streams.is_empty() {
+            let catalog = peers::catalog(&self.sources.context, streams).await?;
+            messages::catalog(&mut self.buffer, &catalog);
+        } else if !self.tables.iter().any(|table| table.awaits_report) {
             return Ok(true);
         }
-        messages::catalog(&mut self.buffer, streams);
         self.open.began.get_or_insert_with(Instant::now);
         self.flush().await?;
         // The condition and the position of a table depend on what the destination finds.
@@ -210,16 +223,26 @@ impl Mirror<'_> {
     }
 
     /// Tries the failed tables again whose delay has passed. Returns whether there is one.
-    fn resume_tables(&mut self) -> bool {
+    async fn resume_tables(&mut self) -> Result<bool, Failure> {
+        let is_included = self.run.program.is_included();
         let (now, mut has_resumed) = (Instant::now(), false);
-        for table in self.tables.iter_mut().filter(|table| !table.commit.is_dropped && table.has_stream) {
-            if table.retry_at.take_if(|due| *due <= now).is_some() {
+        for table in &mut self.tables {
+            if !table.commit.is_dropped
+                && table.has_stream
+                && table.retry_at.take_if(|due| *due <= now).is_some()
+            {
+                if !has_resumed && is_included {
+                    // The owner of the table may have been dropped.
+                    let catalog = peers::catalog(&self.sources.context, Vec::new()).await?;
+                    messages::catalog(&mut self.buffer, &catalog);
+                }
+                table.awaits_report |= is_included && table.position.offsets.is_empty();
                 messages::resume(&mut self.buffer, &table.name);
                 table.failure.iter_mut().for_each(|(_, until)| *until = self.unconfirmed.newest + 1);
                 (table.sent, has_resumed) = (None, true);
             }
         }
-        has_resumed
+        Ok(has_resumed)
     }
 
     /// Extends each shard whose last batch has no position, and so may never get a commit. Returns whether there is

@@ -3,10 +3,11 @@
 use super::position::MirrorPosition;
 use super::table::Condition;
 use crate::airbyte::write::put_line;
-use crate::airbyte::{ConfiguredCatalog, ConfiguredStream, StreamName};
+use crate::airbyte::{ConfiguredStream, StreamName};
 use crate::sink::lines::{number, put, put_members};
-use hstream_records::commit_log::TableSchema;
+use hstream_records::commit_log::{TableSchema, Uncaptured};
 use hstream_store::{Lsn, ShardId};
+use hstreamdb_proto::change::TableState;
 use hstreamdb_proto::change::field::RECORD_ID;
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
@@ -24,9 +25,9 @@ pub(super) fn configured(name: StreamName, schema: &TableSchema) -> ConfiguredSt
     )
 }
 
-pub(super) fn catalog(out: &mut Vec<u8>, streams: Vec<ConfiguredStream>) {
+pub(super) fn catalog(out: &mut Vec<u8>, catalog: &str) {
     out.extend_from_slice(br#"{"type":"CATALOG","catalog":"#);
-    put_line(out, &ConfiguredCatalog { streams }.file());
+    put_line(out, catalog);
     out.extend_from_slice(b"}\n");
 }
 
@@ -35,6 +36,17 @@ pub(super) fn condition(out: &mut Vec<u8>, name: &StreamName, Condition { state,
         out,
         &json!({"type": "TABLE", "table": {"stream_descriptor": name, "state": state, "reason": reason}}),
     );
+}
+
+/// Says that a table has all its records. With `is_expected`, that is no failure.
+pub(super) fn dropped(out: &mut Vec<u8>, name: &StreamName, reason: &str, is_expected: bool) {
+    let (state, dropped) = (TableState::Failed, if is_expected { "expected" } else { "unexpected" });
+    let table = json!({"stream_descriptor": name, "state": state, "reason": reason, "dropped": dropped});
+    line(out, &json!({"type": "TABLE", "table": table}));
+}
+
+pub(super) fn uncaptured(out: &mut Vec<u8>, tables: &[Uncaptured]) {
+    line(out, &json!({"type": "UNCAPTURED", "uncaptured": tables}));
 }
 
 pub(super) fn resume(out: &mut Vec<u8>, name: &StreamName) {

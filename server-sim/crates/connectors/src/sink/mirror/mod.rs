@@ -10,6 +10,8 @@
 //! | `projection` | rewrites older records to a table's current columns |
 //! | `position` | the stored position, and the states that are not confirmed yet |
 //! | `messages`, `exchange` | encode the destination's input; write it and handle the output |
+//! | `peers` | lists the mirrors that may own tables in the destination |
+//! | `uncaptured` | reports the tables that the source cannot capture |
 //! | `state` | the state of a run |
 
 mod exchange;
@@ -17,10 +19,12 @@ mod following;
 pub(super) mod lanes;
 mod merge;
 mod messages;
+mod peers;
 mod position;
 mod projection;
 mod state;
 mod table;
+mod uncaptured;
 
 use super::catalog::with_options;
 use super::feed::FeedEnd;
@@ -45,21 +49,18 @@ const POLL: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_sec
 /// Returns the commit log of a mirror's source and its newest entry, if it has one.
 async fn newest(context: &ConnectorContext, sink: &Definition) -> Result<Option<(ShardId, Commit)>, Failure> {
     let found = SourceLog::find(&*context.meta, sink.source().unwrap_or_default()).await?;
-    let Some(SourceLog { log }) = found else { return Ok(None) };
+    let Some(SourceLog { log, .. }) = found else { return Ok(None) };
     match last_commit(&*context.records, log).await {
         Err(StoreError::ShardNotFound(_)) => Ok(None),
         commit => Ok(commit?.map(|commit| (log, commit))),
     }
 }
 
-/// Returns the tables that the source has now, for `check`.
+/// Returns the catalog of the tables that the source has now, for `check`.
 ///
 /// # Errors
 /// The store fails.
-pub(super) async fn check_catalog(
-    context: &ConnectorContext,
-    sink: &Definition,
-) -> Result<ConfiguredCatalog, Failure> {
+pub(super) async fn check_catalog(context: &ConnectorContext, sink: &Definition) -> Result<String, Failure> {
     let mut streams = Vec::new();
     if let (Some((log, commit)), Some(source)) = (newest(context, sink).await?, &sink.mirrored) {
         for table in commit.tables.iter().filter(|table| !table.is_dropped && source.writes(&table.stream)) {
@@ -67,7 +68,7 @@ pub(super) async fn check_catalog(
             streams.extend(link.latest().map(|schema| messages::configured(table::name(&link), schema)));
         }
     }
-    Ok(ConfiguredCatalog { streams })
+    peers::catalog(context, streams).await
 }
 
 /// Mirrors the source until the run is stopped.

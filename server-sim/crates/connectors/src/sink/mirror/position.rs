@@ -37,7 +37,7 @@ pub(super) struct TablePosition {
     /// Whether records are missing since the rows were last replaced.
     #[serde(skip_serializing_if = "Not::not")]
     pub has_gap: bool,
-    /// Whether the source dropped the table before the mirror met it.
+    /// Whether the source dropped the table before the mirror met it, or is a copy and has dropped it since.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_omitted: bool,
 }
@@ -51,6 +51,8 @@ pub(super) struct MirrorPosition {
     /// The timeline of the destination, for a mirror without `keep_position`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeline: Option<String>,
+    /// The time in Unix microseconds of the source's last commit that the tables in sync have.
+    pub commit_time_us: i64,
     /// By the name in the source.
     pub tables: BTreeMap<String, TablePosition>,
 }

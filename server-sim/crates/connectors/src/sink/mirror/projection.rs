@@ -2,9 +2,10 @@
 //!
 //! A mirror that is behind declares only the newest schema, because an existing table must not be migrated backwards.
 
-use crate::sink::json_fields::{Malformed, members};
+use crate::sink::json_fields::{Malformed, elements, members};
 use hstream_records::commit_log::TableSchema;
 use hstreamdb_proto::change::field::{KEY, UNCHANGED, VALUE};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -13,14 +14,25 @@ use std::collections::HashMap;
 pub(super) struct Projection {
     /// The current name of each column that still exists, as JSON text, by its earlier name.
     names: HashMap<String, String>,
+    /// See [`fills`].
+    fills: Vec<(String, String)>,
+    /// Whether a record may have a column of `fills` itself.
+    may_have_fills: bool,
     /// Whether the records fit as they are.
     pub is_identity: bool,
     /// Otherwise the records identify no row, and the source takes a snapshot.
     pub has_same_key: bool,
 }
 
-fn columns(schema: &TableSchema) -> impl Iterator<Item = (&String, &Value)> {
-    schema.json_schema["properties"][VALUE]["properties"].as_object().into_iter().flatten()
+/// Returns the JSON text of the name and the fill of the columns that `is_new` accepts.
+fn fills(current: &TableSchema, is_new: impl Fn(&str) -> bool) -> Vec<(String, String)> {
+    let new = current.histories().filter(|column| is_new(column.name));
+    let is_json = |text: &&str| !text.contains('\n') && serde_json::from_str::<IgnoredAny>(text).is_ok();
+    new.filter_map(|column| Some((json_text(column.name), column.fill.filter(is_json)?.to_owned()))).collect()
+}
+
+fn json_text(name: &str) -> String {
+    Value::from(name).to_string()
 }
 
 impl Projection {
@@ -34,17 +46,34 @@ impl Projection {
                 Some((old, new)) => old == new,
                 None => *other == name,
             };
-            Some((name, columns(current).find(is_same)?.0))
+            Some((name, current.columns().find(is_same)?.0))
         };
-        let names: HashMap<&String, &String> = columns(earlier).filter_map(successor).collect();
+        let names: HashMap<&String, &String> = earlier.columns().filter_map(successor).collect();
         let is_in_key = |name| names.get(name).is_some_and(|new| current.key.contains(new));
+        let fills = fills(current, |name| names.values().all(|kept| *kept != name));
         Projection {
-            is_identity: columns(earlier).all(|(name, _)| names.get(name) == Some(&name)),
+            is_identity: fills.is_empty()
+                && earlier.columns().all(|(name, _)| names.get(name) == Some(&name)),
             has_same_key: earlier.key.len() == current.key.len() && earlier.key.iter().all(is_in_key),
-            names: names
-                .iter()
-                .map(|(old, new)| ((*old).clone(), Value::from(new.as_str()).to_string()))
-                .collect(),
+            names: names.iter().map(|(old, new)| ((*old).clone(), json_text(new))).collect(),
+            fills,
+            may_have_fills: false,
+        }
+    }
+
+    /// Maps the records of any version since the last snapshot.
+    pub fn by_names(current: &TableSchema) -> Projection {
+        let mut names = HashMap::new();
+        for column in current.histories() {
+            names.extend(column.former_names.iter().map(|name| ((*name).to_owned(), json_text(column.name))));
+        }
+        names.extend(current.columns().map(|(name, _)| (name.clone(), json_text(name))));
+        Projection {
+            names,
+            fills: fills(current, |_| true),
+            may_have_fills: true,
+            is_identity: false,
+            has_same_key: true,
         }
     }
 
@@ -59,6 +88,12 @@ impl Projection {
                     out.extend(["\"", name, "\":{"]);
                     // The object was parsed with its record.
                     let _ = members(value, |column, value| self.push(column, [":", value], out));
+                    for (column, fill) in self.fills.iter().filter(|_| name == VALUE) {
+                        if !(self.may_have_fills && self.has(record, column)) {
+                            separate(out);
+                            out.extend([column.as_str(), ":", fill.as_str()]);
+                        }
+                    }
                     out.push('}');
                 }
                 UNCHANGED => {
@@ -72,6 +107,22 @@ impl Projection {
         })?;
         out.push('}');
         Ok(())
+    }
+
+    /// Whether a record sets or keeps the column whose current name has this JSON text.
+    fn has(&self, record: &str, column: &str) -> bool {
+        let is_column = |name: &str| self.names.get(name).is_some_and(|current| current == column);
+        let mut is_found = false;
+        let _ = members(record, |part, value| {
+            let _ = match part {
+                VALUE => members(value, |name, _| is_found |= is_column(name)),
+                UNCHANGED => elements(value, |name| {
+                    is_found |= serde_json::from_str::<String>(name).is_ok_and(|name| is_column(&name));
+                }),
+                _ => Ok(()),
+            };
+        });
+        is_found
     }
 
     fn push(&self, column: &str, rest: [&str; 2], out: &mut String) {
@@ -121,6 +172,27 @@ mod tests {
         ] {
             projection.apply(record, &mut out).unwrap();
             assert_eq!(out, expected);
+        }
+    }
+
+    #[test]
+    fn only_a_record_from_before_a_column_gets_its_fill() {
+        let mut current = schema("1", "id", &[("id", 1), ("b", 2)]);
+        current.json_schema["properties"][VALUE]["properties"]["b"]["hstream_source"] =
+            json!({"id": 2, "fill": "1.50", "former_names": ["a"]});
+        let from = |columns| Projection::new(&schema("1", "id", columns), &current);
+        let (first, second, mut out) =
+            (from(&[("id", 1)][..]), from(&[("id", 1), ("a", 2)][..]), String::new());
+        for (known, record, expected) in [
+            (&first, r#"{"key":{"id":1},"value":{"id":1}}"#, r#"{"key":{"id":1},"value":{"id":1,"b":1.50}}"#),
+            (&first, r#"{"value":null}"#, r#"{"value":null}"#),
+            (&second, r#"{"value":{"a":null}}"#, r#"{"value":{"b":null}}"#),
+            (&second, r#"{"value":{},"unchanged":["a"]}"#, r#"{"value":{},"unchanged":["b"]}"#),
+        ] {
+            for projection in [known, &Projection::by_names(&current)] {
+                projection.apply(record, &mut out).unwrap();
+                assert_eq!((out.as_str(), projection.is_identity), (expected, false));
+            }
         }
     }
 

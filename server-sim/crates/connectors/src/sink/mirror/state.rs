@@ -13,6 +13,7 @@ use crate::sink::pending_states::{Amount, StreamProgress};
 use crate::sink::rejected::error_stream_of;
 use crate::sink::stall_timer::StallTimer;
 use crate::source_schemas::SourceSchemas;
+use hstream_records::commit_log::Uncaptured;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -48,8 +49,13 @@ pub(super) struct Mirror<'a> {
     pub unconfirmed: Unconfirmed,
     /// Whether the current commit ends inside a transaction of the source.
     pub is_partial: bool,
-    /// The reason why the source delivers no changes.
-    pub source_failure: Option<String>,
+    /// The time of that commit in Unix microseconds.
+    pub commit_time_us: i64,
+    /// The condition of the tables in sync while the source delivers no changes.
+    pub source_stop: Option<Condition>,
+    pub uncaptured: Vec<Uncaptured>,
+    /// `None` until the destination has the list.
+    pub uncaptured_hash: Option<u64>,
     pub errors: ErrorStream,
     /// The rejected records that are not in the error stream yet.
     pub rejected: Vec<Rejected>,
@@ -83,7 +89,10 @@ impl<'a> Mirror<'a> {
             open: Transaction::default(),
             unconfirmed: Unconfirmed::default(),
             is_partial: false,
-            source_failure: None,
+            commit_time_us: 0,
+            source_stop: None,
+            uncaptured: Vec::new(),
+            uncaptured_hash: None,
             errors: error_stream_of(run, fencing),
             rejected: Vec::new(),
             reported_failure: None,

@@ -7,10 +7,10 @@ use crate::airbyte::{ConfiguredStream, StreamName};
 use crate::sink::copy::LOST_CHANGES;
 use crate::sink::payload::{Reading, Scratch};
 use crate::sink::pending_states::ShardOffset;
-use hstream_records::commit_log::{Link, TableCommit};
+use hstream_records::commit_log::{Link, TableCommit, TableSchema};
 use hstream_records::content::Content;
 use hstream_records::labels;
-use hstream_store::{Backoff, FIRST_LSN, Lsn, ShardId};
+use hstream_store::{Backoff, FIRST_LSN, LogStore, Lsn, ShardId};
 use hstreamdb_proto::change::payload::{Change, Input, Reader};
 use hstreamdb_proto::change::{Attributes, Operation, Position, SnapshotMark, TableState};
 use std::time::Duration;
@@ -57,7 +57,11 @@ pub(super) struct Table {
     /// Whether the table starts at its earliest record, and the destination has not said yet whether it has rows.
     pub is_new: bool,
     pub has_stream: bool,
-    /// Whether the destination has not answered the first declaration yet.
+    /// Whether the older rows of other tables may need its superseded ones as their parents.
+    pub needs_history: bool,
+    /// Whether the destination was told that the table is dropped.
+    pub has_ended: bool,
+    /// Whether the destination has not answered the first declaration or a new start yet.
     pub awaits_report: bool,
     /// Whether this process has got any declaration of the table.
     pub is_announced: bool,
@@ -90,6 +94,8 @@ impl Table {
             declared: 0,
             is_new: true,
             has_stream: true,
+            needs_history: true,
+            has_ended: false,
             awaits_report: false,
             is_announced: false,
             sent: None,
@@ -111,6 +117,29 @@ impl Table {
         self.position = stored.unwrap_or(TablePosition { stream_id, resets, ..TablePosition::default() });
     }
 
+    /// Lets a table that has got no record start at its newest complete snapshot.
+    pub fn skip_superseded(&mut self, log: &dyn LogStore) {
+        let TableCommit { ends, superseded, .. } = &self.commit;
+        let is_at_start = self.position.offsets.is_empty() && self.is_active();
+        if !is_at_start || self.needs_history || superseded.len() != ends.len() {
+            return;
+        }
+        let skipped = ends.iter().zip(superseded).map(|((shard, _), lsn)| (*shard, *lsn));
+        // A restored backup can have the entry without the whole snapshot.
+        let is_restored = |(shard, lsn): (ShardId, Lsn)| {
+            log.first_lsn_since_restore(shard).is_some_and(|first| lsn < first)
+        };
+        if !skipped.clone().any(is_restored) {
+            let skipped = skipped.filter(|(_, lsn)| *lsn >= FIRST_LSN);
+            self.position.offsets = skipped.map(|(shard, lsn)| (shard, ShardOffset::after(lsn))).collect();
+        }
+    }
+
+    /// See [`TableSchema::is_in_place`].
+    pub fn is_in_place(&self) -> bool {
+        self.link.latest().is_some_and(TableSchema::is_in_place)
+    }
+
     /// Sets the table aside until its next attempt.
     pub fn fail(&mut self, failure: Condition, since: Option<TablePosition>) {
         self.go_to(since);
@@ -128,7 +157,7 @@ impl Table {
         if !is_needed || schema.version <= self.declared {
             return None;
         }
-        self.awaits_report = !std::mem::replace(&mut self.is_announced, true);
+        self.awaits_report |= !std::mem::replace(&mut self.is_announced, true);
         (self.declared, self.sent) = (schema.version, None);
         Some(messages::configured(self.name.clone(), schema))
     }
@@ -239,16 +268,23 @@ impl Table {
         text: &'a str,
         out: &'a mut String,
     ) -> Option<&'a str> {
-        let own = position
-            .and_then(|position| self.link.schema_at(position))
-            .filter(|own| own.version < self.declared);
-        let Some((own, declared)) = own.and_then(|own| Some((own, self.link.schema(self.declared)?))) else {
+        let Some(own) = position.and_then(|position| self.link.schema_at(position)) else {
             return Some(text);
         };
-        let versions = [own.version, declared.version];
+        // The link no longer has the schema of such a record.
+        let is_forgotten = own.version > 1 && position <= Some(own.after) && self.is_in_place();
+        let versions = [if is_forgotten { 0 } else { own.version }, self.declared];
+        let Some(declared) = (versions[0] < self.declared).then(|| self.link.schema(self.declared)).flatten()
+        else {
+            return Some(text);
+        };
         self.projection.take_if(|(known, _)| *known != versions);
-        let (_, projection) =
-            self.projection.get_or_insert_with(|| (versions, Projection::new(own, declared)));
+        let (_, projection) = self.projection.get_or_insert_with(|| {
+            (
+                versions,
+                if is_forgotten { Projection::by_names(declared) } else { Projection::new(own, declared) },
+            )
+        });
         if !projection.has_same_key {
             return None;
         }

@@ -3,6 +3,7 @@
 mod delivery;
 mod readers;
 mod schemas;
+mod space;
 mod termination;
 
 use crate::process::{Launcher, TaskFolder};

@@ -142,6 +142,11 @@ impl Capture<'_> {
         let (operation, data) = (Operation::Truncate, field::TRUNCATE_RECORD);
         let change = Change { operation, position, mark, emitted_at: "", old: None, key: "", data };
         let stream = self.tables[index].stream.clone();
+        if mark.is_some() {
+            output.appender.flush().await?;
+            let tails = stream.shards.iter().map(|shard| self.run.records.tail(shard.id).unwrap_or(0));
+            self.tables[index].before_snapshot = tails.collect();
+        }
         output.appender.barrier(&stream).await?;
         stream.shards.iter().try_for_each(|shard| self.write(index, shard.id, &change, output))?;
         output.appender.barrier(&stream).await
@@ -163,7 +168,11 @@ impl Capture<'_> {
         let record = change.encode(&mut self.header, target, &self.sequence.transaction);
         // The size of a row was checked before.
         batcher.push_with_excess(queue, &record, MAX_BATCH_EXCESS).map_err(|_| truncation::too_large())?;
-        self.tables[index].written.insert(shard, change.position);
+        let table = &mut self.tables[index];
+        table.written.insert(shard, change.position);
+        if change.mark.is_some_and(SnapshotMark::ends) && !table.before_snapshot.is_empty() {
+            table.superseded = std::mem::take(&mut table.before_snapshot);
+        }
         self.part_bytes += batcher.pending_bytes() - before;
         // Every record up to the position of an entry must be in its stream.
         let is_complete = match change.operation {

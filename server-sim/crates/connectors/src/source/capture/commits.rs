@@ -73,9 +73,13 @@ impl Capture<'_> {
     /// Adds an entry that covers all records so far.
     pub(super) fn add_entry(&mut self, output: &mut Output<'_>) {
         let troubled = self.tables.iter().filter(|table| table.condition != Condition::default());
+        let copying = self.tables.iter().filter(|table| !table.before_snapshot.is_empty());
         let state = WriterState {
             timeline: self.sequence.timeline.clone(),
             next_trim: self.log.next_trim,
+            before_snapshots: copying
+                .map(|table| (table.stream.id.0, table.before_snapshot.clone()))
+                .collect(),
             conditions: troubled.map(|table| (table.stream.id.0, table.condition.clone())).collect(),
         };
         let commit = Commit {
@@ -83,6 +87,7 @@ impl Capture<'_> {
             commit_time_us: self.sequence.commit_time_us,
             is_partial: !self.sequence.is_whole(),
             tables: self.tables.iter().map(|table| table.entry(self.run)).collect(),
+            uncaptured_hash: self.uncaptured.hash,
             // Serialising maps with integer keys cannot fail.
             writer_state: serde_json::to_vec(&state).unwrap_or_default().into(),
             ..Commit::default()

@@ -54,7 +54,9 @@ impl Capture<'_> {
         self.link(index, output).await?;
         // The next run searches only the streams that an entry lists.
         self.add_due_entry(output).await?;
-        self.log.flush(&mut output.appender).await
+        self.log.flush(&mut output.appender).await?;
+        self.uncaptured.remove(&declared.name);
+        self.store_uncaptured().await
     }
 
     /// Stores the missing links of the targets from the position `first` on.

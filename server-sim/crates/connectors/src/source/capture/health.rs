@@ -19,6 +19,9 @@ impl Capture<'_> {
         match (self.tables.iter().position(|table| table.name == name), report.state) {
             (Some(index), state) => {
                 self.update(index, |condition| condition.report(state, &reason));
+                if state == ReportedState::Captured(TableState::Copying) {
+                    self.interrupt_snapshot(index);
+                }
                 let table = &mut self.tables[index];
                 if table.snapshot.take_if(|_| !table.condition.is_in_snapshot).is_some() {
                     self.end_snapshot_warnings();
@@ -26,8 +29,12 @@ impl Capture<'_> {
             }
             (None, ReportedState::Skipped | ReportedState::Captured(TableState::Failed)) => {
                 self.run.progress.warn(&name, format!("table {name} is not captured: {reason}"));
+                self.uncaptured.add(report.stream, reason);
             }
-            (None, _) => self.run.progress.resolve(&name),
+            (None, _) => {
+                self.run.progress.resolve(&name);
+                self.uncaptured.remove(&report.stream);
+            }
         }
     }
 

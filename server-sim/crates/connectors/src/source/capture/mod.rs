@@ -6,6 +6,7 @@
 //! | `changes`, `snapshots` | write or skip records; mark the bounds of snapshots |
 //! | `table`, `condition`, `health` | a table; the reasons why its copies may be wrong; their reporting |
 //! | `declarations` | adds tables, and stores their schemas |
+//! | `uncaptured` | stores the selected tables that have no stream |
 //! | `commits`, `log_writer` | decide when an entry is due; append it after its records |
 //! | `recovery` | finds what earlier runs have written |
 //! | `lifecycle` | creates and removes logs |
@@ -23,6 +24,7 @@ mod recovery;
 mod sequence;
 mod snapshots;
 mod table;
+mod uncaptured;
 
 pub(crate) use lifecycle::remove_log;
 pub(super) use policy::Policy;
@@ -41,6 +43,7 @@ use hstreamdb_proto::change::Position;
 use log_writer::LogWriter;
 use sequence::Sequence;
 use table::Table;
+use uncaptured::UncapturedTables;
 
 /// The tables and the commit log of a run.
 pub(super) struct Capture<'r> {
@@ -50,6 +53,7 @@ pub(super) struct Capture<'r> {
     sequence: Sequence,
     /// A target's position is the index of its table. The tables without a target follow.
     tables: Vec<Table>,
+    uncaptured: UncapturedTables,
     log: LogWriter<'r>,
     /// The position of the last entry that was added.
     committed: Position,
@@ -90,12 +94,15 @@ impl<'r> Capture<'r> {
         let shards = tables.iter().flat_map(Table::shards).collect();
         let listed = last.tables.iter().map(|table| table.stream_id);
         let gone = listed.filter(|id| tables.iter().all(|table| table.stream.id.0 != *id)).collect();
+        let stored = SourceLog::find(&*context.meta, &run.name).await?.filter(|stored| stored.log == log);
+        let is_new = stored.is_none();
         let mut capture = Capture {
             run,
             context,
             policy: Policy::of(run),
             sequence: Sequence::after(state.timeline.filter(|_| is_certain), newest, last.commit_time_us),
             tables,
+            uncaptured: UncapturedTables::inherit(stored.unwrap_or_default().uncaptured),
             log: LogWriter::new(run, log, &last, state.next_trim),
             committed: last.position,
             is_due: true,
@@ -112,9 +119,8 @@ impl<'r> Capture<'r> {
         capture.link(0, output).await?;
         capture.follow(timeline, output).await?;
         run.progress.set_tables(capture.tables.iter().filter_map(|table| table.health(run)).collect());
-        if SourceLog::find(&*context.meta, &run.name).await? != Some(SourceLog { log }) {
-            let value = serde_json::to_vec(&SourceLog { log }).unwrap_or_default();
-            context.write(run, vec![(SourceLog::key(&run.name), value.into())]).await?;
+        if is_new {
+            capture.store_source_log().await?;
         }
         Ok(capture)
     }
@@ -126,6 +132,10 @@ impl<'r> Capture<'r> {
         key: &mut String,
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
+        if self.uncaptured.has_inherited && matches!(event, Event::Begin(_) | Event::Reached(_)) {
+            self.uncaptured.remove_inherited();
+            Box::pin(self.store_uncaptured()).await?;
+        }
         let mut index_of =
             |name: &StreamName| output.targets.exact(name.borrowed()).map(|target| target.position);
         match event {
@@ -139,7 +149,10 @@ impl<'r> Capture<'r> {
             }
             Event::Commit => self.sequence.commit()?,
             Event::Reached(position) => self.sequence.reach(position)?,
-            Event::Table(report) => self.report(report),
+            Event::Table(report) => {
+                self.report(report);
+                Box::pin(self.store_uncaptured()).await?;
+            }
             Event::Timeline(timeline) => Box::pin(self.follow(timeline, output)).await?,
             Event::Truncate(message) if message.snapshot => {
                 let Some(index) = index_of(&message.stream) else { return Ok(()) };

@@ -29,6 +29,9 @@ pub(super) struct WriterState {
     pub next_trim: NextTrim,
     /// The tables that are not in sync, by the id of their stream.
     pub conditions: BTreeMap<u64, Condition>,
+    /// [`Table::before_snapshot`], by the id of the stream.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub before_snapshots: BTreeMap<u64, Vec<Lsn>>,
 }
 
 /// The state from which a run continues the commit log.
@@ -126,6 +129,9 @@ impl Recovered {
             };
             let mut table = Table::new(committed.table.clone(), stream);
             table.schema_version = committed.schema_version;
+            table.superseded.clone_from(&committed.superseded);
+            table.before_snapshot =
+                self.state.before_snapshots.remove(&committed.stream_id).unwrap_or_default();
             table.condition = self.state.conditions.remove(&committed.stream_id).unwrap_or_default();
             for &(shard, end) in &committed.ends {
                 let tail = log.tail(shard)?;

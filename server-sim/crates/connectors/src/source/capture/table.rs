@@ -4,7 +4,7 @@ use super::condition::Condition;
 use super::snapshots::Snapshot;
 use crate::run::Run;
 use hstream_records::commit_log::TableCommit;
-use hstream_store::ShardId;
+use hstream_store::{Lsn, ShardId};
 use hstream_streams::stream::Stream;
 use hstream_task::TableHealth;
 use hstreamdb_proto::change::{Position, TableState};
@@ -23,6 +23,10 @@ pub(super) struct Table {
     /// The position of the last record in each shard. It may be missing if an entry covers that record.
     pub written: BTreeMap<ShardId, Position>,
     pub snapshot: Option<Snapshot>,
+    /// The last LSN of each shard before an unfinished snapshot that replaces rows. At its end, they are `superseded`.
+    pub before_snapshot: Vec<Lsn>,
+    /// See [`TableCommit::superseded`].
+    pub superseded: Vec<Lsn>,
     pub schema_version: u32,
     /// Whether the target's declaration may differ from the newest schema in the link.
     pub is_redeclared: bool,
@@ -39,6 +43,8 @@ impl Table {
             condition: Condition::default(),
             written: BTreeMap::new(),
             snapshot: None,
+            before_snapshot: Vec::new(),
+            superseded: Vec::new(),
             schema_version: 0,
             is_redeclared: false,
             changed_in: None,
@@ -72,6 +78,7 @@ impl Table {
             reason,
             is_dropped: has_left || self.condition.is_dropped,
             schema_version: self.schema_version,
+            superseded: self.superseded.clone(),
         }
     }
 

@@ -283,3 +283,30 @@ async fn messages_out_of_order_fail_the_run() {
         assert!(failure.why.contains("report this"), "{script}: {failure}");
     }
 }
+
+#[tokio::test]
+async fn only_a_complete_snapshot_supersedes_records_also_across_runs() {
+    let mut harness = source(2).await;
+    let before = harness.capture("timeline t 10 20; begin 20; change a 0 1; change a 1 2; commit").await;
+    let open = harness.capture("timeline t 20 20; open a; row a 1; part a; state a '{}' 0").await;
+    assert!(open.tables[0].superseded.is_empty());
+    harness.capture("timeline t 20 20; part a; row a 2; close a 20").await;
+    let ends = Vec::from_iter(before.tables[0].ends.iter().map(|(_, end)| *end));
+    assert_eq!(harness.capture("timeline t 20 20; open a; row a 1").await.tables[0].superseded, ends);
+}
+
+#[tokio::test]
+async fn an_uncaptured_table_is_listed_until_a_run_no_longer_reports_it() {
+    let mut harness = source(1).await;
+    for (script, expected) in [
+        ("table x skipped; table y skipped; table z skipped; table z dropped", "xy"),
+        (":", "xy"),
+        ("table y skipped; reached 10", "y"),
+        ("reached 10", ""),
+    ] {
+        let last = harness.capture(&format!("timeline t 10 10; {script}")).await;
+        let listed = SourceLog::find(&*harness.meta, "people").await.unwrap().unwrap().uncaptured;
+        assert_eq!(String::from_iter(listed.into_iter().map(|table| table.name)), expected);
+        assert_eq!(last.uncaptured_hash == 0, expected.is_empty());
+    }
+}
