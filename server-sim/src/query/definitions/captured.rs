@@ -21,6 +21,9 @@ pub(crate) struct Captured {
     pub trimmed_shards: Vec<ShardId>,
     /// The reason why the table lacks the source's newest columns.
     pub obstacle: Option<String>,
+    /// The time of its last migration in place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub migrated_ms: Option<u64>,
 }
 
 impl Definition {
@@ -38,7 +41,7 @@ impl Definition {
     pub(crate) fn source_differences(&self, report: &Report) -> Vec<String> {
         let name = &self.result.name;
         let own = report.warnings.iter().filter(|one| {
-            self.is_table && ["differs from source", "incomplete"].contains(&one.reason.as_str())
+            self.is_table && ["differs from source", "incomplete", "no source"].contains(&one.reason.as_str())
         });
         let dropped = report.dropped.iter().filter(|(reason, lost)| {
             let cleared = self.cleared_rows.get(reason.as_str()).copied().unwrap_or(0);

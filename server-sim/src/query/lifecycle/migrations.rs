@@ -8,32 +8,50 @@ use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::ViewCopy;
 use crate::query::running::manager::{Queries, STOP_GRACE};
+use crate::store::now_ms;
 use crate::task::{DesiredState, TaskHandle as _};
 use futures::StreamExt as _;
+use hstream_query::internal::Published;
 use hstream_records::commit_log::Link;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// The range of the interval between rounds. Each change of the catalog starts one.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_CONCURRENT_TABLES: usize = 8;
+/// Maximum time for which a migration in place waits for the earlier changes.
+const MAX_DELAY: Duration = Duration::from_secs(10);
+/// The time that an idle table gets to publish its rows.
+const PUBLICATION_WAIT: Duration = Duration::from_millis(5);
 
 /// Runs until `closed` is cancelled.
 pub(super) async fn follow(queries: Weak<Queries>, closed: CancellationToken) {
     let Some(mut changes) = queries.upgrade().map(|own| own.context.catalog.changes()) else { return };
     let rounds = async {
+        let mut delayed = BTreeMap::new();
         while let Some(queries) = queries.upgrade() {
-            let tables = futures::stream::iter(queries.captured_tables());
-            tables
+            let (earlier, mut ready) = (std::mem::take(&mut delayed), Vec::new());
+            for (table, link) in queries.captured_tables() {
+                let since: Instant = earlier.get(&table.id).copied().unwrap_or_else(Instant::now);
+                if since.elapsed() < MAX_DELAY && queries.delays_migration(&table, &link).await {
+                    delayed.insert(table.id.clone(), since);
+                } else {
+                    ready.push((table, link));
+                }
+            }
+            futures::stream::iter(ready)
                 .for_each_concurrent(MAX_CONCURRENT_TABLES, move |(table, link)| {
                     keep_up(queries.clone(), table, link)
                 })
                 .await;
             sleep(MIN_INTERVAL).await;
-            let _ = timeout(MAX_INTERVAL, changes.changed()).await;
+            if delayed.is_empty() {
+                let _ = timeout(MAX_INTERVAL, changes.changed()).await;
+            }
         }
     };
     closed.run_until_cancelled(rounds).await;
@@ -70,10 +88,28 @@ impl Queries {
 
     /// Lists the tables over captured streams that this node owns.
     fn captured_tables(&self) -> Vec<(Arc<Definition>, Arc<Link>)> {
-        let link =
-            |table: &Definition| self.context.catalog.read().link(table.sources.first()?.stream).cloned();
-        let tables = self.owned(|one| one.is_table && link(one).is_some());
+        let link = |table: &Definition| self.context.link_of(table);
+        let tables = self.owned(|one| link(one).is_some());
         tables.into_iter().filter_map(|table| link(&table).map(|link| (table, link))).collect()
+    }
+
+    /// Whether a table has yet to apply the changes before a migration in place. Each migration restores the rows, so
+    /// a series of them would otherwise answer no read until its end.
+    async fn delays_migration(&self, table: &Definition, link: &Link) -> bool {
+        let adopted = table.adopted_schema(link.log).unwrap_or(u32::MAX);
+        let is_due = link.latest().is_some_and(|latest| latest.version > adopted && latest.is_in_place());
+        let Some(query) =
+            self.manager.known(&table.id).filter(|query| is_due && query.view_reads().is_some())
+        else {
+            return false;
+        };
+        let is_read =
+            |(shard, next): (&u64, &u64)| self.context.journals.tail(*shard).is_ok_and(|tail| tail < *next);
+        // Reads of a table with a notice fail or warn in any case.
+        let is_ready = |rows: &Published| {
+            rows.uncommitted.is_some() || !rows.notices.is_empty() || rows.positions.iter().all(is_read)
+        };
+        !matches!(timeout(PUBLICATION_WAIT, query.table.first(is_ready)).await, Ok(Some(_)))
     }
 
     /// Gives a table the newest columns of its source, if it follows them. It does nothing while another call changes
@@ -100,7 +136,12 @@ impl Queries {
             Ok(after) if self.check_alter_fits(table, &after).is_err() => {
                 hindered("it is full, and waits until it has room for them".to_owned(), adopted)
             }
-            Ok(after) => after,
+            Ok(mut after) => {
+                if latest.is_in_place() && after.sql != table.sql {
+                    after.captured.get_or_insert_default().migrated_ms = Some(now_ms());
+                }
+                after
+            }
             // Its other columns stay current.
             Err(error) => hindered(error.detail().to_string(), latest.version),
         };
@@ -111,7 +152,7 @@ impl Queries {
         self.stopped_views.evict(&table.id);
         // If this write fails, the supervisor restarts the table with the statement that is stored.
         let change = query.change(&claim, |stored| {
-            (stored.sql, stored.captured) = (after.sql, after.captured);
+            (stored.sql, stored.captured, stored.features) = (after.sql, after.captured, after.features);
             stored.intent.want(stored.intent.wanted);
             Ok(())
         });

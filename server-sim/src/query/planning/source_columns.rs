@@ -4,7 +4,7 @@ use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
 use crate::store::FIRST_LSN;
-use hstream_query::internal::{Schema, SchemaColumn, TableInfo, TableSchema};
+use hstream_query::internal::{Schema, SchemaColumn, TableInfo, TableSchema, feature};
 use hstream_records::commit_log::Link;
 use hstreamdb_proto::sql_value::Type;
 use hstreamdb_proto::sql_value::declared::{ColumnType, Scalar};
@@ -61,6 +61,7 @@ impl Queries {
         let statement = self.context.engine()?.internals().migrated_table(&table.sql, before, latest);
         let mut after = table.clone();
         after.sql = statement.map_err(|error| self.sql_error(&error))?;
+        after.features.extend(latest.histories().next().map(|_| feature::IN_PLACE_MIGRATIONS.0.to_owned()));
         self.check_plan(&mut after)?;
         let captured = after.captured.get_or_insert_default();
         (captured.adopted, captured.verified, captured.obstacle) =
@@ -83,6 +84,14 @@ impl Queries {
                 link.stream
             ));
         }
+        let latest = link.latest()?;
+        warnings.extend(
+            latest
+                .missing_columns()
+                .filter(|_| info.follows_source)
+                .map(|missing| format!("table {name} {missing}")),
+        );
+        warnings.extend(latest.notes().map(|note| format!("table {name}: {note}")));
         Some(warnings)
     }
 }

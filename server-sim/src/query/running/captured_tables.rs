@@ -3,16 +3,17 @@
 use super::context::QueryContext;
 use super::manager::Queries;
 use crate::query::definitions::definition::Definition;
-use crate::store::{ShardId, StoreError};
+use crate::query::definitions::inputs::Input;
+use crate::store::{ShardId, StoreError, now_ms};
 use futures::future::BoxFuture;
 use hstream_query::internal::{Captured, Notice, SourceLookup};
-use hstream_query::internal::{Effect, Warning};
-use hstream_records::commit_log::{Commit, Link, last_commit};
+use hstream_query::internal::{Effect, Warning, quoted_name};
+use hstream_records::commit_log::{Commit, Link, TableSchema, last_commit};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The reason of the warning that a source is paused or has failed.
 const STOPPED_SOURCE: &str = "source";
@@ -20,6 +21,9 @@ const STOPPED_SOURCE: &str = "source";
 const ENTRY_LIFETIME: Duration = Duration::from_millis(250);
 /// Maximum wait for that entry. The tables report its states too, a moment later.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The wait of a view's read for its tables, within [`MIGRATION_MS`] after a migration in place.
+const MIGRATION_WAIT: Duration = Duration::from_secs(1);
+const MIGRATION_MS: u64 = 60_000;
 
 /// A table, and the link of its stream.
 pub(crate) type CapturedTable = (Arc<Definition>, Arc<Link>);
@@ -57,9 +61,51 @@ impl SourceLookup for TableSource {
     fn adopted_schema(&self, log: ShardId) -> Option<u32> {
         self.table.adopted_schema(log)
     }
+
+    fn migrates_in_place(&self) -> bool {
+        self.context
+            .link_of(&self.table)
+            .is_some_and(|link| link.latest().is_some_and(TableSchema::is_in_place))
+    }
 }
 
 impl QueryContext {
+    /// Returns the link of a table's stream.
+    pub(in crate::query) fn link_of(&self, table: &Definition) -> Option<Arc<Link>> {
+        self.catalog.read().link(table.sources.first().filter(|_| table.is_table)?.stream).cloned()
+    }
+
+    /// Says which values of its source a table lacks, although it has all records. `query` is the table or a reader.
+    fn lacking_values(&self, query: &Definition, (table, link): &CapturedTable) -> Option<String> {
+        let (source, name) = (link.latest()?, &table.result.name);
+        if table.follows_source() {
+            // A view cannot use such a column.
+            return source
+                .missing_columns()
+                .filter(|_| query.is_table)
+                .map(|missing| format!("table {name} {missing}"));
+        }
+        source.is_in_place().then(|| source.histories().next()).flatten()?;
+        let info = self.table_info(&table.sql)?;
+        let lacking = source.histories().filter_map(|column| {
+            let own = &info.schema.columns.get(info.schema.position(column.name, false)?)?.name;
+            let is_unfilled = column.fill.is_some() && !info.default_columns.contains(own);
+            let is_renamed = column
+                .former_names
+                .iter()
+                .any(|former| !info.lineage.current(former).eq_ignore_ascii_case(own));
+            (is_unfilled || is_renamed).then_some(own.as_str())
+        });
+        let lacking = Vec::from_iter(lacking).join(", ");
+        (!lacking.is_empty()).then(|| {
+            format!(
+                "table {name} may be wrong: earlier rows lack the values of column {lacking}, which the source has added or \
+                 renamed; run ALTER TABLE {} FOLLOW SOURCE, and then reset the table in its source connector",
+                quoted_name(name)
+            )
+})
+    }
+
     /// Returns the captured tables that some queries are or follow, by the shard of their commit log.
     pub(in crate::query) fn captured_tables<'q>(
         &self,
@@ -84,6 +130,22 @@ impl QueryContext {
 }
 
 impl Queries {
+    /// Resolves when a read should take the last transaction that a view has, because a table may be restoring its
+    /// rows. All tables must be captured ones: their reads lag behind the database in any case.
+    pub(in crate::query) async fn slow_migration(&self, view: &Definition) {
+        loop {
+            sleep(MIGRATION_WAIT).await;
+            let tables = self.context.tables_of(view);
+            let mut times = tables.values().filter_map(|table| table.captured.as_ref()?.migrated_ms);
+            if times.any(|time| now_ms().abs_diff(time) < MIGRATION_MS)
+                && tables.values().all(|table| self.context.link_of(table).is_some())
+                && view.inputs().iter().all(Input::is_of_tables)
+            {
+                return;
+            }
+        }
+    }
+
     /// With `is_exact`, the entry is at least as new as any that another node has applied.
     pub(in crate::query) async fn newest_entry(&self, log: ShardId, is_exact: bool) -> Option<Arc<Commit>> {
         let (store, cache) = (&*self.context.journals, &self.newest_entries.0);
@@ -117,14 +179,19 @@ impl Queries {
         }
     }
 
-    /// Returns the warnings for the notices of a query, and one for each of its sources that has stopped.
+    /// Returns the warnings for the notices of a query, its stopped sources, and the values that its tables lack.
     pub(in crate::query) fn capture_warnings(&self, query: &Definition, notices: &[Notice]) -> Vec<Warning> {
         let wrong = notices.iter().map(|notice| notice.to_warning(&query.result.name));
         let stopped = self
             .stopped_sources(query)
             .into_iter()
             .map(|(_, message)| Warning::new(STOPPED_SOURCE, message).with_effect(Effect::Stale));
-        wrong.chain(stopped).collect()
+        let tables = self.context.captured_tables([query]).into_values().flatten();
+        let lacking = tables.filter_map(|table| self.context.lacking_values(query, &table));
+        wrong
+            .chain(stopped)
+            .chain(lacking.map(|message| Warning::new("differs from source", message)))
+            .collect()
     }
 
     /// Returns the commit log of each source that delivers no changes to a query, with a message.

@@ -144,11 +144,14 @@ async fn create_all(node: &Access, mut set: TableSet, run_step: RunStep) -> Resu
     let meta = &*queries(node)?.context().meta;
     let earlier =
         meta.get(&set.key()).await?.and_then(|stored| serde_json::from_slice::<TableSet>(&stored.value).ok());
-    set.tables = earlier.map(|earlier| earlier.tables).unwrap_or_default();
-    links.iter().try_for_each(|link| node.caller().check(Right::Manage, &set.name(link, &links)))?;
+    set.tables = earlier.as_ref().map(|earlier| earlier.tables.clone()).unwrap_or_default();
+    let names = Vec::from_iter(links.iter().map(|link| set.name(link, &links)));
+    names.iter().try_for_each(|name| node.caller().check(Right::Manage, name))?;
+    // The owner of the connector creates the tables that the set lacks, also if this request ends early.
+    set.tables.retain(|_, name| has_table(node, name));
     let (mut created, mut warnings, mut failures) = (Vec::new(), Vec::new(), Vec::new());
-    for link in &links {
-        let name = set.name(link, &links);
+    for (link, name) in links.iter().zip(names) {
+        set.attend(meta).await?;
         match add(node, &mut set, &name, link, run_step).await {
             Ok(None) => {}
             Ok(Some(reply)) => {
@@ -162,12 +165,25 @@ async fn create_all(node: &Access, mut set: TableSet, run_step: RunStep) -> Resu
         format!("no table was created for {table}: {}", error.detail())
     };
     if let Some(first) = failures.first().filter(|_| failures.len() == links.len()) {
+        match earlier {
+            Some(earlier) => earlier.store(meta, Expect::Any).await?,
+            None => meta.delete(&set.key(), Expect::Any).await?,
+        }
         return Err(ServerError::plain(first.1.code(), describe(first)));
     }
-    // The owner of the connector also retries the tables that have failed.
-    set.tables.retain(|_, name| has_table(node, name));
+    set.attended_ms = 0;
     set.store(meta, Expect::Any).await?;
     warnings.dedup();
+    // No stream gives a right to their names.
+    let may_describe = node.connector(&connector).await.is_ok();
+    let source = SourceLog::find(meta, &connector).await?.filter(|_| may_describe);
+    for table in source.unwrap_or_default().uncaptured {
+        warnings.push(format!(
+            "no table was created for {}, which is not captured: {}",
+            table.table(),
+            table.reason
+        ));
+    }
     Ok(Reply::rows("created_table", created).with_warnings(failures.iter().map(describe).chain(warnings)))
 }
 

@@ -1,9 +1,12 @@
 //! The stored form of `CREATE TABLES`, by which the later tables of a source get their SQL tables.
 
-use crate::store::{Expect, MetaStore, ShardId, StoreError};
+use crate::store::{Expect, MetaStore, ShardId, StoreError, now_ms};
 use hstream_records::commit_log::Link;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+/// The background work continues a statement that has not stored its progress for this long.
+const LEASE_MS: u64 = 5000;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -19,6 +22,8 @@ pub(super) struct TableSet {
     pub tables: BTreeMap<u64, String>,
     /// The warning for each stream id whose table could not be created. The connectors read this field and `connector`.
     pub failures: BTreeMap<u64, String>,
+    /// The time at which the unfinished statement has last stored its progress, or 0.
+    pub attended_ms: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -40,6 +45,20 @@ impl TableSet {
 
     pub async fn store(&self, meta: &dyn MetaStore, expect: Expect) -> Result<(), StoreError> {
         meta.put(&self.key(), serde_json::json!(self).to_string().into(), expect).await.map(drop)
+    }
+
+    /// Whether the statement still seems to create the tables itself.
+    pub fn is_attended(&self) -> bool {
+        now_ms().abs_diff(self.attended_ms) < LEASE_MS
+    }
+
+    /// Stores the progress of the statement, unless that was recent.
+    pub async fn attend(&mut self, meta: &dyn MetaStore) -> Result<(), StoreError> {
+        if now_ms().abs_diff(self.attended_ms) < LEASE_MS / 5 {
+            return Ok(());
+        }
+        self.attended_ms = now_ms();
+        self.store(meta, Expect::Any).await
     }
 
     /// Returns the name for one of the source's tables. Outside `public`, a name that several have includes its schema.

@@ -1,4 +1,5 @@
-//! The background work that refreshes the readers of migrated tables, and creates the tables that sources gain.
+//! The background work that refreshes the readers of migrated tables, and creates the tables that sources gain or
+//! that an interrupted `CREATE TABLES` has left.
 //!
 //! Each round compares stored states, so it also completes the work of an earlier owner.
 
@@ -84,7 +85,7 @@ async fn run_rounds(
         }
         let sets = Vec::from_iter(sets.read().values().cloned());
         for Versioned { value, version } in sets {
-            let set = serde_json::from_slice::<TableSet>(&value).ok();
+            let set = serde_json::from_slice::<TableSet>(&value).ok().filter(|set| !set.is_attended());
             let Some(set) = set.filter(|set| node.ownership.is_here(Kind::Connector, &set.connector)) else {
                 continue;
             };

@@ -1,6 +1,6 @@
 //! Reads a commit log for one table, and skips the entries that do not concern it.
 
-use super::Mark;
+use super::{Mark, SourceLookup};
 use crate::frozen_texts::{BEHIND, OLD_COLUMNS};
 use crate::notice::Notice;
 use hstream_records::commit_log::{Commit, CommitReader, TableCommit, batch_position, last_commit};
@@ -15,6 +15,8 @@ use tokio::time::{Instant, sleep_until};
 const IDLE_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 5 } else { 250 });
 /// Reads and other tables wait this long for a table to get the new columns of its source.
 const ADOPTION_WAIT: Duration = Duration::from_secs(5);
+/// The same for a migration in place, which follows only after the previous one is complete.
+const IN_PLACE_WAIT: Duration = Duration::from_secs(15);
 const NEW_COLUMNS: &str =
     "it has the new columns of its source table, and is catching up with the changes before them";
 
@@ -56,8 +58,10 @@ pub(super) struct Entries {
     /// The last batch of each shard that the table may have applied before its entry.
     early: Vec<SourceBatch>,
     idle_until: Instant,
-    /// See [`SourceLookup::adopted_schema`](super::SourceLookup::adopted_schema).
+    /// See [`SourceLookup::adopted_schema`].
     schema: Option<u32>,
+    /// See [`SourceLookup::migrates_in_place`].
+    is_in_place: bool,
     /// The time since which the peeked entry needs a later schema.
     outdated_since: Option<Instant>,
 }
@@ -68,7 +72,7 @@ impl Entries {
         store: Arc<dyn LogStore>,
         mark: &Mark,
         early: Vec<SourceBatch>,
-        schema: Option<u32>,
+        lookup: &dyn SourceLookup,
     ) -> Result<Entries> {
         let reader = CommitReader::open(store.clone(), mark.log, mark.lsn.saturating_sub(1))?;
         Ok(Entries {
@@ -79,7 +83,8 @@ impl Entries {
             peeked: None,
             early,
             idle_until: Instant::now(),
-            schema,
+            schema: lookup.adopted_schema(mark.log),
+            is_in_place: lookup.migrates_in_place(),
             outdated_since: None,
         })
     }
@@ -124,7 +129,8 @@ impl Entries {
                 return Ok(None);
             };
             if self.compare_schema(own_table(entry, positions)).is_lt() {
-                let is_late = self.outdated_since.get_or_insert_with(Instant::now).elapsed() >= ADOPTION_WAIT;
+                let wait = if self.is_in_place { IN_PLACE_WAIT } else { ADOPTION_WAIT };
+                let is_late = self.outdated_since.get_or_insert_with(Instant::now).elapsed() >= wait;
                 let is_news = is_late && !mark.has_notice(OLD_COLUMNS);
                 return Ok(is_news.then(|| Target { mark: mark.with_notice(OLD_COLUMNS), ends: Vec::new() }));
             }
@@ -175,7 +181,7 @@ impl Entries {
         if entry.is_partial || is_missing() || self.early.iter().any(|batch| batch.follows(entry)) {
             mark = mark.partial();
         }
-        if self.compare_schema(Some(table)).is_gt() {
+        if self.compare_schema(Some(table)).is_gt() && !self.is_in_place {
             mark = mark.with_notice(NEW_COLUMNS);
         }
         let ends = if has_batches(table, positions) { table.ends.clone() } else { Vec::new() };

@@ -8,6 +8,7 @@ use super::uncommitted::Lookahead;
 use super::{Captured, Mark, SourceLookup, Uncommitted};
 use crate::feed::Event;
 use crate::hold::{Allowance, InputHold};
+use crate::notice::Notice;
 use crate::time_order::{Fill, TimeMerge};
 use hstream_store::{FIRST_LSN, LogStore, Lsn, ReadLimits, Result, Retry, ShardId, StoreError};
 use std::collections::BTreeMap;
@@ -17,6 +18,11 @@ use tokio::time::{Instant, sleep_until};
 
 /// Interval at which a waiting table checks that its stream still has the same source.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+/// The reason and the clause of the notice about a deleted source.
+const NO_SOURCE: [&str; 2] = [
+    "no source",
+    "its source connector was dropped, so no changes arrive; create it again, or drop the table",
+];
 
 #[derive(Debug)]
 enum Phase {
@@ -177,8 +183,7 @@ impl Gate {
         } else {
             self.store.tail(log)?.min(hold.allowance(log).last())
         };
-        let schema = self.lookup.adopted_schema(log);
-        let entries = self.entries.insert(Entries::open(self.store.clone(), &start, early, schema)?);
+        let entries = self.entries.insert(Entries::open(self.store.clone(), &start, early, &*self.lookup)?);
         let resumed = entries.next(&Mark { is_open: true, ..start }, &positions, limit).await?;
         Ok(self.begin(merge, resumed.unwrap_or(Target { mark: unplaced, ends: Vec::new() })))
     }
@@ -206,6 +211,10 @@ impl Gate {
         let notices = match self.captured {
             Captured::BySeveral => Vec::new(),
             _ if is_partial && self.mark.log != 0 => self.mark.partial().notices,
+            _ if self.mark.log != 0 && self.mark.notices.is_empty() => {
+                let [reason, clause] = NO_SOURCE.map(str::to_owned);
+                vec![Notice { reason, clause, ..Notice::default() }]
+            }
             _ => self.mark.notices.clone(),
         };
         (self.entries, self.phase) = (None, Phase::BetweenEntries);

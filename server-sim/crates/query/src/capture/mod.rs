@@ -41,4 +41,9 @@ pub trait SourceLookup: Send + Sync + fmt::Debug {
 
     /// If the table takes its columns from the source, returns their version. A later version needs a new run.
     fn adopted_schema(&self, log: ShardId) -> Option<u32>;
+
+    /// Whether earlier rows are right under later columns, unless the source says otherwise.
+    fn migrates_in_place(&self) -> bool {
+        false
+    }
 }

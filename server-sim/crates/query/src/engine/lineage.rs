@@ -10,12 +10,14 @@ pub struct Lineage {
     pub former_names: BTreeMap<String, String>,
     /// How often the stored values of a name were converted or removed without a change in the table's log.
     pub revisions: BTreeMap<String, u32>,
+    /// For each column that the source has added with a default, the JSON text of its value in older rows.
+    pub fills: BTreeMap<String, String>,
 }
 
 impl Lineage {
-    /// Whether no column has been renamed, converted or dropped.
+    /// Whether no column has been renamed, converted, dropped or filled.
     pub fn is_empty(&self) -> bool {
-        self.former_names.is_empty() && self.revisions.is_empty()
+        self.former_names.is_empty() && self.revisions.is_empty() && self.fills.is_empty()
     }
 
     /// Returns the name that a column has now.

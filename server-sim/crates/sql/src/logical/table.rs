@@ -35,6 +35,8 @@ pub(crate) struct SourceOptions {
     /// The option `FOLLOW_SOURCE`.
     pub(crate) is_followed: bool,
     pub(crate) lineage: Arc<Lineage>,
+    /// The columns under their former names.
+    pub(crate) former_columns: Vec<DeclaredColumn>,
 }
 
 #[derive(Debug, Clone)]
@@ -70,6 +72,11 @@ impl TablePlan {
     pub(crate) fn column_of(&self, field: &[u8]) -> Option<usize> {
         let name = self.source.lineage.current(std::str::from_utf8(field).ok()?);
         self.columns.iter().position(|column| column.declared.accepts_name(name.as_bytes()))
+    }
+
+    /// The columns under all names that records can have.
+    pub(crate) fn record_columns(&self) -> impl Iterator<Item = &DeclaredColumn> + Clone {
+        self.columns.iter().map(|column| &column.declared).chain(&self.source.former_columns)
     }
 
     pub(crate) fn json_columns(&self) -> impl Iterator<Item = &DeclaredColumn> {

@@ -123,7 +123,7 @@ pub(super) fn bind(
         is_grouped: false,
         is_view: true,
     };
-    let source = binder.source_options(table)?;
+    let source = binder.source_options(table, &mut columns)?;
     let (follows, change_column) = (table.follows.clone(), binder.change_column.take());
     Ok((
         TablePlan { name, schema: Arc::new(schema), columns, key, follows, change_column, source },

@@ -3,7 +3,7 @@
 use super::definition::{bind, with_definition};
 use super::source_options::{FOLLOW_SOURCE, is_managed, setting_text, tail};
 use crate::binding::scope::Binder;
-use crate::logical::table::field;
+use crate::logical::table::TablePlan;
 use crate::syntax::ast::Setting;
 use crate::values::Type;
 use crate::values::decimal::MAX_DIGITS;
@@ -47,8 +47,7 @@ impl Binder<'_> {
 
 /// The name and the JSON Schema of each column, in the order of the source's table.
 fn columns(source: &TableSchema) -> Vec<(&String, &Json)> {
-    let properties = source.json_schema["properties"][field::VALUE]["properties"].as_object();
-    let mut columns = Vec::from_iter(properties.into_iter().flatten());
+    let mut columns = Vec::from_iter(source.columns());
     columns.sort_by_key(|(_, column)| column["hstream_position"].as_u64());
     columns
 }
@@ -125,6 +124,31 @@ fn earlier_names<'s>(before: &'s TableSchema, after: &'s TableSchema) -> BTreeMa
     ids(after).filter_map(|(id, name)| Some((name, *known.get(&id)?))).collect()
 }
 
+/// Enters the source's own account of the migrations, which includes those that the table has not seen.
+fn add_histories(lineage: &mut Lineage, source: &TableSchema) {
+    for column in source.histories() {
+        let formers =
+            column.former_names.iter().filter(|former| source.columns().all(|(name, _)| name != *former));
+        lineage.former_names.extend(formers.map(|former| ((*former).to_owned(), column.name.to_owned())));
+        lineage.fills.extend(column.fill.map(|fill| (column.name.to_owned(), fill.to_owned())));
+    }
+}
+
+/// Returns the fills that still fit. The source forgets them at a snapshot, which must not change the definition.
+fn kept_fills(
+    old: &TablePlan,
+    new: &Schema,
+    earlier: &BTreeMap<&String, &String>,
+) -> BTreeMap<String, String> {
+    let kept = new.columns.iter().filter_map(|column| {
+        let name = *earlier.get(&column.name)?;
+        let (fill, index) = (old.source.lineage.fills.get(name)?, old.schema.position(name, true)?);
+        (old.columns[index].default.is_some() && old.schema.columns[index].data_type == column.data_type)
+            .then(|| (column.name.clone(), fill.clone()))
+    });
+    kept.collect()
+}
+
 /// Returns the definition of a table with the columns of `after`. `before` is the declaration that it has followed so
 /// far.
 pub(crate) fn migrated(
@@ -146,6 +170,8 @@ pub(crate) fn migrated(
             });
         let mut lineage = Lineage::clone(&plan.source.lineage);
         lineage.migrate(&plan.schema, &new, &renames.collect());
+        lineage.fills = kept_fills(&plan, &new, &earlier);
+        add_histories(&mut lineage, after);
         let name = quoted_name(&plan.name);
         Ok(format!("CREATE TABLE {name} {} {}", new.column_list(), tail(table, source, true, &lineage)))
     })

@@ -180,11 +180,18 @@ impl SourceCheck {
                 format!("{remedy}run ALTER TABLE {} FOLLOW SOURCE, and then {RESET}", quoted_name(&plan.name))
             }
         };
+        let mut unfilled = BTreeSet::from_iter(plan.source.lineage.fills.keys().cloned());
+        unfilled.retain(|name| {
+            plan.column_of(name.as_bytes()).is_some_and(|index| plan.columns[index].default.is_none())
+        });
         let differences = [
             columns(absent).map(|columns| {
                 format!("the captured rows lack {columns}, so it is NULL; {}", repair("rename or drop it, or "))
             }),
             columns(ignored).map(|columns| format!("earlier rows lack the source's values of {columns}; {RESET}")),
+            columns(&unfilled).map(|columns| {
+                format!("SQL cannot hold the source's default of {columns}, so earlier rows have NULL; correct the values and {RESET}")
+            }),
             columns(inexact).map(|columns| {
                 format!(
                     "the JSON in {columns} has a number that SQL rounds, or an object that it reads as a type label; the \

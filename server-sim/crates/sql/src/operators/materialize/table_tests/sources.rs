@@ -247,3 +247,41 @@ fn an_unreadable_last_row_ends_its_snapshot() {
     table.feed(&[begin(), row(1, r#""n":1"#, "last")]);
     assert_eq!(table.operator.rows().unwrap().repaired_rows()["no JSON object"], 1);
 }
+
+#[test]
+fn rows_and_records_from_before_skipped_migrations_get_the_exact_fills_and_names() {
+    const LONG: &str = "0.12345678901234567890123";
+    let id = ("id", 1, "integer", "integer");
+    let first = declaration(&["id"], &[id, ("a", 2, "number", "numeric")]);
+    let plain = declaration(
+        &["id"],
+        &[id, ("c", 2, "number", "numeric"), ("f", 3, "number", "numeric"), ("g", 4, "string", "text")],
+    );
+    let with = |facts: &[(&str, &str, Value)]| {
+        let mut schema = plain.clone();
+        for (column, fact, value) in facts {
+            schema.json_schema["properties"]["value"]["properties"][column]["hstream_source"][fact] =
+                value.clone();
+        }
+        schema
+    };
+    let last = with(&[
+        ("c", "former_names", json!(["a", "b"])),
+        ("f", "fill", json!(LONG)),
+        ("g", "fill", json!(r#""it's\\""#)),
+    ]);
+    let migrated = |table: &Running, before, after| {
+        Sql.internals().migrated_table(&table.query.text, before, after).unwrap()
+    };
+    let mut table = Running::new("CREATE TABLE t (id INT PRIMARY KEY) FROM s");
+    table.redefine(&migrated(&table, None, &first));
+    table.feed(&[row(1, r#""a":1"#, "")]);
+    table.redefine(&migrated(&table, Some(&first), &last));
+    table.feed(&[row(2, &format!(r#""b":{LONG}"#), ""), row(3, r#""c":3,"f":null,"g":"x""#, "")]);
+    assert_eq!(table.rows(), format!(r"1 1 {LONG} it's\; 2 {LONG} {LONG} it's\; 3 3 NULL x"));
+    assert_eq!(table.warnings(), "");
+    assert_eq!(migrated(&table, Some(&last), &plain), table.query.text);
+    let unfit = with(&[("f", "fill", json!("[]"))]);
+    table.redefine(&migrated(&table, Some(&last), &unfit));
+    assert!(table.warnings().contains("default of column f"), "{}", table.warnings());
+}
