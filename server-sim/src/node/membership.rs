@@ -17,6 +17,7 @@ use crate::node_state::context::NodeContext;
 use crate::operations::{jobs, subscriptions};
 use crate::query::sql_features;
 use crate::store::{MetaStore, StoreId, background};
+use hstream_connectors::internal::SOURCE_PURPOSES;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -83,7 +84,7 @@ impl Membership {
             }
         }
         let mut features = sql_features(config.sql.as_deref());
-        features.extend([jobs::FEATURE, subscriptions::WORKER_SETTINGS].map(str::to_owned));
+        features.extend([jobs::FEATURE, subscriptions::WORKER_SETTINGS, SOURCE_PURPOSES].map(str::to_owned));
         let describe = |generation, internal| Member {
             id: node,
             generation,

@@ -164,3 +164,27 @@ async fn a_cancellation_needs_every_node_upgraded_and_a_rollback_loses_no_job() 
     let consumer = client_of(seats[0].options.port).await.consumer("jobs").await.unwrap();
     assert_eq!(consumer.next_batch().await.unwrap().unwrap().ids()[0], kept);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
+async fn the_purpose_of_a_source_needs_every_node_upgraded() {
+    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+    let mut seats = cluster_with_connectors(&nats, logs.path(), &server_binary()).await;
+    let source = Postgres::start_with(|_| Ok(vec!["wal_level=logical".to_owned()])).unwrap();
+    source.query("CREATE TABLE orders (id INT PRIMARY KEY)");
+    let (client, from) = (client_of(seats[0].options.port).await, connection(&source));
+    let create = async |name: &str| {
+        let settings = format!(r#"{from}, "table" = 'orders', "purpose" = 'copy'"#);
+        client
+            .execute_query(&format!("CREATE SOURCE CONNECTOR {name} FROM postgresql WITH ({settings});"))
+            .await
+    };
+    create("shop").await.unwrap();
+    tokio::task::block_in_place(|| seats[2].replace(&preceding_server()));
+    until_all_run(&seats).await;
+    // The name decides which node checks the settings, and both releases must refuse them.
+    for name in ["a", "b", "c", "d"] {
+        let refusal = create(name).await.unwrap_err().to_string();
+        assert!(refusal.contains("purpose"), "{refusal}");
+    }
+}

@@ -4,6 +4,7 @@ use super::airbyte::{self, Description};
 use super::connector::{Connector, failed, program_failed, refused};
 use super::context::ConnectorsStart;
 use super::definition::Definition;
+use super::features;
 use super::manager::{ConnectorInfo, Connectors, PAUSE_TIMEOUT};
 use super::process::TaskFolder;
 use super::registry::{self, ConnectorKind, NoKind, NoProgram, Program};
@@ -88,6 +89,7 @@ impl Connectors {
             definition.belongs_to(caller);
             let spec = self.spec_of(program).await?;
             definition.describe(&spec);
+            definition.features = features::needed(&definition);
             secrets::check_new(&definition.config.own).map_err(refused)?;
             let files = connector.files(&definition.task).await;
             let files = files.map_err(|error| failed(self.context.folder_error(&error)))?;
@@ -172,6 +174,9 @@ impl Connectors {
             && let Err(why) = crate::source::check_pattern(definition)
         {
             return (Err(refused(why)), Members::new());
+        }
+        if let Err(shortfall) = self.context.ownership.check_features(&features::needed(definition)) {
+            return (Err(refused(format!("the connector needs {shortfall}"))), Members::new());
         }
         log.set_secrets(definition.secret_texts());
         if !definition.has_tables()
@@ -281,6 +286,7 @@ impl Connectors {
             let own = std::mem::take(&mut change.own);
             after.config.own = after.secrets.change(&before.config.own, &seen, own).map_err(refused)?;
             after.config.merge_as(after.kind, change);
+            after.features = features::needed(&after);
             after.check_same_view(before)?;
             Settings::read(after.kind, &after.config.ours).map_err(refused)?;
             after.check_use(caller)?;

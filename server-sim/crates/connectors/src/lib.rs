@@ -62,6 +62,7 @@ mod deprecated;
 #[doc(hidden)]
 pub mod error_stream;
 mod extension_commands;
+mod features;
 mod fencing;
 mod flat_form;
 mod health;
@@ -127,6 +128,7 @@ pub use status::ConnectorStatus;
 #[doc(hidden)]
 pub mod internal {
     pub use super::catalog::TABLE_SETS;
+    pub use super::features::SOURCE_PURPOSES;
     pub use super::paused_start::{pause_all_at_start, pause_before_start};
     pub use super::restored::RESTORED_SINKS;
     pub use super::status::problems;

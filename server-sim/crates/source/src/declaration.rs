@@ -1,6 +1,10 @@
 //! Describes the columns and keys of a table as a catalog entry.
 
-use crate::catalog::StreamName;
+use crate::{
+    catalog::StreamName,
+    lineage::{Lineage, is_same_name},
+    policy::Policy,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -15,6 +19,10 @@ pub struct Declaration<'a> {
     /// Column ids are comparable only while this stays the same.
     pub table_id: Option<String>,
     pub foreign_keys: &'a [ForeignKey],
+    /// The columns that records lack although the settings select them.
+    pub missing_columns: Vec<&'a str>,
+    pub lineage: &'a Lineage,
+    pub policy: Policy,
 }
 
 #[derive(Debug, Clone, Default, Serialize)]
@@ -34,6 +42,17 @@ pub struct DeclaredColumn {
     /// It stays the same when the column is renamed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<u32>,
+    #[serde(skip)]
+    pub comparison: Option<Comparison>,
+}
+
+/// A way in which the database compares values, and copies do not, because they have plain text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Comparison {
+    /// It ignores case or accents.
+    Folded,
+    /// It orders by the labels of an enum.
+    ByLabel,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,12 +74,21 @@ impl Declaration<'_> {
                 key.insert(column.name.clone(), schema.clone());
             }
             schema["hstream_source"] = json!(column);
+            if let Some(id) = column.id {
+                self.add_lineage(id, &mut schema["hstream_source"]);
+            }
             value.insert(column.name.clone(), schema);
         }
         let mut source = json!({"system": self.system, "foreign_keys": self.foreign_keys});
         if let Some(id) = &self.table_id {
             source["table_id"] = json!(id);
         }
+        if self.policy.follows_in_place || !self.lineage.is_empty() {
+            source["in_place"] = json!(true);
+        }
+        set_list(&mut source, "missing_columns", &self.missing_columns);
+        let notes = [Comparison::Folded, Comparison::ByLabel].into_iter().filter_map(|kind| self.note(kind));
+        set_list(&mut source, "notes", &Vec::from_iter(notes));
         json!({
             "name": self.stream.name,
             "namespace": self.stream.namespace,
@@ -72,5 +100,40 @@ impl Declaration<'_> {
                 "value": {"type": ["object", "null"], "properties": value},
             }},
         })
+    }
+
+    fn add_lineage(&self, id: u32, source: &mut Value) {
+        if let Some(fill) = self.lineage.fill(id) {
+            source["fill"] = json!(fill);
+        }
+        let is_free = |name: &&str| {
+            let has_it = |column: &DeclaredColumn| {
+                column.name == *name || (column.id != Some(id) && is_same_name(&column.name, name))
+            };
+            !self.columns.iter().any(has_it)
+        };
+        set_list(source, "former_names", &Vec::from_iter(self.lineage.former_names(id).filter(is_free)));
+    }
+
+    fn note(&self, comparison: Comparison) -> Option<String> {
+        let columns = self.columns.iter().filter(|column| column.comparison == Some(comparison));
+        let names = columns.map(|column| format!("{}.{}", self.stream, column.name));
+        let names = names.reduce(|list, name| list + ", " + &name)?;
+        Some(match comparison {
+            Comparison::Folded => format!(
+                "the source ignores case or accents in {names}, but copies compare text exactly, so joins and filters \
+                 can find fewer rows; compare with lower(), or use one spelling in the source"
+            ),
+            Comparison::ByLabel => format!(
+                "the source orders {names} by the labels of an enum, but copies order text alphabetically; rank the \
+                 labels with CASE"
+            ),
+        })
+    }
+}
+
+fn set_list(object: &mut Value, field: &str, list: &[impl Serialize]) {
+    if !list.is_empty() {
+        object[field] = json!(list);
     }
 }

@@ -88,6 +88,8 @@ pub struct Emitter {
     declared: HashMap<StreamName, Value>,
     /// The last condition that was sent for each stream since its snapshot began.
     conditions: HashMap<StreamName, (Condition, String)>,
+    /// The id of the last snapshot of each stream that has had parts in this run.
+    divided: HashMap<StreamName, Option<u64>>,
     /// Whether a timeline was sent.
     is_framed: bool,
     timeline_id: String,
@@ -253,8 +255,15 @@ impl Emitter {
     /// Starts a further part of the snapshot `id`. After `None`, no run continues the table's snapshot.
     pub fn snapshot_part(&mut self, stream: &StreamName, id: Option<u64>) -> Result<()> {
         self.conditions.remove(stream);
+        self.divided.insert(stream.clone(), id);
         let part = json!({"stream_descriptor": stream, "id": id});
         self.extension(&json!({"type": "SNAPSHOT_PART", "snapshot_part": part}))
+    }
+
+    /// Returns the ids of the snapshots that may continue, from this run and from earlier ones.
+    pub fn open_snapshots(&self) -> Vec<u64> {
+        let earlier = std::env::var("HSTREAM_OPEN_SNAPSHOTS").unwrap_or_default();
+        earlier.split(' ').map(|id| id.parse().ok()).chain(self.divided.values().copied()).flatten().collect()
     }
 
     /// Ends a snapshot that has the transactions up to `position`.

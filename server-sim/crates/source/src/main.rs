@@ -16,6 +16,8 @@ mod emitter;
 mod generator;
 mod identifier;
 mod json;
+mod lineage;
+mod lookout;
 mod mysql;
 mod omissions;
 mod order;
@@ -23,9 +25,11 @@ mod parts;
 mod pattern;
 mod policy;
 mod postgres;
+mod quiet;
 mod selection;
 mod source;
 mod state;
+mod warnings;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use hstream_airbyte::{

@@ -26,6 +26,8 @@ pub struct Parts {
     part_rows: u64,
     /// The number of rows in the current part.
     rows: u64,
+    /// See [`Emitter::open_snapshots`].
+    open: Vec<u64>,
 }
 
 impl Parts {
@@ -33,13 +35,18 @@ impl Parts {
     pub fn new(part_rows: u64, description: &str, emitter: &Emitter) -> Parts {
         let hash = xxh3_64(format!("{}\0{description}", emitter.timeline_id()).as_bytes());
         // Every JSON parser keeps 53 bits.
-        Parts { id: rand::random::<u64>() >> 11, fingerprint: format!("{hash:x}"), part_rows, rows: 0 }
+        Parts {
+            id: rand::random::<u64>() >> 11,
+            fingerprint: format!("{hash:x}"),
+            part_rows,
+            rows: 0,
+            open: emitter.open_snapshots(),
+        }
     }
 
     /// Returns whether the table is unchanged, and the stream still ends within the bookmark's snapshot.
     pub fn can_continue(&self, bookmark: &Bookmark) -> bool {
-        let open = std::env::var("HSTREAM_OPEN_SNAPSHOTS").unwrap_or_default();
-        self.fingerprint == bookmark.fingerprint && open.split(' ').any(|id| id.parse() == Ok(bookmark.id))
+        self.fingerprint == bookmark.fingerprint && self.open.contains(&bookmark.id)
     }
 
     /// Announces the rows from `bookmark` on.

@@ -138,7 +138,10 @@ impl Commit<'_> {
             config.track_omissions(name, &definition, kept.all(|column| definition.has_column(&column.name)));
         }
         let mut state = old.after(clauses, definition, basis, name, config);
-        let rewrite = migration::rewrite(old, &state, clauses);
+        let (in_place, mut lineage) = (config.policy.follows_in_place, std::mem::take(&mut state.lineage));
+        let rewrite = migration::rewrite(old, &state, clauses, in_place);
+        let column_change = migration::column_change(old, &state, &mut lineage, clauses, in_place);
+        state.lineage = lineage;
         state.is_outdated |= config.takes_snapshots && rewrite.is_some();
         if let Some(change) = rewrite.as_ref().filter(|_| !config.takes_snapshots) {
             self.gaps.report(format!(
@@ -146,7 +149,7 @@ impl Commit<'_> {
                 self.end
             ))?;
         }
-        if let Some(change) = rewrite.or_else(|| migration::column_change(old, &state, clauses)) {
+        if let Some(change) = rewrite.or(column_change) {
             state.mark_stale(Cause::Migration, format!("a statement on {name} {change}"), config);
         }
         entry.table.insert(Table::new(name, state, self.origin).await?).announce(config, self.emitter)?;

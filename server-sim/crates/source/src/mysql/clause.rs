@@ -2,6 +2,7 @@
 
 use super::{
     declaration::{self, Declaration},
+    name::same,
     words::Words,
 };
 
@@ -81,6 +82,23 @@ pub fn parse(mut words: Words<'_>) -> Option<Vec<Clause>> {
         Clause::OtherOption
     };
     Some(vec![clause])
+}
+
+/// Makes the value of a new column unknown if `item` alters that column in the same statement.
+pub fn override_default(mut item: Words<'_>, clauses: &mut [Clause]) {
+    if !item.eat(&["ALTER", "MODIFY", "CHANGE"]) {
+        return;
+    }
+    item.eat(&["COLUMN"]);
+    item.eat_condition();
+    let Some(name) = item.name() else { return };
+    for clause in clauses {
+        if let Clause::Add { new, .. } = clause
+            && same(&new.column.name, name, true)
+        {
+            (new.has_value, new.constant) = (new.has_value || item.has(&["DEFAULT"]), None);
+        }
+    }
 }
 
 /// Finds the character set among table options.

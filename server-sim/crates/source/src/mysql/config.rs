@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     catalog::StreamName,
-    policy::{CONTINUE_REMEDY, Policy, with_shared_settings},
+    policy::{CONTINUE_REMEDY, Policy, with_purpose, with_shared_settings},
     selection::{Selection, list_text},
     source::connector_id,
 };
@@ -18,7 +18,7 @@ use hstream_airbyte::{
 };
 use serde_json::{Value, json};
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Config {
     pub host: String,
     pub port: u16,
@@ -71,6 +71,7 @@ pub fn spec() -> Value {
 
 impl Config {
     pub fn of(settings: &Settings, permissions: &Permissions) -> Result<Config> {
+        let settings = &with_purpose(settings)?;
         let database = settings.required("database", "the database of the tables")?;
         let config = Config {
             host: settings.required("host", "the MySQL or MariaDB server")?,
@@ -99,12 +100,12 @@ impl Config {
         permissions.server(&config.host, config.port)?;
         if config.recovers_by_snapshot && !config.takes_snapshots {
             return Err(Failure::config(
-                "\"on_lost_position\" cannot be snapshot while \"snapshot\" is false",
+                "\"on_lost_position\" cannot be snapshot while \"snapshot\" is false; the \"purpose\" copy also sets it",
             ));
         }
         if config.policy.repairs_by_snapshot && !config.takes_snapshots {
             return Err(Failure::config(
-                "\"on_schema_change\" cannot be snapshot while \"snapshot\" is false",
+                "\"on_schema_change\" cannot be snapshot while \"snapshot\" is false, nor follow",
             ));
         }
         if config.certificates.is_some() {

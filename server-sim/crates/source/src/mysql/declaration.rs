@@ -1,6 +1,6 @@
 //! Parses a column of `ALTER TABLE` into the form in which the server would describe it.
 
-use super::{column::Column, token::Token, words::Words};
+use super::{column::Column, constant::Constant, token::Token, words::Words};
 
 /// Other names of types. A phrase precedes its prefixes.
 const SYNONYMS: &[(&[&str], &str)] = &[
@@ -43,6 +43,10 @@ pub struct Declaration {
     pub is_key: bool,
     /// It is generated, or has a default other than `NULL`.
     pub has_value: bool,
+    /// That default, if it is a literal.
+    pub constant: Option<Constant>,
+    /// It is generated, or has the attribute `NULL`.
+    pub allows_null: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +68,14 @@ impl Declaration {
         } else {
             data_type(&mut words).unwrap_or_default()
         };
-        let mut declaration = Declaration { column, place: None, is_key: false, has_value: false };
+        let mut declaration = Declaration {
+            column,
+            place: None,
+            is_key: false,
+            has_value: false,
+            constant: None,
+            allows_null: false,
+        };
         while !words.0.is_empty() && !words.eat(&["PARTITION"]) {
             declaration.read_attribute(&mut words)?;
         }
@@ -95,7 +106,13 @@ impl Declaration {
             self.place = Some(Place::First);
         } else if words.eat(&["AFTER"]) {
             self.place = Some(Place::After(words.name()?.to_owned()));
-        } else if words.eat(&["DEFAULT", "AS"]) {
+        } else if words.eat(&["NULL"]) {
+            self.allows_null = true;
+        } else if words.eat(&["AS"]) {
+            (self.has_value, self.allows_null) = (true, true);
+            words.skip();
+        } else if words.eat(&["DEFAULT"]) {
+            self.constant = Constant::parse(*words);
             self.has_value |= !words.0.first()?.is(&["NULL"]);
             words.skip();
         } else {

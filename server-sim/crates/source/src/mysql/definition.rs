@@ -28,6 +28,8 @@ pub struct Definition {
 pub struct Description {
     pub definition: Definition,
     pub foreign_keys: Vec<ForeignKey>,
+    /// The columns whose collation ignores case.
+    pub folded: Vec<String>,
     /// Sentences about values that the connector cannot see.
     pub warnings: Vec<String>,
 }
@@ -112,7 +114,7 @@ async fn read(
     session.try_rows(&format!("SELECT * FROM {table} LIMIT 0")).await?;
     let created = session.try_rows(&format!("SHOW CREATE TABLE {table}")).await?;
     let created = created.first().map_or("", |row| field(row, 1));
-    let mut columns = Vec::new();
+    let (mut columns, mut folded) = (Vec::new(), Vec::new());
     for row in session.try_rows(&format!("SHOW FULL COLUMNS FROM {table}")).await? {
         let (name, mut declared) = (field(&row, 0), field(&row, 1));
         let charset = field(&row, 2).split('_').next().unwrap_or_default();
@@ -121,6 +123,7 @@ async fn read(
         if session.is_mariadb && declared == "longtext" && charset == "utf8mb4" && is_checked {
             declared = "json";
         }
+        folded.extend(field(&row, 2).ends_with("_ci").then(|| name.to_owned()));
         columns.push(Column {
             name: name.into(),
             declared: declared.into(),
@@ -171,5 +174,10 @@ async fn read(
             quote(&column.name)
         )
     }));
-    Ok(Ok(Description { definition, foreign_keys: ForeignKey::all(created, &table.database), warnings }))
+    Ok(Ok(Description {
+        definition,
+        foreign_keys: ForeignKey::all(created, &table.database),
+        folded,
+        warnings,
+    }))
 }

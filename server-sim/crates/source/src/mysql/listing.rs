@@ -7,6 +7,7 @@ use super::{
     name::TableName,
     record::RecordWriter,
     session::{Session, field},
+    table::TableState,
 };
 use hstream_airbyte::failure::Result;
 use serde_json::Value;
@@ -36,9 +37,10 @@ pub async fn discover(config: &Config) -> Result<Vec<Value>> {
     let (mut entries, matching) = (Vec::new(), matching(config, &mut session).await?);
     for name in config.tables.iter().chain(&matching) {
         match describe(&mut session, name, config).await? {
-            Ok(Description { definition, foreign_keys, .. }) => {
-                let writer = RecordWriter::new(name, &definition, config)?;
-                entries.push(writer.catalog_entry(&definition, None, &foreign_keys, config));
+            Ok(description) => {
+                let writer = RecordWriter::new(name, &description.definition, config)?;
+                entries
+                    .push(TableState::described(name, &description, config).catalog_entry(&writer, config));
             }
             Err(unfit) if config.tables.contains(name) => config.tolerate(&unfit.failure)?,
             Err(_) => {}

@@ -7,11 +7,11 @@
 //! | `name`, `column`, `foreign_key`, `definition`, `listing` | tables as the server describes them |
 //! | `cell`, `charset`, `moment`, `decimal`, `binary_json`, `record` | values and records as JSON |
 //! | `gtid`, `position`, `timeline`, `wire`, `binlog`, `layout`, `rows` | the binlog and its events |
-//! | `token`, `words`, `statement`, `clause`, `declaration` | logged statements |
+//! | `token`, `words`, `statement`, `clause`, `declaration`, `constant`, `variables` | logged statements |
 //! | `alteration`, `derivation`, `identity` | a table's definition after a statement |
 //! | `migration`, `cascade` | changes of rows that the binlog lacks |
 //! | `changes`, `transaction`, `prepared` | transactions |
-//! | `origin`, `table`, `roster`, `snapshot`, `apply`, `gaps`, `capture` | the `read` command |
+//! | `origin`, `table`, `roster`, `snapshot`, `locks`, `apply`, `gaps`, `capture` | the `read` command |
 
 mod alteration;
 mod apply;
@@ -26,6 +26,7 @@ mod check;
 mod clause;
 mod column;
 mod config;
+mod constant;
 mod decimal;
 mod declaration;
 mod definition;
@@ -37,6 +38,7 @@ mod identity;
 mod key_order;
 mod layout;
 mod listing;
+mod locks;
 mod migration;
 mod moment;
 mod name;
@@ -57,6 +59,7 @@ mod timeline;
 mod token;
 mod transaction;
 mod tunnel;
+mod variables;
 mod wire;
 mod words;
 
@@ -66,11 +69,7 @@ use crate::{
     state::State,
 };
 use config::Config;
-use hstream_airbyte::{
-    failure::{Failure, Result},
-    permissions::Permissions,
-    settings::Settings,
-};
+use hstream_airbyte::{failure::Result, permissions::Permissions, settings::Settings};
 use serde_json::Value;
 
 #[derive(Debug)]
@@ -103,9 +102,7 @@ impl Source for Mysql {
 }
 
 fn run<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime =
-        runtime.map_err(|error| Failure::system(format!("cannot start the I/O runtime: {error}")))?;
+    let runtime = session::runtime()?;
     let result = runtime.block_on(command);
     // A name lookup that has timed out must not delay the exit.
     runtime.shutdown_background();

@@ -1,6 +1,6 @@
 //! Dates and times, which may be zero or out of the calendar's range.
 
-use chrono::{Datelike as _, Timelike as _};
+use chrono::{Datelike as _, NaiveDateTime, Timelike as _};
 
 /// The fields of a `DATE`, `TIME`, `DATETIME` or `TIMESTAMP`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -36,10 +36,13 @@ impl Moment {
         if seconds == 0 && micros == 0 {
             return Some(Moment::default());
         }
-        let time = chrono::DateTime::from_timestamp(seconds.into(), 0)?.naive_utc();
+        Some(Moment::of(chrono::DateTime::from_timestamp(seconds.into(), 0)?.naive_utc(), micros))
+    }
+
+    pub fn of(time: NaiveDateTime, micros: u32) -> Moment {
         let (year, month, day) = (time.year().unsigned_abs(), time.month(), time.day());
         let (hour, minute, second) = (time.hour(), time.minute(), time.second());
-        Some(Moment { is_negative: false, year, month, day, hour, minute, second, micros })
+        Moment { is_negative: false, year, month, day, hour, minute, second, micros }
     }
 
     pub fn write_date(&self, text: &mut Vec<u8>) {

@@ -6,18 +6,14 @@ use super::{
     column::Kind,
     config::Config,
     definition::Definition,
-    foreign_key::ForeignKey,
-    identity::Identity,
     name::{TableName, quote},
 };
 use crate::{
     catalog::StreamName,
-    declaration::{self, Declaration, DeclaredColumn},
     emitter::{Emitter, OldRow, Operation, RecordPrefix},
     json,
 };
 use hstream_airbyte::failure::{Failure, FailureKind, Result};
-use serde_json::Value;
 use std::rc::Rc;
 
 #[derive(Debug)]
@@ -71,39 +67,6 @@ impl RecordWriter {
             captured,
             has_old_rows,
         })
-    }
-
-    /// `definition` is the one that this writer was made from.
-    pub fn catalog_entry(
-        &self,
-        definition: &Definition,
-        identity: Option<&Identity>,
-        foreign_keys: &[ForeignKey],
-        config: &Config,
-    ) -> Value {
-        let column = |&index: &usize| DeclaredColumn {
-            name: self.fields[index].name.clone(),
-            schema: self.fields[index].kind.schema(),
-            sql_type: definition.columns[index].declared.clone(),
-            not_null: definition.columns[index].is_required,
-            id: identity.and_then(|identity| identity.columns.get(index).copied()),
-            ..DeclaredColumn::default()
-        };
-        let foreign_key = |key: &ForeignKey| declaration::ForeignKey {
-            name: key.name.clone(),
-            columns: key.columns.clone(),
-            parent: config.stream(&key.parent),
-            parent_columns: key.parent_columns.clone(),
-        };
-        let declaration = Declaration {
-            stream: &self.stream,
-            columns: self.captured.iter().map(column).collect(),
-            key: &definition.key,
-            system: "mysql",
-            table_id: identity.map(|identity| identity.table.clone()),
-            foreign_keys: &Vec::from_iter(foreign_keys.iter().map(foreign_key)),
-        };
-        declaration.entry()
     }
 
     /// Emits the new state or the deletion of a row, or rejects it if a value is invalid. `cell` returns the value of a

@@ -12,15 +12,16 @@ use super::{
     table::{Cause, Table, TableState},
 };
 use crate::{
-    condition::Condition,
+    condition::{self, Condition},
     emitter::{self, Emitter},
     order::parents_first,
+    warnings::Warnings,
 };
 use hstream_airbyte::{
     failure::{Failure, Result},
     output,
 };
-use std::{collections::HashMap, time::Instant};
+use std::time::Instant;
 
 #[derive(Debug)]
 pub struct Entry {
@@ -37,6 +38,8 @@ pub struct Entry {
     pub has_lost_changes: bool,
     /// The time of the next attempt at its snapshot, and the number of failed ones.
     pub postponed: Option<(Instant, u32)>,
+    /// The name that the last statement has given it.
+    pub renamed_to: Option<TableName>,
     /// The primary key at the start of the run, which the runtime's catalog has.
     catalog_key: Vec<String>,
     is_dropped: bool,
@@ -52,6 +55,7 @@ impl Entry {
             is_altered: false,
             has_lost_changes: false,
             postponed: None,
+            renamed_to: None,
             catalog_key: Vec::new(),
             is_dropped: false,
         }
@@ -81,11 +85,11 @@ impl Entry {
         let stream = config.stream(&self.name);
         self.is_dropped = unfit.is_missing && !config.tables.contains(&self.name);
         if self.is_dropped {
-            emitter.condition(
-                &stream,
-                Condition::Dropped,
-                &format!("{} was dropped or renamed", self.name),
-            )?;
+            let reason = match &self.renamed_to {
+                Some(new) => condition::renaming(&self.name, new),
+                None => format!("{} was dropped or renamed", self.name),
+            };
+            emitter.condition(&stream, Condition::Dropped, &reason)?;
         } else {
             config.tolerate(&unfit.failure)?;
             emitter.condition(&stream, Condition::Failed, &unfit.failure.message)?;
@@ -121,6 +125,7 @@ impl Entry {
         }
         if let Some(table) = &mut self.table {
             table.state.definition.complete(&current.definition);
+            table.state.folded.clone_from(&current.folded);
             if self.is_altered || table.state.foreign_keys.is_empty() {
                 table.state.foreign_keys.clone_from(&current.foreign_keys);
             }
@@ -131,7 +136,7 @@ impl Entry {
                 self.report_waiting(config, emitter)?;
             }
         }
-        self.current = Some(current);
+        (self.current, self.renamed_to) = (Some(current), None);
         Ok(())
     }
 }
@@ -143,8 +148,7 @@ pub struct Roster {
     pub cascades: Cascades,
     /// The tables that match the pattern, but cannot be captured.
     skipped: Vec<TableName>,
-    /// The warnings in the connector's status, by subject.
-    warnings: HashMap<&'static str, String>,
+    warnings: Warnings,
 }
 
 impl Roster {
@@ -257,16 +261,7 @@ impl Roster {
         let tables: Vec<_> =
             self.entries.iter().filter_map(|entry| Some((&entry.name, entry.current.as_ref()?))).collect();
         for (subject, warning) in listing::warnings(origin.config, &tables, origin.logs_cascades) {
-            match warning {
-                Some(text) if self.warnings.get(subject) != Some(&text) => {
-                    output::warn(subject, &text)?;
-                    self.warnings.insert(subject, text);
-                }
-                None if self.warnings.remove(subject).is_some() => {
-                    output::resolved(subject, &format!("the warning about {subject} no longer applies"))?;
-                }
-                _ => {}
-            }
+            self.warnings.set(subject, warning)?;
         }
         Ok(())
     }

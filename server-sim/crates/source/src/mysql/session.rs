@@ -13,12 +13,14 @@ use hstream_airbyte::{
 };
 use mysql_async::{Conn, DriverError, Error, OptsBuilder, Row, SslOpts, Value, prelude::Queryable as _};
 use std::{collections::HashMap, io, time::Duration};
+use tokio::runtime::{Builder, Runtime};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The connection counts as dead if the server sends nothing for this long.
 pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Events have at most 1 GiB and a header, whatever the server's `max_allowed_packet` is.
 const MAX_PACKET_BYTES: usize = (1 << 30) + (1 << 20);
+pub const LOCK_WAIT_TIMEOUT: u16 = 1205;
 const VARIABLES: &str = "'version', 'server_uuid', 'server_id', 'gtid_mode', 'lower_case_table_names', 'log_bin', \
     'binlog_format', 'binlog_row_image', 'binlog_row_value_options', 'log_slave_updates', 'log_replica_updates', \
     'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge', 'innodb_native_foreign_keys', \
@@ -37,6 +39,12 @@ pub struct Session {
     /// `host:port`.
     pub address: String,
     variables: HashMap<String, String>,
+}
+
+/// Returns a runtime for the sessions of one thread.
+pub fn runtime() -> Result<Runtime> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Failure::system(format!("cannot start the I/O runtime: {error}")))
 }
 
 /// Returns a field of a row, or an empty string.

@@ -13,7 +13,7 @@ use super::{
     name::{TableName, quote},
     position::Position,
     record::Field,
-    session::{SILENCE_TIMEOUT, Session, code_of, failure, field, within},
+    session::{LOCK_WAIT_TIMEOUT, SILENCE_TIMEOUT, Session, code_of, failure, field, within},
     table::Table,
 };
 use crate::{
@@ -30,7 +30,6 @@ use std::pin::pin;
 const MAX_STALL_SECONDS: u32 = 600;
 /// Attempts to open a read view between two commits.
 const VIEW_ATTEMPTS: u32 = 8;
-const LOCK_WAIT_TIMEOUT: u16 = 1205;
 
 #[derive(Debug)]
 pub struct ReadView {
@@ -132,13 +131,13 @@ async fn lock(session: &mut Session, table: &TableName) -> Result<Option<Obstacl
     }))
 }
 
-/// Emits the rows of the read view that [`begin`] has opened, from the table's bookmark on.
+/// Emits the rows of the read view that [`begin`] has opened, from the table's bookmark on, and moves that.
 ///
 /// `parts` come with the state to which their bookmarks are added.
 pub async fn copy(
     session: &mut Session,
     name: &TableName,
-    table: &Table,
+    table: &mut Table,
     mut parts: Option<(Parts, State)>,
     emitter: &mut Emitter,
 ) -> Result<()> {
@@ -172,6 +171,7 @@ pub async fn copy(
         {
             state.streams.insert(writer.stream.clone(), table.state.entry(Some(&next)));
             emitter.state(state)?;
+            table.state.bookmark = Some(next);
         }
         writer.write(emitter, Operation::Snapshot, None, |column| {
             row.as_ref(column).map_or(Cell::Absent, cell)

@@ -152,6 +152,7 @@ impl Reader<'_> {
             );
             clauses.extend(clause::parse(item).unwrap_or_else(|| vec![Clause::Unknown]));
         }
+        words.items().for_each(|item| clause::override_default(item, &mut clauses));
         if is_renamed {
             self.add(table, Effect::Replaced);
         } else if !clauses.is_empty() {

@@ -2,9 +2,9 @@
 
 use super::{
     clause::Clause,
-    column::Column,
+    column::{Column, Kind},
     config::Config,
-    definition::Definition,
+    definition::{Definition, Description},
     foreign_key::ForeignKey,
     identity::Identity,
     layout::Layout,
@@ -14,7 +14,14 @@ use super::{
     record::RecordWriter,
     rows::RowsType,
 };
-use crate::{condition::Condition, emitter::Emitter, parts::Bookmark, state::State};
+use crate::{
+    condition::Condition,
+    declaration::{self, Comparison, Declaration, DeclaredColumn},
+    emitter::Emitter,
+    lineage::Lineage,
+    parts::Bookmark,
+    state::State,
+};
 use hstream_airbyte::failure::{Failure, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -35,6 +42,11 @@ pub struct TableState {
     pub basis: Basis,
     #[serde(default)]
     pub identity: Identity,
+    #[serde(default, skip_serializing_if = "Lineage::is_empty")]
+    pub lineage: Lineage,
+    /// See [`Description::folded`].
+    #[serde(skip)]
+    pub folded: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub foreign_keys: Vec<ForeignKey>,
     /// The columns that the records lack because of `omit_columns`.
@@ -86,10 +98,20 @@ impl TableState {
             dropped: Vec::new(),
             basis: Basis::Server,
             identity: Identity::default(),
+            lineage: Lineage::default(),
+            folded: Vec::new(),
             foreign_keys: Vec::new(),
             stale: None,
             is_outdated: false,
             bookmark: None,
+        }
+    }
+
+    pub fn described(name: &TableName, description: &Description, config: &Config) -> TableState {
+        TableState {
+            foreign_keys: description.foreign_keys.clone(),
+            folded: description.folded.clone(),
+            ..TableState::new(name, description.definition.clone(), config)
         }
     }
 
@@ -118,6 +140,8 @@ impl TableState {
             basis,
             identity: self.identity.after(&self.definition, applied, &definition),
             foreign_keys: self.foreign_keys.clone(),
+            lineage: self.lineage.clone(),
+            folded: self.folded.clone(),
             stale: self.stale.clone(),
             is_outdated: self.needs_snapshot(),
             ..TableState::new(name, definition, config)
@@ -130,6 +154,60 @@ impl TableState {
 
     pub fn captured_columns(&self) -> impl Iterator<Item = &Column> {
         self.definition.columns.iter().filter(|column| !self.omitted.contains(&column.name))
+    }
+
+    /// The same with their ids.
+    pub fn numbered_columns(&self) -> impl Iterator<Item = (u32, &Column)> {
+        let all = self.identity.columns.iter().copied().zip(&self.definition.columns);
+        all.filter(|(_, column)| !self.omitted.contains(&column.name))
+    }
+
+    pub fn captured_column(&self, id: u32) -> Option<&Column> {
+        self.numbered_columns().find(|(own, _)| *own == id).map(|(_, column)| column)
+    }
+
+    /// `writer` must have been made from this definition.
+    pub fn catalog_entry(&self, writer: &RecordWriter, config: &Config) -> Value {
+        let column = |&index: &usize| {
+            let (column, kind) = (&self.definition.columns[index], &writer.fields[index].kind);
+            DeclaredColumn {
+                name: column.name.clone(),
+                schema: kind.schema(),
+                sql_type: column.declared.clone(),
+                base_type: None,
+                not_null: column.is_required,
+                id: self.identity.columns.get(index).copied(),
+                comparison: self.comparison(&column.name, kind),
+            }
+        };
+        let foreign_key = |key: &ForeignKey| declaration::ForeignKey {
+            name: key.name.clone(),
+            columns: key.columns.clone(),
+            parent: config.stream(&key.parent),
+            parent_columns: key.parent_columns.clone(),
+        };
+        let declaration = Declaration {
+            stream: &writer.stream,
+            columns: writer.captured.iter().map(column).collect(),
+            key: &self.definition.key,
+            system: "mysql",
+            table_id: Some(self.identity.table.clone()).filter(|id| !id.is_empty()),
+            foreign_keys: &Vec::from_iter(self.foreign_keys.iter().map(foreign_key)),
+            missing_columns: Vec::new(),
+            lineage: &self.lineage,
+            policy: config.policy,
+        };
+        declaration.entry()
+    }
+
+    /// The default collation ignores case, so only the columns of keys are worth a note.
+    fn comparison(&self, name: &String, kind: &Kind) -> Option<Comparison> {
+        let is_key = self.definition.key.contains(name)
+            || self.foreign_keys.iter().any(|key| key.columns.contains(name));
+        match kind {
+            Kind::Enum(_) => Some(Comparison::ByLabel),
+            _ => (is_key && self.folded.contains(name)).then_some(Comparison::Folded),
+        }
     }
 
     /// Keeps the first migration, or else the first other change.
@@ -233,11 +311,7 @@ impl Table {
     /// Tells the runtime whether the table is stale, and the columns of its next records.
     pub fn announce(&self, config: &Config, emitter: &mut Emitter) -> Result<()> {
         self.report(config, emitter)?;
-        let TableState { definition, identity, foreign_keys, .. } = &self.state;
-        emitter.declare(
-            &self.writer.stream,
-            self.writer.catalog_entry(definition, Some(identity), foreign_keys, config),
-        )
+        emitter.declare(&self.writer.stream, self.state.catalog_entry(&self.writer, config))
     }
 
     pub fn mark_stale(

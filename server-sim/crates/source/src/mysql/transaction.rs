@@ -7,6 +7,7 @@ use super::{
     position::Location,
     statement::{Captured, Effect},
     token::{Token, tokens},
+    variables::Variables,
     wire::{Input, inflate},
 };
 use mysql_async::binlog::events::{Event, EventData};
@@ -135,7 +136,9 @@ impl Transactions {
                 Some(None)
             }
             (QUERY | EXECUTE_LOAD_QUERY | COMPRESSED_QUERY, Some(unfinished)) => {
-                query(&event).map(|(database, sql)| unfinished.add_statement(&database, &sql, &self.captured))
+                query(&event).map(|(database, sql, status)| {
+                    unfinished.add_statement(&database, &sql, status, &self.captured)
+                })
             }
             (XID, Some(_)) => Some(Some(Outcome::Commit)),
             (XA_PREPARE, Some(unfinished)) => event.data().first().map(|is_one_phase| match is_one_phase {
@@ -203,7 +206,13 @@ impl Unfinished {
     }
 
     /// Returns the outcome if the statement ends the transaction.
-    fn add_statement(&mut self, database: &str, sql: &str, captured: &Captured) -> Option<Outcome> {
+    fn add_statement(
+        &mut self,
+        database: &str,
+        sql: &str,
+        status: Input<'_>,
+        captured: &Captured,
+    ) -> Option<Outcome> {
         let savepoint = |name| tokens(name).first().and_then(Token::name).unwrap_or(name).to_lowercase();
         // The server writes these statements itself, so their spelling is fixed.
         if sql == "BEGIN" || sql.starts_with("XA START ") {
@@ -223,7 +232,13 @@ impl Unfinished {
         } else if let Some(id) = sql.strip_prefix("XA ROLLBACK ") {
             return Some(Outcome::RollBackPrepared(id.to_owned()));
         } else if !self.is_void {
-            let statement = captured.examine(database, sql);
+            let mut statement = captured.examine(database, sql);
+            for (_, effect) in &mut statement.effects {
+                if let Effect::Altered(clauses) = effect {
+                    let variables = Variables::parse(status, matches!(self.gtid, Some(Gtid::Mariadb { .. })));
+                    clauses.iter_mut().for_each(|clause| variables.apply(clause));
+                }
+            }
             self.changes.has_statement_write |= statement.is_write;
             self.changes.may_add_tables |= statement.may_add_tables;
             self.changes.renames.extend(statement.renames);
@@ -239,14 +254,19 @@ impl Unfinished {
     }
 }
 
-/// Returns the default database and the text of a query event.
-fn query(event: &Event) -> Option<(String, String)> {
+/// Returns the default database, the text and the status variables of a query event.
+fn query(event: &Event) -> Option<(String, String, Input<'_>)> {
     let code = event.header().event_type_raw();
     // The thread and the duration come first.
     let mut input = Input(event.data().get(8..)?);
     let (database_length, _error, status_length) = (input.size(1)?, input.take(2)?, input.size(2)?);
-    input.take(status_length + if code == EXECUTE_LOAD_QUERY { 13 } else { 0 })?;
+    input.take(if code == EXECUTE_LOAD_QUERY { 13 } else { 0 })?;
+    let status = Input(input.take(status_length)?);
     let (database, _end) = (input.take(database_length)?, input.byte()?);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Some((text(database), if code == COMPRESSED_QUERY { text(&inflate(input)?) } else { text(input.0) }))
+    Some((
+        text(database),
+        if code == COMPRESSED_QUERY { text(&inflate(input)?) } else { text(input.0) },
+        status,
+    ))
 }

@@ -13,7 +13,7 @@ use super::{
     shape::Shape,
     table::Table,
 };
-use crate::{catalog::StreamName, condition::Condition, parts::Bookmark};
+use crate::{catalog::StreamName, condition::Condition, lineage::Lineage, parts::Bookmark};
 use hstream_airbyte::{
     failure::{Failure, Result},
     output,
@@ -26,6 +26,8 @@ const MAX_CHANGES: usize = 8;
 /// The pause after a failed snapshot doubles between these bounds.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LAST_RETRY: Duration = Duration::from_secs(300);
+/// PostgreSQL flushes an asynchronous commit within three times `wal_writer_delay`, which is 200 ms by default.
+const FLUSH_DELAY: Duration = Duration::from_secs(1);
 
 pub struct Captured {
     pub stream: StreamName,
@@ -37,6 +39,8 @@ pub struct Captured {
     pub decoder: Option<Decoder>,
     /// The position at which the log has passed all known migrations.
     pub settles_at: Option<Lsn>,
+    /// The time at which the last of them was seen.
+    altered_at: Instant,
     /// A position at which the table no longer existed. That is a problem if the settings name it.
     pub departure: Option<(Lsn, Option<String>)>,
     /// The reason for the snapshot that is due.
@@ -53,6 +57,7 @@ impl Captured {
             stream: table.stream(),
             follows_from: progress.follows_from(),
             settles_at: Some(Lsn(table.position)),
+            altered_at: table.read_at,
             table,
             progress,
             decoder: None,
@@ -85,6 +90,8 @@ impl Captured {
         let (identity, shape) = (TableIdentity::of(&table, &context.publication), Shape::of(&table));
         if table.signature != self.table.signature {
             (self.settles_at, context.has_unsaved_progress) = (Some(Lsn(table.position)), true);
+            self.altered_at = table.read_at;
+            context.quiet.note_migration();
         }
         self.table = table;
         let before = self.progress.shape.take();
@@ -99,12 +106,14 @@ impl Captured {
             )?;
         } else if let Some(before) = before {
             if self.progress.since.is_some() {
-                let Drift { changes, truncated_by } = Drift::of(&before, &self.table, &mut context.lookup)?;
+                let Drift { changes, truncated_by } =
+                    Drift::of(&before, &self.table, &mut self.progress.lineage, &mut context.lookup)?;
                 if truncated_by.is_some() && truncated_by != self.truncated_by {
                     self.progress.awaited_truncation = truncated_by;
                 }
                 self.mark_stale(changes, context)?;
             }
+            self.progress.added_columns.extend(before.last_column + 1..=self.table.last_column);
             let former = before.columns.into_iter().map(|column| (column.id, column.name));
             let is_gone =
                 |(id, name): &(u32, String)| self.table.column(*id).is_none_or(|now| now.name != *name);
@@ -141,6 +150,39 @@ impl Captured {
         self.report(context)
     }
 
+    /// Reports a partition that the log names and the catalog lacks. It may have existed only between two reviews.
+    pub fn check_partition(&mut self, oid: u32, name: &str, context: &mut Context<'_>) -> Result<()> {
+        if !self.progress.changes.is_empty() || self.table.parts.iter().any(|part| part.oid == oid) {
+            return Ok(());
+        }
+        let change = format!("the partition {name} of {} was dropped or detached", self.table.sql_name);
+        if self.bookmark().is_some() {
+            self.interrupt(change, context)
+        } else {
+            self.mark_stale(vec![change], context)
+        }
+    }
+
+    /// Call it after a record without its large values. If a migration has kept the source from reading them, no later
+    /// record has them.
+    pub fn check_lost_values(&mut self, context: &mut Context<'_>) -> Result<()> {
+        if !context.config.policy.follows_in_place || !self.progress.changes.is_empty() {
+            return Ok(());
+        }
+        let Some(now) = context.describe(&[self.table.oid])?.pop() else { return Ok(()) };
+        let mut fields = self.decoder.iter().flat_map(|decoder| &decoder.layout.fields);
+        if fields.all(|field| now.columns.iter().any(|column| column.name == field.name)) {
+            return Ok(());
+        }
+        self.mark_stale(
+            vec![format!(
+                "a row of {} with large values got a new key just before a migration",
+                now.sql_name
+            )],
+            context,
+        )
+    }
+
     /// Stops emitting changes, because only a snapshot can continue the table.
     pub fn interrupt(&mut self, cause: String, context: &mut Context<'_>) -> Result<()> {
         output::log("WARN", &format!("{cause}; reading it again"))?;
@@ -157,6 +199,7 @@ impl Captured {
     /// Makes a whole snapshot due.
     pub fn unfollow(&mut self) {
         (self.progress.since, self.progress.unfinished, self.follows_from) = (None, None, None);
+        self.progress.lineage = Lineage::default();
     }
 
     /// Returns the place at which an unfinished snapshot continues.
@@ -195,10 +238,22 @@ impl Captured {
         self.progress.awaited_truncation.take_if(|awaited| *awaited == transaction);
     }
 
-    /// Declares the current columns. Call it when the log has reached `settles_at`.
+    /// Returns whether the log has just passed all known migrations. With asynchronous commits, changes with the old
+    /// columns can follow `settles_at`, and would cost a snapshot.
+    pub fn can_settle(&self, position: Lsn, context: &Context<'_>) -> bool {
+        self.settles_at.is_some_and(|at| at <= position)
+            && (!context.config.policy.follows_in_place
+                || position.0 >= self.table.unflushed_end
+                || self.altered_at.elapsed() >= FLUSH_DELAY)
+    }
+
+    /// Declares the current columns.
     pub fn settle(&mut self, context: &mut Context<'_>) -> Result<()> {
         self.settles_at = None;
         self.progress.former_columns.clear();
+        self.progress.added_columns.clear();
+        // The next change must have the declared columns.
+        self.decoder.take_if(|_| context.config.policy.follows_in_place);
         if self.progress.awaited_truncation.take().is_some() {
             let change = format!("the partitions of {} were truncated or rewritten", self.table.sql_name);
             self.mark_stale(vec![change], context)?;
@@ -207,7 +262,7 @@ impl Captured {
     }
 
     pub fn declare(&self, context: &mut Context<'_>) -> Result<()> {
-        let layout = Layout::of(&self.table, &mut context.lookup)?;
+        let layout = Layout::of(&self.table, &self.progress.lineage, &mut context.lookup)?;
         layout.map_or(Ok(()), |layout| layout.declare(&mut context.emitter))
     }
 

@@ -41,6 +41,9 @@ pub struct Changes {
     /// PostgreSQL describes a table before its first change, and again after each migration. The table may be captured
     /// later.
     relations: BTreeMap<u32, Vec<ColumnInfo>>,
+    /// The id and the name of the relation that was just described. For the first change of a partition, that is the
+    /// partition, while the change has the id of its table.
+    described: Option<(u32, String)>,
     transaction: Option<Transaction>,
     /// Every row of the transaction takes two ordinals, whether or not it is captured.
     ordinal: u64,
@@ -64,7 +67,7 @@ impl Changes {
                 );
             }
             (Message::Commit { .. }, Some(_)) => {
-                self.transaction = None;
+                (self.transaction, self.described) = (None, None);
                 context.emitter.commit();
             }
             (Message::Insert { relation_id, tuple }, Some(open)) => {
@@ -83,6 +86,7 @@ impl Changes {
                 self.change(*relation_id, change, open, roster, context)?;
             }
             (Message::Truncate { relation_ids, .. }, Some(open)) => {
+                self.described = None;
                 for &oid in relation_ids {
                     self.ordinal += 1;
                     if let Some(captured) = roster.get(oid).filter(|found| found.follows(open.commit)) {
@@ -93,7 +97,8 @@ impl Changes {
                     }
                 }
             }
-            (Message::Relation { relation_id, columns, .. }, Some(_)) => {
+            (Message::Relation { relation_id, namespace, relation_name, columns, .. }, Some(_)) => {
+                self.described = Some((*relation_id, format!("{namespace}.{relation_name}")));
                 self.relations.insert(*relation_id, columns.clone());
                 if let Some(captured) = roster.get(*relation_id) {
                     captured.decoder = None;
@@ -118,11 +123,15 @@ impl Changes {
         context: &mut Context<'_>,
     ) -> Result<()> {
         self.ordinal += 2;
+        let described = self.described.take();
         let Some(captured) = roster.get(oid).filter(|found| found.follows(open.commit)) else {
             return Ok(());
         };
         if captured.decoder.is_none() {
             captured.refresh(open.id, context)?;
+            if let Some((partition, name)) = described {
+                captured.check_partition(partition, &name, context)?;
+            }
             if !captured.follows(open.commit) {
                 return Ok(());
             }
@@ -131,10 +140,10 @@ impl Changes {
         }
         match &captured.decoder {
             Some(decoder) if change.is_identified(decoder) => {
-                change.emit(captured, decoder, open.id, self.ordinal, context)?;
+                let is_complete = change.emit(captured, decoder, open.id, self.ordinal, context)?;
                 context.has_unsaved_progress |=
                     decoder.layout.note_inexact(&mut captured.progress.inexact_columns);
-                Ok(())
+                if is_complete { Ok(()) } else { captured.check_lost_values(context) }
             }
             _ => {
                 let cause = format!(
@@ -164,7 +173,7 @@ impl<'a> Change<'a> {
         layout.key.iter().all(has_key) && self.new.is_none_or(|new| new.columns.len() == *width)
     }
 
-    /// A deletion gets the ordinal before `ordinal`.
+    /// A deletion gets the ordinal before `ordinal`. Returns false if a new key lacks its large values.
     fn emit(
         self,
         captured: &Captured,
@@ -172,7 +181,7 @@ impl<'a> Change<'a> {
         transaction: u32,
         ordinal: u64,
         context: &mut Context<'_>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let (Decoder { layout, places, .. }, Context { emitter, lookup, .. }) = (decoder, context);
         let before = |index: usize| cell(self.old, places[index]);
         let after = |index: usize| self.after(places[index]);
@@ -183,19 +192,19 @@ impl<'a> Change<'a> {
             layout.delete(emitter, ordinal - 1, old.take(), before)?;
         }
         if self.new.is_none() {
-            return Ok(());
+            return Ok(true);
         }
         let operation = if leaves_key { Operation::Insert(ordinal) } else { (self.operation)(ordinal) };
         let (table, is_unfinished) = (&captured.table, captured.bookmark().is_some());
         // A row can also enter a row filter with an update, which then arrives as an insert with omitted values.
         let may_be_new = leaves_key || is_unfinished || (self.old.is_none() && table.filter.is_some());
         if !may_be_new || (0..layout.fields.len()).all(|index| after(index) != Cell::Unchanged) {
-            return layout.upsert(emitter, operation, old, after);
+            return layout.upsert(emitter, operation, old, after).map(|()| true);
         }
         let Some(values) = omitted_values(lookup, table, layout, after, transaction)? else {
             if is_unfinished {
                 // A later change removes this key, or a migration restarts the snapshot.
-                return Ok(());
+                return Ok(true);
             }
             let name = &table.sql_name;
             let warning = format!(
@@ -203,12 +212,13 @@ impl<'a> Change<'a> {
                  ALTER TABLE {name} REPLICA IDENTITY FULL prevents this, but must not be used with a virtual column or a column list"
             );
             output::log("WARN", &warning)?;
-            return layout.upsert(emitter, operation, old, after);
+            return layout.upsert(emitter, operation, old, after).map(|()| false);
         };
         layout.upsert(emitter, operation, old, |index| match values.get(&index) {
             Some(value) => value.as_ref().map_or(Cell::Null, |value| Cell::Text(value.as_bytes())),
             None => after(index),
-        })
+        })?;
+        Ok(true)
     }
 }
 

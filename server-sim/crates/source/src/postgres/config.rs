@@ -86,6 +86,7 @@ pub fn spec() -> Value {
 
 impl Config {
     pub fn of(settings: &Settings, permissions: &Permissions) -> Result<Config> {
+        let settings = &policy::with_purpose(settings)?;
         let server = Server::of(settings, permissions, "the PostgreSQL server")?;
         let schema = names::schema(server.schema.as_deref())?;
         let selection = Selection::of(settings, &schema[1])?;

@@ -1,7 +1,7 @@
 //! The parts of a `read` that all tables share.
 
 use super::{config::Config, lookup::Lookup, publication::Publication, table::Table};
-use crate::emitter::Emitter;
+use crate::{emitter::Emitter, quiet::QuietPeriod, warnings::Warnings};
 use hstream_airbyte::failure::Result;
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ pub struct Context<'a> {
     pub has_second_connection: bool,
     /// Whether the progress of a table has changed since the last state.
     pub has_unsaved_progress: bool,
-    /// The columns that the status names for their inexact values.
-    pub warned_columns: Vec<String>,
+    pub quiet: QuietPeriod,
+    pub warnings: Warnings,
 }
 
 impl Context<'_> {

@@ -1,11 +1,13 @@
 //! Finds the migrations that have changed a table's rows without a trace in the log. A doubt counts as a change.
 
 use super::{
+    fill,
     lookup::Lookup,
     probe::Probe,
     shape::{ColumnShape, LeafShape, Shape},
     table::{Column, Part, Table},
 };
+use crate::lineage::Lineage;
 use hstream_airbyte::failure::Result;
 use std::collections::BTreeMap;
 
@@ -20,6 +22,7 @@ pub struct Drift {
 struct Comparison<'a, 'b> {
     before: &'a Shape,
     table: &'a Table,
+    lineage: &'a mut Lineage,
     lookup: &'a mut Lookup<'b>,
     probe: Probe<'a>,
     /// The leaves that have a new file.
@@ -30,13 +33,31 @@ struct Comparison<'a, 'b> {
 }
 
 impl Drift {
-    /// It asks the database nothing if the table is unchanged.
-    pub fn of(before: &Shape, table: &Table, lookup: &mut Lookup<'_>) -> Result<Drift> {
-        let (probe, drift) = (Probe::new(table), Drift::default());
-        let mut comparison =
-            Comparison { before, table, lookup, probe, moved: Vec::new(), renewed: Vec::new(), drift };
+    /// It asks the database nothing if the table is unchanged. The migrations that copies follow in place go to
+    /// `lineage`.
+    pub fn of(
+        before: &Shape,
+        table: &Table,
+        lineage: &mut Lineage,
+        lookup: &mut Lookup<'_>,
+    ) -> Result<Drift> {
+        let (probe, drift) = (Probe::new(table, lookup.config.policy), Drift::default());
+        let mut comparison = Comparison {
+            before,
+            table,
+            lineage,
+            lookup,
+            probe,
+            moved: Vec::new(),
+            renewed: Vec::new(),
+            drift,
+        };
         comparison.compare_leaves()?;
         comparison.compare_columns()?;
+        comparison.examine_new_columns()?;
+        let obstacle =
+            comparison.lineage.obstacle(table.captured_columns().map(|column| (column.id, &*column.name)));
+        comparison.drift.changes.extend(obstacle.map(|cause| format!("in {}, {cause}", table.sql_name)));
         if table.is_partitioned() && comparison.drift.changes.is_empty() {
             comparison.find_truncations()?;
         }
@@ -55,7 +76,7 @@ impl Comparison<'_, '_> {
                 }
                 (Some(leaf), _) if leaf.file != part.file => self.moved.push(part),
                 (None, Some(by))
-                    if !self.probe.is_written_after(self.lookup.client()?, part, by, None)? =>
+                    if !self.probe.is_written_after_attachment(self.lookup.client()?, part, by)? =>
                 {
                     self.note_partition(&part.sql_name, "was attached with its rows");
                 }
@@ -80,10 +101,16 @@ impl Comparison<'_, '_> {
         for part in &self.renewed {
             is_rewritten = is_rewritten || !self.probe.is_empty(self.lookup.client()?, part)?;
         }
+        let in_place = self.lookup.config.policy.follows_in_place;
         for old in &self.before.columns {
-            let change = match self.table.column(old.id) {
+            let new = self.table.column(old.id);
+            if in_place && new.is_none_or(|new| new.name != old.name) {
+                self.lineage.retire(old.id, &old.name);
+            }
+            let change = match new {
+                None if in_place => continue,
                 None => "was dropped",
-                Some(new) if new.name != old.name => &format!("was renamed to {:?}", new.name),
+                Some(new) if !in_place && new.name != old.name => &format!("was renamed to {:?}", new.name),
                 Some(new) if !new.is_captured => "is no longer captured",
                 Some(new) if is_rewritten && new.version() != old.version => {
                     "was altered, and its values were rewritten"
@@ -96,9 +123,18 @@ impl Comparison<'_, '_> {
             };
             self.note_column(&old.name, change);
         }
+        Ok(())
+    }
+
+    fn examine_new_columns(&mut self) -> Result<()> {
+        let in_place = self.lookup.config.policy.follows_in_place;
         for new in self.table.captured_columns() {
             if new.id > self.before.last_column {
-                if self.has_filled_rows(new)? {
+                // The log cannot tell the two apart if they had the same name.
+                if in_place && (self.before.last_column + 1..new.id).any(|id| self.table.column(id).is_none())
+                {
+                    self.note_column(&new.name, "may have replaced a column that existed only briefly");
+                } else if self.has_filled_rows(new)? && !(in_place && self.add_fill(new)?) {
                     self.note_column(&new.name, "was added with values for the existing rows");
                 }
             } else if self.before.columns.iter().all(|old| old.id != new.id) {
@@ -108,18 +144,19 @@ impl Comparison<'_, '_> {
         Ok(())
     }
 
+    /// Returns whether copies can fill the column themselves.
+    fn add_fill(&mut self, column: &Column) -> Result<bool> {
+        let fill = fill::of(self.table, column, &self.before.leaves, self.lookup)?;
+        Ok(fill.is_some_and(|json| self.lineage.add_fill(column.id, json)))
+    }
+
     /// PostgreSQL keeps a constant default for old rows in the catalog, until the table gets a new file.
     fn has_filled_rows(&mut self, column: &Column) -> Result<bool> {
         let mut is_filled = column.fills_old_rows;
         for part in &self.moved {
             is_filled = is_filled
                 || column.default_oid.is_some()
-                || !self.probe.is_written_after(
-                    self.lookup.client()?,
-                    part,
-                    column.altered_by,
-                    Some(&column.name),
-                )?;
+                || !self.probe.is_written_after_column(self.lookup.client()?, part, column)?;
         }
         Ok(is_filled)
     }

@@ -13,6 +13,9 @@ use hstream_airbyte::failure::{Failure, Result};
 use postgres::Client;
 use postgres_protocol::escape::escape_identifier;
 
+/// The subject of [`generated_warning`].
+pub const GENERATED: &str = "generated columns";
+
 #[derive(Debug)]
 pub struct Inspection {
     pub tables: Vec<Table>,
@@ -178,28 +181,23 @@ impl Inspection {
         warnings
     }
 
-    /// Names the generated columns that records lack although `omit_columns` does not list them.
-    pub fn generated_warning(&self, config: &Config) -> Option<String> {
-        let names = self.tables.iter().flat_map(|table| {
-            let lacking = table.columns.iter().filter(|column| {
-                column.generation.is_some()
-                    && !column.is_captured
-                    && !config.selection.omits(&table.schema, &table.name, &column.name)
-            });
-            lacking.map(|column| format!("{}.{}", table.sql_name, column.name))
-        });
-        let names = names.reduce(|list, name| list + ", " + &name)?;
-        Some(format!(
-            "records lack these generated columns, so compute them in the copies, or list them in \"omit_columns\": {names}"
-        ))
-    }
-
     /// Describes the tables whose writes the publication blocks now.
     pub fn refusals(&self) -> Vec<String> {
         let Some(publication) = &self.publication else { return Vec::new() };
         let published = self.tables.iter().filter(|table| publication.includes(table));
         published.filter_map(|table| Some(Refusal::of(table, Some(publication))?.message(true))).collect()
     }
+}
+
+/// Names the [missing columns](Table::missing_columns).
+pub fn generated_warning<'a>(tables: impl Iterator<Item = &'a Table>, config: &Config) -> Option<String> {
+    let names = tables.flat_map(|table| {
+        table.missing_columns(config).into_iter().map(|name| format!("{}.{name}", table.sql_name))
+    });
+    let names = names.reduce(|list, name| list + ", " + &name)?;
+    Some(format!(
+        "records lack these generated columns, so compute them in the copies, or list them in \"omit_columns\": {names}"
+    ))
 }
 
 /// Fails with all problems in one message, if there are any.

@@ -2,6 +2,7 @@
 
 use super::{
     column_type::{ColumnType, SqlType},
+    config::Config,
     lookup::Lookup,
     table::{Column, Table},
     value,
@@ -11,6 +12,7 @@ use crate::{
     declaration::{Declaration, DeclaredColumn},
     emitter::{Emitter, OldRow, Operation, RecordPrefix},
     json,
+    lineage::Lineage,
 };
 use hstream_airbyte::failure::{Failure, Result};
 use serde_json::Value;
@@ -44,6 +46,7 @@ impl Field {
             base_type,
             not_null,
             id,
+            comparison: None,
         };
         let mut label = Vec::new();
         json::string(&mut label, name);
@@ -68,29 +71,37 @@ pub struct Layout {
 
 impl Layout {
     /// Returns `None` if a column of the key is missing.
-    pub fn new(table: &Table, fields: Vec<Field>) -> Option<Layout> {
+    pub fn new(table: &Table, fields: Vec<Field>, lineage: &Lineage, config: &Config) -> Option<Layout> {
         let position = |name: &String| fields.iter().position(|field| field.name == *name);
         let (key, stream) =
             (table.key()?.columns.iter().map(position).collect::<Option<_>>()?, table.stream());
+        let column = |Field { declared, .. }: &Field| DeclaredColumn {
+            comparison: declared.id.and_then(|id| table.comparison(id)),
+            ..declared.clone()
+        };
         let declaration = Declaration {
             stream: &stream,
-            columns: fields.iter().map(|field| field.declared.clone()).collect(),
+            columns: fields.iter().map(column).collect(),
             key: table.key_columns(),
             system: "postgresql",
             table_id: Some(table.oid.to_string()),
             foreign_keys: &table.foreign_keys,
+            missing_columns: table.missing_columns(config),
+            lineage,
+            policy: config.policy,
         };
         let (entry, prefix) = (declaration.entry(), RecordPrefix::new(&stream));
         Some(Layout { entry, prefix, fields, key, stream, inexact: RefCell::default() })
     }
 
     /// The same with the columns that the catalog has.
-    pub fn of(table: &Table, lookup: &mut Lookup<'_>) -> Result<Option<Layout>> {
+    pub fn of(table: &Table, lineage: &Lineage, lookup: &mut Lookup<'_>) -> Result<Option<Layout>> {
         let field = |column: &Column| {
             let sql_type = lookup.sql_type(column.type_oid, column.type_modifier)?;
             Ok(Field::new(&column.name, sql_type, Some(column.id), column.not_null))
         };
-        Ok(Layout::new(table, table.captured_columns().map(field).collect::<Result<_>>()?))
+        let fields = table.captured_columns().map(field).collect::<Result<_>>()?;
+        Ok(Layout::new(table, fields, lineage, lookup.config))
     }
 
     /// Adds the columns that have had an inexact value to `names`. Returns whether one is new there.

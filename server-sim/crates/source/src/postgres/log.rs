@@ -13,7 +13,7 @@ use super::{
     watch::Watch,
     wire::Connection,
 };
-use crate::confirmations;
+use crate::{confirmations, order};
 use bytes::{Buf as _, Bytes};
 use hstream_airbyte::failure::{Failure, Result};
 use pg_walstream::{LogicalReplicationMessage as Message, LogicalReplicationParser, Lsn};
@@ -218,12 +218,22 @@ impl Follower<'_> {
         if self.preparation.is_some() {
             return Ok(());
         }
+        if self.roster.due(&self.context).next().is_none() {
+            return self.context.quiet.clear();
+        }
+        let quiet_end = self.context.quiet.end();
+        let is_quiet = quiet_end.is_none_or(|end| end <= Instant::now());
         // A run that ends by itself must not succeed with a snapshot left.
         let due = self
             .roster
             .due(&self.context)
-            .filter(|captured| captured.is_ready_for_snapshot() || !confirmations::are_sent());
-        let due: Vec<_> = due.collect();
+            .filter(|captured| (is_quiet && captured.is_ready_for_snapshot()) || !confirmations::are_sent());
+        let mut due: Vec<_> = due.collect();
+        if quiet_end.is_some() {
+            // Otherwise a table that is often locked would keep the others from ever finishing.
+            due = order::parents_first(due, |captured| captured.table.with_parents());
+            due.truncate(1);
+        }
         let Some(first) = due.first() else { return Ok(()) };
         if !self.context.has_second_connection {
             let cause =

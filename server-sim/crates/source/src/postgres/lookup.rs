@@ -26,7 +26,7 @@ const NO_MODIFIER: i32 = -1;
 
 /// It connects when it is first needed.
 pub struct Lookup<'a> {
-    config: &'a Config,
+    pub config: &'a Config,
     client: Option<Client>,
     types: HashMap<(u32, i32), SqlType>,
     /// The last transaction that is known to be visible.

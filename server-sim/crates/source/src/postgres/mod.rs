@@ -13,10 +13,12 @@ mod continuity;
 mod copy_row;
 mod drift;
 mod feedback;
+mod fill;
 mod inspection;
 mod key_order;
 mod layout;
 mod listing;
+mod locks;
 mod log;
 mod lookup;
 mod names;
@@ -43,6 +45,7 @@ mod wire;
 
 use crate::{
     catalog::StreamName,
+    lineage::Lineage,
     source::{Source, Status},
     state::State,
 };
@@ -88,7 +91,7 @@ impl Source for Postgres {
         let mut streams = Vec::new();
         let mut problems: Vec<_> = found.unresolved.iter().map(|(_, problem)| problem.clone()).collect();
         for table in &found.tables {
-            match Layout::of(table, &mut lookup)? {
+            match Layout::of(table, &Lineage::default(), &mut lookup)? {
                 Some(layout) => streams.push(layout.entry),
                 None => problems.extend(found.identity_problems(table, config)),
             }

@@ -40,13 +40,13 @@ impl Preparation {
     pub fn start(config: &Config, requests: Vec<Request>) -> Result<Preparation> {
         const DOING: &str = "prepare a snapshot";
         let mut connection = session::replication(config)?;
-        let process = slot::cell(&connection.query("SELECT pg_backend_pid()", DOING)?, 0, DOING)?;
-        let (name, wanted) = (config.snapshot_slot_name(), requests.clone());
+        let process = session::process(&mut connection)?;
+        let (config, wanted) = (config.clone(), requests.clone());
         let open = move || {
-            let position = slot::create(&mut connection, &name, Purpose::Snapshot)?;
+            let position = slot::create(&mut connection, &config.snapshot_slot_name(), Purpose::Snapshot)?;
             // The other tables stand still from here on.
             connection.query("SET lock_timeout = '3s'", DOING)?;
-            let snapshot = Snapshot::open(&mut connection, position, wanted)?;
+            let snapshot = Snapshot::open(&mut connection, position, wanted, &config)?;
             Ok((connection, snapshot))
         };
         let (sender, answer) = sync_channel(1);

@@ -2,7 +2,7 @@
 
 use super::{
     config::Config,
-    inspection::{Inspection, refuse},
+    inspection::{GENERATED, Inspection, generated_warning, refuse},
     publication::Publication,
     session,
     slot::Slot,
@@ -82,7 +82,9 @@ pub fn check(client: &mut Client, config: &Config) -> Result<()> {
     }
     refuse(problems)?;
     let mut warnings = [found.refusals(), found.setting_warnings(config)].concat();
-    warnings.extend(found.generated_warning(config));
+    if let Some(warning) = generated_warning(found.tables.iter(), config) {
+        output::warn(GENERATED, &warning)?;
+    }
     warnings.extend(
         found.skipped.iter().map(|(stream, problem)| format!("{stream} is skipped, because {problem}")),
     );

@@ -1,6 +1,7 @@
 //! Reads rows where the catalog cannot tell a harmless statement from one that has changed values.
 
-use super::table::{Part, Table};
+use super::table::{Column, Part, Table};
+use crate::policy::Policy;
 use hstream_airbyte::{failure::Result, postgres::error::ErrorContext as _};
 use postgres::{Client, SimpleQueryMessage};
 use postgres_protocol::escape::escape_identifier;
@@ -8,16 +9,24 @@ use std::time::{Duration, Instant};
 
 /// The time for all questions about one table. The other tables wait meanwhile.
 const BUDGET: Duration = Duration::from_secs(5);
+/// The time for one question if the source gives way. A migration waits for its lock meanwhile.
+const BRIEF_LIMIT: Duration = Duration::from_secs(1);
 
 /// Each method returns true only if that is certain, and false after a timeout or without the right to read.
 pub struct Probe<'a> {
     table: &'a Table,
     deadline: Instant,
+    /// The time for one question.
+    limit: Duration,
 }
 
 impl<'a> Probe<'a> {
-    pub fn new(table: &'a Table) -> Probe<'a> {
-        Probe { table, deadline: Instant::now() + BUDGET }
+    pub fn new(table: &'a Table, policy: Policy) -> Probe<'a> {
+        Probe {
+            table,
+            deadline: Instant::now() + BUDGET,
+            limit: if policy.gives_way { BRIEF_LIMIT } else { BUDGET },
+        }
     }
 
     /// `VACUUM FULL` and `CLUSTER` keep the transaction id of each row. `ALTER TABLE` and `TRUNCATE` leave no old one.
@@ -28,18 +37,40 @@ impl<'a> Probe<'a> {
         )
     }
 
-    /// Returns whether all rows were written after `transaction`. With `column`, rows with NULL there do not count.
-    pub fn is_written_after(
+    /// Returns whether all rows with a value in the column were written after its last alteration.
+    pub fn is_written_after_column(&self, client: &mut Client, part: &Part, column: &Column) -> Result<bool> {
+        let has_value = format!("num_nonnulls({}) > 0", escape_identifier(&column.name));
+        self.is_written_after(client, part, column.altered_by, &has_value)
+    }
+
+    /// Returns whether all rows were written after `transaction` attached the partition, also by its later statements.
+    ///
+    /// `cmin` numbers the statements, but an attempt to delete the row overwrites it.
+    pub fn is_written_after_attachment(
         &self,
         client: &mut Client,
         part: &Part,
         transaction: u32,
-        column: Option<&str>,
     ) -> Result<bool> {
-        let mut condition = format!("age(xmin) NOT BETWEEN 0 AND age('{transaction}'::xid) - 1");
-        if let Some(column) = column {
-            condition += &format!(" AND num_nonnulls({}) > 0", escape_identifier(column));
-        }
+        let may_be_earlier = format!(
+            "(xmin = '{transaction}' AND xmax = '0' AND cmin::text::int8 > (
+                SELECT max(i.cmin::text::int8) FROM pg_inherits i
+                WHERE i.xmin = '{transaction}' AND i.inhrelid IN (SELECT pg_partition_ancestors({}::oid))
+             )) IS NOT TRUE",
+            part.oid
+        );
+        self.is_written_after(client, part, transaction, &may_be_earlier)
+    }
+
+    /// Only the rows that pass `filter` count.
+    fn is_written_after(
+        &self,
+        client: &mut Client,
+        part: &Part,
+        transaction: u32,
+        filter: &str,
+    ) -> Result<bool> {
+        let condition = format!("age(xmin) NOT BETWEEN 0 AND age('{transaction}'::xid) - 1 AND {filter}");
         Ok(self.is_empty(client, part)?
             || self.holds(client, &format!("NOT {}", self.exists(part, &condition)))?)
     }
@@ -66,7 +97,7 @@ impl<'a> Probe<'a> {
     }
 
     fn holds(&self, client: &mut Client, condition: &str) -> Result<bool> {
-        let millis = self.deadline.saturating_duration_since(Instant::now()).as_millis();
+        let millis = self.deadline.saturating_duration_since(Instant::now()).min(self.limit).as_millis();
         if millis == 0 {
             return Ok(false);
         }

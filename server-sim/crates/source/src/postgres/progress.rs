@@ -1,7 +1,7 @@
 //! The saved state: a position in the log, and the snapshot of each table.
 
 use super::{publication::Publication, shape::Shape, table::Table};
-use crate::{catalog::StreamName, parts::Bookmark, state::State};
+use crate::{catalog::StreamName, lineage::Lineage, parts::Bookmark, state::State};
 use hstream_airbyte::failure::{Failure, Result};
 use pg_walstream::Lsn;
 use serde::{Deserialize, Serialize};
@@ -50,6 +50,11 @@ pub struct TableProgress {
     /// The ids and names of renamed and dropped columns, until the log has passed their migration.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_columns: Vec<(u32, String)>,
+    /// The ids of new columns, for the same time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub added_columns: Vec<u32>,
+    #[serde(default, skip_serializing_if = "Lineage::is_empty")]
+    pub lineage: Lineage,
     /// A transaction that has emptied all partitions, until the log shows its `TRUNCATE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaited_truncation: Option<u32>,
@@ -80,7 +85,7 @@ impl TableProgress {
 /// If any of this changes, the log no longer continues the table's earlier records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableIdentity {
-    oid: u32,
+    pub oid: u32,
     key: Vec<String>,
     is_published: bool,
     publication_entry: Option<u32>,

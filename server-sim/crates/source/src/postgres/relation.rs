@@ -39,12 +39,14 @@ impl Decoder {
                 && !config.selection.omits(&table.schema, &table.name, &column.name)
         };
         let mut places: Vec<usize> = (0..logged.len()).filter(|&place| is_wanted(&logged[place])).collect();
+        let (progress, in_place) = (&captured.progress, config.policy.follows_in_place);
+        let was_captured =
+            |column: &ColumnInfo| progress.former_columns.iter().any(|(_, name)| **name == *column.name);
         // A migration that was undone leaves no trace in the catalog.
-        let gone = places
-            .iter()
-            .map(|&place| &logged[place])
-            .filter(|column| current(column).is_none() && captured.progress.changes.is_empty());
-        let changes = gone
+        let gone = places.iter().map(|&place| &logged[place]).filter(|column| {
+            current(column).is_none() && progress.changes.is_empty() && !(in_place && was_captured(column))
+        });
+        let mut changes: Vec<String> = gone
             .map(|column| {
                 format!("the column {:?} of {} was dropped or renamed", column.name, table.sql_name)
             })
@@ -55,21 +57,30 @@ impl Decoder {
             .omitted
             .may_hide_in(table.oid, &Vec::from_iter(logged.iter().map(|column| &*column.name)))
         {
-            let was_captured = |column: &ColumnInfo| {
-                captured.progress.former_columns.iter().any(|(_, name)| **name == *column.name)
-            };
             places.retain(|&place| current(&logged[place]).is_some() || was_captured(&logged[place]));
         }
         let names: Vec<&str> = places.iter().map(|&place| &*logged[place].name).collect();
-        let mut fields = Vec::new();
-        for (&place, id) in places.iter().zip(column_ids(&names, table, &captured.progress.former_columns)) {
+        let (mut fields, ids) = (Vec::new(), column_ids(&names, table, &progress.former_columns));
+        let mut is_doubtful = in_place && !are_certain(&ids, table, &progress.added_columns);
+        for (&place, id) in places.iter().zip(ids) {
             let column = &logged[place];
             let kind = context.lookup.logged_type(column.type_id, column.type_modifier, transaction)?;
-            let not_null = id.and_then(|id| table.column(id)).is_some_and(|now| now.not_null);
-            fields.push(Field::new(&column.name, kind, id, not_null));
+            let now = id.and_then(|id| table.column(id));
+            if let Some(now) = now.filter(|_| in_place) {
+                is_doubtful |= !context.lookup.have_same_form(column.type_id, now.type_oid)?;
+            }
+            fields.push(Field::new(&column.name, kind, id, now.is_some_and(|now| now.not_null)));
+        }
+        if is_doubtful && changes.is_empty() && progress.changes.is_empty() {
+            changes.push(format!(
+                "{} was written between migrations that the source has not seen apart",
+                table.sql_name
+            ));
         }
         let is_identified = |layout: &Layout| layout.key.iter().all(|&index| logged[places[index]].is_key());
-        let Some(layout) = Layout::new(table, fields).filter(is_identified) else { return Ok(None) };
+        let Some(layout) = Layout::new(table, fields, &progress.lineage, config).filter(is_identified) else {
+            return Ok(None);
+        };
         let has_old_rows = config.policy.has_old_rows && table.part_without_old_rows().is_none();
         captured.mark_stale(changes, context)?;
         layout.declare(&mut context.emitter)?;
@@ -88,4 +99,11 @@ fn column_ids(names: &[&str], table: &Table, former: &[(u32, String)]) -> Vec<Op
         Some(last)
     };
     names.iter().map(id).collect()
+}
+
+/// Returns whether each logged column has an id, and the log lacks only columns that were `added` after all of them.
+fn are_certain(ids: &[Option<u32>], table: &Table, added: &[u32]) -> bool {
+    let is_later = |id: u32| added.contains(&id) && ids.last().is_some_and(|last| *last < Some(id));
+    !ids.contains(&None)
+        && table.captured_columns().all(|column| ids.contains(&Some(column.id)) || is_later(column.id))
 }

@@ -3,17 +3,19 @@
 use super::{
     captured::Captured,
     context::Context,
+    inspection::{GENERATED, generated_warning},
     names,
     prerequisites::naming_the_option,
     progress::{LsnText, Position, TableIdentity, TableProgress},
     survey::Survey,
     table::Table,
 };
-use crate::{catalog::StreamName, condition::Condition, state::State};
-use hstream_airbyte::{
-    failure::{Failure, Result},
-    output,
+use crate::{
+    catalog::StreamName,
+    condition::{self, Condition},
+    state::State,
 };
+use hstream_airbyte::failure::{Failure, Result};
 use pg_walstream::Lsn;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,30 +70,23 @@ impl Roster {
         context.has_unsaved_progress = false;
         let mut state = State { shared: json!(position), streams };
         context.config.selection.omitted.save(&mut state);
-        self.report_inexact_values(context)?;
+        context.warnings.set("inexact values", self.inexact_warning())?;
+        let tables = self.tables.iter().map(|captured| &captured.table);
+        context.warnings.set(GENERATED, generated_warning(tables, context.config))?;
         context.emitter.state(&state)
     }
 
     /// One warning covers all tables, because a status has room for only a few.
-    fn report_inexact_values(&self, context: &mut Context<'_>) -> Result<()> {
-        const SUBJECT: &str = "inexact values";
+    fn inexact_warning(&self) -> Option<String> {
         let mut columns = Vec::new();
         for Captured { stream, progress, .. } in &self.tables {
             columns.extend(progress.inexact_columns.iter().map(|name| format!("{stream}.{name}")));
         }
-        if columns == context.warned_columns {
-            return Ok(());
-        }
-        let names = columns.join(", ");
-        context.warned_columns = columns;
-        if names.is_empty() {
-            return output::resolved(SUBJECT, "no column has values that arrive changed in copies");
-        }
-        let message = format!(
+        let names = columns.into_iter().reduce(|list, name| list + ", " + &name)?;
+        Some(format!(
             "copies get NULL for the JSON value null, and arrays without their lower bounds; if that matters, change \
              such values in these columns and reset their tables: {names}"
-        );
-        output::warn(SUBJECT, &message)
+        ))
     }
 
     /// Adds, reviews and removes tables. Returns false, and does nothing, if a table was described after the survey
@@ -155,8 +150,9 @@ impl Roster {
         let config = context.config;
         let is_matched =
             |stream: &StreamName| config.selection.includes(names::schema_of(stream), &stream.name);
-        for stream in inactive.into_keys().chain(announced).filter(is_matched) {
-            context.emitter.condition(&stream, Condition::Dropped, &absence(&stream))?;
+        announced.extend(inactive.keys().cloned());
+        for stream in announced.into_iter().filter(is_matched) {
+            report_absence(&stream, inactive.get(&stream).map(|saved| saved.identity.oid), context)?;
         }
         self.index();
         Ok(true)
@@ -167,16 +163,20 @@ impl Roster {
         let has_left =
             |captured: &Captured| captured.departure.as_ref().is_some_and(|(at, ..)| *at <= position);
         while let Some(place) = self.tables.iter().position(has_left) {
-            let Captured { stream, departure, .. } = self.tables.remove(place);
+            let Captured { stream, departure, table, .. } = self.tables.remove(place);
             match departure {
                 Some((_, Some(problem))) => self.fail(stream, &problem, context)?,
-                _ => context.emitter.condition(&stream, Condition::Dropped, &absence(&stream))?,
+                _ => report_absence(&stream, Some(table.oid), context)?,
             }
             context.has_unsaved_progress = true;
             self.index();
         }
-        let mut passed = self.tables.iter_mut().filter(|one| one.settles_at.is_some_and(|at| at <= position));
-        passed.try_for_each(|captured| captured.settle(context))
+        for captured in &mut self.tables {
+            if captured.can_settle(position, context) {
+                captured.settle(context)?;
+            }
+        }
+        Ok(())
     }
 
     fn admit(&mut self, table: Table, saved: Option<TableProgress>, context: &mut Context<'_>) -> Result<()> {
@@ -220,6 +220,10 @@ impl Roster {
     }
 }
 
-fn absence(stream: &StreamName) -> String {
-    format!("the table {stream} was dropped or renamed, or has become a partition")
+fn report_absence(stream: &StreamName, oid: Option<u32>, context: &mut Context<'_>) -> Result<()> {
+    let reason = match context.describe(oid.as_slice())?.pop().map(|table| table.stream()) {
+        Some(new) if new != *stream => condition::renaming(stream, new),
+        _ => format!("the table {stream} was dropped or renamed, or has become a partition"),
+    };
+    context.emitter.condition(stream, Condition::Dropped, &reason)
 }

@@ -1,6 +1,6 @@
 //! Opens connections with the settings that make values independent of the role and the database.
 
-use super::{config::Config, wire};
+use super::{config::Config, slot, wire};
 use hstream_airbyte::{failure::Result, postgres::error::ErrorContext as _};
 use postgres::Client;
 use std::time::Duration;
@@ -41,4 +41,10 @@ pub fn replication(config: &Config) -> Result<wire::Connection> {
     // A scan with a row filter can be silent for long. TCP keepalives detect a dead server sooner.
     connection.set_read_timeout(Duration::from_secs(3600))?;
     Ok(connection)
+}
+
+/// Returns the process of PostgreSQL that serves a connection.
+pub fn process(connection: &mut wire::Connection) -> Result<i32> {
+    const DOING: &str = "identify the session";
+    slot::cell(&connection.query("SELECT pg_backend_pid()", DOING)?, 0, DOING)
 }

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct Shape {
     /// The columns that records have.
     pub columns: Vec<ColumnShape>,
-    /// The greatest id of any column.
+    /// See [`Table::last_column`]. Release 0.8 does not count dropped columns.
     pub last_column: u32,
     /// The table, or its partitions that hold rows.
     pub leaves: Vec<LeafShape>,
@@ -55,7 +55,7 @@ impl Shape {
         });
         Shape {
             columns: columns.collect(),
-            last_column: table.columns.last().map_or(0, |column| column.id),
+            last_column: table.last_column,
             leaves: leaves.collect(),
             horizon: table.horizon,
         }

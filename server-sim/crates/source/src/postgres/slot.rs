@@ -22,6 +22,8 @@ const DESCRIPTION: &str = "
         'has_failover', (to_jsonb(s) ->> 'failover')::bool IS TRUE,
         'holder', active_pid, 'holder_name', (SELECT application_name FROM pg_stat_activity WHERE pid = active_pid),
         'confirmed', coalesce(confirmed_flush_lsn - '0/0', 0), 'spare_bytes', safe_wal_size,
+        'idle_seconds', greatest(0, extract(epoch FROM now() - (to_jsonb(s) ->> 'inactive_since')::timestamptz))::int8,
+        'idle_timeout', (SELECT nullif(setting::int8, 0) FROM pg_settings WHERE name = 'idle_replication_slot_timeout'),
         'retained_bytes', greatest(0, CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
                                            ELSE pg_current_wal_lsn() END - restart_lsn))::text
     FROM pg_replication_slots s WHERE slot_name = $1::text::name";
@@ -42,6 +44,10 @@ pub struct Slot {
     pub retained_bytes: u64,
     /// The WAL that can still be written before the slot exceeds `max_slot_wal_keep_size`.
     pub spare_bytes: Option<i64>,
+    /// The time since a process has last used it.
+    pub idle_seconds: u64,
+    /// The idle seconds after which PostgreSQL 18 invalidates it.
+    pub idle_timeout: Option<u64>,
 }
 
 impl Slot {

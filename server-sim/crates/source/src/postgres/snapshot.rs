@@ -2,21 +2,27 @@
 
 use super::{
     captured::Captured,
+    config::Config,
     context::Context,
     copy_row::CopyRow,
     key_order,
     layout::{Cell, Layout},
+    locks,
     prerequisites::naming_the_option,
     progress::{Position, TableIdentity},
     roster::Roster,
+    session,
     table::Table,
     wire::Connection,
 };
 use crate::{
     condition::Condition,
     emitter::{Operation, Truncation},
+    lineage::Lineage,
+    lookout::Lookout,
     order,
     parts::{Bookmark, Undivided},
+    quiet::GAVE_WAY,
 };
 use hstream_airbyte::{
     failure::{Failure, FailureKind, Result},
@@ -50,23 +56,55 @@ pub struct Snapshot {
     requests: Vec<Request>,
     /// The signatures that the tables had at `position`.
     signatures: Vec<u64>,
+    lookout: Lookout,
 }
 
 impl Snapshot {
     /// Locks the tables against `ALTER TABLE` and `TRUNCATE`.
-    pub fn open(connection: &mut Connection, position: Lsn, requests: Vec<Request>) -> Result<Snapshot> {
-        for Request { row_source, .. } in &requests {
-            let doing = format!("lock {} for its snapshot", row_source.trim_start_matches("ONLY "));
-            connection.query(&format!("SELECT FROM {row_source} LIMIT 0"), &doing)?;
-        }
-        let signatures = Table::signatures(connection, &oids(&requests))?;
-        connection.query("SAVEPOINT locked", "begin the snapshot")?;
-        Ok(Snapshot { position, requests, signatures })
+    pub fn open(
+        connection: &mut Connection,
+        position: Lsn,
+        requests: Vec<Request>,
+        config: &Config,
+    ) -> Result<Snapshot> {
+        let lookout = locks::watch(config, session::process(connection)?);
+        let signatures = match lock(connection, &requests) {
+            Err(_) if lookout.has_given_way() => Vec::new(),
+            signatures => signatures?,
+        };
+        Ok(Snapshot { position, requests, signatures, lookout })
     }
 
     /// Emits the tables and states with the position `saved`, and ends the transaction.
+    ///
+    /// Returns whether it has given way. The connection is then lost, and the unfinished tables stay due.
     pub fn emit(
         self,
+        connection: &mut Connection,
+        roster: &mut Roster,
+        saved: &Position,
+        context: &mut Context<'_>,
+    ) -> Result<bool> {
+        let emitted = match self.lookout.has_given_way() {
+            true => Ok(()),
+            false => self.emit_tables(connection, roster, saved, context),
+        };
+        let has_other_cause = emitted.as_ref().is_err_and(|failure| failure.kind != FailureKind::Transient);
+        if !self.lookout.end() || has_other_cause {
+            return emitted.and_then(|()| context.quiet.clear()).map(|()| false);
+        }
+        for request in &self.requests {
+            if let Some(captured) = roster.get(request.oid).filter(|found| found.progress.since.is_none()) {
+                captured.cause = Some(GAVE_WAY.to_owned());
+                captured.report(context)?;
+            }
+        }
+        context.quiet.begin()?;
+        roster.save(saved, context).map(|()| true)
+    }
+
+    fn emit_tables(
+        &self,
         connection: &mut Connection,
         roster: &mut Roster,
         saved: &Position,
@@ -140,9 +178,19 @@ impl Snapshot {
                 None => captured.defer(),
             }
         }
-        let parents = |table: &Table| table.foreign_keys.iter().map(|key| key.parent.clone()).collect();
-        Ok(order::parents_first(tables, |table| (table.stream(), parents(table))))
+        Ok(order::parents_first(tables, Table::with_parents))
     }
+}
+
+/// Returns the signatures of the tables.
+fn lock(connection: &mut Connection, requests: &[Request]) -> Result<Vec<u64>> {
+    for Request { row_source, .. } in requests {
+        let doing = format!("lock {} for its snapshot", row_source.trim_start_matches("ONLY "));
+        connection.query(&format!("SELECT FROM {row_source} LIMIT 0"), &doing)?;
+    }
+    let signatures = Table::signatures(connection, &oids(requests))?;
+    connection.query("SAVEPOINT locked", "begin the snapshot")?;
+    Ok(signatures)
 }
 
 fn oids(requests: &[Request]) -> Vec<u32> {
@@ -159,7 +207,7 @@ fn copy(
 ) -> Result<(u64, Layout)> {
     let doing = format!("read the rows of {}", table.sql_name);
     let malformed = || Failure::system(format!("cannot {doing}: they do not have the table's columns"));
-    let layout = Layout::of(table, &mut context.lookup)?.ok_or_else(malformed)?;
+    let layout = Layout::of(table, &Lineage::default(), &mut context.lookup)?.ok_or_else(malformed)?;
     let columns: Vec<String> = layout.fields.iter().map(|field| escape_identifier(&field.name)).collect();
     let (stream, filter) = (table.stream(), table.filter.as_deref().unwrap_or("true"));
     let (mut parts, _warning) = match key_order::parts(table, context) {

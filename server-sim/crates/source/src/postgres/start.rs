@@ -20,6 +20,8 @@ use super::{
 use crate::{
     catalog::StreamName,
     emitter::{self, Emitter},
+    quiet::QuietPeriod,
+    warnings::Warnings,
 };
 use hstream_airbyte::{
     failure::{Failure, Result},
@@ -109,7 +111,8 @@ pub fn start<'a>(
             publication,
             has_second_connection: emitter::has_transactions() && server.has_spare_sender(),
             has_unsaved_progress: false,
-            warned_columns: Vec::new(),
+            quiet: QuietPeriod::default(),
+            warnings: Warnings::default(),
         },
         roster: Roster::new(known, selected),
         position,
@@ -188,8 +191,12 @@ impl Started<'_> {
         remove_replaced(client, config)?;
 
         if !requests.is_empty() {
-            Snapshot::open(connection, first, requests)?.emit(connection, roster, position, context)?;
-            if kept.is_some() {
+            let snapshot = Snapshot::open(connection, first, requests, config)?;
+            let has_given_way = snapshot.emit(connection, roster, position, context)?;
+            if has_given_way {
+                slot::end_stale_connections(client, &config.own_name)?;
+                *connection = session::replication(config)?;
+            } else if kept.is_some() {
                 connection.query(
                     &format!("DROP_REPLICATION_SLOT {}", config.snapshot_slot_name()),
                     "drop the snapshot's slot",

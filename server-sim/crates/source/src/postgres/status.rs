@@ -23,6 +23,10 @@ pub fn of(config: &Config, slot: Option<&Slot>, has_position: bool) -> Status {
             "the replication slot {name} retains {mebibytes} MiB of WAL and will soon be invalidated; let the connector \
              catch up, or raise max_slot_wal_keep_size"
         )),
+        Some(&Slot { idle_seconds, idle_timeout: Some(timeout), .. }) if idle_seconds >= timeout.div_ceil(2) => Some(format!(
+            "the replication slot {name} has been unused for {idle_seconds} s, and will be invalidated after {timeout} s; \
+             resume the connector, or raise idle_replication_slot_timeout"
+        )),
         Some(_) => (retained > config.warning_bytes).then(|| {
             format!(
                 "the replication slot {name} retains {mebibytes} MiB of WAL on PostgreSQL's disk; let the connector catch \

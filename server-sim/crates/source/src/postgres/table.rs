@@ -1,7 +1,10 @@
 //! Describes a table, and finds the reasons why it cannot be captured.
 
 use super::{config::Config, names, publication::Publication, wire::Connection};
-use crate::{catalog::StreamName, declaration::ForeignKey};
+use crate::{
+    catalog::StreamName,
+    declaration::{Comparison, ForeignKey},
+};
 use hstream_airbyte::{
     failure::{Failure, Result},
     postgres::error::ErrorContext as _,
@@ -38,6 +41,15 @@ pub struct Table {
     /// The end of the log when the table was described.
     #[serde(skip)]
     pub position: u64,
+    /// The same with the part that was not durable yet.
+    #[serde(skip)]
+    pub unflushed_end: u64,
+    /// The greatest id of any column, also of a dropped one.
+    #[serde(skip)]
+    pub last_column: u32,
+    /// The ids of the columns with `citext` or a nondeterministic collation.
+    #[serde(skip)]
+    folded_columns: Vec<i64>,
     #[serde(skip, default = "Instant::now")]
     pub read_at: Instant,
     /// The row filter of the publication.
@@ -141,8 +153,15 @@ impl Table {
                 (row.try_get(0).reason(DOING)?, |at| row.try_get::<_, i64>(at).reason(DOING));
             let table = serde_json::from_str(text)
                 .map_err(|error| Failure::transient(format!("cannot {DOING}: {error}")))?;
-            let (horizon, position) = (number(1)? as u32, number(2)? as u64);
-            Ok(Table { signature: xxh3_64(text.as_bytes()), horizon, position, ..table })
+            Ok(Table {
+                signature: xxh3_64(text.as_bytes()),
+                horizon: number(1)? as u32,
+                position: number(2)? as u64,
+                unflushed_end: number(3)? as u64,
+                last_column: number(4)? as u32,
+                folded_columns: row.try_get(5).reason(DOING)?,
+                ..table
+            })
         };
         client.query(DESCRIPTION, &[&oids]).reason(DOING)?.iter().map(parse).collect()
     }
@@ -172,6 +191,11 @@ impl Table {
         names::stream(&self.schema, &self.name)
     }
 
+    /// Returns its stream, and those of the tables that it references.
+    pub fn with_parents(&self) -> (StreamName, Vec<StreamName>) {
+        (self.stream(), self.foreign_keys.iter().map(|key| key.parent.clone()).collect())
+    }
+
     pub fn is_partitioned(&self) -> bool {
         self.kind == 'p'
     }
@@ -196,6 +220,19 @@ impl Table {
     /// Returns the columns that records have.
     pub fn captured_columns(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| column.is_captured)
+    }
+
+    /// Returns the generated columns that records lack although `omit_columns` does not list them.
+    pub fn missing_columns(&self, config: &Config) -> Vec<&str> {
+        let lacking = self.columns.iter().filter(|column| column.generation.is_some() && !column.is_captured);
+        let names = lacking.map(|column| &*column.name);
+        names.filter(|name| !config.selection.omits(&self.schema, &self.name, name)).collect()
+    }
+
+    pub fn comparison(&self, id: u32) -> Option<Comparison> {
+        let is_enum = !self.column(id)?.labels.is_empty();
+        let is_folded = self.folded_columns.contains(&id.into());
+        is_enum.then_some(Comparison::ByLabel).or(is_folded.then_some(Comparison::Folded))
     }
 
     pub fn column(&self, id: u32) -> Option<&Column> {

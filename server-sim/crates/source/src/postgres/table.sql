@@ -1,4 +1,4 @@
--- Describes each table with one of the ids $1 as JSON, followed by the oldest open transaction and the end of the log.
+-- Describes each table with one of the ids $1 as JSON. The further columns are not part of its signature.
 -- It reads only catalogs, so it never waits for a lock on a table.
 SELECT (
     WITH RECURSIVE tree AS (
@@ -40,7 +40,9 @@ SELECT (
         'primary_key', (SELECT description FROM indexes WHERE indrelid = f.oid AND indisprimary),
         'columns', ARRAY(
             SELECT json_build_object(
-                'id', attnum, 'name', attname, 'type_oid', atttypid::int8, 'type_modifier', atttypmod, 'not_null', attnotnull,
+                'id', attnum, 'name', attname, 'type_oid', atttypid::int8, 'type_modifier', atttypmod,
+                'not_null', attnotnull AND attnum <> ALL (ARRAY(
+                    SELECT conkey[1] FROM pg_constraint WHERE conrelid = f.oid AND contype = 'n' AND NOT convalidated)),
                 'is_captured', attgenerated = '',
                 'generation', CASE attgenerated WHEN 's' THEN 'Stored' WHEN 'v' THEN 'Virtual' END,
                 'may_select', has_column_privilege(f.oid, attnum, 'SELECT') IS TRUE,
@@ -72,7 +74,13 @@ SELECT (
             FROM tree JOIN pg_class c USING (oid)
             WHERE c.oid = ANY (ARRAY(SELECT oid FROM tree)) AND (c.oid = f.oid OR c.relkind <> 'p') ORDER BY c.oid <> f.oid, c.oid)
     )::text
-), pg_snapshot_xmin(pg_current_snapshot())::text::int8,
-    (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0')::int8
+), pg_snapshot_xmin(pg_current_snapshot())::text::int8 AS horizon,
+    (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0')::int8 AS position,
+    (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END - '0/0')::int8 AS unflushed_end,
+    f.relnatts::int8 AS last_column,
+    ARRAY(SELECT attnum::int8 FROM pg_attribute WHERE attrelid = f.oid AND (
+        attcollation >= 16384 AND (SELECT NOT collisdeterministic FROM pg_collation WHERE oid = attcollation)
+        OR atttypid >= 16384 AND (SELECT proname = 'citextout' FROM pg_type t JOIN pg_proc p ON p.oid = typoutput WHERE t.oid = atttypid)
+    )) AS folded_columns
 FROM pg_class f JOIN pg_namespace n ON n.oid = f.relnamespace
 WHERE f.oid = ANY ($1)

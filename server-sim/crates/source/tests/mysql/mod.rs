@@ -17,9 +17,11 @@ macro_rules! test_on {
 }
 
 mod access;
+mod blocking;
 mod charsets;
 mod conditions;
 mod definitions;
+mod in_place;
 mod migrations;
 mod positions;
 mod server;

@@ -1,9 +1,11 @@
 //! Change capture from PostgreSQL.
 
+mod blocking;
 mod changes;
 mod checks;
 mod database;
 mod generated;
+mod in_place;
 mod login;
 mod migrations;
 mod positions;

@@ -107,3 +107,19 @@ fn backpressure_does_not_keep_the_server_from_shutting_down() {
     assert_eq!(run.end().unwrap_err().kind, "transient_error");
     Database::on(&server, "").assert_caught_up(&mut connector, "items");
 }
+
+mod since_18 {
+    use crate::postgres::database::{Database, ITEMS, server};
+    use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
+
+    #[test]
+    #[ignore = "needs PostgreSQL 18; run by make test-all"]
+    fn the_status_warns_before_an_idle_slot_expires() {
+        let server = server(&["idle_replication_slot_timeout=2s"]);
+        let mut connector = Database::on(&server, ITEMS).connector("items");
+        connector.read_to_end().unwrap();
+        eventually_blocking("the warning", HANG_TIMEOUT, || {
+            connector.status().unwrap()["warning"].to_string().contains("after 2 s")
+        });
+    }
+}

@@ -164,6 +164,17 @@ impl<'a> Run<'a> {
         self.store.condition(stream).1.to_owned()
     }
 
+    /// Stores messages up to the next warning about a subject, and returns its text.
+    pub fn warning(&mut self, subject: &str) -> String {
+        let message = self.message(subject, |message| message["log"]["hstream"]["warning"] == subject);
+        message["log"]["message"].as_str().unwrap().to_owned()
+    }
+
+    /// Stores messages up to the next row of a snapshot.
+    pub fn snapshot_row(&mut self) {
+        self.message("a row of a snapshot", |message| message["record"]["op"] == "snapshot");
+    }
+
     /// Stores all remaining messages, and returns how the program has ended.
     pub fn end(mut self) -> Result<(), Failed> {
         let end = Instant::now() + HANG_TIMEOUT;

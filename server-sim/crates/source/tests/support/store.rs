@@ -12,6 +12,8 @@ pub struct Store {
     pub log: Vec<String>,
     /// The number of CATALOG messages.
     pub catalogs: usize,
+    /// The last catalog entry of each stream.
+    pub declared: BTreeMap<String, Value>,
     pub frames: Frames,
     streams: BTreeMap<String, Stream>,
 }
@@ -34,7 +36,11 @@ impl Store {
         self.frames.apply(message);
         match message["type"].as_str() {
             Some("STATE") => self.state = Some(message["state"].clone()),
-            Some("CATALOG") => self.catalogs += 1,
+            Some("CATALOG") => {
+                self.catalogs += 1;
+                let entry = &message["catalog"]["streams"][0];
+                self.declared.insert(full_name(&entry["namespace"], &entry["name"]), entry.clone());
+            }
             Some("LOG") => self.log.push(message["log"]["message"].as_str().unwrap().to_owned()),
             Some("RECORD") => {
                 let record = &message["record"];
@@ -64,6 +70,23 @@ impl Store {
     /// Returns the newest row of each key, ordered by the key's JSON text.
     pub fn rows(&self, stream: &str) -> Vec<Value> {
         self.streams.get(stream).map_or(Vec::new(), |stream| stream.rows.values().cloned().collect())
+    }
+
+    /// The same with the declared columns, as a copy that follows migrations in place has them.
+    pub fn migrated_rows(&self, stream: &str) -> Vec<Value> {
+        let columns =
+            self.declared[stream]["json_schema"]["properties"]["value"]["properties"].as_object().unwrap();
+        let value = |row: &Value, name: &str, source: &Value| {
+            let former = source["former_names"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let fill = || serde_json::from_str(source["fill"].as_str().unwrap_or("null")).unwrap();
+            former.chain([name]).find_map(|name| row.get(name).cloned()).unwrap_or_else(fill)
+        };
+        let migrated = |row: &Value| {
+            Value::from_iter(
+                columns.iter().map(|(name, column)| (name, value(row, name, &column["hstream_source"]))),
+            )
+        };
+        self.rows(stream).iter().map(migrated).collect()
     }
 
     /// Returns the state of a table and its reason. Both are empty for an unknown table.

@@ -33,11 +33,17 @@ impl Policy {
         Policy {
             on_table_error: run.settings.on_table_error.unwrap_or(default),
             resumes_snapshots: !config[PART_ROWS].is_null(),
-            repairs_gaps: config["on_lost_position"]
-                .as_str()
-                .is_some_and(|choice| choice.eq_ignore_ascii_case("snapshot")),
+            repairs_gaps: match choice(config.get("on_lost_position")) {
+                Some(choice) => choice == "snapshot",
+                None => choice(config.get("purpose")).is_some_and(|purpose| purpose == "copy"),
+            },
         }
     }
+}
+
+/// Reads a setting as the included sources do.
+fn choice(value: Option<&Value>) -> Option<String> {
+    value?.as_str().filter(|text| !text.is_empty()).map(|text| text.trim().to_ascii_lowercase())
 }
 
 /// Refuses a second selection beside a pattern. The source would count a table as copied although the server discards

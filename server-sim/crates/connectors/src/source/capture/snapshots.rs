@@ -89,6 +89,16 @@ impl Capture<'_> {
         Ok(())
     }
 
+    /// Forgets the held row of a snapshot that has given way, as the end of a run does. Changes of that row can follow.
+    ///
+    /// Only the included sources report `copying` between rows for that reason.
+    pub(super) fn interrupt_snapshot(&mut self, index: usize) {
+        let is_included = self.run.program.is_included();
+        if self.tables[index].snapshot.take_if(|open| is_included && open.rows > 0).is_some() {
+            self.end_snapshot_warnings();
+        }
+    }
+
     /// Writes the held truncate records before a transaction, which may change their tables.
     pub(super) async fn write_snapshot_starts(&mut self, output: &mut Output<'_>) -> Result<(), Failure> {
         for index in 0..self.tables.len() {

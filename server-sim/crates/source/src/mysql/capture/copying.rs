@@ -6,18 +6,20 @@
 use super::Capture;
 use crate::{
     condition::Condition,
+    lookout::Lookout,
     mysql::{
         binlog::Interruption,
         identity::Identity,
-        key_order,
+        key_order, locks,
         session::Session,
         snapshot::{self, Obstacle, ReadView},
         table::{Cause, Table, TableState},
         transaction::Step,
     },
     parts::Undivided,
+    quiet::GAVE_WAY,
 };
-use hstream_airbyte::failure::Failure;
+use hstream_airbyte::failure::{Failure, FailureKind};
 use std::time::{Duration, Instant};
 
 /// The pause after a failed attempt doubles from the first to the second. Writers that have queued behind it run
@@ -39,7 +41,9 @@ impl Capture<'_> {
         let (mut session, mut next) = (self.origin.session().await?, None);
         let mut view =
             snapshot::begin(&mut session, &self.roster.entries[index].name, &self.position, config).await?;
+        let mut lookout = None;
         if let Some(open) = view.as_ref().ok().filter(|_| config.takes_snapshots) {
+            lookout = Some(locks::watch(config, &session, &self.roster.entries[index].name));
             while let Some(step) = self.receive_before(&open.position).await? {
                 if let (Step::Transaction(transaction), Some(reader)) = (&step, &self.reader) {
                     let is_in_view = open.position.is_after(
@@ -60,9 +64,16 @@ impl Capture<'_> {
             }
         }
         match view {
-            Ok(view) => self.copy(index, view, &mut session).await?,
+            Ok(view) => {
+                let copied = self.copy(index, view, &mut session).await;
+                match (copied, lookout.take().is_some_and(Lookout::end)) {
+                    (Err(failure), true) if failure.kind == FailureKind::Transient => self.give_way(index)?,
+                    (copied, _) => copied.and_then(|()| self.quiet.clear())?,
+                }
+            }
             Err(obstacle) => self.postpone(index, obstacle)?,
         }
+        drop(lookout);
         session.close().await;
         if let Some(step) = next {
             self.accept(step).await?;
@@ -76,8 +87,7 @@ impl Capture<'_> {
         let (stream, definition) = (config.stream(&entry.name), &view.description.definition);
         entry.require_key(&definition.key)?;
         config.track_omissions(&entry.name, definition, false);
-        let mut state = TableState::new(&entry.name, definition.clone(), config);
-        state.foreign_keys.clone_from(&view.description.foreign_keys);
+        let mut state = TableState::described(&entry.name, &view.description, config);
         match &entry.table {
             // The reader skips nothing: the snapshot lacks a row that was inserted and deleted just before it.
             Some(Table { state: old, .. }) => {
@@ -121,6 +131,17 @@ impl Capture<'_> {
         if config.takes_snapshots {
             self.emitter.end_snapshot(&stream, view.end)?;
         }
+        self.save()
+    }
+
+    /// Keeps a snapshot due whose session the lookout has ended. The table's changes continue meanwhile.
+    fn give_way(&mut self, index: usize) -> Result<(), Failure> {
+        let entry = &mut self.roster.entries[index];
+        if let Some(Table { state, .. }) = &mut entry.table {
+            state.is_outdated |= state.bookmark.is_none();
+        }
+        self.emitter.condition(&self.origin.config.stream(&entry.name), Condition::Copying, GAVE_WAY)?;
+        self.quiet.begin()?;
         self.save()
     }
 

@@ -126,6 +126,7 @@ impl Capture<'_> {
     async fn apply(&mut self, transaction: &mut Transaction, end: &Location) -> Result<bool, Interruption> {
         let Transaction { gtid, changes, outcome, unix_micros } = transaction;
         if changes.alters_tables() {
+            self.quiet.note_migration();
             // A migration can end the run, and the changes before it need not repeat.
             self.save_if_moved()?;
             self.refresh_within(Duration::ZERO);
@@ -133,6 +134,9 @@ impl Capture<'_> {
             self.refresh_within(REFRESH_DELAY);
         }
         for (old, new) in &changes.renames {
+            if let Some(index) = self.origin.captured.index(old) {
+                self.roster.entries[index].renamed_to = Some(new.clone());
+            }
             let [old, new] = [old, new].map(|name| {
                 self.origin.captured.index(name).map_or(name, |index| &self.origin.captured.tables[index])
             });

@@ -17,7 +17,7 @@ use super::{
     timeline::{self, Timeline},
     transaction::Transactions,
 };
-use crate::{catalog::StreamName, emitter::Emitter, state::State};
+use crate::{catalog::StreamName, emitter::Emitter, quiet::QuietPeriod, state::State};
 use hstream_airbyte::failure::Failure;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -46,6 +46,7 @@ struct Capture<'a> {
     save_interval: Option<Duration>,
     refresh_at: Option<Instant>,
     snapshot_at: Option<Instant>,
+    quiet: QuietPeriod,
     has_warned_of_statements: bool,
 }
 
@@ -68,7 +69,7 @@ impl Capture<'_> {
         loop {
             if is_due(self.snapshot_at) {
                 self.take_snapshot().await?;
-                self.snapshot_at = self.roster.next_snapshot_at();
+                self.plan_snapshot()?;
             } else if self.confirmed.is_some() {
                 self.follow().await?;
             } else {
@@ -77,6 +78,12 @@ impl Capture<'_> {
                 tokio::time::sleep_until(time.into()).await;
             }
         }
+    }
+
+    fn plan_snapshot(&mut self) -> Result<(), Failure> {
+        self.snapshot_at =
+            self.roster.next_snapshot_at().map(|due| self.quiet.end().map_or(due, |end| end.max(due)));
+        if self.snapshot_at.is_none() { self.quiet.clear() } else { Ok(()) }
     }
 
     fn refresh_within(&mut self, delay: Duration) {
@@ -101,7 +108,7 @@ impl Capture<'_> {
         let may_change = self.origin.config.selection.has_pattern()
             || self.roster.entries.iter().any(|entry| entry.current.is_none());
         self.refresh_at = may_change.then(|| Instant::now() + REFRESH_INTERVAL);
-        self.snapshot_at = self.roster.next_snapshot_at();
+        self.plan_snapshot()?;
         self.adopt_gtids()
     }
 

@@ -22,6 +22,7 @@ use crate::{
         table::{Cause, Table},
         timeline::Timeline,
     },
+    quiet::QuietPeriod,
     state::State,
 };
 use hstream_airbyte::failure::{Failure, Result};
@@ -67,6 +68,7 @@ impl<'a> Capture<'a> {
             save_interval: None,
             refresh_at: None,
             snapshot_at: None,
+            quiet: QuietPeriod::default(),
             has_warned_of_statements: false,
         };
         let started = match saved {
