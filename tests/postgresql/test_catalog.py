@@ -40,6 +40,19 @@ PSQL = r"""
 \dn pg_catalog
 """
 
+INDEXES = r"""
+CREATE TABLE indexed (id INT PRIMARY KEY, n INT, "Name" TEXT);
+INSERT INTO indexed VALUES (0, NULL, 'a'), (2, 1, 'b'), (3, 2, 'c');
+CREATE INDEX ON Indexed (N);
+CREATE INDEX ON indexed (n NULLS FIRST);
+CREATE INDEX CONCURRENTLY IF NOT EXISTS By_Name ON public.indexed USING btree ("Name" DESC NULLS LAST, n DESC);
+DROP INDEX public.indexed_n_idx;
+\d indexed
+\d by_name
+\di indexed*
+SELECT * FROM pg_indexes WHERE tablename = 'indexed' ORDER BY 3;
+"""
+
 PATH = "string_to_array(current_setting('search_path'), ',')"
 ON_PATH = f"""quote_ident(table_schema) IN (SELECT CASE WHEN trim(s[i]) = '"$user"' THEN user ELSE trim(s[i]) END
     FROM generate_series(array_lower({PATH}, 1), array_upper({PATH}, 1)) AS i, {PATH} s)"""
@@ -152,11 +165,32 @@ class Catalog(Comparison):
             self.assertRegex(notices[0], "^no index was created")
             for sql, error in [
                 ("CREATE UNIQUE INDEX i ON unindexed (n)", errors.FeatureNotSupported),
-                ("CREATE INDEX i ON cat_items (name)", errors.FeatureNotSupported),
+                ("CREATE INDEX i ON cat_items (lower(name))", errors.FeatureNotSupported),
                 ("CREATE INDEX i ON unindexed (absent)", errors.UndefinedColumn),
             ]:
                 with self.subTest(sql), self.assertRaises(error):
                     session.execute(sql)
+
+    def test_indexes_are_created_listed_and_dropped(self) -> None:
+        def program(endpoint: Endpoint) -> object:
+            shown = endpoint.psql(INDEXES)
+            url = endpoint.url.replace("postgresql", "postgresql+psycopg", 1)
+            inspector = sqlalchemy.inspect(sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool))
+            return shown, inspector.get_indexes("indexed")
+
+        self.same(program)
+        self.same_outcomes(
+            [
+                "CREATE INDEX by_name ON indexed (n)",
+                "CREATE INDEX ON indexed (absent)",
+                "CREATE INDEX ON absent (n)",
+                "DROP INDEX indexed_n_idx",
+            ]
+        )
+        with ours().connect() as session:
+            # A scan would divide by zero.
+            select = "SELECT id FROM indexed WHERE 6 / id > 0 AND n > %s ORDER BY n LIMIT 1"
+            self.assertEqual([(2,), (3,)], [session.execute(select, [n], prepare=True).fetchone() for n in (0, 1)])
 
     def test_the_forms_of_grafana(self) -> None:
         self.same_outcomes(GRAFANA)

@@ -15,7 +15,7 @@ import psycopg
 from cluster import NODES, started_cluster
 from harness import Endpoint
 from psycopg import errors
-from server import BINARY, TIMEOUT_SECONDS, free_port
+from server import BINARY, TIMEOUT_SECONDS, free_port, poll
 from test_writes import outcome
 
 CANCEL_REQUEST = 80877102
@@ -62,6 +62,14 @@ class Cluster(unittest.TestCase):
         before = self.nodes[0].execute(oid)
         self.nodes[0].execute("ALTER TABLE names ADD COLUMN more INT")
         self.assertEqual(self.nodes[1].execute(oid), before)
+
+    def test_every_node_creates_uses_and_drops_an_index(self) -> None:
+        self.nodes[0].execute("CREATE TABLE ix (k INT PRIMARY KEY, n INT); INSERT INTO ix VALUES (1, 2), (2, 1)")
+        for one, other in (self.nodes, self.nodes[::-1]):
+            one.execute("CREATE INDEX by_n ON ix (n)")
+            poll("the index", lambda node=other: node.execute("SELECT n FROM ix WHERE n > 0") == [(1,), (2,)] or None)
+            self.assertRaises(errors.DuplicateTable, other.execute, "CREATE INDEX by_n ON ix (k)")
+            other.execute("DROP INDEX by_n")
 
     def test_a_failed_copy_of_up_to_4_mib_stores_nothing_through_any_node(self) -> None:
         self.nodes[0].execute("CREATE TABLE whole (k INT PRIMARY KEY, v TEXT, price NUMERIC)")

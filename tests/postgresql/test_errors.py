@@ -123,7 +123,7 @@ OWN_ERRORS = {
         "SELECT repeat('9', 38)::numeric * 100",
         "SELECT sum(repeat('9', 38)::numeric) FROM errs",
     ],
-    "0A000": ["CREATE INDEX ON errs (big)", "SELECT abs(*)", "UPDATE errs SET name = current_user"],
+    "0A000": ["CREATE UNIQUE INDEX ON errs (big)", "SELECT abs(*)", "UPDATE errs SET name = current_user"],
 }
 
 #: The message of each statement quotes the text that replaces `{}`.

@@ -65,6 +65,7 @@ fn message(label: &str, value: &Json, statement: &Statement) -> String {
             format!("Dropped {}.", resources.iter().filter_map(name).collect::<Vec<_>>().join(", "))
         }
         ("altered_query", Json::String(name)) => format!("Query {name} changed."),
+        ("created_index", Json::String(name)) => format!("Index {name} created."),
         ("altered_table", Json::String(name)) => format!("Table {name} changed."),
         ("view_query_id", Json::String(id)) => match target() {
             Some(table) if statement.creates_table() => format!("Table {table} created."),

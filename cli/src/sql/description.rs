@@ -25,6 +25,10 @@ pub(super) fn text(description: &Map<String, Json>) -> Option<String> {
         let names: Vec<&str> = key.iter().filter_map(Json::as_str).collect();
         parts.push(plain(&format!("Primary key: {}", names.join(", "))));
     }
+    for index in list("indexes").into_iter().flatten() {
+        let names: Vec<&str> = index["columns"].as_array()?.iter().filter_map(Json::as_str).collect();
+        parts.push(plain(&format!("Index {}: {}", index["name"].as_str()?, names.join(", "))));
+    }
     match description.get("sampledRecords").and_then(Json::as_u64) {
         Some(0) if is_declared => {}
         Some(0) => parts.push("The stream has no records, so its fields are unknown.".to_owned()),

@@ -9,7 +9,6 @@
 //! | `statement` | describes a statement, and runs it |
 //! | `results` | the pages of `SELECT`, with and without `EMIT CHANGES` |
 //! | `reply` | the tags, columns and rows of other statements |
-//! | `skipped_index` | the `CREATE INDEX` that pandas sends for a table without a key |
 //! | `writes` | `INSERT`, `UPDATE`, `DELETE` and `COPY … FROM` |
 //! | `failover` | repeats a change that found no owner |
 //! | `errors` | SQLSTATE and position |
@@ -24,7 +23,6 @@ mod port;
 mod reply;
 mod results;
 mod session;
-mod skipped_index;
 mod statement;
 mod writes;
 

@@ -16,7 +16,7 @@ const VALUE: &str = "value";
 
 const DEFINITION_TAGS: &str = "CREATE STREAM,CREATE TABLE,CREATE TABLES,CREATE VIEW,CREATE CONNECTOR,ALTER STREAM,ALTER TABLE,\
     ALTER VIEW,ALTER QUERY,ALTER CONNECTOR,DROP STREAM,DROP TABLE,DROP VIEW,DROP QUERY,DROP CONNECTOR,CREATE,ALTER,DROP,PAUSE,RESUME,\
-    TERMINATE,REFRESH";
+    TERMINATE,REFRESH,CREATE INDEX,DROP INDEX";
 
 /// Returns the tag of a statement that changes a definition. Its command does not tell a table from a view.
 pub(super) fn definition_tag(sql: &str) -> &'static str {

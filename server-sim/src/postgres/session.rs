@@ -1,7 +1,6 @@
 //! The session of a client that has logged in.
 
 use super::caller::Caller;
-use super::skipped_index::SkippedIndex;
 use super::statement::SessionStatement;
 use super::writes;
 use crate::auth::Principal;
@@ -44,9 +43,6 @@ impl Drop for Session {
 #[async_trait]
 impl Backend for Session {
     async fn prepare(&self, sql: &str, given: &[Option<PgType>], _: &Settings) -> Result<Arc<dyn Statement>> {
-        if let Some(index) = SkippedIndex::prepare(&self.0, sql)? {
-            return Ok(Arc::new(index));
-        }
         Ok(Arc::new(SessionStatement::prepare(self.0.clone(), sql, given).await?))
     }
 

@@ -85,6 +85,8 @@ fn of_catalog(command: &CatalogCommand) -> Option<Change> {
         CatalogCommand::DropCascade { name, .. } => Change::new("delete_view", name),
         CatalogCommand::SetOwner { kind: Kind::Connector, name, .. } => Change::new("alter_connector", name),
         CatalogCommand::SetOwner { name, .. } => Change::new("alter_query", name),
+        CatalogCommand::CreateIndex(index) => Change::new("create_index", &index.relation),
+        CatalogCommand::DropIndex(index) => Change::new("delete_index", &index.name),
         CatalogCommand::DescribeSelect(_) | CatalogCommand::ShowCreate(..) => return None,
     })
 }

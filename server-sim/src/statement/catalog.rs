@@ -135,6 +135,11 @@ fn describe_query(node: &Access, definition: &Definition, kind: &str, name: &str
     if schema.is_some() {
         description["declaredColumns"] = columns_json(schema.as_deref());
     }
+    if !definition.indexes.is_empty() {
+        let indexes =
+            definition.indexes.iter().map(|index| json!({"name": index.name, "columns": index.key()}));
+        description["indexes"] = indexes.collect();
+    }
     if let Some(table) = schema.filter(|schema| schema.kind == SchemaKind::Table) {
         (description["isTable"], description["primaryKey"]) = (true.into(), json!(table.primary_key));
         let (query, context) = queries.stored(definition)?;

@@ -1,7 +1,7 @@
 //! Runs a statement other than `SELECT` on the node that owns its target.
 
-use super::dispatch;
 use super::outcome::Reply;
+use super::{dispatch, indexes};
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
@@ -60,6 +60,12 @@ async fn forward(node: &Access, call: &Call, owner: Destination, parsed: &Parsed
 async fn target(node: &Access, command: &Command, parsed: &Parsed) -> Result<Option<(Owned, String)>> {
     let statement = match command {
         Command::Statement(statement) => statement,
+        Command::Catalog(CatalogCommand::CreateIndex(index)) => {
+            return Ok(indexes::creating_query(node, index)?.map(|id| (Owned::Query, id)));
+        }
+        Command::Catalog(CatalogCommand::DropIndex(index)) => {
+            return Ok(indexes::dropping_query(node, index)?.map(|id| (Owned::Query, id)));
+        }
         // The owner of a table alters it, as it drops it.
         Command::AlterTable { name, .. } | Command::ClearWarnings(name) => {
             &Statement::Drop { kind: Kind::View, name: name.clone(), if_exists: false }

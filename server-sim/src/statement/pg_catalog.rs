@@ -49,7 +49,7 @@ fn with_relations(node: &Access, facts: SessionFacts) -> Result<Session> {
     let may = |right, name: &str| caller.check(right, name).is_ok();
     let streams = node.as_server().streams.with_prefix("");
     let definitions = Vec::from_iter(queries.context().catalog.read().definitions().cloned());
-    let mut all = Vec::new();
+    let (mut indexes, mut all) = (Vec::new(), Vec::new());
     for stream in &streams {
         let name = stream.name.as_str();
         let visible = node.can_see(name).then(|| {
@@ -68,7 +68,15 @@ fn with_relations(node: &Access, facts: SessionFacts) -> Result<Session> {
             let may_write = view.own_stream().is_some() && may(Right::Write, name);
             VisibleRelation { relation, may_read: view.check_read(caller).is_ok(), may_write }
         });
+        for index in &view.indexes {
+            let shown = visible.as_ref().and_then(|view| {
+                Some(VisibleRelation { relation: Arc::new(view.relation.index(index)?), ..*view })
+            });
+            indexes.push((view.created_ms, index.name.as_str(), shown));
+        }
         all.push((view.created_ms, name, visible));
     }
+    // An index hides no other relation.
+    all.splice(..0, indexes);
     Session::new(facts).with_relations(all).map_err(|error| queries.sql_error(&error))
 }

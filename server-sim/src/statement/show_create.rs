@@ -105,6 +105,12 @@ fn of_query(node: &Access, query: &Definition) -> Result<Reply> {
     let kept = if query.keeps_results() { " WITH (DURATION = UNLIMITED)" } else { "" };
     let mut reply = statement(format!("{sql}{kept}{hold}{strict}{option};"));
     reply.values.extend(changed_settings(node, query).map(Value::from));
+    for index in query.indexes.iter().filter(|_| query.check_see_columns(node.caller()).is_ok()) {
+        let (name, view) = (quoted_name(&index.name), quoted_name(&query.result.name));
+        reply
+            .values
+            .push(format!("CREATE INDEX {name} ON {view} ({});", index.column_list(quoted_name)).into());
+    }
     if !context.parameters.is_empty() {
         reply.warnings.push(format!("the statement ran with the parameters {}", context.parameters));
     }

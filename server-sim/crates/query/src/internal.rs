@@ -10,6 +10,9 @@ pub use crate::engine::change_class::{ChangeClass, Classifier, ColumnSet};
 pub use crate::engine::conformer::Conformer;
 pub use crate::engine::description::{Attachment, Description, ResultColumn, ViewQueries};
 pub use crate::engine::feature::{self, Feature, FeatureNames};
+pub use crate::engine::index::{
+    CreateIndex, DropIndex, IndexColumn, IndexDefinition, IndexKey, IndexedSource,
+};
 pub use crate::engine::internals::{Binding, Internals, Planner};
 pub use crate::engine::lineage::Lineage;
 pub use crate::engine::outline::Outline;
@@ -17,7 +20,7 @@ pub use crate::engine::pg_catalog::{
     Relation, RelationColumn, RelationKind, Session, SessionFacts, SessionUse, VisibleRelation,
 };
 pub use crate::engine::release::Release;
-pub use crate::engine::replacement::Replacement;
+pub use crate::engine::replacement::{Replacement, Withdrawal};
 pub use crate::engine::row_snapshot::{KeyedRow, RowSnapshot, ViewInput};
 pub use crate::engine::rules::{Rules, StateFormat};
 pub use crate::engine::server_options::{ServerOptions, StatePolicy};
@@ -29,6 +32,7 @@ pub use crate::engine::table_operator::{Effects, Execution, TableOperator};
 pub use crate::engine::table_statement::{Applied, StatementRead, TableStatement, Verb};
 pub use crate::engine::tagged_name::{state_of, tagged};
 pub use crate::engine::typed_parameters::{ParameterSet, Repetition, TypedParameters};
+pub use crate::engine::view_traits::ViewTraits;
 pub use crate::engine::warning::{Effect, Warning};
 pub use crate::engine::watcher::{Coverage, Holdup, Watcher};
 pub use crate::engine::words::Words;
@@ -36,8 +40,11 @@ pub use crate::eviction::Evictable;
 pub use crate::expired_batches::ExpiredBatches;
 pub use crate::follow::{FollowedTable, OpenSnapshot, SnapshotPages};
 pub use crate::frozen_texts::{OUTDATED_READERS, STOPPED, not_ready};
+pub use crate::handover::OldResults;
 pub use crate::hold::{HoldGuard, InputHold};
+pub use crate::index_link::IndexLink;
 pub use crate::journal_positions::JournalPositions;
+pub use crate::last_state::LastState;
 pub use crate::memory::{Holder, MemoryUsage, StateMemory, check_restored_bytes, snapshot_limit, step_limit};
 pub use crate::notice::Notice;
 pub use crate::run::{RunHooks, SourceLog, flush_journal};

@@ -20,7 +20,9 @@
 //! | `scan` | Finite queries over stored records |
 //! | `transient` | Push queries without a journal |
 //! | `view_reads`, `stopped_view` | Reads from a running view, and from the journal of a stopped one |
+//! | `index_link` | Tells a run which indexes to build |
 //! | `view_state`, `seed` | Copy the state of a view into a query that reads the view |
+//! | `handover` | Withdraws the results of a replaced query that its successor lacks |
 //! | `watermark` | The append-time watermark |
 //! | `journal`, `journal_copy` | The write-ahead journal, and moving it to another shard |
 //! | `journal_positions` | Reads a query's durable positions on any node |
@@ -51,7 +53,9 @@ mod failure;
 mod feed;
 mod follow;
 mod frozen_texts;
+mod handover;
 mod hold;
+mod index_link;
 mod input;
 #[doc(hidden)]
 pub mod internal;
@@ -59,6 +63,7 @@ mod journal;
 mod journal_copy;
 mod journal_positions;
 mod lanes;
+mod last_state;
 mod memory;
 mod notice;
 mod positions;

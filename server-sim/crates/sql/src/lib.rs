@@ -40,8 +40,9 @@ use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
 };
 use hstream_query::internal::{
-    Binding, Conformer, Description, FeatureNames, Internals, Outline, Partitioner, Planner, Relation,
-    Release, Replacement, Schema, SchemaKind, TableInfo, TableSchema, ViewFetch, ViewQueries, Words, feature,
+    Binding, Conformer, Description, FeatureNames, IndexedSource, Internals, Outline, Partitioner, Planner,
+    Relation, Release, Replacement, Schema, SchemaKind, TableInfo, TableSchema, ViewFetch, ViewQueries,
+    Words, feature,
 };
 use hstreamdb_proto::sql_error::Fault;
 use logical::query::VIEW_NEEDS_GROUPS;
@@ -229,6 +230,19 @@ impl Internals for Sql {
         binding::relation(name, query, context).ok()
     }
 
+    fn volatile_columns(&self, view: &Query, context: &Context) -> Result<Vec<String>, SqlError> {
+        execution::index_plan::volatile_columns(view, context)
+    }
+
+    fn indexed_plan(
+        &self,
+        select: &Query,
+        context: &Context,
+        sources: &[Option<IndexedSource>],
+    ) -> Option<String> {
+        execution::index_plan::describe(select, context, sources)
+    }
+
     fn check_record(&self, schema: &Schema, record: &bytes::Bytes) -> Result<(), Fault> {
         match schema.kind {
             SchemaKind::Table => operators::materialize::check_change(schema, record),
@@ -286,6 +300,10 @@ impl Internals for Sql {
 
     fn copied_columns(&self, query: &Query, context: &Context) -> Vec<(String, Option<Vec<String>>)> {
         planning::copied_columns(query, context).unwrap_or_default()
+    }
+
+    fn withdrawal(&self, query: &Query, context: &Context) -> Option<hstream_query::internal::Withdrawal> {
+        execution::replacement::withdrawal(query, context)
     }
 
     fn replacement(&self, old: (&Query, &Context), new: (&Query, &Context)) -> Replacement {

@@ -11,7 +11,7 @@ use crate::stream::StreamId;
 use crate::task::{DesiredState, Intent, TaskDefinition, new_task, producer};
 use hstream_query::Engine;
 use hstream_query::engine::{Context, Options, Query, SqlError};
-use hstream_query::internal::{FeatureNames, Schema};
+use hstream_query::internal::{FeatureNames, IndexDefinition, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -77,6 +77,9 @@ pub struct Definition {
     /// Whether that view is a table. Its statement is then a `CREATE TABLE`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::query) is_table: bool,
+    /// The indexes of a table or a view. An earlier release keeps the list, and runs the query without them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) indexes: Vec<IndexDefinition>,
     /// The change log of a table, while queries follow it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) change_log: Option<ChangeLog>,
@@ -124,12 +127,13 @@ pub struct Definition {
     pub(in crate::query) result_schema: CachedSchema,
 }
 
-/// The columns of a query's result, once they are computed. A clone is empty, because definitions are cloned to be
-/// changed.
+/// The columns and the traits of a query's result, once they are computed. A clone is empty, because definitions are
+/// cloned to be changed.
 #[derive(Debug, Default)]
 pub(crate) struct CachedSchema(
     pub OnceLock<Option<Arc<Schema>>>,
     pub OnceLock<Option<Arc<hstream_query::internal::Relation>>>,
+    pub OnceLock<hstream_query::internal::ViewTraits>,
 );
 
 impl Clone for CachedSchema {
@@ -208,6 +212,7 @@ impl Definition {
             result: Target { name: String::new(), stream: StreamId(0), made: None },
             is_view: false,
             is_table: false,
+            indexes: Vec::new(),
             change_log: None,
             captured: None,
             has_echoes: false,

@@ -14,8 +14,8 @@ use crate::stream::StreamId;
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::{
-    Cause, InputHold, Partitioner, RunHooks, SourceLog, TableHooks, TableLink, feature, flush_journal,
-    serve_with_hold,
+    Cause, InputHold, LastState, Partitioner, RunHooks, SourceLog, TableHooks, TableLink, feature,
+    flush_journal, serve_with_hold,
 };
 use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead};
 use std::sync::{Arc, OnceLock};
@@ -47,6 +47,7 @@ pub(crate) struct RunLoop {
     pub view_reads: mpsc::Receiver<SnapshotRead>,
     pub hold: InputHold,
     pub table: TableLink,
+    pub last_state: LastState,
 }
 
 /// The reason why a run ended without being stopped.
@@ -171,6 +172,7 @@ impl RunLoop {
         // The query continues without the user once a node that supports it takes it over.
         definition.check_engine(&**engine).map_err(RunError::transient)?;
         let operator = self.context.plan(definition)?;
+        self.context.choose_indexes(&self.id, &self.stats);
         let start = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
         let (streams, log) = (self.context.streams.clone(), start.log.clone());
         let reader = self.context.reader(definition, &self.context.holding_views());
@@ -188,6 +190,7 @@ impl RunLoop {
             followed: self.context.followed_tables(&inputs),
             is_feed: definition.is_feed(),
             partitioner,
+            last_state: self.last_state.clone(),
         };
         // After a failure, the query shows that failure until the new run is healthy.
         if self.progress.status().activity != Activity::Failed {
@@ -281,6 +284,8 @@ impl RunLoop {
                 Ok(()) = fullness.changed() => {}
                 () = sleep(STATE_INTERVAL) => {}
             }
+            // A change of the definition can be stored although its call has failed.
+            self.context.choose_indexes(&self.id, &self.stats);
             let report = self.report();
             let is_due = written.as_ref().is_none_or(|(last, at)| {
                 last.differs_in_state(&report) || (at.elapsed() >= COUNTERS_INTERVAL && *last != report)

@@ -7,11 +7,12 @@ use super::context::Context;
 use super::description::{Description, ViewQueries};
 use super::error::SqlError;
 use super::feature::FeatureNames;
+use super::index::IndexedSource;
 use super::internals::{Binding, Internals, Planner};
 use super::outline::Outline;
 use super::pg_catalog::Relation;
 use super::release::Release;
-use super::replacement::Replacement;
+use super::replacement::{Replacement, Withdrawal};
 use super::statement::{Command, Query};
 use super::table::{Partitioner, TableInfo, ViewFetch};
 use super::table_statement::TableStatement;
@@ -74,6 +75,14 @@ impl Internals for Basic {
         None
     }
 
+    fn volatile_columns(&self, _: &Query, _: &Context) -> Result<Vec<String>, SqlError> {
+        Ok(Vec::new())
+    }
+
+    fn indexed_plan(&self, _: &Query, _: &Context, _: &[Option<IndexedSource>]) -> Option<String> {
+        None
+    }
+
     fn check_record(&self, _: &Schema, _: &bytes::Bytes) -> Result<(), Fault> {
         Ok(())
     }
@@ -112,6 +121,10 @@ impl Internals for Basic {
 
     fn copied_columns(&self, _: &Query, _: &Context) -> Vec<(String, Option<Vec<String>>)> {
         Vec::new()
+    }
+
+    fn withdrawal(&self, _: &Query, _: &Context) -> Option<Withdrawal> {
+        None
     }
 
     fn replacement(&self, _: (&Query, &Context), _: (&Query, &Context)) -> Replacement {

@@ -35,6 +35,9 @@ features! {
     SIGNED_QUANTIFIER = "a sign after ALL or DISTINCT",
     SOURCE_OPTIONS = "the table options INPUT, FOLLOW_SOURCE and LINEAGE",
     STRICT = "strict mode",
+    IN_PLACE_MIGRATIONS = "migrations in place",
+    INDEXES = "indexes",
+    WITHDRAWALS = "the withdrawal of replaced results",
     CORRECTIONS = "the corrected expressions of release 0.9",
 }
 

@@ -6,13 +6,15 @@ use super::context::Context;
 use super::description::{Description, ViewQueries};
 use super::error::SqlError;
 use super::feature::FeatureNames;
+use super::index::IndexedSource;
 use super::outline::Outline;
 use super::pg_catalog::Relation;
 use super::release::Release;
-use super::replacement::Replacement;
+use super::replacement::{Replacement, Withdrawal};
 use super::statement::{Command, Query};
 use super::table::{Partitioner, TableInfo, ViewFetch};
 use super::table_statement::TableStatement;
+use super::view_traits::ViewTraits;
 use super::words::Words;
 use hstream_records::commit_log::TableSchema;
 use hstream_records::internal::Schema;
@@ -30,6 +32,8 @@ pub struct Binding {
     pub newest_function: Option<(&'static str, Release)>,
     /// The ways in which it can differ from its `SELECT` over stored records.
     pub warnings: Vec<String>,
+    /// Its properties, if it is a view.
+    pub traits: ViewTraits,
 }
 
 /// The part of an engine that differs between releases, and so decides which nodes can run a query.
@@ -94,6 +98,20 @@ pub trait Internals: Send + Sync {
     /// Describes a table or a view for PostgreSQL's catalog.
     fn relation(&self, name: &str, query: &Query, context: &Context) -> Option<Relation>;
 
+    /// Lists the columns that a view computes from the clock or at random.
+    ///
+    /// # Errors
+    /// As `Engine::plan`.
+    fn volatile_columns(&self, view: &Query, context: &Context) -> Result<Vec<String>, SqlError>;
+
+    /// Describes a `SELECT` that ends, if it can use an index. Among the `sources`, a stream is `None`.
+    fn indexed_plan(
+        &self,
+        select: &Query,
+        context: &Context,
+        sources: &[Option<IndexedSource>],
+    ) -> Option<String>;
+
     /// Checks that a stored record fits the declared columns.
     ///
     /// # Errors
@@ -145,6 +163,9 @@ pub trait Internals: Send + Sync {
 
     /// Lists the views that a continuous query copies, each with the columns that it keeps. `None` is all columns.
     fn copied_columns(&self, query: &Query, context: &Context) -> Vec<(String, Option<Vec<String>>)>;
+
+    /// Plans the withdrawal of a query's results. Returns `None` unless it has `CHANGE_COLUMN` and no `LIMIT`.
+    fn withdrawal(&self, query: &Query, context: &Context) -> Option<Withdrawal>;
 
     /// Compares a query with the one that replaces it.
     fn replacement(&self, old: (&Query, &Context), new: (&Query, &Context)) -> Replacement;

@@ -11,6 +11,7 @@ mod fallback;
 #[doc(hidden)]
 pub mod feature;
 mod finite;
+pub(crate) mod index;
 pub(crate) mod internals;
 pub(crate) mod lineage;
 mod oids;
@@ -32,6 +33,7 @@ pub(crate) mod table_operator;
 pub(crate) mod table_statement;
 pub(crate) mod tagged_name;
 pub(crate) mod typed_parameters;
+pub(crate) mod view_traits;
 pub(crate) mod warning;
 pub(crate) mod watcher;
 pub(crate) mod words;

@@ -3,6 +3,7 @@
 use super::cause::Cause;
 use super::context::Context;
 use super::error::SqlError;
+use super::index::IndexKey;
 use super::row_set::{EncodedRows, RowSet};
 use super::row_snapshot::RowSnapshot;
 use super::statement::Query;
@@ -98,6 +99,14 @@ pub trait Operator: Send {
         None
     }
 
+    /// Internal. Gives a restored table or view exactly these indexes, and builds a bounded part of them. Returns
+    /// whether all are complete. Steps can run between the calls. Indexes are part of [`Operator::held_bytes`], but are
+    /// not stored.
+    #[doc(hidden)]
+    fn build_indexes(&mut self, _keys: &[IndexKey]) -> bool {
+        true
+    }
+
     /// Tells the operator about its source shards. The runtime calls this before each step.
     fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
 
@@ -172,6 +181,18 @@ pub trait Operator: Send {
     /// message. Returns `None` if the operator does not track them.
     #[doc(hidden)]
     fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {
+        None
+    }
+
+    /// Internal. Returns the part of [`Operator::held_bytes`] for the copy of each source, up to the last copy.
+    #[doc(hidden)]
+    fn copy_bytes(&self) -> Vec<usize> {
+        Vec::new()
+    }
+
+    /// Internal. Returns the partition key for the primary key in a change of a followed table.
+    #[doc(hidden)]
+    fn partition_key(&self, _primary_key: &[u8]) -> Option<String> {
         None
     }
 

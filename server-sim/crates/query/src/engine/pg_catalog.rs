@@ -2,6 +2,7 @@
 
 use super::cause::Cause;
 use super::error::SqlError;
+use super::index::IndexDefinition;
 use super::oids;
 use crate::memory::{Holder, StateMemory, step_limit};
 use hstream_records::internal::Schema;
@@ -9,7 +10,7 @@ use hstreamdb_proto::sql_error::Fault;
 use hstreamdb_proto::sql_value::declared::ColumnType;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum size of the relations and the catalog rows of one statement.
@@ -49,7 +50,7 @@ pub enum RelationKind {
     Table,
     /// A view.
     View,
-    /// The index of a primary key.
+    /// An index, also that of a primary key.
     Index,
 }
 
@@ -68,6 +69,8 @@ pub struct Relation {
     pub primary_key: Vec<usize>,
     /// The `SELECT` of a view.
     pub definition: Option<String>,
+    /// For the result of `CREATE INDEX`, its table or view and its definition.
+    pub index_of: Option<(Arc<Relation>, IndexDefinition)>,
 }
 
 /// A column of a [`Relation`].
@@ -102,6 +105,8 @@ pub struct Session {
     /// The relations and their indexes, by OID.
     pub relations: BTreeMap<u32, VisibleRelation>,
     oids: BTreeMap<String, u32>,
+    /// The relations with an index besides that of their primary key.
+    indexed: BTreeSet<String>,
     changes: Mutex<Vec<(String, String, bool)>>,
     /// The sum of all charges, and their share of the node's memory.
     memory: Mutex<Option<(usize, StateMemory)>>,
@@ -111,7 +116,15 @@ impl Relation {
     /// Creates a relation in the schema `public`, without columns.
     pub fn new(name: &str, kind: RelationKind) -> Relation {
         let (columns, primary_key) = (Vec::new(), Vec::new());
-        Relation { namespace: "public", name: name.to_owned(), kind, columns, primary_key, definition: None }
+        Relation {
+            namespace: "public",
+            name: name.to_owned(),
+            kind,
+            columns,
+            primary_key,
+            definition: None,
+            index_of: None,
+        }
     }
 
     /// Like [`Relation::new`], with the columns of a schema. One without a type is `text`.
@@ -148,13 +161,25 @@ impl Relation {
         2 * (size_of::<Relation>() + self.name.len()) + columns.sum::<usize>()
     }
 
-    fn index(&self) -> Option<Relation> {
+    /// Describes an index of this relation. Returns `None` if one of its columns is hidden.
+    pub fn index(self: &Arc<Self>, index: &IndexDefinition) -> Option<Relation> {
+        let columns =
+            index.columns.iter().map(|own| self.columns.iter().find(|column| column.name == own.name));
+        let relation = Relation::of_index(&index.name, columns.collect::<Option<Vec<_>>>()?);
+        Some(Relation { index_of: Some((self.clone(), index.clone())), ..relation })
+    }
+
+    fn key_index(&self) -> Option<Relation> {
+        (!self.primary_key.is_empty()).then(|| Relation::of_index(&self.key_name(), self.key_columns()))
+    }
+
+    fn of_index<'a>(name: &str, columns: impl IntoIterator<Item = &'a RelationColumn>) -> Relation {
         let plain =
             |column: &RelationColumn| RelationColumn { not_null: false, default: None, ..column.clone() };
-        (!self.primary_key.is_empty()).then(|| Relation {
-            columns: self.key_columns().map(plain).collect(),
-            ..Relation::new(&self.key_name(), RelationKind::Index)
-        })
+        Relation {
+            columns: columns.into_iter().map(plain).collect(),
+            ..Relation::new(name, RelationKind::Index)
+        }
     }
 }
 
@@ -185,7 +210,8 @@ impl Session {
             all.into_iter().zip(oids).filter_map(|((_, name, visible), oid)| Some((name, (oid, visible?)))),
         );
         for (name, (oid, visible)) in by_name {
-            if let Some(index) = visible.relation.index() {
+            self.indexed.extend(visible.relation.index_of.iter().map(|(table, _)| table.name.clone()));
+            if let Some(index) = visible.relation.key_index() {
                 self.oids.insert(index.name.clone(), oid + Session::INDEX);
                 self.relations
                     .insert(oid + Session::INDEX, VisibleRelation { relation: Arc::new(index), ..visible });
@@ -212,6 +238,11 @@ impl Session {
             )));
         }
         share.resize_blocking(*total)
+    }
+
+    /// Whether a relation has a primary key or another index.
+    pub fn has_index(&self, relation: &Relation) -> bool {
+        !relation.primary_key.is_empty() || self.indexed.contains(&relation.name)
     }
 
     /// Returns the OID of a relation in the schema `public`.

@@ -1,5 +1,6 @@
 //! Parsed statements.
 
+use super::index::{CreateIndex, DropIndex};
 use super::step::Output;
 use super::table::SourceTables;
 use super::table_statement::TableStatement;
@@ -228,6 +229,10 @@ pub enum CatalogCommand {
     },
     /// `CREATE TABLE` without columns or `CREATE TABLES`, with the text of each table option.
     CreateTables(SourceTables, Vec<String>),
+    /// `CREATE INDEX`.
+    CreateIndex(CreateIndex),
+    /// `DROP INDEX`.
+    DropIndex(DropIndex),
     /// `DESCRIBE SELECT …`.
     DescribeSelect(Query),
     /// `SHOW CREATE VIEW name` and the like. A table is a view.

@@ -312,11 +312,17 @@ fn keyed_table(session: &Session, oid: u32, distance: u32) -> Option<&Relation> 
 }
 
 fn index_definition(session: &Session, of: &[Value<'_>]) -> Outcome<'static> {
-    let Some(table) = keyed_table(session, oid(&of[0])?, Session::INDEX) else { return Ok(Value::Null) };
+    let (oid, is_short) = (oid(&of[0])?, of.get(2) == Some(&TRUE));
+    let Some(index) = objects::relation(session, oid) else { return Ok(Value::Null) };
+    let whole = match (&index.index_of, keyed_table(session, oid, Session::INDEX)) {
+        (Some((table, index)), _) => names::created_index(table, index, is_short),
+        (None, Some(table)) => names::index_definition(table, is_short),
+        (None, None) => return Ok(Value::Null),
+    };
     text(match of.get(1).and_then(Value::as_integer).unwrap_or(0) {
-        0 => names::index_definition(table, of.get(2) == Some(&TRUE)),
+        0 => whole,
         wanted => {
-            let column = table.key_columns().zip(1..).find(|(_, position)| *position == wanted);
+            let column = index.columns.iter().zip(1..).find(|(_, position)| *position == wanted);
             column.map(|(column, _)| names::identifier(&column.name)).unwrap_or_default()
         }
     })

@@ -3,7 +3,7 @@
 use super::objects::{self, NAMESPACES, PG_CATALOG, PUBLIC, ROLE};
 use super::pg_types::FUNCTIONS;
 use crate::values::Value;
-use hstream_query::internal::{Relation, Session};
+use hstream_query::internal::{IndexDefinition, Relation, Session};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use std::collections::BTreeSet;
@@ -120,4 +120,10 @@ pub(super) fn key_list(table: &Relation) -> String {
 pub(super) fn index_definition(table: &Relation, is_short: bool) -> String {
     let (index, name) = (identifier(&table.key_name()), relation_name(table, is_short));
     format!("CREATE UNIQUE INDEX {index} ON {name} USING btree ({})", key_list(table))
+}
+
+/// Like [`index_definition`], for the result of `CREATE INDEX`.
+pub(super) fn created_index(table: &Relation, index: &IndexDefinition, is_short: bool) -> String {
+    let (name, table) = (identifier(&index.name), relation_name(table, is_short));
+    format!("CREATE INDEX {name} ON {table} USING btree ({})", index.column_list(identifier))
 }

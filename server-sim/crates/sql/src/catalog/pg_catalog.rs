@@ -1,6 +1,6 @@
 //! The rows of `pg_catalog`. The relations for features that this server lacks are empty.
 
-use super::names::index_definition;
+use super::names::{created_index, index_definition};
 use super::objects::{NAMESPACES, PG_CATALOG, PUBLIC, ROLE, namespace_oid, relations};
 use super::pg_types::{self, C_COLLATION, DEFAULT_COLLATION};
 use super::rows::{Rows, TRUE, UNSET, number, text};
@@ -42,7 +42,10 @@ pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows<'_>) {
 fn add_relation(name: &str, session: &Session, oid: u32, relation: &Relation, rows: &mut Rows<'_>) {
     let has_key = !relation.primary_key.is_empty();
     match (name, relation.kind, has_key) {
-        ("pg_class", ..) => rows.add(&|column| class(oid, relation, column)),
+        ("pg_class", ..) => rows.add(&|column| class(session, oid, relation, column)),
+        ("pg_index" | "pg_indexes", ..) if relation.index_of.is_some() => {
+            rows.add(&|column| index(session, oid, relation, column))
+        }
         ("pg_index" | "pg_constraint", _, true) => rows.add(&|column| key(oid, relation, column)),
         ("pg_attribute" | "pg_attrdef", ..) => {
             for (own, position) in relation.columns.iter().zip(1_u32..) {
@@ -63,7 +66,7 @@ fn add_relation(name: &str, session: &Session, oid: u32, relation: &Relation, ro
                 "schemaname" => text(relation.namespace),
                 "tablename" | "viewname" => text(&relation.name),
                 "tableowner" | "viewowner" => text(&session.facts.user),
-                "hasindexes" => Value::Boolean(has_key),
+                "hasindexes" => Value::Boolean(session.has_index(relation)),
                 "definition" => relation.definition.as_deref().map_or(UNSET, text),
                 "indexname" => Value::text(relation.key_name()),
                 "indexdef" => Value::text(index_definition(relation, false)),
@@ -97,7 +100,7 @@ fn built_in<'a>(oid: u32, name: &'a str, column: &str) -> Value<'a> {
     }
 }
 
-fn class<'a>(oid: u32, relation: &'a Relation, column: &str) -> Value<'a> {
+fn class<'a>(session: &Session, oid: u32, relation: &'a Relation, column: &str) -> Value<'a> {
     let (kind, method) = match relation.kind {
         RelationKind::Table => ("r", HEAP),
         RelationKind::View => ("v", 0),
@@ -112,7 +115,7 @@ fn class<'a>(oid: u32, relation: &'a Relation, column: &str) -> Value<'a> {
         "relam" => number(method),
         // The number of rows is unknown.
         "reltuples" => Value::Float(-1.0),
-        "relhasindex" => Value::Boolean(!relation.primary_key.is_empty()),
+        "relhasindex" => Value::Boolean(session.has_index(relation)),
         "relpersistence" => text("p"),
         "relnatts" => number(relation.columns.len()),
         "relispopulated" => TRUE,
@@ -183,6 +186,35 @@ fn key(oid: u32, table: &Relation, column: &str) -> Value<'static> {
         "indclass" | "indoption" => Value::array(table.primary_key.iter().map(|_| "0".to_owned())),
         "indisunique" | "indisprimary" | "indimmediate" | "indisvalid" | "indisready" | "indislive" => TRUE,
         "convalidated" | "conislocal" | "connoinherit" => TRUE,
+        _ => UNSET,
+    }
+}
+
+/// A column of the result of `CREATE INDEX`.
+fn index<'a>(session: &Session, oid: u32, relation: &'a Relation, column: &str) -> Value<'a> {
+    let Some((table, index)) = &relation.index_of else { return UNSET };
+    let columns = relation.columns.iter();
+    match column {
+        "schemaname" => text(table.namespace),
+        "tablename" => text(&table.name),
+        "indexname" => text(&index.name),
+        "indexdef" => Value::text(created_index(table, index, false)),
+        "indexrelid" => number(oid),
+        "indrelid" => session.oid_of(&table.name).map_or(UNSET, number),
+        "indnatts" | "indnkeyatts" => number(columns.len()),
+        "indkey" => {
+            let positions =
+                columns.filter_map(|own| table.columns.iter().position(|one| one.name == own.name));
+            Value::array(positions.map(|position| (position + 1).to_string()))
+        }
+        "indcollation" => Value::array(columns.map(|own| pg_types::collation(own.pg_type).to_string())),
+        "indclass" => Value::array(columns.map(|_| "0".to_owned())),
+        "indoption" => {
+            let flags =
+                index.columns.iter().map(|own| u8::from(own.is_descending) | u8::from(own.nulls_first) << 1);
+            Value::array(flags.map(|flags| flags.to_string()))
+        }
+        "indimmediate" | "indisvalid" | "indisready" | "indislive" => TRUE,
         _ => UNSET,
     }
 }

@@ -30,6 +30,11 @@ pub(crate) fn describe(query: &Query, context: &Context) -> Result<String, SqlEr
 
 /// One sentence per step.
 fn explain(select: &Select) -> String {
+    steps(select, false).join("\n")
+}
+
+/// `ends` is set if the query is known to run once.
+pub(super) fn steps(select: &Select, ends: bool) -> Vec<String> {
     let mut steps = vec![match select.query.sources.first() {
         Some(source) => format!("Reads each record of {source}."),
         None => "Starts with one empty row.".to_owned(),
@@ -57,7 +62,8 @@ fn explain(select: &Select) -> String {
         Some(_) => "the GROUP BY values",
         None => "that of the source record",
     };
-    let is_read = select.query.sources.is_empty()
+    let is_read = ends
+        || select.query.sources.is_empty()
         || select.is_distinct
         || !select.order.is_empty()
         || select.offset > 0;
@@ -73,7 +79,7 @@ fn explain(select: &Select) -> String {
     );
     steps.extend((select.offset > 0).then(|| format!("Skips the first {} rows.", select.offset)));
     steps.extend(select.limit.map(|limit| format!("Ends after {limit} rows.")));
-    steps.join("\n")
+    steps
 }
 
 #[cfg(test)]

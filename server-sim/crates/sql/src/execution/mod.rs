@@ -3,6 +3,7 @@
 pub(crate) mod conformer;
 pub(crate) mod explain;
 pub(crate) mod field_watch;
+pub(crate) mod index_plan;
 pub(crate) mod replacement;
 pub(crate) mod stored_read;
 mod strict;

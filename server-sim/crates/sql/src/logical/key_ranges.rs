@@ -20,13 +20,14 @@ pub(crate) fn key_ranges(condition: &Expression, key: &[(usize, Types)]) -> Vec<
         return if all.len() > MAX_RANGES { vec![KeyRange::ALL] } else { KeyRange::union(all) };
     }
     let (fixed, prefixes) = prefixes(condition, key);
-    let [low, high] =
-        key.get(fixed).map(|(column, types)| bounds(condition, *column, *types)).unwrap_or_default();
-    let ranges = prefixes.into_iter().map(|mut start| {
-        let mut last = start.clone();
-        ordered_key::write(&mut start, &low);
-        ordered_key::write(&mut last, &high);
-        KeyRange { start, end: KeyRange::prefix(&last).end }
+    let next =
+        key.get(fixed).map_or(KeyRange::ALL, |(column, types)| value_range(condition, *column, *types));
+    let ranges = prefixes.into_iter().map(|prefix| KeyRange {
+        end: next
+            .end
+            .as_ref()
+            .map_or_else(|| KeyRange::prefix(&prefix).end, |end| Some([&prefix[..], end].concat())),
+        start: [&prefix[..], &next.start].concat(),
     });
     let mut ranges = KeyRange::union(ranges.collect());
     each_conjunct(condition, &mut |part| {
@@ -35,6 +36,46 @@ pub(crate) fn key_ranges(condition: &Expression, key: &[(usize, Types)]) -> Vec<
         }
     });
     ranges
+}
+
+/// The keys that begin with a prefix and a value.
+pub(crate) fn keys_of(prefix: &[u8], value: &Value<'_>) -> KeyRange {
+    let mut key = prefix.to_vec();
+    ordered_key::write(&mut key, [value]);
+    KeyRange::prefix(&key)
+}
+
+/// The range of the keys that begin with a column. Many rows can have NULL or the value of a bound, so it leaves them
+/// out where it can.
+fn value_range(condition: &Expression, column: usize, types: Types) -> KeyRange {
+    let is_column = |operand: &Expression| *operand == Expression::Column(column) && is_ordered(types);
+    let is_null_test = |part: &Expression| match part {
+        Expression::Call { operation: Operation::IsNull, arguments, .. } => arguments.iter().all(is_column),
+        _ => false,
+    };
+    let (mut is_null, mut is_not_null, mut excluded) = (false, false, Vec::new());
+    each_conjunct(condition, &mut |part| {
+        let Expression::Call { operation, arguments, .. } = part else { return };
+        match (operation, &arguments[..]) {
+            (Operation::Not, [test]) => is_not_null |= is_null_test(test),
+            (
+                Operation::Compare(Comparison::Less | Comparison::Greater),
+                [subject, Expression::Constant(value)] | [Expression::Constant(value), subject],
+            ) if is_column(subject) => excluded.push(value.clone()),
+            _ => is_null |= is_null_test(part),
+        }
+    });
+    let nulls = || keys_of(&[], &Value::Null);
+    let [low, high] = bounds(condition, column, types)
+        .map(|bound| bound.map(|value| (keys_of(&[], &value), excluded.contains(&value))));
+    let end = match high {
+        _ if is_null => return nulls(),
+        Some((keys, true)) => Some(keys.start),
+        Some((keys, false)) => keys.end,
+        None => (is_not_null || low.is_some()).then(|| nulls().start),
+    };
+    let start = low.and_then(|(keys, is_excluded)| if is_excluded { keys.end } else { Some(keys.start) });
+    KeyRange { start: start.unwrap_or_default(), end }
 }
 
 /// The number of leading key columns that a condition compares with constants, and the encoding of each combination.

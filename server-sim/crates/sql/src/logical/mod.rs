@@ -1,5 +1,6 @@
 //! Logical plans: the output of binding, and the input of planning and of the operators.
 
+pub(crate) mod access_path;
 pub(crate) mod assignment;
 pub(crate) mod equalities;
 pub(crate) mod feature_use;

@@ -6,7 +6,7 @@ use crate::operators::view_rows::Source;
 use crate::state::changes::Changes;
 use crate::state::watermark::Watermark;
 use hstream_query::engine::{ShardProgress, SqlError};
-use hstream_query::internal::scaled;
+use hstream_query::internal::{IndexKey, scaled};
 use std::sync::LazyLock;
 
 /// An operator stops producing rows at about this size, and continues in the next step.
@@ -132,6 +132,12 @@ pub(crate) trait Node: Send {
         false
     }
 
+    /// Whether a step over all current rows of the inputs gives those of the output, while no commit is open. Any other
+    /// operator that emits old rows must implement [`Node::emit_current`].
+    fn passes_rows(&self) -> bool {
+        self.is_repeatable()
+    }
+
     /// When the output has interim rows, given the worst case among the inputs.
     fn interim_rows(&self, of_inputs: InterimRows) -> InterimRows {
         if self.is_repeatable() { of_inputs } else { InterimRows::Always }
@@ -178,6 +184,12 @@ pub(crate) trait Node: Send {
 
     /// Names the key columns of a view, by which reads find its rows. It is called before any row is restored.
     fn index_rows(&mut self, _key: &[String]) {}
+
+    /// See [`Operator::build_indexes`](hstream_query::engine::Operator::build_indexes). Only the last operator is
+    /// asked.
+    fn build_indexes(&mut self, _keys: &[IndexKey]) -> bool {
+        true
+    }
 
     /// Lets an operator of a view's copy drop all but these and the hidden fields from the rows that it restores.
     fn narrow(&mut self, _fields: &[String]) {}

@@ -1,6 +1,8 @@
 //! The interface through which a `SELECT` reads the rows of a view.
 
 use super::current_rows::CurrentRows;
+use crate::logical::access_path::AccessPath;
+use crate::state::index::Index;
 use crate::values::{Types, Value};
 use hstream_query::engine::{Context, Query, RowSet, SqlError};
 use std::ops::ControlFlow;
@@ -36,6 +38,24 @@ pub(crate) trait Source {
     /// The same rows, if a read can keep them while the view changes.
     fn current_rows(&self) -> Option<&CurrentRows> {
         None
+    }
+
+    /// The indexes of a source without [`Source::current_rows`].
+    fn indexes(&self) -> &[Index] {
+        &[]
+    }
+
+    /// Like [`Source::scan`], for the rows of a path over one of these indexes.
+    ///
+    /// # Errors
+    /// The rows cannot be read.
+    fn scan_index(
+        &self,
+        needed: &[bool],
+        _path: &AccessPath,
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError> {
+        self.scan(needed, &vec![None; needed.len()], each)
     }
 
     /// Visits the rows, each with one value per column. A value may be NULL if its column is not `needed`.

@@ -93,7 +93,7 @@ fn of_rows(
 }
 
 /// Returns the columns by which reads find the rows of a view. Those of a join need not be unique.
-pub(super) fn index_columns(blocks: &Blocks, context: &Context) -> Option<Vec<String>> {
+pub(crate) fn index_columns(blocks: &Blocks, context: &Context) -> Option<Vec<String>> {
     key_columns(blocks, context).or_else(|| of_join((blocks, context), &blocks.root))
 }
 

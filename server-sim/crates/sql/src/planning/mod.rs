@@ -14,6 +14,7 @@ mod key;
 mod ordering;
 mod push_down;
 mod select;
+mod stack;
 mod stored_table;
 mod tables;
 mod top;
@@ -26,7 +27,7 @@ mod windowing;
 pub(crate) use builder::{ReadColumns, SourceFilter};
 pub(crate) use copied_columns::{copied_columns, read_columns};
 pub(crate) use following::follows_with_ttl;
-pub(crate) use key::key_columns;
+pub(crate) use key::{index_columns, key_columns};
 pub(crate) use tables::is_pipeline;
 pub(crate) use view_uses::ViewUse;
 pub(crate) use whole_records::check_whole_records;
@@ -40,6 +41,7 @@ use builder::Graph;
 use hstream_query::engine::{Context, Query, SqlError};
 use hstream_query::internal::Binding;
 use hstream_query::internal::FeatureNames;
+use stack::Stack;
 use view_uses::ViewUses;
 
 /// The plan of a `SELECT` that runs once.
@@ -74,7 +76,7 @@ fn build(mut blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, Sql
         second_plan_feature: None,
         own_features: FeatureNames::new(),
         warnings: Vec::new(),
-        failed_prefix: None,
+        stack: Stack::default(),
     };
     tables::plan(&mut graph, blocks, context, role, Vec::new())?;
     for sources in [&mut graph.ordered, &mut graph.schedule.leading, &mut graph.schedule.probing] {
@@ -86,10 +88,10 @@ fn build(mut blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, Sql
 
 /// Plans a continuous query, apart from its `LIMIT`.
 pub(crate) fn continuous(blocks: Blocks, context: &Context) -> Result<(Pipeline, Schedule), SqlError> {
-    let key = key::index_columns(&blocks, context).unwrap_or_default();
+    let key = index_columns(&blocks, context).unwrap_or_default();
     let mut graph = build(blocks, context, Mode::Continuous)?;
     graph.index_view(&key);
-    Ok((Pipeline::new(graph.stages).tracking_failures(graph.failed_prefix), graph.schedule))
+    Ok((graph.stack.apply_to(Pipeline::new(graph.stages)), graph.schedule))
 }
 
 /// Plans a continuous query for the facts about it.
@@ -101,9 +103,11 @@ pub(crate) fn bind(query: &Query, context: &Context) -> Result<Binding, SqlError
         second_plan_feature: blocks.features.first(),
         newest_function: binding::newest_function(&blocks, context),
         warnings: blocks.surprises.clone(),
+        traits: Default::default(),
     };
     let graph = build(blocks, context, Mode::Continuous);
     bound.warnings.extend(graph.iter().flat_map(|graph| graph.warnings.clone()));
+    bound.traits = graph.as_ref().map(|graph| graph.stack.traits.clone()).unwrap_or_default();
     // A single operator runs without this graph.
     if is_pipeline {
         let graph = graph?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod growth;
+pub(crate) mod index;
 mod jump;
 pub(crate) mod key_range;
 pub(crate) mod key_set;

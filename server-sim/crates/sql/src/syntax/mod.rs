@@ -13,6 +13,7 @@ mod cursor;
 mod from;
 mod grouping_sets;
 mod hooks;
+mod index;
 mod insert;
 mod keywords;
 mod lexer;

@@ -51,6 +51,12 @@ impl Cursor<'_> {
         if self.take_words(&["ALTER", "STREAM"]) {
             return self.alter_stream();
         }
+        if self.take_words(&["CREATE", "INDEX"]) {
+            return catalog(CatalogCommand::CreateIndex(self.create_index()?));
+        }
+        if self.take_words(&["DROP", "INDEX"]) {
+            return catalog(CatalogCommand::DropIndex(self.drop_index()?));
+        }
         if self.is_set_owner() {
             return self.set_owner();
         }

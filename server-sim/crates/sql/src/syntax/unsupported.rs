@@ -44,10 +44,7 @@ pub(super) const AFTER_WITH: [(&str, &str); 3] = [
 
 /// The word after `CREATE`, and the reason for refusing it.
 pub(super) const OBJECTS: [(&str, &str); 7] = [
-    (
-        "INDEX",
-        "indexes are not supported: a table finds rows by its primary key, and a view by its GROUP BY values",
-    ),
+    ("INDEX", "indexes are not supported with OR REPLACE, or in dialect 1"),
     ("UNIQUE", "unique indexes are not supported: only the primary key of a table is unique"),
     ("FUNCTION", "user-defined functions are not supported"),
     ("DATABASE", "databases are not supported"),

@@ -66,7 +66,7 @@ export function unnested(row) {
   if (columns !== undefined && Array.isArray(value)) return value.map((thing) => listed(thing, columns))
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return [row]
   const { settings = {}, fields = [], columns: results = [], declaredColumns = [], ...others } = value
-  const { primaryKey = [], defaultColumns = [], isTable, ...properties } = { ...others, ...settings }
+  const { primaryKey = [], indexes = [], defaultColumns = [], isTable, ...properties } = { ...others, ...settings }
   if (isTable) properties.kind = 'table'
   /** @type {Map<string, ColumnDescription>} */
   const described = new Map()
@@ -76,6 +76,7 @@ export function unnested(row) {
   return [
     ...[...described].map(([name, column]) => [`column ${name}`, definition(column, defaultColumns.includes(name))]),
     ...(primaryKey.length > 0 ? [['primary key', primaryKey.join(', ')]] : []),
+    ...indexes.map((/** @type {any} */ { name, columns }) => [`index ${name}`, columns.join(', ')]),
     ...fields.map((/** @type {any} */ { name, types }) => [`field ${name}`, types.join(', ')]),
     ...Object.entries(properties).map(([name, shown]) => [name, readable(name, shown)]),
   ].map(([name, shown]) => new Map(Object.entries({ Property: JSON.stringify(name), Value: JSON.stringify(shown) })))

@@ -185,7 +185,11 @@ fn unsupported_constructs_are_refused_by_name() {
         ("SELECT x FROM a ORDER BY x EMIT CHANGES", "ORDER BY"),
         ("CREATE STREAM r AS SELECT x FROM a LIMIT 1", "LIMIT"),
         ("MERGE INTO a USING b", "MERGE"),
-        ("CREATE INDEX i ON a (x)", "indexes"),
+        ("CREATE UNIQUE INDEX i ON a (x)", "unique indexes"),
+        ("CREATE INDEX i ON a (lower(x))", "expression"),
+        ("CREATE INDEX i ON a ((x + 1))", "expression"),
+        ("CREATE INDEX i ON a (x) WHERE x > 0", "partial"),
+        ("CREATE INDEX i ON a USING gin (x)", "btree"),
     ] {
         let error = refused(text);
         assert!(error.contains(name) && error.contains("support"), "{text}: {error}");

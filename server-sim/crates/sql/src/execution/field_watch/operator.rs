@@ -5,7 +5,7 @@ use crate::binding::Purpose;
 use crate::execution::strict::StopAtFailure;
 use bytes::Bytes;
 use hstream_query::engine::{Context, Operator, Query, RowSet, Rows, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Holdup, RowSnapshot, TableOperator, Watcher};
+use hstream_query::internal::{Holdup, IndexKey, RowSnapshot, TableOperator, Watcher};
 use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,8 +91,20 @@ impl Operator for WatchedOperator {
         self.operator.rows()
     }
 
+    fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        self.operator.build_indexes(keys)
+    }
+
     fn observe_commit(&mut self, is_open: bool) {
         self.operator.observe_commit(is_open);
+    }
+
+    fn copy_bytes(&self) -> Vec<usize> {
+        self.operator.copy_bytes()
+    }
+
+    fn partition_key(&self, primary_key: &[u8]) -> Option<String> {
+        self.operator.partition_key(primary_key)
     }
 
     fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {

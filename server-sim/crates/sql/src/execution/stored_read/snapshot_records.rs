@@ -1,7 +1,7 @@
 //! Reads the rows of a table or view on this node as the records of a pipeline.
 
+use crate::logical::access_path::AccessPath;
 use crate::operators::current_rows::{CurrentRows, Cursor, Layout};
-use crate::state::key_range::KeyRange;
 use crate::state::packed_row::Field;
 use crate::values::struct_codec::write_field;
 use crate::values::{Value, record};
@@ -25,10 +25,10 @@ impl SnapshotRecords {
     /// Each record has exactly these columns, as in the result of a view read.
     pub(super) fn new(
         rows: Arc<CurrentRows>,
-        ranges: Vec<KeyRange>,
+        path: AccessPath,
         columns: Vec<String>,
     ) -> Result<SnapshotRecords, SqlError> {
-        let (cursor, layout) = (Cursor::new(&rows, ranges)?, Layout::new(&rows, columns.iter().enumerate()));
+        let (cursor, layout) = (Cursor::new(&rows, path)?, Layout::new(&rows, columns.iter().enumerate()));
         Ok(SnapshotRecords { rows, cursor, columns, layout })
     }
 

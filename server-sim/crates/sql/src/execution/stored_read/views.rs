@@ -6,10 +6,10 @@ use super::snapshot_records::SnapshotRecords;
 use crate::execution::view_fetch::{fetch, selected_columns};
 use crate::execution::view_read::{column_types, key_of};
 use crate::expressions::{Expression, Operation, functions};
-use crate::logical::key_ranges::{key_ranges, prefixes};
+use crate::logical::access_path::{AccessPath, Search};
+use crate::logical::key_ranges::prefixes;
 use crate::operators::current_rows::CurrentRows;
 use crate::planning::{SourceFilter, ViewUse};
-use crate::state::key_range::KeyRange;
 use crate::values::Types;
 use crate::values::record::Column;
 use hstream_query::engine::{Context, Query, Source, SqlError};
@@ -145,6 +145,21 @@ impl Pending {
         (SourceFilter { source: self.source, columns, condition: Expression::all(tests) }, key)
     }
 
+    /// Chooses the path to the rows of a snapshot, for the result of [`Pending::filter`].
+    fn path(
+        &self,
+        CurrentRows { rows, .. }: &CurrentRows,
+        filter: &SourceFilter,
+        key: &[(usize, Types)],
+    ) -> AccessPath {
+        let find = |name: &String| {
+            let position = filter.columns.iter().position(|column| column.field().as_ref() == Some(name))?;
+            Some((position, column_types(self.schema.as_deref(), name)))
+        };
+        let search = Search { filter: filter.condition.as_ref(), ..Search::default() };
+        search.choose(key, |ranges, max| rows.count(ranges, max), rows.indexes(), find)
+    }
+
     fn estimate(&mut self, filters: &[SourceFilter]) -> usize {
         let known =
             self.uses.iter().flat_map(|view| &view.lookups).filter(|(_, keys)| keys.get().is_some()).count();
@@ -157,16 +172,17 @@ impl Pending {
     }
 
     fn bytes_of(&self, view: &ViewUse, filters: &[SourceFilter]) -> usize {
-        let (SourceFilter { condition: Some(condition), .. }, key) = self.filter(view, filters) else {
+        let (filter, key) = self.filter(view, filters);
+        let Some(condition) = &filter.condition else {
             return self.bytes;
         };
         let by_key = match &self.rows {
-            Some(rows) => Some(key_ranges(&condition, &key))
-                .filter(|ranges| *ranges != [KeyRange::ALL])
-                .map(|ranges| rows.count(&ranges, MAX_COUNTED_ROWS))
+            Some(rows) => Some(self.path(rows, &filter, &key))
+                .filter(|path| path.is_narrow)
+                .map(|path| rows.count(&path, MAX_COUNTED_ROWS))
                 .filter(|count| *count < MAX_COUNTED_ROWS)
                 .map(|count| count * (self.bytes / rows.rows.len().max(1))),
-            None => match prefixes(&condition, &key) {
+            None => match prefixes(condition, &key) {
                 (0, _) => None,
                 (_, keys) => Some(keys.len() * FETCHED_ROW_BYTES),
             },
@@ -187,13 +203,12 @@ impl Pending {
             });
         };
         let (filter, key) = self.filter(first, filters);
-        let ranges =
-            filter.condition.map_or_else(|| vec![KeyRange::ALL], |condition| key_ranges(&condition, &key));
+        let path = self.path(&rows, &filter, &key);
         let columns = selected_columns(&self.columns, &first.read).unwrap_or_else(|| rows.columns.clone());
         Ok(ViewRead::Snapshot {
             source,
             input: first.input,
-            records: SnapshotRecords::new(rows, ranges, columns)?,
+            records: SnapshotRecords::new(rows, path, columns)?,
         })
     }
 }

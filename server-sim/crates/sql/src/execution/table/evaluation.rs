@@ -3,12 +3,11 @@
 use super::draft::{Draft, Limits};
 use super::selection;
 use crate::expressions::Expression;
+use crate::logical::access_path::Search;
 use crate::logical::assignment::assign;
-use crate::logical::key_ranges::key_ranges;
 use crate::logical::table::TablePlan;
 use crate::logical::table_change::{Assignments, ChangeAction, ChangePlan, Conflict, Matches, NewRows};
 use crate::operators::current_rows::CurrentRows;
-use crate::state::key_range::KeyRange;
 use crate::state::ordered_key;
 use crate::state::row_store::{RowStore, StoredRow};
 use crate::values::{Type, Value};
@@ -86,9 +85,22 @@ impl<'a> Evaluation<'a> {
                 );
             }
         };
-        let key = self.table.typed_key();
-        let ranges = condition.map_or_else(|| vec![KeyRange::ALL], |condition| key_ranges(condition, &key));
-        for (row, count) in ranges.iter().flat_map(|range| self.rows.range(range)).zip(1_usize..) {
+        let (rows, columns) = (self.rows, &self.table.columns);
+        let find = |name: &String| {
+            let position = columns.iter().position(|column| column.declared.name == *name)?;
+            Some((position, columns[position].declared.types()))
+        };
+        let search = Search { filter: condition, ..Search::default() };
+        let path = search.choose(
+            &self.table.typed_key(),
+            |ranges, max| rows.count(ranges, max),
+            rows.indexes(),
+            find,
+        );
+        let index = path.index.map(|index| &rows.indexes()[index]);
+        for ((_, row), count) in
+            path.ranges.iter().flat_map(|range| rows.range_by(index, range)).zip(1_usize..)
+        {
             if count.is_multiple_of(TIMED_ROWS) {
                 self.limits.check_time()?;
             }

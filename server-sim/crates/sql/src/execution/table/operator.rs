@@ -13,7 +13,7 @@ use crate::operators::pipeline::add_prefix;
 use crate::state::row_store::RowStore;
 use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, SqlError, Step};
 use hstream_query::internal::{
-    Applied, Cause, Effects, Execution, RowChange, RowSnapshot, TableOperator, TableStatement,
+    Applied, Cause, Effects, Execution, IndexKey, RowChange, RowSnapshot, TableOperator, TableStatement,
 };
 use hstream_query::{part_of, state_prefix};
 use std::sync::Arc;
@@ -248,6 +248,10 @@ impl Operator for OwnedTable {
 
     fn rows(&self) -> Option<Arc<dyn RowSnapshot>> {
         Some(Arc::new(self.current_rows()))
+    }
+
+    fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        self.table.build_indexes(keys)
     }
 
     fn table(&mut self) -> Option<&mut dyn TableOperator> {

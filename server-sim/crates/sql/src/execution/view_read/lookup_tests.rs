@@ -1,4 +1,4 @@
-//! Tests of reads by key, which count the rows that a read visits.
+//! Tests of reads by key and by index, which count the rows that a read visits.
 
 use crate::Sql;
 use crate::testing::{batch, field_values, object};
@@ -47,6 +47,13 @@ impl View {
         let row = |id| format!(r#"{{"id": {id}, "n": {}, "day": "2024-01-{:02}"}}"#, id * 2, 1 + id % 28);
         view.append(&(0..ROWS).map(row).collect::<Vec<_>>());
         view
+    }
+
+    fn indexed(mut self, keys: &[&[&str]]) -> View {
+        let keys =
+            Vec::from_iter(keys.iter().map(|key| Vec::from_iter(key.iter().map(|name| (*name).to_owned()))));
+        while !self.operator.build_indexes(&keys) {}
+        self
     }
 
     fn append(&mut self, objects: &[String]) {
@@ -148,6 +155,37 @@ fn ranges_and_orders_of_the_key_visit_only_their_rows() {
     ] {
         assert_read(clauses, table.select(clauses, ""), expected, most);
     }
+}
+
+#[test]
+fn reads_by_index_visit_only_their_rows() {
+    let groups = "CREATE VIEW v AS SELECT id, SUM(n) AS n, MAX(day::DATE) AS day FROM";
+    for statement in [
+        "CREATE TABLE v (id INT PRIMARY KEY, n INT, day DATE)".to_owned(),
+        LATEST.replace("id, n", "id, n, day::DATE AS day"),
+        format!("{groups} s GROUP BY id"),
+        format!("{groups} (SELECT id, day, MAX(n) AS n FROM s GROUP BY id, day) GROUP BY id"),
+    ] {
+        let mut view = View::new(&statement).indexed(&[&["n"], &["day", "n"]]);
+        view.append(&[r#"{"id": 500}"#.to_owned()]);
+        for (clauses, parameters, expected, most) in [
+            ("WHERE n = $1", "[14]", "14", 1),
+            ("WHERE n = ANY($1) ORDER BY n DESC", "[[2, 3, 4]]", "4 2", 2),
+            ("WHERE n > 394", "", "396 398", 2),
+            ("WHERE n IS NULL", "", "NULL", 1),
+            ("ORDER BY n DESC LIMIT $1", "[2]", "NULL 398", 2),
+            ("ORDER BY n DESC NULLS LAST LIMIT 1", "", "398", 1),
+            ("WHERE n IS NOT NULL ORDER BY n DESC, id LIMIT 2", "", "398 396", 3),
+            ("ORDER BY day, n DESC LIMIT 1", "", "392", 9),
+            ("WHERE day = $1 ORDER BY n DESC LIMIT 1", r#"["2024-01-02"]"#, "394", 1),
+            ("WHERE day > '2024-01-01' AND n = 14", "", "14", 1),
+            ("WHERE n >= 0 AND id = 7", "", "14", 1),
+        ] {
+            assert_read(&format!("{statement}: {clauses}"), view.select(clauses, parameters), expected, most);
+        }
+    }
+    let join = "SELECT b.id FROM v a JOIN v b ON a.id = b.n WHERE a.n = 28";
+    assert_read(join, View::new(TABLE).indexed(&[&["n"]]).scan(join), "7", 2);
 }
 
 #[test]

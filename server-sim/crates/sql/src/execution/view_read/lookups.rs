@@ -97,3 +97,12 @@ pub(crate) fn column_types(schema: Option<&Schema>, name: &str) -> Types {
         None => Types::ANY,
     }
 }
+
+/// The position of a column among `names`, and its [types](column_types).
+pub(crate) fn find_column(
+    names: &[impl AsRef<str>],
+    schema: Option<&Schema>,
+    name: &str,
+) -> Option<(usize, Types)> {
+    Some((names.iter().position(|known| known.as_ref() == name)?, column_types(schema, name)))
+}

@@ -8,12 +8,14 @@ mod request;
 mod result_rows;
 mod row_snapshot;
 
-pub(crate) use lookups::{column_types, key_of};
+pub(crate) use lookups::{column_types, find_column, key_of};
 pub(crate) use output::memory_error;
+pub(crate) use request::{Request, resolve_aliases};
 
 use super::field_watch::missing_in_view;
 use super::surprises::with_surprises;
 use crate::binding;
+use crate::logical::access_path::AccessPath;
 use crate::logical::select::Select;
 use crate::operators::results::refused;
 use crate::operators::view_rows::{RowVisitor, Source};
@@ -24,7 +26,6 @@ use hstream_query::engine::{Context, Query, RowSet, SqlError};
 use hstream_query::internal::{Cause, Schema};
 use lookups::Lookups;
 use reading::{Reading, Unread};
-use request::{Request, resolve_aliases};
 use std::ops::ControlFlow;
 
 /// The source of a `SELECT` without `FROM`.
@@ -99,11 +100,14 @@ fn run_over(
     let mut request = Request::new(select, &columns)?;
     let missing = missing_in_view(&query, rows, (&columns, listed), (&request.needed, &request.names));
     let unread = rows.current_rows().map(|rows| Unread::new(&mut request, rows, schema)).transpose()?;
+    let lookups = unread.is_none().then(|| Lookups::new(&request, rows, schema)).flatten();
+    let path = index_path(&request, rows, schema, lookups.is_some());
+    path.iter().for_each(|path| request.follow(path));
     let mut evaluation = Evaluation::new(&request, max_bytes);
     evaluation.failures.counts.extend(missing);
     if unread.is_none() {
         if request.limit != Some(0) {
-            scan(&request, rows, Lookups::new(&request, rows, schema), &mut evaluation)?;
+            scan(&request, rows, lookups.filter(|_| path.is_none()), path.as_ref(), &mut evaluation)?;
         }
         evaluation.finish(&request)?;
     }
@@ -117,20 +121,45 @@ fn completed(mut rows: Box<dyn RowSet>) -> Result<Box<dyn RowSet>, SqlError> {
     rows.advance(usize::MAX, usize::MAX).map(|_| rows)
 }
 
+/// Chooses an index of a grouped view. Lookups of its key are better, unless each passes over closed windows.
+fn index_path(
+    request: &Request,
+    source: &dyn Source,
+    schema: Option<&Schema>,
+    has_lookups: bool,
+) -> Option<AccessPath> {
+    if source.indexes().is_empty() || (has_lookups && source.key()?.max_lookups == usize::MAX) {
+        return None;
+    }
+    let columns = source.columns();
+    let path = request.search().choose(
+        &[],
+        |_, max| max,
+        source.indexes(),
+        |name| find_column(&columns, schema, name),
+    );
+    (path.index.is_some() && (path.is_narrow || !has_lookups)).then_some(path)
+}
+
 /// Evaluates the rows of a source that changes after this call, until the result is complete.
 fn scan(
     request: &Request,
     source: &dyn Source,
     lookups: Option<Lookups>,
+    path: Option<&AccessPath>,
     evaluation: &mut Evaluation,
 ) -> Result<(), SqlError> {
     // Returns `None` if there was no row.
     let mut visit = |equal: &[Option<&Value<'static>>]| {
         let mut result = Ok(None);
-        source.scan(&request.needed, equal, &mut |row| {
+        let each: &mut RowVisitor<'_> = &mut |row| {
             result = evaluation.add(request, row).map(Some);
             if let Ok(Some(flow)) = result { flow } else { ControlFlow::Break(()) }
-        })?;
+        };
+        match path {
+            Some(path) => source.scan_index(&request.needed, path, each)?,
+            None => source.scan(&request.needed, equal, each)?,
+        }
         result
     };
     if let Some(lookups) = lookups {

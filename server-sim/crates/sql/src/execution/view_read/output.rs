@@ -39,10 +39,12 @@ pub(super) struct Output {
     seen: KeySet,
     sorter: Option<Sorter>,
     pub(super) rows: ResultRows,
-    /// The number of unsorted rows so far, including those that `OFFSET` skips.
+    /// The number of rows so far, including those that `OFFSET` skips.
     count: u64,
     /// `OFFSET` plus `LIMIT`.
     end: u64,
+    /// The [sorted keys](Request::sorted_keys) of the row at `end`. Only rows that tie with it can still precede it.
+    last_keys: Vec<Value<'static>>,
     /// Buffers for the encoded row, and for its `DISTINCT` key.
     row: Vec<u8>,
     key: Vec<u8>,
@@ -59,6 +61,7 @@ impl Output {
             rows: ResultRows::default(),
             count: 0,
             end,
+            last_keys: Vec::new(),
             row: Vec::new(),
             key: Vec::new(),
         }
@@ -77,7 +80,9 @@ impl Output {
     ) -> Result<ControlFlow<()>, SqlError> {
         let keys: SmallVec<[Value<'_>; 4]> =
             request.order.iter().map(|key| failures.evaluate(&key.expression, row)).collect();
-        if self.sorter.as_ref().is_some_and(|sorter| sorter.excludes(&keys)) {
+        if self.last_keys.iter().zip(&keys).any(|(last, key)| last.total_order(key).is_ne()) {
+            return Ok(ControlFlow::Break(()));
+        } else if self.sorter.as_ref().is_some_and(|sorter| sorter.excludes(&keys)) {
             return Ok(ControlFlow::Continue(()));
         }
         self.row.clear();
@@ -94,13 +99,16 @@ impl Output {
             return Ok(ControlFlow::Continue(()));
         }
         let other_bytes = other_bytes + self.seen.held_bytes();
+        self.count += 1;
+        if self.count == self.end {
+            self.last_keys.extend(keys.iter().take(request.sorted_keys).map(|key| key.clone().into_owned()));
+        }
         let bytes = match &mut self.sorter {
             Some(sorter) => {
                 sorter.add(&keys, &self.row, self.max_bytes.saturating_sub(other_bytes) / 2);
                 sorter.peak_bytes()
             }
             None => {
-                self.count += 1;
                 if self.count > request.offset {
                     self.rows.push(&self.row);
                 }
@@ -108,7 +116,8 @@ impl Output {
             }
         };
         check_memory(other_bytes + bytes, self.max_bytes, ADVICE)?;
-        Ok(if self.count < self.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        let is_complete = self.sorter.is_none() && self.count >= self.end;
+        Ok(if is_complete { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     }
 
     pub(super) fn finish(&mut self, request: &Request) {

@@ -1,14 +1,13 @@
 //! The result of a view read. Over [`CurrentRows`], it is computed while the caller takes it.
 
 use super::evaluation::Evaluation;
-use super::lookups::key_of;
+use super::lookups::{find_column, key_of};
 use super::request::Request;
 use crate::execution::strict;
 use crate::expressions::Expression;
-use crate::logical::key_ranges::{is_ordered, key_ranges, prefixes};
+use crate::expressions::sort_key::SortKey;
 use crate::operators::current_rows::{CurrentRows, Cursor, Layout};
-use crate::state::key_range::KeyRange;
-use crate::values::{Types, Value};
+use crate::values::Value;
 use bytes::Bytes;
 use hstream_query::engine::{RowSet, SqlError};
 use hstream_query::internal::{RowSnapshot, Schema};
@@ -27,47 +26,31 @@ pub(super) struct Unread {
 }
 
 impl Unread {
-    /// Chooses the ranges of the key. It removes an `ORDER BY` that the key satisfies.
+    /// Chooses the path to the rows, and adapts the request to it.
     pub(super) fn new(
         request: &mut Request,
         rows: &CurrentRows,
         schema: Option<&Schema>,
     ) -> Result<Unread, SqlError> {
         let key = key_of(rows, schema).map(|key| key.columns).unwrap_or_default();
-        let ranges =
-            request.filter.as_ref().map_or_else(|| vec![KeyRange::ALL], |filter| key_ranges(filter, &key));
-        let cursor = match key_direction(request, rows, &key) {
-            Some(is_descending) => {
-                request.order.clear();
-                Cursor::in_key_order(ranges, is_descending)
-            }
-            None => Cursor::new(rows, ranges)?,
-        };
+        if rows.rows.key_index().is_none() && request.grouping.is_none() {
+            // The key of a table has no NULLs to place.
+            let is_key = |sort: &&mut SortKey| {
+                key.iter().any(|(column, _)| sort.expression == Expression::Column(*column))
+            };
+            request.order.iter_mut().filter(is_key).for_each(|sort| sort.nulls_first = sort.is_descending);
+        }
+        let (mut search, store) = (request.search(), &rows.rows);
+        // The view's own order decides ties.
+        if !rows.order.is_empty() {
+            search.order = &[];
+        }
+        let find = |name: &String| find_column(&rows.columns, schema, name);
+        let path = search.choose(&key, |ranges, max| store.count(ranges, max), store.indexes(), find);
+        request.follow(&path);
+        let cursor = Cursor::new(rows, path)?;
         Ok(Unread { cursor, layout: Layout::of_needed(rows, &request.needed), rows: Arc::new(rows.clone()) })
     }
-}
-
-/// If the order of the key satisfies `ORDER BY`, returns whether it is descending.
-fn key_direction(request: &Request, rows: &CurrentRows, key: &[(usize, Types)]) -> Option<bool> {
-    let is_plain = request.grouping.is_none() && request.distinct_keys == 0 && rows.order.is_empty();
-    let is_descending = request.order.first().filter(|_| is_plain)?.is_descending;
-    let follows = |key: &[(usize, Types)]| {
-        request.order.len() <= key.len()
-            && request.order.iter().zip(key).all(|(sort, (column, types))| {
-                // Only the key of a view can be NULL.
-                let places_nulls = rows.index.is_none() || sort.nulls_first == is_descending;
-                sort.expression == Expression::Column(*column)
-                    && sort.is_descending == is_descending
-                    && places_nulls
-                    && is_ordered(*types)
-            })
-    };
-    // Leading columns with a single value do not affect the order.
-    let is_constant = |leading: &[(usize, Types)]| {
-        let found = request.filter.as_ref().map(|filter| prefixes(filter, leading));
-        leading.is_empty() || found.is_some_and(|(fixed, values)| fixed == leading.len() && values.len() <= 1)
-    };
-    (0..key.len()).any(|first| follows(&key[first..]) && is_constant(&key[..first])).then_some(is_descending)
 }
 
 #[derive(Debug)]

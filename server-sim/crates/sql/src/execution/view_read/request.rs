@@ -2,6 +2,7 @@
 
 use crate::expressions::sort_key::SortKey;
 use crate::expressions::{Expression, Operation};
+use crate::logical::access_path::{AccessPath, Search};
 use crate::logical::select::{Grouping, Item, Select};
 use crate::operators::results::refused;
 use crate::syntax::suggest::nearest;
@@ -15,7 +16,7 @@ use std::time::SystemTime;
 
 /// A `SELECT` whose expressions read the rows of the source. With a grouping, `items` and `order` read the groups.
 #[derive(Debug)]
-pub(super) struct Request {
+pub(crate) struct Request {
     /// The source columns that the expressions read.
     pub(super) needed: Vec<bool>,
     pub(super) filter: Option<Expression>,
@@ -24,6 +25,8 @@ pub(super) struct Request {
     pub(super) items: Vec<Expression>,
     pub(super) is_distinct: bool,
     pub(super) order: Vec<SortKey>,
+    /// The number of leading sort keys in whose order the rows arrive.
+    pub(super) sorted_keys: usize,
     pub(super) distinct_keys: usize,
     pub(super) offset: u64,
     pub(super) limit: Option<u64>,
@@ -32,7 +35,7 @@ pub(super) struct Request {
 impl Request {
     /// # Errors
     /// The statement names an unknown column, or has a window.
-    pub(super) fn new(select: Select, source: &[&str]) -> Result<Request, SqlError> {
+    pub(crate) fn new(select: Select, source: &[&str]) -> Result<Request, SqlError> {
         let Select {
             query,
             columns,
@@ -137,12 +140,27 @@ impl Request {
             distinct_keys,
             offset,
             limit,
+            sorted_keys: 0,
         })
+    }
+
+    pub(crate) fn search(&self) -> Search<'_> {
+        let order = if self.grouping.is_none() && self.distinct_keys == 0 { &self.order[..] } else { &[] };
+        Search { filter: self.filter.as_ref(), order, has_limit: self.limit.is_some() }
+    }
+
+    /// Notes that the rows arrive along a path. It removes an `ORDER BY` that the path satisfies.
+    pub(super) fn follow(&mut self, path: &AccessPath) {
+        if path.sorted_keys == self.order.len() {
+            self.order.clear();
+        } else {
+            self.sorted_keys = path.sorted_keys;
+        }
     }
 }
 
 /// Decides each choice between a field and a result column of the same name, now that the source's columns are known.
-pub(super) fn resolve_aliases(condition: &mut Expression, columns: &[Column], source: &[&str]) {
+pub(crate) fn resolve_aliases(condition: &mut Expression, columns: &[Column], source: &[&str]) {
     let Expression::Call { operation, arguments, .. } = condition else { return };
     if let (Operation::Case, [Expression::Column(test), field, alias]) = (&*operation, &arguments[..])
         && let Some(Column::Presence(name)) = columns.get(*test)

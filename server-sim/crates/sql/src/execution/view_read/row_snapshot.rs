@@ -1,6 +1,6 @@
 //! Presents [`CurrentRows`] to the runtime.
 
-use crate::operators::current_rows::{CurrentRows, KeyIndex};
+use crate::operators::current_rows::CurrentRows;
 use crate::operators::materialize::write_former_fields;
 use crate::state::key_range::KeyRange;
 use bytes::Bytes;
@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 
 impl RowSnapshot for CurrentRows {
     fn held_bytes(&self) -> usize {
-        self.rows.held_bytes() + self.index.as_ref().map_or(0, KeyIndex::held_bytes)
+        self.rows.held_bytes()
     }
 
     fn pinned_bytes(&self) -> usize {
-        self.rows.pinned_bytes() + self.index.as_ref().map_or(0, KeyIndex::pinned_bytes)
+        self.rows.pinned_bytes()
     }
 
     fn warnings(&self) -> Vec<Warning> {

@@ -2,6 +2,7 @@
 
 use super::{CurrentRows, Layout};
 use crate::expressions::sort_key::compare_rows;
+use crate::logical::access_path::AccessPath;
 use crate::state::key_range::KeyRange;
 use crate::state::row_store::StoredRow;
 use crate::values::Value;
@@ -11,33 +12,47 @@ use std::ops::ControlFlow;
 
 type Visitor<'r, 'f> = dyn FnMut(StoredRow<'r>) -> Result<ControlFlow<()>, SqlError> + 'f;
 
+/// The keys that ranges refer to.
+#[derive(Debug, Clone, Copy)]
+enum Order {
+    /// Those of the store.
+    Stored,
+    /// The key columns.
+    Key,
+    Index(usize),
+}
+
 /// The rows that a read has yet to visit.
 #[derive(Debug)]
 pub(crate) struct Cursor {
     /// The next range is the last.
     ranges: Vec<KeyRange>,
     is_descending: bool,
-    /// Whether the ranges are those of the view's index, if it has one, instead of state keys.
-    uses_index: bool,
+    order: Order,
     held_bytes: usize,
 }
 
 impl Cursor {
-    /// The rows in sorted ranges of the key. A view with `ORDER BY` gives them in that order.
+    /// The rows of a path. A view with `ORDER BY` gives them in that order.
     ///
     /// # Errors
     /// A row is damaged.
-    pub(crate) fn new(rows: &CurrentRows, ranges: Vec<KeyRange>) -> Result<Cursor, SqlError> {
-        let cursor = Cursor { uses_index: ranges != [KeyRange::ALL], ..Cursor::in_key_order(ranges, false) };
+    pub(crate) fn new(rows: &CurrentRows, path: AccessPath) -> Result<Cursor, SqlError> {
+        let order = match path.index {
+            Some(index) => Order::Index(index),
+            None if path.is_narrow || path.sorted_keys > 0 => Order::Key,
+            None => Order::Stored,
+        };
+        let cursor = Cursor::over(order, path.ranges, path.is_descending);
         if rows.order.is_empty() { Ok(cursor) } else { cursor.in_view_order(rows) }
     }
 
-    pub(crate) fn in_key_order(mut ranges: Vec<KeyRange>, is_descending: bool) -> Cursor {
+    fn over(order: Order, mut ranges: Vec<KeyRange>, is_descending: bool) -> Cursor {
         if !is_descending {
             ranges.reverse();
         }
         let held_bytes = ranges.iter().map(|range| size_of_val(range) + 2 * range.start.len()).sum();
-        Cursor { ranges, is_descending, uses_index: true, held_bytes }
+        Cursor { ranges, is_descending, order, held_bytes }
     }
 
     fn in_view_order(mut self, rows: &CurrentRows) -> Result<Cursor, SqlError> {
@@ -57,7 +72,7 @@ impl Cursor {
         }
         let only = |key: &[u8]| KeyRange { start: key.to_vec(), end: Some(KeyRange::after(key).start) };
         let ranges = all.into_iter().map(|(_, row)| only(row.key)).collect();
-        Ok(Cursor { uses_index: false, ..Cursor::in_key_order(ranges, false) })
+        Ok(Cursor::over(Order::Stored, ranges, false))
     }
 
     /// Passes the next rows to `each`. If that breaks, the next call continues after its row.
@@ -69,17 +84,13 @@ impl Cursor {
         rows: &'r CurrentRows,
         each: &mut Visitor<'r, '_>,
     ) -> Result<ControlFlow<()>, SqlError> {
+        let index = match self.order {
+            Order::Stored => None,
+            Order::Key => rows.rows.key_index(),
+            Order::Index(index) => rows.rows.indexes().get(index),
+        };
         while let Some(range) = self.ranges.last_mut() {
-            let last = match rows.index.as_ref().filter(|_| self.uses_index) {
-                Some(index) => {
-                    let found = index.range(range).filter_map(|(key, row)| Some((key, rows.rows.get(row)?)));
-                    until_break(found, self.is_descending, each)?
-                }
-                None => {
-                    until_break(rows.rows.range(range).map(|row| (row.key, row)), self.is_descending, each)?
-                }
-            };
-            match last {
+            match until_break(rows.rows.range_by(index, range), self.is_descending, each)? {
                 Some(key) if self.is_descending => range.end = Some(key.to_vec()),
                 Some(key) => range.start = KeyRange::after(key).start,
                 None => {

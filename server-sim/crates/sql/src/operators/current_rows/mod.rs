@@ -1,17 +1,15 @@
 //! The rows of a table, or of a view that is not grouped, at one instant.
 
 mod cursor;
-mod key_index;
 mod layout;
 
 pub(crate) use cursor::Cursor;
-pub(crate) use key_index::KeyIndex;
 pub(crate) use layout::Layout;
 
 use crate::expressions::sort_key::Direction;
+use crate::logical::access_path::AccessPath;
 use crate::logical::table::TablePlan;
 use crate::operators::view_rows::{Key, RowVisitor, Source};
-use crate::state::key_range::KeyRange;
 use crate::state::row_store::RowStore;
 use crate::values::{Types, Value};
 use hstream_query::engine::SqlError;
@@ -28,8 +26,6 @@ pub(crate) struct CurrentRows {
     pub(crate) has_all: bool,
     /// The index and the types of each column of the key.
     pub(crate) key: Vec<(usize, Types)>,
-    /// The order of a view's rows by that key. The rows of a table have it themselves.
-    pub(crate) index: Option<KeyIndex>,
     /// The order of the hidden fields `ORDER BY 1`, `ORDER BY 2` and so on.
     pub(crate) order: Vec<Direction>,
     pub(crate) notes: Option<Arc<TableNotes>>,
@@ -51,18 +47,17 @@ impl CurrentRows {
             columns: plan.columns.iter().map(|column| column.declared.name.clone()).collect(),
             has_all: false,
             key: plan.key.iter().map(|column| (*column, plan.columns[*column].declared.types())).collect(),
-            index: None,
             order: Vec::new(),
             notes: None,
         }
     }
 
-    /// Counts the rows in ranges of the key, up to `max`.
-    pub(crate) fn count(&self, ranges: &[KeyRange], max: usize) -> usize {
-        match &self.index {
-            Some(index) => ranges.iter().flat_map(|range| index.range(range)).take(max).count(),
-            None => ranges.iter().flat_map(|range| self.rows.range(range)).take(max).count(),
-        }
+    /// Counts the rows of a path, up to `max`.
+    pub(crate) fn count(&self, AccessPath { index, ranges, .. }: &AccessPath, max: usize) -> usize {
+        index.map_or_else(
+            || self.rows.count(ranges, max),
+            |index| self.rows.indexes()[index].count(ranges, max),
+        )
     }
 }
 
@@ -90,7 +85,7 @@ impl Source for CurrentRows {
         each: &mut RowVisitor<'_>,
     ) -> Result<(), SqlError> {
         let (layout, mut values) = (Layout::of_needed(self, needed), vec![Value::Null; needed.len()]);
-        let mut cursor = Cursor::new(self, vec![KeyRange::ALL])?;
+        let mut cursor = Cursor::new(self, AccessPath::scan())?;
         cursor.visit(self, &mut |row| layout.read(row, &mut values).map(|()| each(&values))).map(drop)
     }
 }

@@ -2,10 +2,13 @@
 
 use crate::state::changes::Changes;
 use crate::state::state_codec::{sized, write_sized};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Approximate size of a part. A part expires as a whole.
 const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
+
+/// The second of closing, and a number.
+pub(super) type PartId = (i64, u32);
 
 /// The groups of closed windows, by the time of closing. Times are on the wall clock, in milliseconds since the Unix
 /// epoch.
@@ -13,14 +16,16 @@ const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
 pub(super) struct ClosedWindows {
     /// How long a group is retained after its window closes.
     keep: i64,
-    /// Length-prefixed keys and states, by the second of closing and the part number.
-    parts: BTreeMap<(i64, u32), Vec<u8>>,
+    /// Length-prefixed keys and states. A part only grows until it expires.
+    pub(super) parts: BTreeMap<PartId, Vec<u8>>,
+    /// While the view has indexes, the parts that have grown in this step.
+    pub(super) unindexed: Option<BTreeSet<PartId>>,
     bytes: usize,
 }
 
 impl ClosedWindows {
     pub(super) fn new(keep: i64) -> ClosedWindows {
-        ClosedWindows { keep, parts: BTreeMap::new(), bytes: 0 }
+        ClosedWindows { keep, parts: BTreeMap::new(), unindexed: None, bytes: 0 }
     }
 
     /// Adds a group whose window closed at `closed`.
@@ -28,6 +33,7 @@ impl ClosedWindows {
         let second = closed.saturating_add(999).div_euclid(1000);
         let last = self.parts.range((second, 0)..=(second, u32::MAX)).next_back();
         let part = last.map_or(0, |((_, part), groups)| part + u32::from(groups.len() >= PART_BYTES));
+        self.unindexed.iter_mut().for_each(|parts| _ = parts.insert((second, part)));
         let groups = self.parts.entry((second, part)).or_default();
         let before = groups.len();
         write_sized(groups, key);

@@ -4,7 +4,6 @@ use super::clock::Closing;
 use super::flow_sink::{FlowKind, FlowSink, only, step_time};
 use super::identity::IdentityOf;
 use super::options::{KEEP_MS, describe_groups, describe_having, describe_time};
-use super::output::Sink as _;
 use super::state_schema::{GROUP, group_id};
 use super::{Emit, GroupBy, Progress};
 use crate::expressions::window::{Span, duration};
@@ -16,6 +15,7 @@ use crate::operators::view_rows::Source;
 use crate::state::changes::Changes;
 use crate::state::watermark::Watermark;
 use hstream_query::engine::{Operator, Rows, ShardProgress, SqlError};
+use hstream_query::internal::IndexKey;
 use hstream_query::part_of;
 
 /// Runs [`GroupBy`] with a flow as its output.
@@ -148,7 +148,7 @@ impl ContinuousGroups {
                 sink.emit_empty(&groups.output, &groups.table)?;
                 groups.schema.store(&mut changes);
             } else {
-                expired.iter().for_each(|group| sink.omit(&groups.table, *group));
+                expired.iter().for_each(|group| sink.remove(&groups.table, *group));
             }
         } else if self.kind == FlowKind::Updating {
             expired.iter().for_each(|group| sink.settle(&groups.table, *group));
@@ -236,6 +236,10 @@ impl Node for ContinuousGroups {
             _ if self.settings.is_per_window => "group by fewer distinct values".to_owned(),
             _ => self.groups.memory_advice(),
         }
+    }
+
+    fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        self.groups.build_indexes(keys)
     }
 
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {

@@ -7,6 +7,7 @@ mod eviction;
 mod finite;
 mod flow_sink;
 mod identity;
+mod indexes;
 mod input;
 mod options;
 mod output;
@@ -36,9 +37,10 @@ use clock::Clock;
 use closed_windows::ClosedWindows;
 use eviction::Retention;
 use hstream_query::engine::{self, Context, Operator, Query, RowSet, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Cause, StateLimit, scaled};
+use hstream_query::internal::{Cause, IndexKey, StateLimit, scaled};
 use hstream_query::{part_of, split_state_prefix};
 use identity::IdentityOf;
+use indexes::ViewGroups;
 use input::{Input, Target};
 use options::{GRACE_MS, accepts_any_order};
 use output::{Output, Sink};
@@ -359,6 +361,7 @@ impl GroupBy {
             self.write_time(changes);
             self.schema.store(changes);
         }
+        self.view_groups().into_iter().for_each(|(view, groups)| view.indexes.follow(groups));
         Ok(will_shrink)
     }
 
@@ -367,6 +370,12 @@ impl GroupBy {
         let closed = self.closed_windows.as_ref().and_then(|closed| closed.next(self.clock.oldest()));
         let open = self.retention.as_ref().and_then(Retention::next);
         [closed, open, self.windows.evicted.has_partial().then_some(0)].into_iter().flatten().min()
+    }
+
+    fn view_groups(&mut self) -> Option<(&mut View, ViewGroups<'_>)> {
+        let groups =
+            ViewGroups { table: &mut self.table, closed: self.closed_windows.as_mut(), schema: &self.schema };
+        Some((self.view.as_mut()?, groups))
     }
 
     fn view_rows(&self) -> Option<ViewRows<'_>> {
@@ -471,6 +480,10 @@ impl Operator for GroupBy {
         read_view(select, context, &rows, max_bytes)
     }
 
+    fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        self.view_groups().is_none_or(|(view, groups)| view.build_indexes(keys, groups))
+    }
+
     fn due_ms(&self) -> Option<u64> {
         self.due.map(|due| due.try_into().unwrap_or(0))
     }
@@ -480,7 +493,9 @@ impl Operator for GroupBy {
     }
 
     fn held_bytes(&self) -> usize {
-        self.table.held_bytes() + self.closed_windows.as_ref().map_or(0, ClosedWindows::held_bytes)
+        self.table.held_bytes()
+            + self.closed_windows.as_ref().map_or(0, ClosedWindows::held_bytes)
+            + self.view.as_ref().map_or(0, View::index_bytes)
     }
 }
 

@@ -2,19 +2,22 @@
 
 use super::closed_windows::ClosedWindows;
 use super::eviction::Evicted;
+use super::indexes::{EntryWriter, GroupIndexes, ViewGroups, closed_group, open_group};
 use super::output::{GroupColumns, Output, Sink};
 use super::state_schema::{StateSchema, group_id};
 use super::table::Table;
 use crate::expressions::Expression;
 use crate::expressions::evaluator::MAX_CHUNK_ROWS;
 use crate::expressions::window::Span;
+use crate::logical::access_path::AccessPath;
 use crate::logical::select::{Grouping, Item};
 use crate::operators::view_rows::{Key, RowVisitor, Source};
+use crate::state::index::Index;
 use crate::state::state_codec;
 use crate::values::{Types, Value};
 use chrono::Utc;
 use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::internal::{Cause, IndexKey};
 use hstream_query::part_of;
 use hstreamdb_proto::sql_error::Fault;
 use std::ops::ControlFlow;
@@ -33,6 +36,7 @@ pub(super) struct View {
     is_final: bool,
     /// Whether a read fails if any column or the condition fails for one of its groups.
     is_strict: bool,
+    pub(super) indexes: GroupIndexes,
 }
 
 impl View {
@@ -47,7 +51,23 @@ impl View {
             columns: columns.collect(),
             is_final: grouping.is_final,
             is_strict,
+            indexes: GroupIndexes::default(),
         }
+    }
+
+    /// See [`Operator::build_indexes`](hstream_query::engine::Operator::build_indexes).
+    pub(super) fn build_indexes(&mut self, keys: &[IndexKey], groups: ViewGroups<'_>) -> bool {
+        let column = |name: &String| Some(self.columns.iter().find(|column| column.0 == *name)?.1.clone());
+        // An aggregate without GROUP BY has one row, which can lack a group.
+        let writers = keys.iter().filter(|_| self.group_columns.first_aggregate > 0).filter_map(|key| {
+            let columns = key.iter().map(column).collect::<Option<_>>()?;
+            Some((key, EntryWriter::new(self.group_columns, self.having.as_ref(), columns, self.is_strict)?))
+        });
+        self.indexes.build(writers.collect(), groups)
+    }
+
+    pub(super) fn index_bytes(&self) -> usize {
+        self.indexes.held_bytes()
     }
 
     pub(super) fn is_final(&self) -> bool {
@@ -102,7 +122,6 @@ impl<'a> ViewRows<'a> {
         mut each: impl FnMut(&Table) -> Result<ControlFlow<()>, SqlError>,
     ) -> Result<(), SqlError> {
         let Some(closed_windows) = self.closed_windows else { return Ok(()) };
-        let damaged = || Cause::State.error("a closed window of this view cannot be decoded");
         let mut chunk = self.table.another();
         for (stored, state) in closed_windows.iter().filter(|(stored, _)| wanted(stored)) {
             chunk.restore(group_id(stored).ok_or_else(damaged)?, state, self.schema).ok_or_else(damaged)?;
@@ -127,6 +146,10 @@ impl<'a> ViewRows<'a> {
     }
 }
 
+fn damaged() -> SqlError {
+    Cause::State.error("a closed window of this view cannot be decoded")
+}
+
 impl Source for ViewRows<'_> {
     fn columns(&self) -> Vec<&str> {
         self.view.names()
@@ -135,6 +158,39 @@ impl Source for ViewRows<'_> {
     fn key(&self) -> Option<Key> {
         let has_closed = self.closed_windows.is_some_and(|closed| closed.iter().next().is_some());
         self.view.key_columns(if has_closed { MAX_WINDOW_LOOKUPS } else { usize::MAX })
+    }
+
+    fn indexes(&self) -> &[Index] {
+        &self.view.indexes.indexes
+    }
+
+    fn scan_index(
+        &self,
+        needed: &[bool],
+        path: &AccessPath,
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError> {
+        let (reader, index) =
+            (RowReader::new(self.view, needed), path.index.map(|index| &self.indexes()[index]));
+        let mut ids =
+            index.into_iter().flat_map(|index| path.ranges.iter().flat_map(|range| index.ids(range)));
+        while let Some(id) = if path.is_descending { ids.next_back() } else { ids.next() } {
+            let flow = match (open_group(id), self.closed_windows) {
+                (None, Some(closed)) => {
+                    let table = closed_group(id, closed, self.table, self.schema).ok_or_else(damaged)?;
+                    reader.read(&table, table.groups(), each)?
+                }
+                (group, _) => reader.read(
+                    self.table,
+                    group.into_iter().filter(|group| self.is_visible(*group)),
+                    each,
+                )?,
+            };
+            if flow.is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn scan(

@@ -1,7 +1,6 @@
-//! The rows of a view with their index. [`super::rows`] describes their state entries.
+//! The rows of a view. [`super::rows`] describes their state entries.
 
 use super::rows::{BY_NUMBER, Row};
-use crate::operators::current_rows::KeyIndex;
 use crate::state::key_range::KeyRange;
 use crate::state::row_store::{RowStore, StoredRow};
 use crate::state::state_codec::write_sized;
@@ -11,26 +10,16 @@ use hstream_query::part_of;
 pub(super) struct KeptRows {
     /// By state key.
     pub(super) store: RowStore,
-    /// It must be set while there are no rows.
-    pub(super) index: Option<KeyIndex>,
 }
 
 impl KeptRows {
     /// Returns whether the row has changed.
     pub(super) fn set(&mut self, key: &[u8], row: Row<'_>) -> bool {
-        self.index.iter_mut().for_each(|index| index.update(key, self.store.get(key), Some(row.fields)));
         self.store.insert_record(key, part_of(key), row.key, row.fields)
-    }
-
-    /// Adds a row whose key is new.
-    pub(super) fn restore(&mut self, key: &[u8], row: Row<'_>) {
-        self.index.iter_mut().for_each(|index| index.update(key, None, Some(row.fields)));
-        self.store.insert_record(key, part_of(key), row.key, row.fields);
     }
 
     /// Returns whether the row existed.
     pub(super) fn remove(&mut self, key: &[u8]) -> bool {
-        self.index.iter_mut().for_each(|index| index.update(key, self.store.get(key), None));
         self.store.remove(key)
     }
 
@@ -51,6 +40,6 @@ impl KeptRows {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.store.held_bytes() + self.index.as_ref().map_or(0, KeyIndex::held_bytes)
+        self.store.held_bytes()
     }
 }

@@ -20,7 +20,7 @@ use crate::values::change::{Action, Change, Fields, is_truncation};
 use crate::values::record::{Records, WRONG_TYPE};
 use chrono::DateTime;
 use hstream_query::engine::{Rows, SqlError};
-use hstream_query::internal::{Cause, ChangeBuffer, Lineage, StateLimit, scaled, step_limit};
+use hstream_query::internal::{Cause, ChangeBuffer, IndexKey, Lineage, StateLimit, scaled, step_limit};
 use hstreamdb_proto::change::{Attributes, SnapshotMark};
 use hstreamdb_proto::sql_error::Fault;
 use smallvec::SmallVec;
@@ -331,8 +331,7 @@ impl Table {
 
 /// The fields of a change record, with all digits that the columns keep.
 pub(super) fn change_fields<'r>(plan: &TablePlan, records: &'r Records<'_>, row: usize) -> Cow<'r, [u8]> {
-    let columns = plan.columns.iter().map(|column| &column.declared);
-    records.exact_fields(row, columns, &[field::KEY, field::VALUE])
+    records.exact_fields(row, plan.record_columns(), &[field::KEY, field::VALUE])
 }
 
 /// Replaces `id` with the id of the row that a change is for.
@@ -416,6 +415,10 @@ impl Node for Table {
 
     fn max_step_rows(&self) -> usize {
         (scaled(STEP_BYTES) / self.rows.largest_row.max(1)).max(1)
+    }
+
+    fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        self.rows.build_indexes(keys)
     }
 
     fn held_bytes(&self) -> usize {

@@ -17,7 +17,7 @@ use crate::values::{Type, Value, struct_codec};
 use chrono::DateTime;
 use hashbrown::HashSet;
 use hstream_query::engine::SqlError;
-use hstream_query::internal::{ChangeBuffer, RowChange, step_limit};
+use hstream_query::internal::{ChangeBuffer, IndexKey, RowChange, step_limit};
 use hstream_query::part_of;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -65,6 +65,10 @@ fn write_state(out: &mut Vec<u8>, row: StoredRow<'_>) {
 impl TableRows {
     pub(super) fn store(&self) -> &RowStore {
         &self.store
+    }
+
+    pub(super) fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        self.store.build_indexes(keys)
     }
 
     /// Sets or deletes a row in memory.

@@ -5,14 +5,16 @@ use super::narrowing::narrowed;
 use super::rows::{BY_ID, BY_NUMBER, Row, rows_of};
 use crate::expressions::sort_key::Direction;
 use crate::expressions::window::duration;
-use crate::operators::current_rows::{CurrentRows, KeyIndex};
+use crate::operators::current_rows::CurrentRows;
 use crate::operators::flow::{END, Input, Origin};
 use crate::operators::group_by::wall_clock;
 use crate::operators::node::{InterimRows, MAX_OUTPUT_BYTES, Node, Outcome};
 use crate::operators::view_rows::Source;
+use crate::state::index::Index;
 use crate::values::record::HIDDEN;
 use hashbrown::HashSet;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::IndexKey;
 use std::sync::LazyLock;
 
 /// Maximum number of rows that one step evicts.
@@ -156,7 +158,7 @@ impl Node for View {
         let (row, next_number) = Row::restored(key, state)?;
         self.next_number = next_number.unwrap_or(self.next_number);
         let narrow = self.kept_fields.as_ref().and_then(|kept| narrowed(row.fields, kept));
-        self.rows.restore(key, Row { fields: narrow.as_deref().unwrap_or(row.fields), ..row });
+        self.rows.set(key, Row { fields: narrow.as_deref().unwrap_or(row.fields), ..row });
         Ok(true)
     }
 
@@ -172,7 +174,11 @@ impl Node for View {
     }
 
     fn index_rows(&mut self, key: &[String]) {
-        self.rows.index = Some(KeyIndex::new(key));
+        self.rows.store.index_key(key);
+    }
+
+    fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        self.rows.store.build_indexes(keys)
     }
 
     fn narrow(&mut self, _: &[String]) {
@@ -195,15 +201,14 @@ impl Node for View {
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
         let mut columns = if self.has_all { self.other_fields() } else { Vec::new() };
         columns.extend_from_slice(&self.columns);
-        let key = self.rows.index.iter().flat_map(KeyIndex::columns);
+        let key = self.rows.store.key_index().into_iter().flat_map(Index::typed_columns);
         let key =
-            key.map_while(|(name, types)| Some((columns.iter().position(|column| column == name)?, *types)));
+            key.map_while(|(name, types)| Some((columns.iter().position(|column| column == name)?, types)));
         Some(Box::new(CurrentRows {
             key: key.collect(),
             columns,
             has_all: self.has_all,
             rows: self.rows.store.clone(),
-            index: self.rows.index.clone(),
             order: self.order.clone(),
             notes: None,
         }))

@@ -2,11 +2,13 @@
 
 use super::affected_rows::AffectedRows;
 use super::graph::{Pass, Pipeline};
+use crate::logical::table::partition_key;
 use crate::operators::results::refused;
 use crate::operators::view_rows::ReadView;
+use crate::state::ordered_key;
 use crate::values::record;
 use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Cause, Holdup, StateLimit};
+use hstream_query::internal::{Cause, Holdup, IndexKey, StateLimit};
 use hstreamdb_proto::sql_error::Fault;
 use std::time::Duration;
 
@@ -147,8 +149,22 @@ impl Operator for Continuous {
         })
     }
 
+    fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        self.pipeline.build_indexes(keys)
+    }
+
     fn observe_commit(&mut self, is_open: bool) {
         self.pipeline.is_commit_open = is_open;
+    }
+
+    fn copy_bytes(&self) -> Vec<usize> {
+        self.pipeline.copy_bytes()
+    }
+
+    fn partition_key(&self, primary_key: &[u8]) -> Option<String> {
+        let mut id = Vec::new();
+        ordered_key::to_id(&mut id, primary_key)?;
+        Some(partition_key(&id))
     }
 
     fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {

@@ -8,9 +8,10 @@ use crate::operators::view_rows::Source;
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
 use hstream_query::engine::{RowError, Rows, ShardProgress, SqlError};
-use hstream_query::internal::Holdup;
+use hstream_query::internal::{Holdup, IndexKey};
 use hstream_query::split_state_prefix;
 use hstreamdb_proto::sql_error::Fault;
+use std::ops::Range;
 
 /// The outcome of running every stage once.
 #[derive(Debug, Default)]
@@ -23,7 +24,7 @@ pub(crate) struct Pass {
 
 /// The operators of a query. Each stage reads only earlier ones, and the last gives the result.
 pub(crate) struct Pipeline {
-    stages: Vec<Stage>,
+    pub(super) stages: Vec<Stage>,
     /// The watermark of each stage's output. `None` until its first step.
     watermarks: Vec<Option<i64>>,
     /// The size of each stage's output in the current step.
@@ -38,9 +39,13 @@ pub(crate) struct Pipeline {
     is_behind: bool,
     /// See [`CommitProgress::is_open`].
     pub(super) is_commit_open: bool,
-    /// Set in a view that follows a table. Each stage takes it for its step.
+    /// Set in a view that follows a table or copies groups. Each stage takes it for its step.
     failed: Option<Box<FailedRows>>,
     failed_prefix: Vec<u8>,
+    /// The stages that track failures, unless all do.
+    tracked: Option<Vec<usize>>,
+    /// The index among the sources, and the stages, of each copy that the query names.
+    copies: Vec<(usize, Range<usize>)>,
 }
 
 impl Pipeline {
@@ -69,16 +74,33 @@ impl Pipeline {
             is_commit_open: false,
             failed: None,
             failed_prefix: Vec::new(),
+            tracked: None,
+            copies: Vec::new(),
         }
     }
 
     /// Tracks the current failures under a state prefix, if there is one.
-    pub(crate) fn tracking_failures(self, prefix: Option<Vec<u8>>) -> Pipeline {
+    pub(crate) fn tracking_failures(self, prefix: Option<Vec<u8>>, tracked: Option<Vec<usize>>) -> Pipeline {
         Pipeline {
+            tracked,
             failed: prefix.is_some().then(Box::default),
             failed_prefix: prefix.unwrap_or_default(),
             ..self
         }
+    }
+
+    pub(crate) fn with_copies(self, copies: Vec<(usize, Range<usize>)>) -> Pipeline {
+        Pipeline { copies, ..self }
+    }
+
+    pub(super) fn copy_bytes(&self) -> Vec<usize> {
+        let mut bytes = Vec::new();
+        for (source, stages) in &self.copies {
+            let operations = self.stages[stages.clone()].iter().filter_map(Stage::operation);
+            bytes.resize(bytes.len().max(source + 1), 0);
+            bytes[*source] = operations.map(|operation| operation.node.held_bytes()).sum();
+        }
+        bytes
     }
 
     pub(super) fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {
@@ -157,9 +179,10 @@ impl Pipeline {
                 self.is_behind = true;
             } else {
                 self.failed.iter_mut().for_each(|failed| failed.begin_stage(index, &inputs));
-                outcome.errors.failed = self.failed.take();
+                let is_tracked = self.tracked.as_ref().is_none_or(|tracked| tracked.contains(&index));
+                outcome.errors.failed = self.failed.take_if(|_| is_tracked);
                 let stepped = old_rows.step(&mut **node, &inputs, &mut outcome);
-                self.failed = outcome.errors.failed.take();
+                self.failed = outcome.errors.failed.take().or(self.failed.take());
                 self.failed.iter_mut().for_each(|failed| failed.end_stage(&inputs));
                 self.watermarks[index] = Some(stepped?);
             }
@@ -257,6 +280,11 @@ impl Pipeline {
             let has_waiting_rows = node.withheld_event_time().is_some();
             node.event_watermark()?.holdup(has_waiting_rows)
         })
+    }
+
+    pub(super) fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        let Some(Stage::Operation(last)) = self.stages.last_mut() else { return true };
+        last.node.build_indexes(keys)
     }
 
     pub(super) fn view_rows(&self) -> Option<Box<dyn Source + '_>> {

@@ -2,6 +2,7 @@
 
 mod differential;
 mod harness;
+mod indexes;
 
 use crate::Sql;
 use crate::testing::object;

@@ -73,6 +73,19 @@ impl<'a> Entries<'a> {
         Entries { front: seek(Some(&range.start)), back: seek(end) }
     }
 
+    /// Counts the entries leaf by leaf, up to `max`.
+    pub(super) fn count_to(mut self, max: usize) -> usize {
+        let mut count = 0;
+        while count < max {
+            let is_last = std::ptr::eq(self.front.leaf, self.back.leaf);
+            count += if is_last { self.back.index } else { self.front.leaf.len() } - self.front.index;
+            if is_last || self.front.leave_leaf(true).is_none() {
+                break;
+            }
+        }
+        count.min(max)
+    }
+
     fn has_more(&self) -> bool {
         !std::ptr::eq(self.front.leaf, self.back.leaf) || self.front.index < self.back.index
     }

@@ -61,11 +61,23 @@ impl RowTree {
 
     /// Adds or replaces an entry. Returns whether the tree has changed.
     pub(crate) fn insert(&mut self, key: &[u8], part: u32, value: &[u8]) -> bool {
+        self.replace(key, part, value, |_| ())
+    }
+
+    /// Like [`RowTree::insert`]. If the tree changes, `observe` gets the previous value.
+    pub(crate) fn replace(
+        &mut self,
+        key: &[u8],
+        part: u32,
+        value: &[u8],
+        observe: impl FnOnce(Option<&[u8]>),
+    ) -> bool {
         let probe = Probe::new(key);
         let replaced = self.root.change(probe, |leaf| {
             let place = leaf.search(probe);
             let old = place.ok().map(|index| leaf.entry(index).1);
             let replaced = (old != Some(value)).then(|| old.map(|old| entry_bytes(key, old)))?;
+            observe(old);
             Arc::make_mut(leaf).put(place, key, part as u8, value);
             Some(replaced)
         });
@@ -77,10 +89,16 @@ impl RowTree {
 
     /// Returns whether the key had an entry.
     pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
+        self.take(key, |_| ())
+    }
+
+    /// Like [`RowTree::remove`], and passes the value to `observe`.
+    pub(crate) fn take(&mut self, key: &[u8], observe: impl FnOnce(&[u8])) -> bool {
         let probe = Probe::new(key);
         let removed = self.root.change(probe, |leaf| {
             let index = leaf.search(probe).ok()?;
             let bytes = entry_bytes(key, leaf.entry(index).1);
+            observe(leaf.entry(index).1);
             Arc::make_mut(leaf).remove(index);
             Some(bytes)
         });
@@ -99,6 +117,13 @@ impl RowTree {
     /// The entries of a range, in ascending order. [`Iterator::rev`] gives the descending order.
     pub(crate) fn range<'a>(&'a self, range: &KeyRange) -> Entries<'a> {
         Entries::new(&self.root, range)
+    }
+
+    /// Counts the entries of disjoint ranges, up to `max`.
+    pub(crate) fn count(&self, ranges: &[KeyRange], max: usize) -> usize {
+        ranges
+            .iter()
+            .fold(0, |sum, range| if sum < max { sum + self.range(range).count_to(max - sum) } else { sum })
     }
 
     /// The entries of one part, in key order.

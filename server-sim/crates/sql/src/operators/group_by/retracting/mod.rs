@@ -5,6 +5,7 @@ mod groups;
 use super::eviction::Evicted;
 use super::flow_sink::{FlowKind, FlowSink, only, step_time};
 use super::identity::IdentityOf;
+use super::indexes::ViewGroups;
 use super::input::{self, LEFT_OUT};
 use super::options::{describe_groups, describe_having};
 use super::output::{Output, Sink as _};
@@ -22,7 +23,7 @@ use crate::operators::view_rows::Source;
 use crate::values::record::Records;
 use groups::{Direction, Groups};
 use hstream_query::engine::{self, SqlError};
-use hstream_query::internal::StateFormat;
+use hstream_query::internal::{IndexKey, StateFormat};
 
 pub(super) struct RetractingGroups {
     kind: FlowKind,
@@ -78,6 +79,11 @@ impl RetractingGroups {
             description,
             time_ms: 0,
         }
+    }
+
+    fn view_groups(&mut self) -> Option<(&mut View, ViewGroups<'_>)> {
+        let groups = ViewGroups { table: &mut self.groups.table, closed: None, schema: &self.schema };
+        Some((self.view.as_mut()?, groups))
     }
 
     /// Adds or subtracts rows. `before` receives the result of each group before its first change in this step.
@@ -146,6 +152,7 @@ impl Node for RetractingGroups {
         }
         removed.iter().for_each(|group| sink.remove(table, *group));
         self.groups.save(&changed, &removed, &mut outcome.changes);
+        self.view_groups().into_iter().for_each(|(view, groups)| view.indexes.follow(groups));
         Ok(input.watermark)
     }
 
@@ -166,11 +173,15 @@ impl Node for RetractingGroups {
     }
 
     fn held_bytes(&self) -> usize {
-        self.groups.held_bytes()
+        self.groups.held_bytes() + self.view.as_ref().map_or(0, View::index_bytes)
     }
 
     fn memory_advice(&self) -> String {
         "use fewer groups, or fewer distinct values in MIN, MAX and DISTINCT".to_owned()
+    }
+
+    fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        self.view_groups().is_none_or(|(view, groups)| view.build_indexes(keys, groups))
     }
 
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {

@@ -86,6 +86,8 @@ pub(super) struct Table {
     /// Groups changed since the last [`Table::take_changed`]. May include removed groups.
     changed: Vec<u32>,
     statuses: Vec<Status>,
+    /// While a view has indexes, the changed and the removed groups that they have yet to follow.
+    pub(super) unindexed: Option<Vec<u32>>,
     /// Prefix of the stored keys. Empty if the groups are not stored.
     prefix: Vec<u8>,
     /// The state part of each group.
@@ -137,6 +139,7 @@ impl Table {
             stamps: Vec::new(),
             changed: Vec::new(),
             statuses: Vec::new(),
+            unindexed: None,
             prefix: Vec::new(),
             parts: Vec::new(),
             deletions: Changes::default(),
@@ -297,6 +300,7 @@ impl Table {
 
     /// Removes a group from memory, without releasing its number.
     fn clear(&mut self, group: u32) {
+        self.unindexed.iter_mut().for_each(|groups| groups.push(group));
         if self.has_sessions() {
             self.unlink_session(group);
         } else {
@@ -346,6 +350,7 @@ impl Table {
             created.extend((status == Status::Created).then_some(*group));
             status != Status::Unchanged
         });
+        self.unindexed.iter_mut().for_each(|groups| groups.extend(&changed));
         (changed, created)
     }
 
@@ -442,6 +447,11 @@ impl Table {
     /// Number of groups.
     pub(super) fn len(&self) -> usize {
         self.keys.len() - self.free.len()
+    }
+
+    /// All group numbers are below this.
+    pub(super) fn end(&self) -> u32 {
+        self.keys.len() as u32
     }
 
     /// Minimum memory of a group.

@@ -12,14 +12,17 @@ mod writer;
 
 use super::flow_sink::{FlowKind, FlowSink, only, step_time};
 use super::identity::IdentityOf;
+use super::indexes::ViewGroups;
 use super::options::{describe_groups, describe_having, describe_time};
 use super::output::Output;
 use super::rows::Rows;
 use super::state_schema::{GROUP_TIME, INPUT_ROW, SCHEMA, StateSchema};
+use super::table::Table;
 use super::view::{View, ViewRows};
 use super::window::Windows;
 use super::{MAX_EXPIRED, input};
 use crate::expressions::window::Span;
+use crate::logical::access_path::AccessPath;
 use crate::logical::operator_plans::Role;
 use crate::logical::select::Select;
 use crate::operators::flow::{END, Input};
@@ -28,12 +31,13 @@ use crate::operators::results::{NO_ROW, unreadable_state};
 use crate::operators::scan::Scan;
 use crate::operators::view_rows::{Key, RowVisitor, Source};
 use crate::state::changes::Changes;
+use crate::state::index::Index;
 use crate::state::state_codec::{signed, write_signed};
 use crate::values::Value;
 use crate::values::record::Records;
 use aggregation::{Aggregation, InputRow, InputRows};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::StateFormat;
+use hstream_query::internal::{IndexKey, StateFormat};
 use hstream_query::part_of;
 use std::cell::{Cell, Ref, RefCell};
 use writer::Writer;
@@ -106,6 +110,12 @@ impl UpdatingGroups {
             groups.into_iter().for_each(|group| aggregation.refresh(group, &self.rows, &self.schema));
         }
         self.aggregation.borrow()
+    }
+
+    fn view_groups(&mut self) -> Option<(&mut View, ViewGroups<'_>)> {
+        let groups =
+            ViewGroups { table: &mut self.aggregation.get_mut().table, closed: None, schema: &self.schema };
+        Some((self.view.as_mut()?, groups))
     }
 
     /// Returns whether an entry is still needed, or `None` if it cannot be decoded.
@@ -257,6 +267,7 @@ impl Node for UpdatingGroups {
             changed.into_iter().for_each(|group| self.write_time(group, &mut outcome.changes));
         }
         self.schema.store(&mut outcome.changes);
+        self.view_groups().into_iter().for_each(|(view, groups)| view.indexes.follow(groups));
         Ok(if self.is_busy() { self.now } else { input.watermark })
     }
 
@@ -298,11 +309,18 @@ impl Node for UpdatingGroups {
     }
 
     fn held_bytes(&self) -> usize {
-        self.rows.held_bytes() + self.aggregation.borrow().held_bytes(self.rows.len())
+        self.rows.held_bytes()
+            + self.aggregation.borrow().held_bytes(self.rows.len())
+            + self.view.as_ref().map_or(0, View::index_bytes)
     }
 
     fn memory_advice(&self) -> String {
         "expire old rows using WITH (TTL = …), or aggregate fewer rows".to_owned()
+    }
+
+    fn build_indexes(&mut self, keys: &[IndexKey]) -> bool {
+        drop(self.current());
+        self.view_groups().is_none_or(|(view, groups)| view.build_indexes(keys, groups))
     }
 
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
@@ -324,6 +342,13 @@ struct CurrentRows<'a> {
     groups: &'a UpdatingGroups,
 }
 
+impl CurrentRows<'_> {
+    fn over<'t>(&'t self, table: &'t Table) -> ViewRows<'t> {
+        let UpdatingGroups { windows, schema, .. } = self.groups;
+        ViewRows { view: self.view, table, evicted: &windows.evicted, closed_windows: None, schema }
+    }
+}
+
 impl Source for CurrentRows<'_> {
     fn columns(&self) -> Vec<&str> {
         self.view.names()
@@ -339,9 +364,19 @@ impl Source for CurrentRows<'_> {
         equal: &[Option<&Value<'static>>],
         each: &mut RowVisitor<'_>,
     ) -> Result<(), SqlError> {
-        let (UpdatingGroups { windows, schema, .. }, table) = (self.groups, &self.groups.current().table);
-        let rows =
-            ViewRows { view: self.view, table, evicted: &windows.evicted, closed_windows: None, schema };
-        rows.scan(needed, equal, each)
+        self.over(&self.groups.current().table).scan(needed, equal, each)
+    }
+
+    fn indexes(&self) -> &[Index] {
+        &self.view.indexes.indexes
+    }
+
+    fn scan_index(
+        &self,
+        needed: &[bool],
+        path: &AccessPath,
+        each: &mut RowVisitor<'_>,
+    ) -> Result<(), SqlError> {
+        self.over(&self.groups.current().table).scan_index(needed, path, each)
     }
 }
