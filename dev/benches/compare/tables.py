@@ -11,6 +11,7 @@ from statistics import median
 from typing import Any, Dict, Iterator, List
 
 import database
+import indexes
 import servers
 from rest import Rest, answered
 
@@ -154,6 +155,12 @@ def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:
         node.expect("SELECT n FROM counted", rows)
         node.expect("SELECT COUNT(*) AS n FROM joined", rows)
         node.expect("SELECT SUM(cents) AS n FROM summed", sum(n % 9973 for n in range(rows)))
+    finally:
+        node.server.stop()
+    os.mkdir(os.path.join(folder, "indexes"))
+    node = Node(settings.server, os.path.join(folder, "indexes"))
+    try:
+        indexes.measure(node, rows, settings.rounds, show)
     finally:
         node.server.stop()
     return figures
