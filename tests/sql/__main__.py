@@ -26,6 +26,7 @@ import table_histories
 import table_outcomes
 import tutorial
 import view_equality
+import view_stacks
 from generated import Round
 from reference import Reference
 from server import Refused, Server, started
@@ -36,6 +37,7 @@ WORKERS = 2
 SEEDS_PER_JOIN_ROUND = 4
 SEEDS_PER_SUBQUERY_ROUND = 8
 SEEDS_PER_TABLE_HISTORY = 8
+SEEDS_PER_STACK_HISTORY = 150
 
 
 def seeds() -> range:
@@ -79,6 +81,11 @@ def tests() -> Iterator[Test]:
         for place, check in (("one node", table_histories.check_node), ("a cluster", table_histories.check_cluster)):
             name = f"table histories on {place} (HSTREAM_TEST_SEED={seed})"
             yield "tables", name, lambda *_, seed=seed, check=check: check(seed)
+    yield "stacks", "a sample of the view stacks", lambda *_: view_stacks.check_sample(seeds()[0])
+    for seed in seeds()[::SEEDS_PER_STACK_HISTORY] if os.environ.get("HSTREAM_TEST_ALL") else []:
+        for place, check in (("one node", view_stacks.check_node), ("a cluster", view_stacks.check_cluster)):
+            name = f"view stacks on {place} (HSTREAM_TEST_SEED={seed})"
+            yield "stacks", name, lambda *_, seed=seed, check=check: check(seed)
     for page in manual.pages():
         yield "manual", f"the manual page {page.name}", lambda *_, page=page: manual.check(page)
     for seed in seeds()[::SEEDS_PER_JOIN_ROUND]:
