@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::journal::{Entry, Journal};
 use crate::positions::Positions;
 use crate::run::RunStart;
-use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable};
+use crate::state_table::{KeyKind, StateTable, is_guard};
 use hstream_store::ShardId;
 
 /// Fences all earlier runs of a query, and copies its journal into the empty shard `to`. A later run can use either
@@ -22,13 +22,13 @@ pub async fn copy_journal(start: RunStart, to: ShardId) -> Result<(), Failure> {
 /// # Errors
 /// See [`Failure`].
 pub async fn copy_journal_without_state(start: RunStart, to: ShardId) -> Result<Positions, Failure> {
-    let (mut table, guard) = (StateTable::default(), KeyKind::Results.shard(OFFSET_GUARD.0));
+    let mut table = StateTable::default();
     let kept = [KeyKind::Results, KeyKind::Dropped, KeyKind::Totals];
     let filter = |entry: &mut Entry| {
         table.apply(entry);
-        entry
-            .changes
-            .retain(|change| change.key != guard && kept.iter().any(|kind| kind.of(&change.key).is_some()));
+        entry.changes.retain(|change| {
+            !is_guard(&change.key) && kept.iter().any(|kind| kind.of(&change.key).is_some())
+        });
     };
     copy(start, to, filter).await?;
     Ok(table.positions())

@@ -46,6 +46,14 @@ pub fn part_of(mut key: &[u8]) -> u32 {
 /// instead.
 pub(crate) const OFFSET_GUARD: (ShardId, &[u8]) = (0, &[0xff]);
 
+/// The same during a [handover](crate::handover), whose held results release 0.8 would never write.
+pub(crate) const HANDOVER_GUARD: (ShardId, &[u8]) = (ShardId::MAX, &[0xff]);
+
+/// Whether a key of the kind [`KeyKind::Results`] belongs to one of these guards.
+pub(crate) fn is_guard(key: &[u8]) -> bool {
+    KeyKind::Results.shard_of(key).is_some_and(|shard| [OFFSET_GUARD.0, HANDOVER_GUARD.0].contains(&shard))
+}
+
 /// The kind of a table entry. The discriminant is the first byte of the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyKind {
@@ -65,6 +73,8 @@ pub(crate) enum KeyKind {
     Fields = b'f' as isize,
     /// The [progress](crate::follow::Progress) through the tables that the query follows.
     Follow = b'b' as isize,
+    /// The results of a [handover](crate::handover).
+    Handover = b'h' as isize,
     /// The watermark.
     Clock = b'c' as isize,
     /// A fact about the echoes or the change log of a table.

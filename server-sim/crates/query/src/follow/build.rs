@@ -38,17 +38,24 @@ pub(crate) struct Build {
 }
 
 impl Build {
-    /// Begins after a key.
+    /// Begins after a key. The rows also reflect the first `offset` changes of the batch at the start of the use.
     pub fn start(
         log: Arc<dyn LogStore>,
         number: u8,
-        table: FollowedTable,
+        (table, offset): (FollowedTable, u32),
         after: Bytes,
         stats: QueryStats,
     ) -> Build {
         let ((sender, pages), source) = (mpsc::channel(1), table.initial);
-        let reader =
-            PageReader { log, table, after, records: ChangeBuffer::default(), sender: sender.clone(), stats };
+        let reader = PageReader {
+            log,
+            table,
+            offset,
+            after,
+            records: ChangeBuffer::default(),
+            sender: sender.clone(),
+            stats,
+        };
         reader.report(None);
         background::spawn(async move {
             tokio::select! {
@@ -88,6 +95,7 @@ impl Build {
 struct PageReader {
     log: Arc<dyn LogStore>,
     table: FollowedTable,
+    offset: u32,
     /// The last key that is sent, in `records`, or known to have had no row.
     after: Bytes,
     records: ChangeBuffer,
@@ -108,7 +116,9 @@ impl PageReader {
         let mut backoff = BACKOFF;
         loop {
             let obstacle = match (self.table.open)(self.after.clone()).await {
-                Ok(snapshot) if snapshot.next >= self.table.start => self.read(snapshot).await?,
+                Ok(snapshot) if (snapshot.next, 0) >= (self.table.start, self.offset) => {
+                    self.read(snapshot).await?
+                }
                 Ok(_) => Some("its owner is catching up".to_owned()),
                 Err(why) => Some(why),
             };
@@ -129,7 +139,7 @@ impl PageReader {
         SnapshotPages { next, pages }: SnapshotPages,
     ) -> Result<Option<String>, Failure> {
         self.report(None);
-        let mut rewind = Rewind::load(&*self.log, &self.table, next, &self.after).await?;
+        let mut rewind = Rewind::load(&*self.log, (&self.table, self.offset), next, &self.after).await?;
         let (mut pages, mut rows, page_bytes) = (pages.fuse(), VecDeque::new(), scaled(PAGE_BYTES));
         loop {
             while rows.is_empty() {
@@ -140,7 +150,7 @@ impl PageReader {
                 }
             }
             if rewind.is_used_up() {
-                rewind = Rewind::load(&*self.log, &self.table, next, &self.after).await?;
+                rewind = Rewind::load(&*self.log, (&self.table, self.offset), next, &self.after).await?;
             }
             let Some((key, row)) = rewind.take(&mut rows) else { return Ok(None) };
             if let Some(row) = row {

@@ -66,7 +66,7 @@ impl Follower {
         let next = (0..=u8::MAX).zip(&self.uses).rfind(|(number, _)| !self.progress.is_built(*number));
         self.build = next.map(|(number, table)| {
             let after = self.progress.cursors.get(&number).cloned().unwrap_or_default();
-            Build::start(self.log.clone(), number, table.clone(), after, self.stats.clone())
+            Build::start(self.log.clone(), number, (table.clone(), 0), after, self.stats.clone())
         });
         if self.build.is_none() {
             self.stats.set_build(None);

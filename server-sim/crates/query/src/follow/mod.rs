@@ -13,6 +13,7 @@ mod rewind;
 mod tables;
 
 pub(crate) use alignment::Boundary;
+pub(crate) use build::Build;
 pub(crate) use follower::Follower;
 pub(crate) use progress::Progress;
 pub use tables::{FollowedTable, OpenSnapshot, SnapshotPages};

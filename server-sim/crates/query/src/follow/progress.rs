@@ -61,6 +61,11 @@ impl Progress {
         self.open.extend(&view.open);
     }
 
+    /// Returns the key of the last initial row of a use so far. It is empty after all rows.
+    pub fn cursor(&self, number: u8) -> Option<&[u8]> {
+        self.cursors.get(&number).map(Bytes::as_ref)
+    }
+
     pub(super) fn is_built(&self, number: u8) -> bool {
         self.cursors.get(&number).is_some_and(Bytes::is_empty)
     }

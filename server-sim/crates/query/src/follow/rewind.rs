@@ -27,10 +27,10 @@ pub(super) struct Rewind {
 }
 
 impl Rewind {
-    /// Reads the log up to the position `end`, for a range that begins after a key.
+    /// Reads the log up to the position `end`, for a range that begins after a key. It skips `offset` changes.
     pub async fn load(
         log: &dyn LogStore,
-        table: &FollowedTable,
+        (table, offset): (&FollowedTable, u32),
         end: Lsn,
         after: &[u8],
     ) -> Result<Rewind, Failure> {
@@ -42,7 +42,8 @@ impl Rewind {
                 if batch.lsn >= end || header.is_empty {
                     continue;
                 }
-                for record in Unpacked::open(&batch).map_err(engine_failure)?.records() {
+                let skipped = if batch.lsn == table.start { offset as usize } else { 0 };
+                for record in Unpacked::open(&batch).map_err(engine_failure)?.records().iter().skip(skipped) {
                     let change = RowChange::parse(record).ok_or_else(|| cursor.lost())?;
                     if change.key > after {
                         rewind.add(change);

@@ -5,6 +5,7 @@ mod captured;
 mod counter_table;
 mod engine_methods;
 mod followers;
+mod handover;
 mod journalled;
 mod large_parts;
 mod shrinking;

@@ -4,10 +4,22 @@ use crate::binding::{self, Purpose};
 use crate::expressions::Expression;
 use crate::expressions::adapted::as_written;
 use crate::logical::select::{Aggregate, Item, Select};
+use crate::operators::pipeline::CurrentResults;
 use crate::planning;
 use crate::syntax::words::words;
 use hstream_query::engine::{Context, Query};
-use hstream_query::internal::{Replacement, Schema, SchemaColumn, SchemaKind};
+use hstream_query::internal::{Replacement, Schema, SchemaColumn, SchemaKind, Withdrawal};
+
+/// Plans the withdrawal of a query's results, if it has `CHANGE_COLUMN` and no `LIMIT`.
+pub(crate) fn withdrawal(query: &Query, context: &Context) -> Option<Withdrawal> {
+    let blocks = binding::blocks(query, context, Purpose::Stream).ok()?;
+    let column = blocks.change_column.clone().filter(|_| blocks.root.select.limit.is_none())?;
+    let change_key = blocks.change_key.clone();
+    let result_key = planning::key_columns(&blocks, context).unwrap_or_default();
+    let operator =
+        Box::new(CurrentResults::new(planning::continuous(blocks, context).ok()?.0, column.clone()));
+    Some(Withdrawal { needed_tables: operator.needed_tables(), operator, column, change_key, result_key })
+}
 
 /// Returns the differences that matter for the groups of `old`.
 pub(crate) fn compare(old: (&Query, &Context), new: (&Query, &Context)) -> Replacement {

@@ -237,6 +237,10 @@ impl SideTable for PagedTable {
         }
     }
 
+    fn slots(&self) -> impl Iterator<Item = usize> {
+        self.ids.iter().map(|(_, slot)| *slot as usize)
+    }
+
     fn find(&self, id: &[u8]) -> Option<usize> {
         let hash = self.id_hasher.hash_one(id) as u32;
         let is_row = |(known, slot): &(u32, u32)| *known == hash && self.packed(*slot as usize).id == id;

@@ -10,6 +10,9 @@ use std::fmt::Debug;
 pub(super) trait SideTable: Debug + Send + 'static {
     fn new(side: usize, hasher: &KeyHasher) -> Self;
 
+    /// Returns the slots of all rows.
+    fn slots(&self) -> impl Iterator<Item = usize>;
+
     /// Returns the slot of an id.
     fn find(&self, id: &[u8]) -> Option<usize>;
 

@@ -116,6 +116,10 @@ impl SideTable for Table {
         }
     }
 
+    fn slots(&self) -> impl Iterator<Item = usize> {
+        self.ids.iter().map(|(_, slot)| *slot)
+    }
+
     fn find(&self, id: &[u8]) -> Option<usize> {
         let hash = self.id_hasher.hash_one(id);
         let found = self.ids.find(hash, |(known, slot)| *known == hash && self.slots[*slot].row().id == id);

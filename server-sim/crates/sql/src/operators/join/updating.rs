@@ -18,8 +18,9 @@ use crate::logical::operator_plans::{JoinKind, JoinPlan};
 use crate::operators::failed_rows::FailedRows;
 use crate::operators::flow::{END, Input, Origin};
 use crate::operators::node::{InterimRows, Node, Outcome};
-use crate::operators::results::Results;
+use crate::operators::results::{Results, check_step_bytes};
 use crate::state::state_codec::{signed, write_signed};
+use hstream_query::PARTS;
 use hstream_query::engine::SqlError;
 use hstreamdb_proto::sql_error::Fault;
 
@@ -236,6 +237,36 @@ impl<T: SideTable> Node for UpdatingJoin<T> {
         self.progress.part(part, each);
         self.pending.iter().for_each(|log| log.part(part, each));
         self.tables.iter().for_each(|table| table.part(part, each));
+    }
+
+    /// The slot of a row decides its part here, so no change may come between the calls.
+    fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
+        let (kind, origin, mut net) = (self.plan.kind, Origin::at(time_ms), NetChanges::default());
+        let (mut fields, mut partner_fields) = (Vec::new(), Vec::new());
+        for (side, own) in self.tables.iter().enumerate() {
+            for slot in own.slots().filter(|slot| slot % PARTS as usize == part as usize) {
+                let (row, matches) = own.row(slot, &mut fields);
+                net.update(
+                    None,
+                    kind.emits_alone(side, matches > 0).then_some(Joined::Alone(side, &row)),
+                    origin,
+                );
+                let Some(hash) = own.key_hash(slot).filter(|_| side == 0 && kind.emits_pairs()) else {
+                    continue;
+                };
+                for (_, slot) in self.tables[1].partners(hash, Probe::FIRST_ENTRY) {
+                    let pair = (&row, &self.tables[1].row(slot, &mut partner_fields).0);
+                    net.update(
+                        None,
+                        (self.condition.holds(pair) == Ok(true)).then_some(Joined::Pair(pair)),
+                        origin,
+                    );
+                    check_step_bytes(net.bytes())?;
+                }
+            }
+        }
+        net.emit(&mut outcome.rows);
+        Ok(())
     }
 
     fn emits_old_rows(&self) -> bool {

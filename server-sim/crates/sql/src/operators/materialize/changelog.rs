@@ -37,6 +37,26 @@ pub(super) fn emit(column: &str, change: &str, row: Row<'_>, origin: Origin, out
     });
 }
 
+/// The value of the change column in a result.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Written {
+    Insert,
+    Update,
+    Delete,
+}
+
+/// Emits the deletion of a changelog's result, and returns the change that the result has.
+pub(crate) fn as_deletion(column: &str, result: &[u8], output: &mut Output) -> Written {
+    let (key, fields) = key_and_fields(result);
+    emit(column, "delete", Row { key, fields }, Origin::at(0), output);
+    // The change column is the last field.
+    match fields.last_chunk() {
+        Some(b"insert") => Written::Insert,
+        Some(b"update") => Written::Update,
+        _ => Written::Delete,
+    }
+}
+
 /// Names the change from `old` to `row`, or returns `None` if they are equal. Emits the deletion of a row whose key has
 /// changed, because the two versions may go to different shards.
 fn compare(
@@ -121,6 +141,13 @@ impl Node for Changelog {
         self.rows.part(part, each);
     }
 
+    fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
+        for row in self.rows.rows_in(part) {
+            emit(&self.column, "insert", row, Origin::at(time_ms), &mut outcome.rows);
+        }
+        Ok(())
+    }
+
     fn held_bytes(&self) -> usize {
         self.rows.held_bytes()
     }
@@ -153,6 +180,10 @@ impl Node for StatelessChangelog {
             emit(column, change, row, origin, output);
         }
         Ok(input.watermark)
+    }
+
+    fn passes_rows(&self) -> bool {
+        true
     }
 
     fn describe(&self) -> Vec<String> {

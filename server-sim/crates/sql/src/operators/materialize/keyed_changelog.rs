@@ -167,6 +167,13 @@ impl Node for KeyedChangelog {
         self.rows.part(part).for_each(|(key, state)| each(key, state));
     }
 
+    fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
+        for (_, row) in self.rows.part(part).filter_map(|(_, state)| parse(state)) {
+            emit(&self.column, "insert", row, Origin::at(time_ms), &mut outcome.rows);
+        }
+        Ok(())
+    }
+
     fn held_bytes(&self) -> usize {
         self.rows.held_bytes() + self.by_key.len() * INDEX_BYTES
     }

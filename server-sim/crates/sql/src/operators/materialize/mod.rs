@@ -19,6 +19,7 @@ mod table_rows;
 mod truncation;
 mod view;
 
+pub(crate) use changelog::{Written, as_deletion};
 pub(crate) use checker::change_checker;
 pub(crate) use classifying::classifier;
 pub(crate) use clauses::check_change;

@@ -114,6 +114,10 @@ impl StoredRows {
         self.table.part(part).for_each(|(key, state)| each(key, state));
     }
 
+    pub(super) fn rows_in(&self, part: u32) -> impl Iterator<Item = Row<'_>> {
+        self.table.part(part).filter_map(|(_, state)| Row::parse(state))
+    }
+
     pub(super) fn held_bytes(&self) -> usize {
         self.table.held_bytes()
     }

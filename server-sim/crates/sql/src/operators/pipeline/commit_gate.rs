@@ -188,6 +188,10 @@ impl Node for CommitGate {
         !self.held.is_empty() && !self.must_wait()
     }
 
+    fn passes_rows(&self) -> bool {
+        true
+    }
+
     fn emits_old_rows(&self) -> bool {
         self.has_old_rows
     }

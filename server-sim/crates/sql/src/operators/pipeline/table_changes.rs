@@ -104,6 +104,10 @@ impl Node for TableChanges {
         )]
     }
 
+    fn passes_rows(&self) -> bool {
+        true
+    }
+
     fn emits_old_rows(&self) -> bool {
         true
     }

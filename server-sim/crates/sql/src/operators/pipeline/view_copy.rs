@@ -66,6 +66,10 @@ impl Node for ViewCopy {
         self.view.narrow(fields);
     }
 
+    fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
+        self.view.emit_current(part, time_ms, outcome)
+    }
+
     fn emits_old_rows(&self) -> bool {
         self.view.emits_old_rows()
     }

@@ -1,12 +1,14 @@
 //! Compares queries that follow changing tables with plans that copy the current rows once.
 
 use super::harness::{INITIAL, Plan, Running, Tables};
+use crate::Sql;
 use crate::testing::assert_parts_match;
 use bytes::Bytes;
+use hstream_query::Engine as _;
 use hstream_testkit::sample;
 use rand::Rng as _;
 use rand::rngs::StdRng;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The first column, `k`, identifies a row.
 const SELECTS: &str = "
@@ -115,6 +117,54 @@ fn check(select: &str, seed: u64) {
     (0..2).for_each(|table| rebuilt.commit(INITIAL + table, &tables.snapshot(table)));
     assert_eq!(view.failures(), rebuilt.failures(), "{select}, seed {seed}");
     [view, query].iter().for_each(|running| assert_parts_match(&*running.operator, &running.states));
+}
+
+/// Stops a query within a commit. Its withdrawal must have the key of each result that it has written, and no other.
+fn check_withdrawal(mut query: Running, tables: &mut Tables) {
+    let records = tables.commit(1, 4);
+    query.step(1, &records, true);
+    let (plan, mut written) = (query.plan.clone(), BTreeSet::new());
+    let key = |result: &String| result.split(' ').next().unwrap().to_owned();
+    for result in &query.results {
+        let _ = if result.ends_with(" delete") {
+            written.remove(&key(result))
+        } else {
+            written.insert(key(result))
+        };
+    }
+    let withdrawal = Sql.internals().withdrawal(&plan.0, &plan.1).unwrap();
+    (query.operator, query.results) = (withdrawal.operator, Vec::new());
+    query.states.iter().for_each(|(key, state)| assert!(query.operator.restore(key, state).unwrap()));
+    query.settle(false);
+    for source in withdrawal.needed_tables {
+        query.step(source, &tables.snapshot(source - INITIAL), false);
+    }
+    assert!(query.results.iter().all(|result| result.ends_with(" delete")));
+    let mut withdrawn = Vec::from_iter(query.results.iter().map(key));
+    withdrawn.sort();
+    assert_eq!(withdrawn, Vec::from_iter(written), "{}", plan.0.text);
+}
+
+#[test]
+fn a_withdrawal_has_the_current_results_of_a_changelog() {
+    let union =
+        "SELECT id AS k FROM t UNION ALL SELECT -1 UNION ALL SELECT t.id + 50 FROM t JOIN u ON u.id = t.g";
+    let cases = SELECTS.trim().lines().chain([union]).flat_map(|select| [select; 3]);
+    for (select, seed) in cases.zip(100 * sample::seed()..) {
+        let (mut tables, form) = (Tables::new(seed), seed % 3);
+        let text = match form {
+            0 => format!("CREATE VIEW v AS {select}"),
+            1 => format!("{select} EMIT CHANGES WITH (CHANGE_COLUMN = op, CHANGE_KEY = k)"),
+            _ => format!("{select} {CHANGES}"),
+        };
+        let mut query = Running::new(Plan::new(&text, true, None));
+        (0..2).for_each(|table| query.commit(INITIAL + table, &tables.snapshot(table)));
+        if form == 0 {
+            query = query.reader(&format!("SELECT * FROM v {CHANGES}"));
+            query.settle(false);
+        }
+        check_withdrawal(query, &mut tables);
+    }
 }
 
 #[test]
