@@ -34,6 +34,7 @@ impl EditionValues {
         Settings {
             keeps_records: self.is(Scope::Statement, "DURATION", "UNLIMITED"),
             if_not_exists: self.is(Scope::Statement, "IF_NOT_EXISTS", "TRUE"),
+            online: self.is(Scope::Statement, "ONLINE", "TRUE"),
             from_earliest: self.is(Scope::Statement, "START", "EARLIEST"),
             strict_over_tables: self.is(Scope::Statement, "STRICT", "TRUE"),
             wait: self.is(Scope::Statement, "WAIT", "TRUE"),

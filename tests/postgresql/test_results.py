@@ -70,6 +70,21 @@ class Results(unittest.TestCase):
         self.refused("DROP TABLE keyless", "2BP01")
         self.run_sql("DROP TABLE keyless CASCADE")
 
+    def test_reads_name_the_missing_key_that_makes_a_view_inexact(self) -> None:
+        self.run_sql("CREATE TABLE unkeyed (id INT); CREATE TABLE looked_up (id INT PRIMARY KEY)")
+        self.refused("CREATE VIEW unkeyed_rows AS SELECT * FROM unkeyed", "0A000", "primary key")
+        notices: list[str] = []
+        self.session.add_notice_handler(lambda notice: notices.append(notice.message_primary or ""))
+        for view, rows, warns in [
+            ("unkeyed_count", "unkeyed", False),
+            ("unkeyed_join", "unkeyed JOIN looked_up USING (id)", True),
+            ("unkeyed_top", "unkeyed_join", True),
+        ]:
+            self.run_sql(f"CREATE VIEW {view} AS SELECT count(*) AS n FROM {rows}")
+            notices.clear()
+            self.run_sql(f"SELECT * FROM {view}")
+            self.assertEqual(warns, "create unkeyed with a PRIMARY KEY" in "".join(notices), view)
+
     def test_a_read_that_a_trim_overtakes_is_an_error(self) -> None:
         self.run_sql("CREATE STREAM overtaken (t TEXT)")
         # More than a read buffers.
@@ -98,6 +113,19 @@ class Results(unittest.TestCase):
         self.refused(f"{replace} max(a) AS n FROM past", "0A000", "not replaced")
         self.run_sql("CREATE STREAM past_out AS SELECT n FROM past_top")
         self.refused(f"{replace} max(a) AS n FROM past", "2BP01", "CASCADE")
+
+    def test_a_session_can_check_the_readers_of_a_view_first(self) -> None:
+        self.run_sql("""
+            CREATE TABLE low_in (k INT PRIMARY KEY, v INT); INSERT INTO low_in VALUES (1, 2);
+            CREATE VIEW low AS SELECT k, v FROM low_in; CREATE VIEW low_sum AS SELECT sum(v) AS s FROM low;
+            SET hstream.online = true
+        """)
+        self.refused("CREATE OR REPLACE VIEW low AS SELECT k FROM low_in", "2BP01", "view low_sum")
+        self.assertEqual([(1, 2)], self.run_sql("SELECT * FROM low"))
+        self.run_sql("RESET ALL; CREATE STREAM low_out AS SELECT v FROM low")
+        self.assertEqual([("off",)], self.run_sql("SELECT setting FROM pg_settings WHERE name = 'hstream.online'"))
+        self.run_sql("CREATE OR REPLACE VIEW low AS SELECT k, v + 1 AS v FROM low_in WITH (CASCADE = TRUE)")
+        self.assertEqual([(3,)], self.run_sql("SELECT s FROM low_sum"))
 
     def test_alter_stream_breaks_no_reader(self) -> None:
         self.run_sql("""

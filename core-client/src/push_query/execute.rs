@@ -138,7 +138,9 @@ impl Client {
         let wait = (wait || needs_outcome) && change.is_some();
         let is_append = change.as_ref().is_some_and(|change| change.is_plain_insert) && !wait && !strict;
         let mut operation = if is_append { Operation::once(OPERATION) } else { operation_of(sql) };
-        if needs_outcome && operation.grows_with_data && cluster.settings().statement_timeout.is_none() {
+        let is_long =
+            operation.grows_with_data && (needs_outcome || change.is_none() && sets_option(sql, "ONLINE"));
+        if is_long && cluster.settings().statement_timeout.is_none() {
             operation = operation.with_min_timeout(OUTCOME_TIMEOUT);
         }
         let operation = operation.with_edition(needs_edition);

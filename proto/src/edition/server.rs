@@ -19,6 +19,13 @@ pub(super) static E2027: &[Entry] = &[
     },
     Entry {
         scope: Scope::Statement,
+        option: "ONLINE",
+        value: "TRUE",
+        with: "Replacing a view checks its readers first, and updates the views over it. Reads get the previous rows until a rebuild ends.",
+        without: "Its readers keep the previous definition, and reads wait for the rebuild.",
+    },
+    Entry {
+        scope: Scope::Statement,
         option: "START",
         value: "EARLIEST",
         with: "A new view, or a new query that writes to a stream, includes the stored records.",

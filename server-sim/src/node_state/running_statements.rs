@@ -1,5 +1,7 @@
 //! Lets the statements that a node runs or has forwarded return their outcome before it stops.
 
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio_util::sync::CancellationToken;
@@ -8,6 +10,8 @@ use tokio_util::sync::CancellationToken;
 #[derive(Debug, Default)]
 pub(crate) struct RunningStatements {
     running: RwLock<()>,
+    /// The keys of the cascades that they run.
+    pub(crate) cascades: Mutex<BTreeSet<String>>,
     /// Cancelled when the shutdown begins. From then on, no statement is passed to a table.
     pub(crate) draining: CancellationToken,
 }

@@ -46,9 +46,14 @@ pub(crate) async fn create(
     if text.text.trim().is_empty() {
         return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
     }
-    if new.statement.as_ref().is_ok_and(|statement| statement.server_options.cascade == Some(true)) {
-        let text = "this call creates one query, so it takes no CASCADE: run the text as a SQL statement";
-        return Err(ServerError::new(Class::InvalidQuerySql, text));
+    let options = new.statement.as_ref().map(|statement| statement.server_options).unwrap_or_default();
+    for (option, value) in [("CASCADE", options.cascade), ("ONLINE", options.online)] {
+        if value == Some(true) {
+            let text = format!(
+                "this call creates one query, so it takes no {option}: run the text as a SQL statement"
+            );
+            return Err(ServerError::new(Class::InvalidQuerySql, text));
+        }
     }
     let id = id_of(queries, &new);
     // An owner of release 0.8 would refuse this option, and any node can begin a new query.
@@ -86,7 +91,10 @@ fn id_of(queries: &Queries, new: &NewQuery) -> String {
 async fn create_or_replace(node: &Access, new: NewQuery) -> Result<QueryDetails> {
     let created = run_detached(node, async move |node| {
         let queries = queries(&node)?;
-        queries.create(node.caller(), NewQuery { id: id_of(queries, &new), ..new }).await
+        let id = id_of(queries, &new);
+        let created = queries.create(node.caller(), NewQuery { id: id.clone(), ..new }).await;
+        queries.await_rebuild(&id).await;
+        created
     });
     created.await
 }
@@ -215,6 +223,9 @@ pub(crate) fn to_json(shown: &QueryDetails) -> Value {
     let dropped = report.dropped.iter().map(|(reason, dropped)| {
         serde_json::json!({"reason": reason, "rows": dropped.rows, "last": dropped.last, "why": dropped.why})
     });
+    let recomputes = shown.definition.recomputed(report).into_iter().map(|copy| {
+        serde_json::json!({"view": copy.view, "includes": copy.includes, "heldBytes": copy.held_bytes})
+    });
     serde_json::json!({
         "id": query.id,
         "status": state(shown).as_str_name(),
@@ -237,6 +248,7 @@ pub(crate) fn to_json(shown: &QueryDetails) -> Value {
         "lagMs": u64::try_from(shown.behind.age(now_ms()).as_millis()).unwrap_or(u64::MAX),
         "lagIsEstimate": shown.is_estimate,
         "heldBytes": report.held_bytes,
+        "recomputes": recomputes.collect::<Vec<_>>(),
         "journalBytes": shown.journal_bytes,
         "changeLogBytes": shown.change_log_bytes,
         "isTable": shown.definition.is_table(),

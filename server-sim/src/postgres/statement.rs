@@ -49,6 +49,8 @@ impl SessionStatement {
             (command, _) if writes::changes_rows(command) => {
                 (Kind::Insert, reply::change_tag(&described.sql))
             }
+            // It stores nothing, so a transaction can still roll back.
+            (command, _) if statement::is_skipped_index(&node, command) => (Kind::Read, "CREATE INDEX"),
             _ => (Kind::Write, reply::definition_tag(&sql)),
         };
         let column = |ResultColumn { name, field, pg_type }| Column { name, field, pg_type };
@@ -89,22 +91,30 @@ impl SessionStatement {
         let (budget, stalled) = (node.responses.clone(), self.caller.stalled.clone());
         let read = Read { sql: self.sql.clone(), session, is_strict, budget, stalled, _permit };
         match outcome.map_err(|error| pg_error(&error, &self.sql))? {
-            statement::Outcome::Rows(rows) if !self.described.fits(&rows.0.columns) => {
+            // Previous rows have the described types. For `*`, they can lack a column, which is then NULL.
+            statement::Outcome::Rows(rows)
+                if !self.described.fits(&rows.0.columns) && !rows.0.has_previous_rows() =>
+            {
                 Err(Error::result_type_changed())
             }
-            statement::Outcome::Rows(rows) => read.rows(*rows).await,
-            statement::Outcome::Changes(changes) => Ok(read.changes(changes)),
-            statement::Outcome::Reply(reply) => {
-                Ok(read.single(self.listing.map(|listing| listing.page(reply)).unwrap_or_default()).await)
+            statement::Outcome::Rows(mut rows) => {
+                rows.0.warnings.extend(statement::missing_keys(&node, &self.described.command));
+                read.rows(*rows).await
             }
+            statement::Outcome::Changes(changes) => Ok(read.changes(changes)),
+            statement::Outcome::Reply(reply) => match self.listing {
+                Some(listing) => Ok(read.single(listing.page(reply)).await),
+                None => Ok(Outcome { page: reply::page(reply), ..Outcome::default() }),
+            },
         }
     }
 
-    async fn change_definition(&self, parameters: &TypedParameters) -> Result<Outcome> {
+    async fn change_definition(&self, parameters: &TypedParameters, settings: &Settings) -> Result<Outcome> {
         let (node, _permit) = self.caller.begin(Kind::Write)?;
         let failover = Failover::begin();
         loop {
-            let outcome = self.bind(&node, parameters).await?.run(&Call::default(), Options::default()).await;
+            let prepared = self.bind(&node, parameters).await?.with_online(settings.replaces_online());
+            let outcome = prepared.run(&Call::default(), Options::default()).await;
             match outcome.and_then(statement::Outcome::into_reply) {
                 Ok(reply) => return Ok(Outcome { page: reply::page(reply), ..Outcome::default() }),
                 Err(error) if failover.retries(&node, &error).await => {}
@@ -126,7 +136,7 @@ impl pgwire::Statement for SessionStatement {
         match self.description.kind {
             Kind::Read | Kind::Changes => self.read(&typed(parameters), settings).await,
             Kind::Insert => self.run_many(&[parameters], &[self.known_types()]).await.swap_remove(0),
-            Kind::Write => Box::pin(self.change_definition(&typed(parameters))).await,
+            Kind::Write => Box::pin(self.change_definition(&typed(parameters), settings)).await,
         }
     }
 

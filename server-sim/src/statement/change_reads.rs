@@ -11,9 +11,14 @@ use bytes::Bytes;
 use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{Effect, Holder, StateMemory, StatementRead, TableStatement, Verb, step_limit};
 use hstreamdb_proto::sql_error::SqlState;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// Maximum size of the rows that one statement reads from other sources.
 const MAX_BYTES: usize = 256 << 20;
+/// Maximum wait for a view that is being rebuilt, and the interval between attempts.
+const REBUILD_WAIT: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The results of [`TableStatement::reads`].
 #[derive(Default)]
@@ -33,20 +38,33 @@ pub(super) async fn read_inputs(
     statement: &TableStatement,
     must_be_complete: bool,
 ) -> Result<Inputs> {
-    let mut inputs = Inputs { must_be_complete, ..Inputs::default() };
-    for read in &statement.reads {
-        Box::pin(inputs.add(node, statement.verb, read)).await?;
+    let deadline = Instant::now() + REBUILD_WAIT;
+    'attempts: loop {
+        let mut inputs = Inputs { must_be_complete, ..Inputs::default() };
+        for read in &statement.reads {
+            // A change must not store the previous rows of a view, or decide by them.
+            if let Some(view) = Box::pin(inputs.add(node, statement.verb, read)).await? {
+                if Instant::now() >= deadline {
+                    let why = format!("view {view} is being rebuilt; try again");
+                    return Err(not_applied(Class::ServerNotAvailable, &why));
+                }
+                drop(inputs);
+                sleep(RETRY_DELAY).await;
+                continue 'attempts;
+            }
+        }
+        return Ok(inputs);
     }
-    Ok(inputs)
 }
 
 impl Inputs {
+    /// Adds the rows of one read, or else returns the name of a view that is being rebuilt.
     async fn add(
         &mut self,
         node: &Access,
         verb: Verb,
         StatementRead { sql, parameters, typed_parameters, is_strict }: &StatementRead,
-    ) -> Result<()> {
+    ) -> Result<Option<String>> {
         let text =
             SqlText { parameters, ..SqlText::new(sql, Settings::new(None).with_defaults(*is_strict, false)) };
         let text = typed_parameters.as_ref().map_or(text, |typed| text.in_session(typed));
@@ -61,6 +79,10 @@ impl Inputs {
         let ((mut page, mut rest), mut rows) =
             (selection.open(node, &origin, Streams::Scan).await?, Vec::new());
         loop {
+            if let Some(previous) = page.warnings.iter().find(|warning| warning.effect() == Effect::Previous)
+            {
+                return Ok(Some(previous.subject.clone()));
+            }
             if self.must_be_complete && selection.parsed.context.is_strict {
                 check_complete(&page.warnings)
                     .map_err(|error| not_applied(Class::TableNotRunning, &error.detail()))?;
@@ -87,7 +109,7 @@ impl Inputs {
             page = pages.next().await?;
         }
         self.rows.push(rows);
-        Ok(())
+        Ok(None)
     }
 
     pub(super) async fn grow(&mut self, bytes: usize) -> Result<()> {
@@ -99,7 +121,7 @@ impl Inputs {
             );
             return Err(not_applied(Class::QueryLimitExceeded, &why));
         }
-        let memory = self.memory.get_or_insert_with(|| StateMemory::new(Holder::Statement));
+        let memory = self.memory.get_or_insert_with(|| StateMemory::new(Holder::Write));
         memory.resize(self.bytes).await.map_err(|error| not_applied(Class::QueryOutOfMemory, &error.text))
     }
 }

@@ -22,8 +22,10 @@ pub(super) async fn create_query(node: &Access, statement: &Statement, parsed: &
     });
     let new = NewQuery { id: statement.result.clone(), statement: Ok(statement) };
     let created = create_named(node, new).await?.definition;
-    let mut reply =
-        created_row(&created).with_warnings(queries.advice(&created).await).with_warnings(doubled);
+    let mut reply = created_row(&created)
+        .with_warnings(queries.advice(&created).await)
+        .with_warnings(doubled)
+        .with_warnings(queries.rebuild_warning(&created.id));
     // Clients of 0.8 send `INSERT` and strict statements to `Execute`, and turn its warnings into rows.
     let can_warn =
         parsed.settings.from_earliest || (created.result.made.is_some() && parsed.settings.strict.is_none());

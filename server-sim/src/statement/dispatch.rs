@@ -4,7 +4,7 @@ use super::catalog::{self, is_missing};
 use super::create_query::{create_if_missing, create_query};
 use super::create_stream::create_stream;
 use super::outcome::{Reply, unsupported};
-use super::{columns, hold, insert, refresh, show_create};
+use super::{columns, hold, indexes, insert, refresh, show_create};
 use crate::error::{Code, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::{self, queries};
@@ -77,7 +77,9 @@ pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &P
         Command::Catalog(CatalogCommand::SetOwner { kind, name, owner }) => {
             super::transfer::set_owner(node, kind, name, owner).await
         }
-        Command::Refresh(kind, name) => refresh::refresh(node, kind, name, parsed.options.state).await,
+        Command::Refresh(kind, name) => refresh::refresh(node, kind, name, parsed.options).await,
+        Command::Catalog(CatalogCommand::CreateIndex(index)) => indexes::create(node, index, parsed).await,
+        Command::Catalog(CatalogCommand::DropIndex(index)) => indexes::drop(node, index).await,
         Command::ShowFunctions => catalog::functions(node),
         Command::Catalog(CatalogCommand::AlterStream(request)) => alter_stream(node, request).await,
         Command::AlterStream { name, duration_secs, retention_bytes } => {
@@ -146,7 +148,8 @@ async fn run_statement(node: &Access, call: &Call, statement: Statement, parsed:
         Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
         Statement::Explain(query) => {
             let (plan, warnings) = queries(node)?.explain(node.caller(), &query, parsed).await?;
-            Ok(Reply::row("explain", plan).with_warnings(warnings))
+            Ok(Reply::row("explain", indexes::plan(node, &query, parsed).unwrap_or(plan))
+                .with_warnings(warnings))
         }
         Statement::Select { .. } => Err(unsupported()),
     }

@@ -18,8 +18,9 @@
 //! | `creation` | `IF_NOT_EXISTS` and the defaults of a sink, before a statement goes to its owner |
 //! | `source_tables` | tables that take their columns from a capture source |
 //! | `columns`, `hold` | `ALTER` |
+//! | `indexes` | `CREATE INDEX` and `DROP INDEX` |
 //! | `cascade` | `DROP … CASCADE` |
-//! | `refresh`, `view_sinks` | `REFRESH`, and the option `CASCADE` |
+//! | `refresh`, `view_sinks` | `REFRESH`, and the options `CASCADE` and `ONLINE` |
 //! | `catalog`, `show_create` | `SHOW` and `DESCRIBE` |
 //! | `pg_catalog` | the relations that PostgreSQL's catalog shows to a caller |
 //! | `fields`, `proposal` | the fields in a sample of a stream, and a declaration for them |
@@ -39,6 +40,7 @@ mod described;
 mod dispatch;
 mod fields;
 mod hold;
+mod indexes;
 mod insert;
 mod outcome;
 mod owner;
@@ -56,8 +58,9 @@ mod view_feeds;
 mod view_sinks;
 
 pub(crate) use changes::{Changes, failure_to_error, follows_streams};
-pub(crate) use definitions::is_keyless_table;
+pub(crate) use definitions::missing_keys;
 pub(crate) use described::Described;
+pub(crate) use indexes::is_skipped_index;
 pub(crate) use insert::InsertTarget;
 pub(crate) use outcome::{Outcome, OutcomeKind, Reply};
 pub(crate) use pg_catalog::{session, supported_form};

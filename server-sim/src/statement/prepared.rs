@@ -2,9 +2,8 @@
 
 use super::changes::Changes;
 use super::outcome::{Outcome, OutcomeKind, Reply};
-use super::refresh::Readers;
 use super::select::{ReadOrigin, Selection, Streams};
-use super::{audit, cascade, creation, definitions, source_tables, table_change};
+use super::{audit, cascade, definitions, refresh, source_tables, table_change};
 use crate::audit::Entry;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
@@ -113,6 +112,12 @@ impl Prepared {
         self
     }
 
+    /// Sets the default of the option `ONLINE`.
+    pub(crate) fn with_online(mut self, online: bool) -> Prepared {
+        self.parsed.settings.online = online;
+        self
+    }
+
     /// Returns the kind of the outcome, so that a protocol can refuse the statement or choose its limits.
     pub(crate) fn kind(&self) -> OutcomeKind {
         match self.command {
@@ -211,7 +216,7 @@ impl Prepared {
             }
             command => {
                 let is_read = reads_catalog(&command);
-                let reply = Box::pin(run_with_readers(&node, call, command, &parsed));
+                let reply = Box::pin(refresh::run_with_readers(&node, call, command, &parsed, run_step));
                 // The general error for an expired deadline says that a change may have been applied.
                 let reply = if is_read { read.await_store(reply).await } else { reply.await };
                 if let (Err(error), false) = (&reply, has_entry) {
@@ -249,16 +254,6 @@ impl Prepared {
     }
 }
 
-/// Runs a statement on its owner. The node that the client has called then applies the option `CASCADE`.
-async fn run_with_readers(node: &Access, call: &Call, command: Command, parsed: &Parsed) -> Result<Reply> {
-    let readers = if call.is_forwarded { None } else { Readers::of(node, &command, parsed.options).await? };
-    let reply = creation::run(node, call, command, parsed).await?;
-    match readers {
-        Some(readers) => readers.refresh(node, reply, run_step).await,
-        None => Ok(reply),
-    }
-}
-
 fn reads_catalog(command: &Command) -> bool {
     matches!(
         command,
@@ -268,9 +263,10 @@ fn reads_catalog(command: &Command) -> bool {
     )
 }
 
-/// Starts the background work for the tables that follow capture sources, which runs statements of its own.
+/// Starts the background work that runs statements of its own, so that tables and views follow their sources.
 pub(crate) fn follow_sources(node: &Arc<NodeContext>) {
     source_tables::follow_sources(node, run_step);
+    refresh::finish_interrupted(node, run_step);
 }
 
 /// Runs one step of a larger change like a statement of the caller. The future is boxed, because statements call this.

@@ -34,6 +34,11 @@ async fn forwarded_statements_keep_the_values_of_the_edition() {
         let shown = run(&owner, &format!("SHOW CREATE VIEW of_{source}")).await.unwrap();
         assert!(shown.contains("WHERE") && shown.contains(option), "{shown}");
     }
+    run(&owner, "CREATE VIEW above AS SELECT n FROM of_t").await.unwrap();
+    let refused = run(&other, "CREATE OR REPLACE VIEW of_t AS SELECT id FROM t").await.unwrap_err();
+    assert!(refused.message().contains("nothing was changed"), "{refused}");
+    run(&other, "CREATE OR REPLACE VIEW of_t AS SELECT 'new' AS n FROM t").await.unwrap();
+    assert!(run(&other, "SELECT n FROM above").await.unwrap().contains("new"));
     // Some of these names belong to the first node.
     for number in 0..6 {
         let sql = format!("CREATE VIEW v{number} AS SELECT COUNT(*) AS n FROM s");

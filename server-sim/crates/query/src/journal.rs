@@ -152,7 +152,7 @@ impl Replay {
 #[derive(Debug)]
 pub(crate) struct Journal {
     log: Arc<dyn LogStore>,
-    shard: ShardId,
+    pub shard: ShardId,
     /// The query id and run number. The store rejects appends from earlier runs.
     stamp: ProducerStamp,
     /// Maximum batch size in bytes.

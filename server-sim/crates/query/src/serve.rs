@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::feed::Feed;
 use crate::hold::InputHold;
 use crate::memory::STEP_POOL;
+use crate::run::indexes::IndexBuilder;
 use crate::run::{Run, RunHooks, RunStart};
 use crate::view_reads::{Read, SnapshotRead, ViewRead, ViewReads};
 use futures::future::BoxFuture;
@@ -104,6 +105,7 @@ async fn main_loop<R: Read>(
     feed.obey(hold.clone());
     // The run is healthy once it has passed the row at which the previous run stopped, or has no work left.
     let mut unproven_until = Some(read_before.max(stats.status().read));
+    let mut indexes = IndexBuilder::new(stats.indexes());
     let mut deleted: Option<Vec<ShardId>> = None;
     // Expired state goes before new rows arrive, which matters for a query that failed at its memory limit.
     if run.is_due() && !run.is_finished() {
@@ -131,6 +133,7 @@ async fn main_loop<R: Read>(
             break;
         }
         run.shrink().await?;
+        indexes.advance(&mut run).await?;
         // An operator may close only some windows in one step, and is then due again immediately.
         let is_busy = has_more || !run.input().is_empty() || run.is_due();
         // During a backlog, a delay would not make the next step larger. The statements of a table would wait for it.
@@ -143,7 +146,7 @@ async fn main_loop<R: Read>(
             drop(permit);
             let is_stopped = tokio::select! {
                 biased;
-                () = &mut stop => true,
+                () = &mut stop, if run.may_stop() => true,
                 () = link.woken() => false,
                 () = view_reads.arrival(), if hurries => false,
                 () = sleep(pause) => false,
@@ -175,7 +178,7 @@ async fn main_loop<R: Read>(
         drop(permit);
         let is_stopped = tokio::select! {
             biased;
-            () = &mut stop => true,
+            () = &mut stop, if run.may_stop() => true,
             shards = &mut deleted_source, if deleted.is_none() => {
                 deleted = Some(shards);
                 false
@@ -184,6 +187,7 @@ async fn main_loop<R: Read>(
             ready = run.input().ready(&mut feed) => ready.map(|()| false)?,
             () = link.woken() => false,
             () = view_reads.arrival() => false,
+            () = indexes.ready() => false,
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => false,
         };
         permit = quiesce.step().await;

@@ -1,13 +1,16 @@
 //! Progress and statistics of a query.
 
 use crate::capacity::TableLimit;
+use crate::engine::Operator;
 use crate::engine::change_class::ColumnSet;
 use crate::engine::warning::Warning;
 use crate::engine::watcher::Holdup;
+use crate::index_link::IndexLink;
 use crate::notice::Notice;
 use crate::positions::Positions;
 use crate::watermark::IDLE_LAG_MS;
 use hstream_store::{Backoff, Lsn, ShardId};
+use hstreamdb_proto::sql_error::Fault;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -67,7 +70,10 @@ struct LiveStatus {
     warnings: Mutex<Vec<Warning>>,
     notices: Mutex<Vec<Notice>>,
     holdup: Mutex<Option<Holdup>>,
+    failures: Mutex<Vec<(String, u64, Fault)>>,
+    copy_bytes: Mutex<Vec<usize>>,
     build: Mutex<Option<String>>,
+    indexes: IndexLink,
     fullness: watch::Sender<Option<Fullness>>,
     /// The shard of the journal, and the positions that it has.
     journalled: Mutex<Option<(ShardId, Positions)>>,
@@ -110,7 +116,15 @@ impl QueryStats {
     /// Internal. Returns the current warnings about the statement.
     #[doc(hidden)]
     pub fn warnings(&self) -> Vec<Warning> {
-        self.0.warnings.lock().clone()
+        let mut warnings = self.0.warnings.lock().clone();
+        warnings.extend(self.0.indexes.warnings());
+        warnings
+    }
+
+    /// Internal. Returns the link to the indexes of a table or a view.
+    #[doc(hidden)]
+    pub fn indexes(&self) -> &IndexLink {
+        &self.0.indexes
     }
 
     /// Internal. Returns the reasons why the table, or tables that the query follows, were wrong after the last step.
@@ -201,6 +215,24 @@ impl QueryStats {
 
     pub(crate) fn set_warnings(&self, warnings: Vec<Warning>) {
         *self.0.warnings.lock() = warnings;
+    }
+
+    /// Internal. Returns [`Operator::current_failures`] after the last step.
+    #[doc(hidden)]
+    pub fn current_failures(&self) -> Vec<(String, u64, Fault)> {
+        self.0.failures.lock().clone()
+    }
+
+    /// Internal. Returns [`Operator::copy_bytes`] after the last step.
+    #[doc(hidden)]
+    pub fn copy_bytes(&self) -> Vec<usize> {
+        self.0.copy_bytes.lock().clone()
+    }
+
+    pub(crate) fn observe(&self, operator: &mut dyn Operator) {
+        self.set_holdup(operator.holdup());
+        *self.0.failures.lock() = operator.current_failures().unwrap_or_default();
+        *self.0.copy_bytes.lock() = operator.copy_bytes();
     }
 
     pub(crate) fn set_holdup(&self, holdup: Option<Holdup>) {

@@ -85,6 +85,26 @@ impl StoppedView {
         })
     }
 
+    /// Keeps the state of a view whose run has ended.
+    pub(crate) fn of_run(
+        operator: Box<dyn Operator>,
+        table: StateTable,
+        journal: &Journal,
+        status: Status,
+        memory: StateMemory,
+    ) -> StoppedView {
+        StoppedView {
+            operator: Arc::new(Mutex::new(operator)),
+            status,
+            journal: journal.shard,
+            journal_tail: journal.last(),
+            progress: Progress::of(&table),
+            table,
+            is_whole_table: false,
+            _memory: memory,
+        }
+    }
+
     /// Returns the counters of the view and the size of its state.
     pub fn status(&self) -> &Status {
         &self.status

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// Key prefix of the nodes' SQL capabilities.
 pub(super) const NODES: &str = "query/node/";
+/// The feature of the nodes that can parse this option.
+pub(crate) const ONLINE_FEATURE: &str = "the option ONLINE";
 
 /// The capabilities of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +59,7 @@ fn release_of(engine: Option<&dyn Engine>) -> Option<StoredRelease> {
 /// statement.
 pub(crate) fn sql_features(engine: Option<&dyn Engine>) -> FeatureNames {
     let mut features = engine.map_or_else(feature::supported, |engine| engine.planner().features());
+    features.insert(ONLINE_FEATURE.to_owned());
     // The nodes of the preceding release look for its functions.
     features
         .extend(release_of(engine).into_iter().chain([StoredRelease::PRECEDING]).map(StoredRelease::feature));

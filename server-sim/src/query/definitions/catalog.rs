@@ -1,6 +1,7 @@
 //! An in-memory mirror of all stored queries, regardless of their owner.
 
 use super::capability::{NODES, SqlCapability};
+use super::cascade::{CASCADES, Cascade};
 use super::definition::{DEFINITIONS, Definition};
 use super::pending_holds::{PENDING_HOLDS, PendingHold};
 use super::report::Report;
@@ -26,8 +27,8 @@ const USES: &str = "query/used/";
 /// query.
 const CLOSED: &str = "query/closed/";
 /// The key prefixes that the catalog mirrors. A definition must appear before its pending hold disappears.
-pub(crate) const PREFIXES: [&str; 7] =
-    [DEFINITIONS, REPORTS, NODES, USES, CLOSED, PENDING_HOLDS, Link::PREFIX];
+pub(crate) const PREFIXES: [&str; 8] =
+    [DEFINITIONS, REPORTS, NODES, USES, CLOSED, PENDING_HOLDS, CASCADES, Link::PREFIX];
 /// Interval at which a node records that a temporary or push query is in use, in milliseconds.
 const RENEW_USE_MS: u64 = 60_000;
 /// Such a query expires this long after its last recorded use, so that all of it is gone within five minutes.
@@ -45,6 +46,9 @@ pub(crate) fn use_key(id: &str) -> String {
     format!("{USES}{id}")
 }
 
+/// The definitions that views and tables will have after a statement, by their names. They hide those of the catalog.
+pub(crate) type Planned = BTreeMap<String, Arc<Definition>>;
+
 /// Definitions and reports by query name, and the capabilities of the nodes.
 #[derive(Debug, Default)]
 pub struct Catalog {
@@ -53,6 +57,8 @@ pub struct Catalog {
     uses: BTreeMap<String, u64>,
     closed: BTreeSet<String>,
     pending_holds: BTreeMap<String, PendingHold>,
+    /// The unfinished cascades and their versions, by key.
+    pub(crate) cascades: BTreeMap<String, (Arc<Cascade>, u64)>,
     /// The shards that tables read. It is computed at the first use after a definition has changed.
     table_shards: OnceLock<BTreeSet<ShardId>>,
     /// The queries of each view and table, in name order. It is computed like `table_shards`.
@@ -96,6 +102,13 @@ impl Mirror for Catalog {
             match value.and_then(|found| serde_json::from_slice(&found.value).ok()) {
                 Some(hold) => self.pending_holds.insert(id.to_owned(), hold),
                 None => self.pending_holds.remove(id),
+            };
+        } else if key.starts_with(CASCADES) {
+            match value
+                .and_then(|found| Some((Arc::new(serde_json::from_slice(&found.value).ok()?), found.version)))
+            {
+                Some(cascade) => self.cascades.insert(key.to_owned(), cascade),
+                None => self.cascades.remove(key),
             };
         } else if let Some((stream, log)) = key.strip_prefix(Link::PREFIX).and_then(|ids| ids.split_once('/'))
         {

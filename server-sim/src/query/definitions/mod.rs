@@ -2,12 +2,14 @@
 
 pub(super) mod capability;
 pub(super) mod captured;
+pub(super) mod cascade;
 pub(super) mod catalog;
 pub(super) mod change_log;
 pub(super) mod definition;
 pub(super) mod followed;
 pub(super) mod inputs;
 pub(super) mod pending_holds;
+pub(super) mod recomputed;
 pub(super) mod release;
 pub(super) mod remnant;
 pub(super) mod report;

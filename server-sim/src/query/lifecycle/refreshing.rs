@@ -3,6 +3,7 @@
 use super::dependents::Dependency;
 use crate::auth::Principal;
 use crate::error::{Code, Result, ServerError};
+use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::ViewCopy;
 use crate::query::definitions::statement::NewStatement;
@@ -10,10 +11,15 @@ use crate::query::planning::parsed::SqlText;
 use crate::query::planning::settings::Settings;
 use crate::query::running::manager::Queries;
 use crate::task::DesiredState;
-use hstream_query::internal::StatePolicy;
+use hstream_query::internal::{ServerOptions, StatePolicy};
 use std::sync::Arc;
 
 impl Definition {
+    /// Whether the query names only views and tables, so that it is computed from their current rows.
+    pub(crate) fn names_no_stream(&self) -> bool {
+        self.named_sources().iter().all(|(_, is_view)| *is_view)
+    }
+
     /// Returns the reason why a query cannot be refreshed, with the remedy.
     pub(crate) fn refresh_obstacle(&self) -> Option<String> {
         let (subject, id) = (self.reader_id(), &self.id);
@@ -37,7 +43,7 @@ impl Queries {
         &self,
         caller: &Principal,
         id: &str,
-        state: Option<StatePolicy>,
+        options: ServerOptions,
     ) -> Result<Vec<String>> {
         self.named(id).await?.check_change(caller)?;
         self.refresh_names().await;
@@ -52,11 +58,8 @@ impl Queries {
         if let Some(text) = before.refresh_obstacle() {
             return Err(ServerError::plain(Code::FailedPrecondition, text));
         }
-        let mut statement = self.as_new(caller, &before)?;
-        statement.sql.clone_from(&before.sql);
-        (statement.server_options.state, statement.is_refresh) = (state, true);
-        // The query has already started there. Starting again would repeat its results or its lookups.
-        statement.options.from_earliest = false;
+        let mut statement = self.as_new(caller, &before, options.state, &Planned::new())?;
+        statement.server_options.online = options.online;
         let replaced = self.replace(caller, statement, &query, claim).await;
         self.end_pending_hold(id).await;
         replaced?;
@@ -64,7 +67,13 @@ impl Queries {
     }
 
     /// Parses the statement of a query with the current columns of its sources.
-    fn as_new(&self, caller: &Principal, query: &Definition) -> Result<NewStatement> {
+    pub(super) fn as_new(
+        &self,
+        caller: &Principal,
+        query: &Definition,
+        state: Option<StatePolicy>,
+        planned: &Planned,
+    ) -> Result<NewStatement> {
         let context = query.context();
         let command =
             self.context.engine()?.parse(&query.sql, &context).map_err(|error| self.sql_error(&error))?;
@@ -74,7 +83,13 @@ impl Queries {
             SqlText::new(&query.sql, Settings { strict: Some(query.is_strict()), ..Settings::new(None) });
         let text =
             SqlText { parameters: &context.parameters, namespace: namespace.unwrap_or_default(), ..text };
-        self.parse_cached(caller, text).and_then(|(command, parsed)| parsed.new_statement(command))
+        let (command, parsed) = self.parse_planned(caller, text, planned)?;
+        let mut statement = parsed.new_statement(command)?;
+        statement.sql.clone_from(&query.sql);
+        (statement.server_options.state, statement.is_refresh) = (state, true);
+        // The query has already started there. Starting again would repeat its results or its lookups.
+        statement.options.from_earliest = false;
+        Ok(statement)
     }
 
     /// Lists the stored queries that read a view directly or through others. Each follows the views that it reads.
@@ -99,15 +114,27 @@ impl Queries {
     /// Store errors.
     pub(crate) async fn is_outdated(&self, id: &str) -> Result<bool> {
         self.context.catalog.catch_up().await?;
-        let Some(query) = self.manager.definition(id) else { return Ok(false) };
+        Ok(self.manager.definition(id).is_some_and(|query| self.is_outdated_by(&query, &Planned::new())))
+    }
+
+    /// Like [`Queries::is_outdated`], once some views and tables have other definitions.
+    pub(super) fn is_outdated_by(&self, query: &Definition, planned: &Planned) -> bool {
+        let Ok(engine) = self.context.engine() else { return false };
         let differs = |copy: &ViewCopy| {
-            let current = self.context.catalog.read().view(&copy.name).cloned();
-            match current.filter(|now| now.is_table && now.sql != copy.sql) {
+            let stored = || self.context.catalog.read().view(&copy.name).cloned();
+            match planned.get(&copy.name).cloned().or_else(stored) {
                 // A refresh would cost such a query its state, and gain nothing.
-                Some(altered) => !self.context.is_unaffected(&query, copy, &altered),
-                None => self.context.change_of(copy).is_some(),
+                Some(now) if now.is_table && now.sql != copy.sql => {
+                    !self.context.is_unaffected(query, copy, &now)
+                }
+                now => now.is_none_or(|now| !now.to_copy().is_same(copy, &**engine)),
             }
         };
-        Ok(query.copies().any(differs))
+        query.copies().any(differs)
+    }
+
+    /// Whether `--pause-queries` has yet to pause a query. A refresh would start it instead.
+    pub(crate) fn awaits_pause(&self, id: &str) -> bool {
+        self.manager.definition(id).is_some_and(|query| self.paused_start.applies_to(&query))
     }
 }

@@ -8,20 +8,70 @@ use super::seeding::{copy_journal, copy_journal_without_state, write_seed};
 use crate::auth::Principal;
 use crate::cluster::ownership::Claim;
 use crate::error::Result;
+use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::inputs::Input;
 use crate::query::definitions::statement::NewStatement;
 use crate::query::planning::resolving::Resolved;
 use crate::query::running::handle::QueryHandle;
-use crate::query::running::manager::{FLUSH_TIMEOUT, Queries, STOP_GRACE};
+use crate::query::running::manager::{FLUSH_TIMEOUT, Queries};
 use crate::query::running::run_loop::flush_results;
 use crate::task::{DesiredState, TaskHandle as _, checkpoint, new_task};
 use hstream_query::ViewState;
+use hstream_query::internal::StatePolicy;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::timeout;
 
 impl Queries {
+    /// Returns the new definition of a query, its sources, and the warning about its plan. It changes nothing.
+    pub(super) async fn bind_replacement(
+        &self,
+        caller: &Principal,
+        before: &Definition,
+        statement: &NewStatement,
+        planned: &Planned,
+    ) -> Result<(Definition, Resolved, Option<String>)> {
+        self.check_replaceable(before, &statement.context)?;
+        before.check_create(caller)?;
+        let mut after = before.clone();
+        after.set_statement(statement.sql.clone(), &statement.context);
+        let resolved =
+            self.resolve_planned(caller, &statement.query, statement.context.rules(), planned).await?;
+        resolved.store_in(&mut after);
+        let plan_notice = self.choose_plan(&mut after, resolved.schemas(&statement.namespace))?;
+        self.require_deletions(&mut after);
+        after.dead_letters = self.dead_letters(caller, statement).await?;
+        after.check_create(caller)?;
+        after.set_hold(caller, statement.server_options.holds_records, Some(before))?;
+        if !statement.is_refresh {
+            after.belongs_to(caller);
+        }
+        after.terminated = false;
+        Ok((after, resolved, plan_notice))
+    }
+
+    /// Decides on the state of a bound replacement, and enters its origin in `after`. It changes nothing else.
+    pub(super) async fn plan_replacement(
+        &self,
+        before: &Definition,
+        after: &mut Definition,
+        statement: &NewStatement,
+    ) -> Result<Continuation> {
+        let continuation = self.continuation(before, after, statement).await?;
+        let continuation =
+            self.with_policy(continuation, statement.server_options.state, before, after).await?;
+        if !matches!(continuation, Continuation::Resume { .. }) || after.needs_protected_journal() {
+            self.check_state_fits(before)?;
+        }
+        match continuation {
+            Continuation::Resume { .. } => {}
+            Continuation::Reset { .. } => after.generation = before.generation.wrapping_add(1),
+            Continuation::Rebuild { .. } => after.task = new_task(),
+        }
+        Ok(continuation)
+    }
+
     /// Replaces the statement of a query. New sources start where the statement says.
     pub(in crate::query) async fn replace(
         &self,
@@ -31,28 +81,9 @@ impl Queries {
         claim: Claim,
     ) -> Result<()> {
         let before = self.manager.find(query.name()).await?;
-        self.check_replaceable(&before, &statement.context)?;
-        before.check_create(caller)?;
-        let mut after = (*before).clone();
-        after.set_statement(statement.sql.clone(), &statement.context);
-        let mut resolved = self.resolve(caller, &statement.query, statement.context.rules()).await?;
-        resolved.store_in(&mut after);
-        let plan_notice = self.choose_plan(
-            &mut after,
-            resolved.schemas(&statement.namespace),
-            statement.options.dead_letters.is_some(),
-        )?;
-        self.require_deletions(&mut after);
-        after.dead_letters = self.dead_letters(caller, &statement).await?;
-        after.check_create(caller)?;
-        after.set_hold(caller, statement.server_options.holds_records, Some(&before))?;
-        if !statement.is_refresh {
-            after.belongs_to(caller);
-        }
-        after.terminated = false;
-        let continuation = self.continuation(&before, &mut after, &statement).await?;
-        let continuation =
-            self.with_policy(continuation, statement.server_options.state, &before, &after).await?;
+        let (mut after, mut resolved, plan_notice) =
+            self.bind_replacement(caller, &before, &statement, &Planned::new()).await?;
+        let continuation = self.plan_replacement(&before, &mut after, &statement).await?;
         self.renew_targets(&mut after).await?;
         self.check_cycle(&after)?;
         self.open_logs(&mut resolved, &after.features).await?;
@@ -66,12 +97,11 @@ impl Queries {
                 notice
             }
             Continuation::Reset { notice } => {
-                (after.generation, views) =
-                    (before.generation.wrapping_add(1), self.load_views(&mut resolved).await?);
+                views = self.load_views(&mut resolved).await?;
                 notice
             }
             Continuation::Rebuild { keeps_start, notice } => {
-                (after.task, views) = (new_task(), self.load_views(&mut resolved).await?);
+                views = self.load_views(&mut resolved).await?;
                 kept.retain(|_| keeps_start);
                 notice
             }
@@ -83,9 +113,12 @@ impl Queries {
         after.notice = notices.reduce(|first, second| format!("{first}; {second}"));
         // Once the run has ended, the journal has its final position. If a later step fails, the supervisor restarts
         // the query.
-        query.end(STOP_GRACE).await;
+        self.end_replaced(query, (&before, &after), statement.server_options.online == Some(true)).await;
         self.stopped_views.evict(&before.id);
-        if let Err(error) = self.prepare_journal(&before, &mut after, &claim, resolved, views).await {
+        if let Err(error) = self
+            .prepare_journal(&before, &mut after, &claim, resolved, views, statement.server_options.state)
+            .await
+        {
             self.remove_replaced(&after, &before).await;
             return Err(error);
         }
@@ -104,8 +137,7 @@ impl Queries {
             self.remove_replaced(&after, &before).await;
             return Err(error);
         }
-        let earlier = self.report_of(&after.id).task;
-        self.manager.start(query, claim, earlier, after.intent.revision);
+        self.restart(query, claim, &after).await?;
         tracing::info!(query = after.id, notice = after.notice, "the statement of a query was replaced");
         self.remove_replaced(&before, &after).await;
         self.redeclare_result(&before, &after).await
@@ -119,6 +151,7 @@ impl Queries {
         claim: &Claim,
         mut resolved: Resolved,
         views: BTreeMap<u8, ViewState>,
+        policy: Option<StatePolicy>,
     ) -> Result<()> {
         let context = &*self.context;
         if after.task != before.task {
@@ -130,6 +163,7 @@ impl Queries {
                 write_seed(context, claim, after, resolved.seed(views)).await?;
             }
         } else if after.generation != before.generation {
+            let old_results = self.old_results(claim, before, after, policy).await?;
             self.create_journal(after).await?;
             let mut positions = copy_journal_without_state(context, claim, before, after).await?;
             let old_inputs = before.inputs();
@@ -146,7 +180,7 @@ impl Queries {
             }
             resolved.store_in(after);
             let mut seed = resolved.seed(views);
-            seed.reported = positions;
+            (seed.reported, seed.old_results) = (positions, old_results);
             write_seed(context, claim, after, seed).await?;
         } else if after.needs_protected_journal() {
             self.create_journal(after).await?;

@@ -30,9 +30,13 @@ impl Queries {
             return Ok(chosen);
         }
         // Such a view is computed from the current rows of its sources.
-        let reads_only_views =
-            |view: &Definition| view.inputs().iter().all(|input| input.as_view().is_some());
-        if after.is_view && reads_only_views(before) && reads_only_views(after) {
+        if after.is_view && before.names_no_stream() && after.names_no_stream() {
+            return Ok(Continuation::Reset { notice: None });
+        }
+        if policy == StatePolicy::Rebuild
+            && matches!(chosen, Continuation::Reset { .. })
+            && self.withdraws_results(before, after)
+        {
             return Ok(Continuation::Reset { notice: None });
         }
         let remedy = match (policy, self.can_rebuild(before, after).await?) {

@@ -206,13 +206,13 @@ impl Queries {
 
     /// Plans an altered table, and enters the effects of `RENAME COLUMN` and `FOLLOW SOURCE`. Returns the warning for
     /// the latter.
-    fn plan_altered(&self, caller: &Principal, table: &mut Definition) -> Result<Option<String>> {
+    pub(super) fn plan_altered(&self, caller: &Principal, table: &mut Definition) -> Result<Option<String>> {
         let info = self.context.table_info(&table.sql);
         let Some(info) = info.filter(|info| info.follows_source || !info.lineage.is_empty()) else {
             return self.check_plan(table).map(|_| None);
         };
         self.check_no_copies(caller, &table.result.name)?;
-        self.choose_plan(table, table.context().schemas, table.dead_letters.is_some())?;
+        self.choose_plan(table, table.context().schemas)?;
         if !info.follows_source || table.follows_source() {
             return Ok(None);
         }
@@ -253,16 +253,21 @@ impl Queries {
         Ok(new.columns.iter().any(|column| old.position(&column.name, true).is_none()))
     }
 
-    /// Waits until a table has applied all earlier changes, so that none of them is read with other columns.
-    async fn catch_up_with_changes(&self, caller: &Principal, table: &Definition) -> Result<()> {
-        let (name, id) = (&table.result.name, &table.id);
+    /// Waits until a view or a table reflects all earlier appends. Returns `false` if it is stopped.
+    pub(super) async fn await_view(&self, caller: &Principal, name: &str) -> Result<bool> {
         let text = format!("SELECT * FROM {} LIMIT 0;", quoted_name(name));
         let (Command::Statement(Statement::Select { query, .. }), parsed) =
             self.parse_cached(caller, SqlText::new(&text, Settings::new(None)))?
         else {
-            return Err(ServerError::new(Class::ViewNotFound, name.as_str()));
+            return Err(ServerError::new(Class::ViewNotFound, name));
         };
-        if self.read_view(name, &query, &parsed.context, PROBE_BYTES, None).await?.state.is_none() {
+        Ok(self.read_view(name, &query, &parsed.context, PROBE_BYTES, None).await?.state.is_none())
+    }
+
+    /// Waits until a table has applied all earlier changes, so that none of them is read with other columns.
+    async fn catch_up_with_changes(&self, caller: &Principal, table: &Definition) -> Result<()> {
+        let (name, id) = (&table.result.name, &table.id);
+        if self.await_view(caller, name).await? {
             return Ok(());
         }
         let text = format!(

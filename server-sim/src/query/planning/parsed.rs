@@ -82,6 +82,7 @@ pub(super) fn rendered(text: &str, written: ServerOptions, all: ServerOptions) -
         ("CASCADE", all.cascade.xor(written.cascade).map(word)),
         ("HOLD_RECORDS", all.holds_records.xor(written.holds_records).map(word)),
         ("DURATION", all.keeps_records.xor(written.keeps_records).map(|_| "UNLIMITED")),
+        ("ONLINE", all.online.xor(written.online).map(word)),
     ];
     let defaults = defaults.into_iter().filter_map(|(name, value)| Some((name, value?)));
     defaults.fold(text.to_owned(), |text, (name, value)| with_option(&text, name, value))

@@ -6,6 +6,7 @@ use super::schemas::KnownNames;
 use super::stalling::in_place;
 use crate::auth::Principal;
 use crate::error::Result;
+use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::rights::check_changed_name;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
@@ -52,8 +53,26 @@ impl Queries {
 
     /// Like [`Queries::parse`], without a call to the store. It may miss a change that another node has just made.
     pub(crate) fn parse_cached(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Command, Parsed)> {
+        self.parse_planned(caller, sql, &Planned::new())
+    }
+
+    /// Like [`Queries::parse_cached`], with the columns that some views and tables are about to get.
+    pub(in crate::query) fn parse_planned(
+        &self,
+        caller: &Principal,
+        sql: SqlText<'_>,
+        planned: &Planned,
+    ) -> Result<(Command, Parsed)> {
         let outline = self.outline(sql)?;
-        self.parse_with(sql, &outline, &self.known_names(caller, &outline.words, sql.namespace))
+        let mut known = self.known_names(caller, &outline.words, sql.namespace);
+        for (name, view) in planned {
+            let word = name.strip_prefix(sql.namespace).filter(|word| outline.words.names.contains(*word));
+            if let Some(word) = word.filter(|_| self.view_as_source(name).is_some()) {
+                known.schemas.remove(word);
+                known.schemas.extend(self.schema_of(view)?.map(|schema| (word.to_owned(), schema)));
+            }
+        }
+        self.parse_with(sql, &outline, &known)
     }
 
     fn outline(&self, sql: SqlText<'_>) -> Result<Arc<Outline>> {

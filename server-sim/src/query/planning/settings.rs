@@ -20,6 +20,8 @@ pub(crate) struct Settings {
     pub keeps_records: bool,
     /// The default of `IF_NOT_EXISTS`.
     pub if_not_exists: bool,
+    /// The default of `ONLINE`.
+    pub online: bool,
     /// `keep_position` is the default of a new database sink.
     pub keeps_position: bool,
     /// The call must create a query, so no default may turn `INSERT … SELECT` into a single copy.
@@ -52,6 +54,7 @@ impl Settings {
             from_earliest: false,
             keeps_records: false,
             if_not_exists: false,
+            online: false,
             keeps_position: false,
             creates_query: false,
             is_push: false,

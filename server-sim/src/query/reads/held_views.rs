@@ -46,6 +46,11 @@ impl Queries {
         self.manager.known(&view.id).is_some_and(|query| query.view_reads().is_some())
     }
 
+    /// Whether reads of a view on this node get its previous rows. It cannot be held then.
+    pub(crate) fn is_rebuilding(&self, view: &Definition) -> bool {
+        self.manager.known(&view.id).is_some_and(|query| query.previous.get().is_some())
+    }
+
     /// Holds views at the current tails of their streams. It waits for earlier holds of the same views.
     ///
     /// # Errors

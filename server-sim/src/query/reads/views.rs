@@ -1,10 +1,11 @@
 //! Reads of the views and tables that this node serves.
 
 use super::held_views::Tails;
+use super::stack_warnings::keep_current;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
-use crate::query::definitions::report::{Dropped, GONE, dropped_rows};
+use crate::query::definitions::report::{Dropped, dropped_rows, failing_rows};
 use crate::query::running::followed_tables::Awaited;
 use crate::query::running::manager::Queries;
 use crate::store::background;
@@ -45,14 +46,9 @@ pub struct ViewRows<R = Box<dyn RowSet>> {
 impl ViewRows {
     /// Replaces the counters of the view's operators with the failures that still affect its rows, if the view tracks
     /// those.
-    fn with_current_failures(mut self) -> ViewRows {
+    fn with_current_failures(mut self, view: &Definition) -> ViewRows {
         if let Some(failures) = self.rows.view_failures() {
-            // These records have never reached an operator.
-            self.dropped.retain(|reason, _| [GONE, "unreadable"].contains(&reason.as_str()));
-            let current = failures.iter().cloned();
-            self.dropped.extend(
-                current.map(|(reason, rows, why)| (reason, Dropped { rows, last: None, why: why.into() })),
-            );
+            keep_current(view, &mut self.dropped, failing_rows(failures.to_vec()));
         }
         self
     }
@@ -118,6 +114,7 @@ impl Queries {
                         tokio::select! {
                             biased;
                             rows = self.read_running(&definition, read) => rows?,
+                            rows = self.read_during_migration(&definition, read), if held_at.is_none() => rows?,
                             () = self.stall_on_full_disk(&definition) => None,
                         }
                     }
@@ -138,12 +135,17 @@ impl Queries {
                 }
             }
         };
-        let mut rows =
+        let rows =
             timeout(VIEW_READ_TIMEOUT, attempts).await.map_err(|_| self.not_ready(view, &definition))??;
-        self.add_source_states(&definition, &mut rows.notices).await;
-        self.count_read(&definition);
+        self.finish_read(&definition, rows).await
+    }
+
+    /// Counts a read, and applies the state of the view's sources and its failed rows.
+    pub(super) async fn finish_read(&self, definition: &Definition, mut rows: ViewRows) -> Result<ViewRows> {
+        self.add_source_states(definition, &mut rows.notices).await;
+        self.count_read(definition);
         definition.check_failures(rows.rows.view_failures().unwrap_or_default())?;
-        Ok(rows.with_current_failures())
+        Ok(rows.with_current_failures(definition))
     }
 
     pub(super) fn count_read(&self, view: &Definition) {
@@ -207,6 +209,11 @@ impl Queries {
         Ok(Some(ViewRows { notices: rows.notices().to_vec(), ..self.running_rows(definition, rows) }))
     }
 
+    async fn read_during_migration(&self, view: &Definition, read: Read<'_>) -> Result<Option<ViewRows>> {
+        self.slow_migration(view).await;
+        Box::pin(self.read_running(view, Read { held_at: Some(&Tails::new()), ..read })).await
+    }
+
     /// Reads the published rows of a table, without its run. Returns `None` if no run is active.
     async fn read_table(&self, table: &Definition, read: Read<'_>) -> Result<Option<ViewRows>> {
         let Some(published) = self.published(table, read.held_at).await? else { return Ok(None) };
@@ -258,9 +265,15 @@ impl Queries {
             Ok(Err(failure)) => return Err(unreadable(definition, state, failure)),
         };
         if !view.is_complete(definition.followed().count()) {
+            let is_stalled = matches!(state, TaskStatusPb::TaskRunning | TaskStatusPb::TaskResuming);
             let (subject, id, state) = (definition.reader_id(), &definition.id, state_name(state));
             let trouble = self.trouble_of(id);
             let (cause, remedy) = definition.cause_and_remedy(trouble.as_deref());
+            let (state, remedy) = if is_stalled {
+                ("stalled", "it continues when the disk has space")
+            } else {
+                (&*state, &*remedy)
+            };
             let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             let text = format!(
                 "{subject} is {state}{cause}, and has only a part of a table's rows or of a statement's changes; {remedy}"

@@ -1,6 +1,7 @@
 //! The handle of one query on its owner.
 
 use super::context::QueryContext;
+use super::previous_rows::PreviousSlot;
 use super::run_loop::RunLoop;
 use super::starvation::Origin;
 use crate::cluster::ownership::Claim;
@@ -10,7 +11,7 @@ use crate::query::definitions::report::Report;
 use crate::query::definitions::shortage::Shortage;
 use crate::store::ShardId;
 use crate::task::{Progress, Runner, Status, TaskHandle};
-use hstream_query::internal::{Fullness, InputHold, TableLink};
+use hstream_query::internal::{Fullness, InputHold, LastState, TableLink};
 use hstream_query::{Positions, QueryStats, SnapshotRead};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
@@ -29,6 +30,8 @@ pub(crate) struct QueryHandle {
     pub hold: InputHold,
     /// The statements and snapshots of a table.
     pub table: TableLink,
+    pub last_state: LastState,
+    pub previous: PreviousSlot,
     runs: Mutex<Option<Running>>,
 }
 
@@ -71,6 +74,8 @@ impl QueryHandle {
             turn: tokio::sync::Mutex::default(),
             hold: InputHold::default(),
             table: TableLink::default(),
+            last_state: LastState::default(),
+            previous: PreviousSlot::default(),
             runs: Mutex::default(),
         }
     }
@@ -103,6 +108,11 @@ impl QueryHandle {
         self.runs.lock().as_ref()?.stats.fullness()
     }
 
+    /// Returns the live status, while the query runs on this node.
+    pub fn stats(&self) -> Option<QueryStats> {
+        Some(self.active_runs()?.stats)
+    }
+
     fn active_runs(&self) -> Option<Running> {
         self.runs().filter(|runs| runs.runner.is_active() && runs.runner.is_current())
     }
@@ -129,6 +139,7 @@ impl QueryHandle {
                 shortage: shortage.clone(),
                 hold: self.hold.clone(),
                 table: self.table.clone(),
+                last_state: self.last_state.clone(),
             }
             .run_all(pause, origin)
         };
@@ -160,7 +171,9 @@ impl QueryHandle {
         let found = catalog.read().definition(&self.id).cloned();
         let mut definition = (*found.ok_or_else(|| not_found(&self.id))?).clone();
         change(&mut definition)?;
+        self.context.adapt_indexes(&mut definition);
         self.context.write(claim, &definition).await?;
+        self.stats().iter().for_each(|stats| self.context.choose_indexes(&self.id, stats));
         Ok(Arc::new(definition))
     }
 }

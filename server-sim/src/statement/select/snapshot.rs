@@ -68,10 +68,9 @@ impl Snapshot {
         let budget = node.config.limits.response_memory;
         let mut reserved: Option<Charge> = None;
         loop {
-            let read = queries
-                .read_view(&view.result.name, select, context, budget.max(MIN_SNAPSHOT_LIMIT), held_at)
-                .await?;
-            let warnings = queries.view_warnings(view, &read);
+            let max_bytes = budget.max(MIN_SNAPSHOT_LIMIT);
+            let (read, warnings) =
+                queries.read_available(node.caller(), view, (select, context), max_bytes, held_at).await?;
             let mut snapshot = Snapshot::new(read.rows, warnings, reserved.take());
             let needed = loop {
                 let is_ready = held_at.is_some() || snapshot.advance(node).await?;

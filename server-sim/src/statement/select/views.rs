@@ -51,8 +51,11 @@ pub(super) async fn open_all(
     fetches: impl FnOnce() -> Vec<ViewFetch>,
 ) -> Result<BTreeMap<usize, ScanView>> {
     let (queries, deadline) = (queries(node)?, Instant::now() + MAX_HOLD);
-    let (sources, local): (Vec<usize>, Vec<Arc<Definition>>) =
-        views.clone().into_iter().filter(|(_, view)| queries.runs_here(view)).unzip();
+    let (sources, local): (Vec<usize>, Vec<Arc<Definition>>) = views
+        .clone()
+        .into_iter()
+        .filter(|(_, view)| queries.runs_here(view) && !queries.is_rebuilding(view))
+        .unzip();
     let all = Vec::from_iter(views.values().cloned());
     let shared = Arc::new(queries.shared_sources(&all).await);
     let (mut opened, mut held) = (BTreeMap::new(), None);
@@ -103,7 +106,21 @@ async fn read_alone(
     fetch: ViewFetch,
     shared: Vec<SharedSource>,
 ) -> Result<ViewPages> {
-    let opened = selection(&node, &view, fetch)?.read_view(&node, &call.renewed()).await?;
+    let (call, whole) = (call.renewed(), (fetch.items == "*").then(|| fetch.clone()));
+    let mut opened = selection(&node, &view, fetch)?.read_view(&node, &call).await?;
+    // The scan would take a column that previous rows lack for NULL. A read that names it waits for the new rows.
+    if let Some(fetch) = whole.filter(|_| opened.0.has_previous_rows()) {
+        let names = Vec::from_iter(queries(&node)?.columns_of(&view)?.into_iter().map(|(name, _)| name));
+        if names != opened.0.columns {
+            let item = |name: &String| match name.as_str() {
+                "*" => name.clone(),
+                _ => format!("\"{0}\" AS \"{0}\"", name.replace('"', "\"\"")),
+            };
+            let items = Vec::from_iter(names.iter().map(item)).join(", ");
+            drop(opened);
+            opened = selection(&node, &view, ViewFetch { items, ..fetch })?.read_view(&node, &call).await?;
+        }
+    }
     let warnings = queries(&node)?.changed_sources(&shared).await;
     let pages = pages(async { Ok(opened) }).map_ok(move |mut page| {
         page.warnings.extend_from_slice(&warnings);

@@ -4,6 +4,7 @@ use crate::error::{Error, Result, code};
 
 pub(super) const TIME_ZONE: &str = "TimeZone";
 pub(super) const SEARCH_PATH: &str = "search_path";
+pub(super) const ONLINE: &str = "hstream.online";
 pub(super) const USER: &str = "session_authorization";
 pub(super) const ISOLATION: &str = "transaction_isolation";
 pub(super) const READ_ONLY: &str = "transaction_read_only";
@@ -98,6 +99,7 @@ pub(super) static DEFINITIONS: &[Definition] = &[
     plain("enable_seqscan", "on", Rule::Boolean, NO_EFFECT),
     plain("escape_string_warning", "on", Rule::Boolean, NO_EFFECT),
     plain("extra_float_digits", "1", Rule::FloatDigits, "Floats have their shortest exact form, as with 1 to 3."),
+    plain(ONLINE, "off", Rule::Boolean, "Whether a replacement checks its readers first, and serves the previous rows during a rebuild."),
     plain("idle_in_transaction_session_timeout", "0", Rule::Milliseconds, "Ends a session that is idle for this long in a transaction."),
     plain("idle_session_timeout", "0", Rule::Milliseconds, "Ends a session that is idle for this long outside a transaction."),
     reported("in_hot_standby", "off", Rule::ReadOnly, "Every node accepts writes."),

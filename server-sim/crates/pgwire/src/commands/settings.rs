@@ -86,7 +86,7 @@ impl Settings {
 
     /// Returns the name, value and description of each setting. Custom settings come last, and have no description.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str, &'static str)> {
-        let custom = self.changed.iter().filter(|(name, _)| name.contains('.'));
+        let custom = self.changed.iter().filter(|(name, _)| is_custom(name));
         DEFINITIONS
             .iter()
             .map(|known| (known.name, self.stored(known.name).unwrap_or(known.default), known.description))
@@ -108,6 +108,11 @@ impl Settings {
             None => return Err(unknown(name)),
         }
         Ok(())
+    }
+
+    /// Whether the option `ONLINE` is the default of this session.
+    pub fn replaces_online(&self) -> bool {
+        self.stored(definitions::ONLINE) == Some("on")
     }
 
     pub fn statement_timeout(&self) -> Option<Duration> {
@@ -134,8 +139,7 @@ impl Settings {
     pub(super) fn reset_to(&mut self, initial: &Settings) {
         let before = std::mem::replace(self, initial.clone());
         self.copy_transaction_modes(&before);
-        for name in before.changed.keys().filter(|name| name.contains('.') && initial.stored(name).is_none())
-        {
+        for name in before.changed.keys().filter(|name| is_custom(name) && initial.stored(name).is_none()) {
             self.store(name, "");
         }
     }
@@ -182,6 +186,10 @@ impl Settings {
             changed.extend(value.map(|value| (name.to_owned(), value)));
         }
     }
+}
+
+fn is_custom(name: &str) -> bool {
+    name.contains('.') && definitions::find(name).is_none()
 }
 
 fn entry_bytes(name: &str, value: &str) -> usize {

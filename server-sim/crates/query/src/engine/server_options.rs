@@ -13,6 +13,8 @@ pub struct ServerOptions {
     pub state: Option<StatePolicy>,
     /// `CASCADE`: whether the statement also refreshes the queries that read its view or table.
     pub cascade: Option<bool>,
+    /// `ONLINE`: whether the readers are checked first, and reads get the previous rows during a rebuild.
+    pub online: Option<bool>,
     /// `SKIP_ERRORS` of `RESUME QUERY`.
     pub skip_errors: Option<bool>,
     /// `IF_NOT_EXISTS`.

@@ -19,6 +19,8 @@ pub enum Effect {
     OwnFailure = 4,
     /// The statement has missed records in the middle of its input.
     Gap = 5,
+    /// A view is being rebuilt, and these are its last complete rows.
+    Previous = 6,
 }
 
 /// A warning. On the wire it is a `QueryWarning` with further fields, and a status report stores it as JSON.

@@ -3,6 +3,8 @@
 mod commit_ends;
 mod compaction;
 mod full_table;
+mod handover;
+pub(crate) mod indexes;
 mod rotation;
 mod shrinking;
 mod small_entries;
@@ -12,24 +14,27 @@ mod table;
 use crate::capture::Mark;
 use crate::compute::{Computed, ErrorPolicy, compute, run_blocking, run_short, step_cancelled};
 use crate::counters;
-use crate::dead_letters::with_input_records;
+use crate::dead_letters::{count_table_drops, with_input_records};
 use crate::engine::change_class::Classifier;
 use crate::engine::table::Partitioner;
 use crate::engine::{Operator, Output, RowError, Step};
 use crate::failure::Failure;
 use crate::feed::Feed;
 use crate::follow::{FollowedTable, Progress};
+use crate::handover::Handover;
 use crate::input::{Input, StepInput};
 use crate::journal::{Change, Entry, Journal};
 use crate::journal_positions::advance;
+use crate::last_state::LastState;
 use crate::memory::StateMemory;
 use crate::notice::Notice;
 use crate::positions::Positions;
 use crate::quiesce::QuiesceGate;
 use crate::recovery::{Recovered, recover};
 use crate::results::{Kind, Results, Shards, partitioned};
-use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable, stored_number};
+use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable, is_guard, stored_number};
 use crate::status::QueryStats;
+use crate::stopped_view::StoppedView;
 use crate::table::TableHooks;
 use crate::watched_fields;
 use bytes::Bytes;
@@ -105,6 +110,8 @@ pub struct RunHooks {
     pub followed: Vec<FollowedTable>,
     /// Whether the query feeds a sink, which must know where the commits of those tables end.
     pub is_feed: bool,
+    /// Receives the state of a view when the run ends.
+    pub last_state: LastState,
 }
 
 impl std::fmt::Debug for RunHooks {
@@ -124,6 +131,7 @@ pub struct Run {
     results: Results,
     partitioner: Option<Partitioner>,
     marks_commits: bool,
+    handover: Option<Handover>,
     table_run: Option<TableRun>,
     growth: Option<Growth>,
     table: StateTable,
@@ -142,6 +150,7 @@ pub struct Run {
     /// Last entry when the journal was trimmed.
     trimmed_at: Lsn,
     shrinking: Shrinking,
+    last_state: LastState,
     /// Changes without results that are not journalled yet, and the time of the oldest.
     pending: (Pending, Option<Instant>),
 }
@@ -205,13 +214,14 @@ impl Run {
             counters::restore(&mut status, &table);
         }
         operator.watcher().into_iter().for_each(|watcher| watched_fields::restore(watcher, &table, &stats));
-        stats.set_holdup(operator.holdup());
+        stats.observe(&mut *operator);
         let mut run = Run {
             log,
             journal,
             results,
             partitioner: hooks.partitioner,
             marks_commits,
+            handover: Handover::restore(&table)?,
             table_run: None,
             growth: hooks.classifier.map(|classifier| Growth::new(classifier, &stats)),
             table,
@@ -226,6 +236,7 @@ impl Run {
             trimmed: Instant::now(),
             trimmed_at: opening,
             shrinking: Shrinking::default(),
+            last_state: hooks.last_state,
             pending,
         };
         run.results.priority = if hooks.table.is_some() { Priority::Draining } else { run.priority() };
@@ -257,7 +268,7 @@ impl Run {
 
     /// Whether the operator has work left from earlier rows.
     pub(crate) fn is_busy(&self) -> bool {
-        self.operator.as_ref().is_some_and(|operator| operator.is_busy())
+        self.is_releasing() || self.operator.as_ref().is_some_and(|operator| operator.is_busy())
     }
 
     /// Whether the results reflect all rows so far, and only whole commits of tables.
@@ -265,8 +276,16 @@ impl Run {
         !self.is_busy() && !self.input.is_open()
     }
 
+    /// Whether the run may obey a request to stop.
+    pub(crate) fn may_stop(&self) -> bool {
+        self.is_settled() || !self.last_state.is_requested()
+    }
+
     /// When the operator next needs a step even without rows.
     pub(crate) fn due(&mut self) -> Option<Instant> {
+        if self.is_releasing() {
+            return Some(Instant::now());
+        }
         self.next_poll().or_else(|| self.input.next_step(self.operator.as_deref()?))
     }
 
@@ -358,6 +377,8 @@ impl Run {
     async fn add_step(&mut self, entry: &mut Entry) -> Result<usize, Failure> {
         if self.is_full() {
             return self.add_full_step(entry).await;
+        } else if self.is_releasing() {
+            return Box::pin(self.add_released(entry)).await;
         } else if self.has_small_entry() {
             return self.add_small_entries(entry).await;
         }
@@ -392,17 +413,21 @@ impl Run {
     ) -> Result<usize, Failure> {
         // This comes before the journal, which therefore holds only state that has fitted. A table keeps its last step.
         if self.growth.is_none() {
-            self.memory.resize(computed.operator.held_bytes()).await?;
+            let held = self.handover.as_ref().map_or(0, Handover::held_bytes);
+            self.memory.resize(computed.operator.held_bytes() + held).await?;
         }
         let Computed { operator, read, step: Step { results, changes, mut dropped }, dead_letters } =
             computed;
         self.operator = Some(operator);
         let (mut bytes, mut written) = (self.add_effects(entry, &mut dropped).await?, 0);
+        let results = self.unless_held(results, entry).await?;
         let results = match self.partitioner.clone().filter(|_| !results.is_empty()) {
             Some(partitioner) => run_blocking(move || Ok(partitioned(results, &partitioner))).await?,
             None if self.marks_commits => vec![self.mark_commit_end(results)],
             None => vec![(Kind::Results, results)],
         };
+        let counted = count_table_drops(&mut self.stats.status(), &dead_letters);
+        counted.into_iter().for_each(|(key, value)| self.pend(key, Some(value)));
         let dead_letters = match self.errors.dead_letter_query.as_deref().filter(|_| !dead_letters.is_empty())
         {
             Some(query) => Box::pin(with_input_records(&*self.log, query, dead_letters)).await?,
@@ -437,7 +462,7 @@ impl Run {
 
     fn note_observations(&mut self) {
         let Some(operator) = &mut self.operator else { return };
-        self.stats.set_holdup(operator.holdup());
+        self.stats.observe(&mut **operator);
         let changes = operator.watcher().map(|watcher| watched_fields::changes(watcher, &self.stats));
         changes.into_iter().flatten().for_each(|(key, value)| self.pend(key, value));
     }
@@ -491,6 +516,19 @@ impl Run {
             self.write(Entry::default()).await?;
         }
         self.shrink_before_end().await;
+        if self.last_state.is_requested()
+            && self.is_settled()
+            && let Some(operator) = self.operator
+        {
+            let status = self.stats.now();
+            self.last_state.send(StoppedView::of_run(
+                operator,
+                self.table,
+                &self.journal,
+                status,
+                self.memory,
+            ));
+        }
         Ok(())
     }
 
@@ -593,8 +631,7 @@ async fn open(start: &RunStart) -> Result<(Journal, Results, Lsn), Failure> {
 }
 
 fn restore_results(results: &mut Results, table: &StateTable) -> Result<(), Failure> {
-    let guard = KeyKind::Results.shard(OFFSET_GUARD.0);
-    results.restore(table.about(KeyKind::Results).filter(|(key, _)| **key != guard))
+    results.restore(table.about(KeyKind::Results).filter(|(key, _)| !is_guard(key)))
 }
 
 /// Sends again, in a new epoch, the results of the shards for which the store has lost the query's producer state.

@@ -49,6 +49,7 @@ const STATE: ServerOption = ServerOption {
     statements: "CREATE OR REPLACE, ALTER TABLE and REFRESH",
 };
 const CASCADE: ServerOption = ServerOption { name: "CASCADE", ..STATE };
+const ONLINE: ServerOption = ServerOption { name: "ONLINE", ..STATE };
 const SKIP_ERRORS: ServerOption = ServerOption {
     name: "SKIP_ERRORS",
     accepts: |source| begins(source, &["RESUME", "QUERY"]),
@@ -61,8 +62,8 @@ const IF_NOT_EXISTS: ServerOption = ServerOption {
     },
     statements: "CREATE without OR REPLACE, and INSERT … SELECT",
 };
-pub(crate) const SERVER_OPTIONS: [ServerOption; 7] =
-    [HOLD, STRICT, WAIT, STATE, CASCADE, SKIP_ERRORS, IF_NOT_EXISTS];
+pub(crate) const SERVER_OPTIONS: [ServerOption; 8] =
+    [HOLD, STRICT, WAIT, STATE, CASCADE, ONLINE, SKIP_ERRORS, IF_NOT_EXISTS];
 
 impl ServerOption {
     /// The message for the option in a place that does not accept it.
@@ -117,6 +118,8 @@ fn take_options(text: &str) -> Result<Option<(ServerOptions, String)>, SqlError>
     }
     let mut rest = Cow::Borrowed(text);
     let options = ServerOptions {
+        // It is rendered last, and must leave no spaces in the stored text.
+        online: ONLINE.take(&mut rest, BOOLEANS)?,
         holds_records: HOLD.take(&mut rest, BOOLEANS)?,
         strict: STRICT.take(&mut rest, BOOLEANS)?,
         wait: WAIT.take(&mut rest, BOOLEANS)?,

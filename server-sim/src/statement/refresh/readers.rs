@@ -1,0 +1,194 @@
+//! Chooses the readers that a statement refreshes, and checks them before anything changes.
+
+use crate::auth::Principal;
+use crate::error::{Class, Code, Result, ServerError};
+use crate::node_state::access::Access;
+use crate::operations::query::queries;
+use crate::query::{Cascade, Definition, DryRun, Parsed};
+use crate::statement::view_sinks::ViewSink;
+use crate::store::now_ms;
+use hstream_query::engine::{Command, Kind};
+use hstream_query::internal::StatePolicy;
+use hstreamdb_proto::sql_error::SqlState;
+use std::sync::Arc;
+
+/// The readers that a statement refreshes.
+#[derive(Clone, Copy, PartialEq)]
+enum Scope<'a> {
+    /// All queries and sinks.
+    All,
+    /// The views that lose nothing, and that the caller may replace.
+    Views,
+    /// The views whose results depend on the types of these columns.
+    Widened(&'a [(String, bool)]),
+}
+
+/// The work of a statement after it has changed its view or table.
+pub(super) struct Readers {
+    pub cascade: Cascade,
+    /// The changed views whose other readers may stay outdated.
+    partly_refreshed: Vec<String>,
+}
+
+impl Readers {
+    /// Checks the caller's rights to the readers, and with `is_online` their statements. Returns `None` if there is
+    /// nothing to refresh.
+    pub(super) async fn of(
+        node: &Access,
+        name: &str,
+        command: &Command,
+        parsed: &Parsed,
+        is_online: bool,
+    ) -> Result<Option<Readers>> {
+        let scope = match (command, parsed.options.cascade) {
+            (_, Some(true)) => Scope::All,
+            (Command::AlterTable { widened, .. }, _) if !widened.is_empty() => Scope::Widened(widened),
+            (Command::Statement(_), None) if is_online => Scope::Views,
+            _ => return Ok(None),
+        };
+        let (queries, caller) = (queries(node)?, node.caller());
+        let view = match command {
+            Command::Refresh(Kind::Query, _) => queries.named(name).await,
+            _ => queries.view(name).await,
+        };
+        let view = match view {
+            // `CREATE OR REPLACE` is refused for a table.
+            Ok(view) if view.is_view && !(view.is_table() && matches!(command, Command::Statement(_))) => {
+                view
+            }
+            Err(error) if error.class() != Some(Class::ViewNotFound) => return Err(error),
+            _ => return Ok(None),
+        };
+        view.check_change(caller)?;
+        let mut readers = scope.readers(node, &view).await?;
+        if is_online && !readers.is_empty() {
+            let dry_run = DryRun::of(queries, caller, &view, (command, parsed)).await?;
+            // Programs repeat their statements at each start, which must not depend on the readers.
+            if scope == Scope::Views && !dry_run.changes(&view) {
+                return Ok(None);
+            }
+            scope.check(caller, dry_run, &readers, parsed).await?;
+        }
+        readers.retain(|reader| scope.includes(caller, reader));
+        let views = [&view].into_iter().chain(&readers).filter(|one| one.is_view);
+        let views = Vec::from_iter(views.map(|one| one.result.name.clone()));
+        let (mut exported, mut partly_refreshed) = (Vec::new(), Vec::new());
+        if scope == Scope::All {
+            let sinks = ViewSink::of(node, &Vec::from_iter(views.iter().map(String::as_str))).await?;
+            readers.retain(|query| sinks.iter().all(|sink| sink.feed != query.id));
+            exported.extend(views.into_iter().filter(|_| !sinks.is_empty()));
+        } else {
+            partly_refreshed = views;
+        }
+        if readers.is_empty() && exported.is_empty() {
+            return Ok(None);
+        }
+        let state = |reader: &Definition| scope.state(reader, parsed).map(|state| state.name().to_owned());
+        let mut cascade = Cascade {
+            created_ms: now_ms(),
+            maker: caller.as_maker(),
+            view: view.result.name.clone(),
+            view_created_ms: view.created_ms,
+            queries: readers.iter().map(|reader| (reader.id.clone(), state(reader))).collect(),
+            exported,
+            keeps_state: parsed.options.state == Some(StatePolicy::Keep),
+            is_online,
+            ..Cascade::default()
+        };
+        match command {
+            Command::Refresh(..) => {}
+            Command::AlterTable { statement, .. } => cascade.await_change(&view, statement),
+            _ => cascade.await_change(&view, &parsed.plain_text),
+        }
+        Ok(Some(Readers { cascade, partly_refreshed }))
+    }
+
+    /// Returns the warnings about the readers that the statement has not refreshed.
+    pub(super) async fn left_outdated(&self, node: &Access) -> Result<Vec<String>> {
+        let (queries, mut warnings) = (queries(node)?, Vec::new());
+        queries.refresh_names().await;
+        for name in &self.partly_refreshed {
+            if let Ok(view) = queries.view(name).await {
+                warnings.extend(queries.outdated_readers(node.caller(), &view));
+            }
+        }
+        Ok(warnings)
+    }
+}
+
+impl Scope<'_> {
+    /// Lists the readers to check. Each follows the views that it reads.
+    async fn readers(self, node: &Access, view: &Definition) -> Result<Vec<Arc<Definition>>> {
+        let (queries, name) = (queries(node)?, &view.result.name);
+        let views = match self {
+            Scope::All => return queries.readers_in_order(node.caller(), view).await,
+            Scope::Views => return queries.readers_in_order(&Principal::anonymous(), view).await,
+            Scope::Widened(columns) => queries.views_to_rebuild(name, columns),
+        };
+        if !views.iter().all(|view| may_replace(node.caller(), view)) {
+            let text =
+                format!("a view reads this column of table {name}, and the token may not replace that view");
+            return Err(ServerError::new(Class::PermissionDenied, text));
+        }
+        Ok(views)
+    }
+
+    /// Whether the statement refreshes one of those readers.
+    fn includes(self, caller: &Principal, reader: &Definition) -> bool {
+        self != Scope::Views || (reader.is_view && reader.names_no_stream() && may_replace(caller, reader))
+    }
+
+    /// Returns the option `STATE` for a reader.
+    fn state(self, reader: &Definition, parsed: &Parsed) -> Option<StatePolicy> {
+        match self {
+            // The default of the PostgreSQL port protects counted records. Such a query has none, and no rebuild.
+            Scope::All if !reader.is_view && reader.names_no_stream() => parsed.outline.options.state,
+            Scope::All => parsed.options.state,
+            Scope::Views => Some(StatePolicy::Rebuild),
+            Scope::Widened(_) => None,
+        }
+    }
+
+    async fn check(
+        self,
+        caller: &Principal,
+        mut dry_run: DryRun<'_>,
+        readers: &[Arc<Definition>],
+        parsed: &Parsed,
+    ) -> Result<()> {
+        for reader in readers {
+            if reader.terminated || !dry_run.outdates(reader) {
+                continue;
+            }
+            let checked = match self.includes(caller, reader) && reader.refresh_obstacle().is_none() {
+                true => dry_run.refresh(reader, self.state(reader, parsed)).await,
+                false => dry_run.bind(reader).await,
+            };
+            checked.map_err(|error| self.refusal(caller, reader, error))?;
+        }
+        Ok(())
+    }
+
+    fn refusal(self, caller: &Principal, reader: &Definition, error: ServerError) -> ServerError {
+        if error.code() == Code::Unavailable {
+            return error;
+        }
+        let (subject, cause) = match reader.check_see_columns(caller) {
+            Ok(()) => (reader.reader_id().to_string(), format!(": {}", error.sentence())),
+            Err(_) => ("a reader that this token cannot list".to_owned(), String::new()),
+        };
+        let alternative = match self {
+            Scope::Widened(_) => "",
+            _ => ", or let all readers keep the previous definition WITH (CASCADE = FALSE)",
+        };
+        let text = format!(
+            "nothing was changed, because {subject} cannot take the new definition{cause}; replace or drop that \
+             reader first{alternative}"
+        );
+        ServerError::new(Class::InvalidQuerySql, text).with_state(SqlState::DependentObjects)
+    }
+}
+
+fn may_replace(caller: &Principal, view: &Definition) -> bool {
+    view.check_change(caller).and_then(|()| view.check_create(caller)).is_ok()
+}

@@ -1,0 +1,81 @@
+//! Refreshes the readers of a cascade. It skips those that are current, so it can be repeated.
+
+use super::intention::is_temporary;
+use crate::cluster::features::{FeatureNames, Shortfall};
+use crate::error::{Result, ServerError};
+use crate::node_state::access::Access;
+use crate::operations::query::queries;
+use crate::query::{Cascade, ONLINE_FEATURE};
+use crate::routing::placement::without_redirect;
+use crate::statement::cascade::RunStep;
+use crate::statement::view_sinks::ViewSink;
+use hstream_query::internal::{OUTDATED_READERS, StatePolicy, quoted_name};
+use hstreamdb_proto::parse::sql::with_option;
+
+/// Returns the nodes that cannot parse the option `ONLINE`.
+pub(super) fn online_shortfall(node: &Access) -> Option<Shortfall> {
+    node.ownership.check_features(&FeatureNames::from([ONLINE_FEATURE.to_owned()])).err()
+}
+
+/// Returns the warnings of the readers.
+pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> Result<Vec<String>> {
+    let (queries, mut warnings) = (queries(node)?, Vec::new());
+    for (id, state) in &cascade.queries {
+        let query = async {
+            if queries.is_outdated(id).await? { queries.named(id).await.map(Some) } else { Ok(None) }
+        };
+        let query = query.await.map_err(|error| interrupted(cascade, &format!("query {id}"), error))?;
+        let Some(query) = query else { continue };
+        if let Some(obstacle) = query.refresh_obstacle() {
+            warnings.push(obstacle);
+            continue;
+        }
+        let (reader, mut sql) =
+            (query.reader_id().to_string(), format!("REFRESH QUERY {};", quoted_name(id)));
+        if let Some(state) = state {
+            sql = with_option(&sql, "STATE", state);
+        }
+        if cascade.is_online && online_shortfall(node).is_none() {
+            sql = with_option(&sql, "ONLINE", "TRUE");
+        }
+        let reply = run_step(node, sql).await.map_err(|error| interrupted(cascade, &reader, error))?;
+        let own = reply.warnings.iter().filter_map(|text| still_true(text));
+        warnings.extend(own.map(|text| format!("{reader}: {text}")));
+    }
+    if cascade.exported.is_empty() {
+        return Ok(warnings);
+    }
+    let views = Vec::from_iter(cascade.exported.iter().map(String::as_str));
+    for sink in ViewSink::of(node, &views).await.map_err(|error| interrupted(cascade, "a sink", error))? {
+        let warning = sink.refresh(node, cascade.keeps_state.then_some(StatePolicy::Keep)).await;
+        warnings.extend(
+            warning.map_err(|error| interrupted(cascade, &format!("connector {}", sink.name), error))?,
+        );
+    }
+    Ok(warnings)
+}
+
+/// The result has no JSON body, because a body tells clients that nothing was applied.
+fn interrupted(cascade: &Cascade, reader: &str, error: ServerError) -> ServerError {
+    let (error, view) = (without_redirect(error), quoted_name(&cascade.view));
+    let outlook = match is_temporary(&error) {
+        true => "the server tries again by itself".to_owned(),
+        false => format!("REFRESH VIEW {view} WITH (CASCADE = TRUE) continues once this is corrected"),
+    };
+    let advice = if cascade.is_online || is_temporary(&error) {
+        ""
+    } else {
+        "; WITH (ONLINE = TRUE) checks all readers first"
+    };
+    let text = format!(
+        "{view} has its new definition, but {reader} and the readers after it keep the previous one; {outlook}: {}{advice}",
+        error.detail()
+    );
+    ServerError::plain(error.code(), text)
+}
+
+/// Returns a warning without its part about outdated readers.
+pub(super) fn still_true(warning: &str) -> Option<&str> {
+    let rest = warning.split(OUTDATED_READERS).next()?.trim_end_matches("; ");
+    (!rest.is_empty()).then_some(rest)
+}
