@@ -7,12 +7,12 @@ use super::Run;
 use super::compaction::{REWRITE_BYTES, content_len};
 use super::rotation::Rotation;
 use crate::failure::Failure;
-use crate::journal::Entry;
+use crate::journal::{Change, Entry};
 use crate::space::SHORT_BYTES;
-use crate::state_table::PARTS;
+use crate::state_table::{KeyKind, PARTS};
+use bytes::Bytes;
 use hstream_store::Lsn;
 use hstream_store::condition::Priority;
-use hstream_store::memory::scaled;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -28,27 +28,26 @@ const MIN_FREED_BYTES: usize = 64 << 10;
 const FULL_BYTES: usize = 8 << 20;
 /// A large pass leaves this much of the reserve's share to truncations and to the first entries of runs.
 pub(super) const SPARED_BYTES: usize = 128 << 10;
-/// The sample for the size of a rewrite takes no further part once it has this many entries or bytes.
-const SAMPLE_ENTRIES: usize = 2048;
-const SAMPLE_BYTES: usize = 4 << 20;
+/// An estimate measures no further part once it has seen this many entries or bytes.
+const MEASURED_ENTRIES: usize = 1 << 18;
+const MEASURED_BYTES: usize = 128 << 20;
+/// It compresses about this much, in order to learn the stored size of a byte.
+const SAMPLE_BYTES: usize = 256 << 10;
+
+/// The stored size of each part. They can differ widely, because consecutive integer keys fall into few parts.
+type PartSizes = Vec<usize>;
 
 #[derive(Debug, Default)]
 pub(super) struct Shrinking {
     /// When to begin or continue a pass. `None` if there is nothing to free.
     due: Option<Instant>,
-    pass: Option<Pass>,
+    /// The last batch before the current pass, if there is one.
+    pass: Option<Lsn>,
     pub rotation: Rotation,
-    /// The size of the state in memory at one time, and the size of its rewrite then.
-    sizes: Option<(usize, usize)>,
+    /// The size of the state in memory at one time, and the sizes of its parts then.
+    sizes: Option<(usize, PartSizes)>,
     /// Whether the last journal entry left a truncation unfinished.
     pub was_truncating: bool,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Pass {
-    /// The last batch before the pass.
-    through: Lsn,
-    written_bytes: usize,
 }
 
 impl Shrinking {
@@ -120,13 +119,13 @@ impl Run {
                 .for_each(|table| table.omit_truncated_rows());
         }
         let current = self.shrinking.pass;
-        let mut pass = match current {
+        let pass = match current {
             Some(pass) => pass,
-            None if self.is_pass_worthwhile()? => Pass { through: self.journal.last(), written_bytes: 0 },
+            None if self.is_pass_worthwhile()? => self.journal.last(),
             None => return self.rotate().await,
         };
         self.send().await?;
-        let parts = self.parts_through(pass.through);
+        let parts = self.parts_through(pass);
         if self.quiesce.keeps_journals() || !self.fits(&parts)? {
             let delay = self.rotate().await?;
             self.shrinking.pass.take_if(|_| delay.is_some());
@@ -138,9 +137,13 @@ impl Run {
         }
         self.journal.priority = Priority::Freeing;
         let before = self.journal.len();
-        let left = parts.len() - self.rewrite(&parts, 0).await?;
-        let is_complete = left == 0;
-        pass.written_bytes += self.journal.len() - before;
+        let rewritten = self.rewrite(&parts, 0).await?;
+        let is_complete = rewritten == parts.len();
+        // With too low an estimate, the next pass would seem worthwhile too.
+        for &(_, part) in parts.iter().take(rewritten) {
+            let size = self.shrinking.sizes.as_mut().and_then(|(_, sizes)| sizes.get_mut(part as usize));
+            size.into_iter().for_each(|size| *size = (self.journal.len() - before) / rewritten);
+        }
         self.shrinking.pass = (!is_complete).then_some(pass);
         self.note_journalled()?;
         if is_complete || self.journal.room(Priority::Normal) < SHORT_BYTES {
@@ -148,11 +151,6 @@ impl Run {
         }
         if is_complete {
             self.end_rotation();
-        }
-        // The parts so far are a larger sample.
-        let done = PARTS as usize - left;
-        if done >= PARTS as usize / 8 {
-            self.shrinking.sizes = Some((self.state_bytes(), pass.written_bytes * PARTS as usize / done));
         }
         Ok(if is_complete { self.is_oversized().then_some(IDLE_TIME) } else { Some(Duration::ZERO) })
     }
@@ -165,7 +163,7 @@ impl Run {
             room = room.midpoint(self.journal.room(Priority::Normal));
         }
         let fits = |needed: usize| needed + needed.min(SPARED_BYTES) <= room;
-        // Parts can be far larger than the sampled ones, and a write that does not fit would block even a truncation.
+        // A part can be far larger than its estimate, and a write that does not fit would block even a truncation.
         Ok(fits(needed) && (room >= SHORT_BYTES + self.journal.len() || fits(self.next_round_bytes(parts)?)))
     }
 
@@ -195,39 +193,58 @@ impl Run {
         Ok(self.journal.len() > self.rewrite_bytes()? / 4 * 5 + MIN_FREED_BYTES)
     }
 
-    /// Estimates the size of a rewrite of all parts, from the first of them.
-    pub(super) fn rewrite_bytes(&mut self) -> Result<usize, Failure> {
+    /// Estimates the size of a rewrite of all parts.
+    pub(crate) fn rewrite_bytes(&mut self) -> Result<usize, Failure> {
+        Ok(self.part_sizes()?.iter().sum())
+    }
+
+    fn part_sizes(&mut self) -> Result<PartSizes, Failure> {
         let held = self.state_bytes();
-        if let Some((_, stored)) = self.shrinking.sizes.filter(|(then, _)| then.abs_diff(held) <= then / 8) {
-            return Ok(stored);
+        let known = self.shrinking.sizes.take().filter(|(then, _)| then.abs_diff(held) <= then / 8);
+        let known = known.map_or_else(|| self.measure_parts().map(|sizes| (held, sizes)), Ok)?;
+        Ok(self.shrinking.sizes.insert(known).1.clone())
+    }
+
+    fn measure_parts(&self) -> Result<PartSizes, Failure> {
+        let (mut sizes, mut entries, mut total) = (PartSizes::new(), 0, 0);
+        let (mut sample, mut sampled) = (Entry::default(), 0);
+        for part in 0..PARTS {
+            if entries >= MEASURED_ENTRIES || total >= MEASURED_BYTES {
+                break;
+            }
+            let before = total;
+            let mut add = |key: &[u8], value: &[u8]| {
+                (entries, total) = (entries + 1, total + key.len() + value.len());
+                if sampled < SAMPLE_BYTES {
+                    let value = Some(Bytes::copy_from_slice(value));
+                    sample.changes.push(Change { key: KeyKind::State.key(key), value });
+                    sampled = total;
+                }
+            };
+            self.table.part(part).for_each(|(key, value)| add(key, value));
+            self.operator.iter().for_each(|operator| operator.part(part, &mut add));
+            sizes.push(total - before);
         }
-        let (mut sample, mut parts, mut entries, mut bytes) = (Entry::default(), 0, 0, 0);
-        while parts < PARTS && entries < SAMPLE_ENTRIES && bytes < scaled(SAMPLE_BYTES) {
-            let (changes, count) = self.copy_part(parts, 0);
-            bytes += changes.iter().map(prost::Message::encoded_len).sum::<usize>();
-            sample.changes.extend(changes);
-            (parts, entries) = (parts + 1, entries + count);
-        }
-        let sampled = sample.stored_len()?;
-        let stored =
-            sampled.saturating_mul(entries) / sample.changes.len().max(1) * PARTS as usize / parts as usize;
-        // One large entry says little about the other parts.
-        let stored = stored.min(sampled + 2 * held);
-        self.shrinking.sizes = Some((held, stored));
-        Ok(stored)
+        // One large part says little about the others.
+        let others = (2 * self.state_bytes()).saturating_sub(total) / (PARTS as usize - sizes.len()).max(1);
+        sizes.resize(PARTS as usize, others.min(total / sizes.len()));
+        let stored = sample.stored_len()?;
+        Ok(sizes.into_iter().map(|bytes| bytes.saturating_mul(stored) / sampled.max(1)).collect())
     }
 
     /// Returns the most by which the journal grows while these parts are rewritten in order. After each round, it can
     /// be trimmed up to the last rewrite of the next part.
     fn room_for(&mut self, parts: &[(Lsn, u32)]) -> Result<usize, Failure> {
-        let part_bytes = self.rewrite_bytes()?.div_ceil(PARTS as usize);
-        let (mut batches, mut freed, mut most) = (self.journal.lengths().peekable(), 0, part_bytes);
-        for (&(at, _), count) in parts.iter().zip(1_usize..) {
+        let (sizes, mut batches) = (self.part_sizes()?, self.journal.lengths().peekable());
+        let (mut written, mut freed, mut most) = (0_usize, 0_usize, 0);
+        for &(at, part) in parts {
             while let Some((_, len)) = batches.next_if(|(lsn, _)| *lsn < at) {
                 freed += len;
             }
-            most = most.max((count * part_bytes).saturating_sub(freed));
+            let size = sizes.get(part as usize).copied().unwrap_or_default();
+            written += size;
+            most = size.max(most).max(written.saturating_sub(freed));
         }
-        Ok((most + REWRITE_BYTES).min(parts.len() * part_bytes))
+        Ok((most + REWRITE_BYTES).min(written))
     }
 }

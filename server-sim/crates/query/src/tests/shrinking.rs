@@ -73,3 +73,43 @@ async fn a_journal_shrinks_when_its_run_is_idle_restarted_or_ended_and_then_need
         assert!(*restored.0.lock().unwrap() == *state.0.lock().unwrap(), "{case}");
     }
 }
+
+/// Has random rows, all in one part.
+struct Skewed(u32);
+
+impl Skewed {
+    const ROWS: u64 = 3000;
+    const BYTES: usize = Self::ROWS as usize * 200;
+}
+
+impl Operator for Skewed {
+    fn restore(&mut self, _: &[u8], _: &[u8]) -> Result<bool, SqlError> {
+        Ok(true)
+    }
+
+    fn step(&mut self, _: &[Rows<'_>], _: u64) -> Result<Step, SqlError> {
+        Ok(Step::default())
+    }
+
+    fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
+        let mut row = [0; 200];
+        for key in (0..Self::ROWS).take_while(|_| part == self.0) {
+            rand::rng().fill_bytes(&mut row);
+            each(&key.to_be_bytes(), &row);
+        }
+    }
+
+    fn held_bytes(&self) -> usize {
+        Self::BYTES
+    }
+}
+
+#[tokio::test]
+async fn the_estimate_of_a_rewrite_does_not_assume_equal_parts() {
+    for part in [0, PARTS - 1] {
+        let harness = Harness::new(ProducerLimits::default()).await;
+        let mut run = Run::begin(harness.start(1, &harness.log), Box::new(Skewed(part))).await.unwrap();
+        let estimate = run.rewrite_bytes().unwrap();
+        assert!(estimate.abs_diff(Skewed::BYTES) < Skewed::BYTES / 5, "part {part}: {estimate}");
+    }
+}
