@@ -5,7 +5,6 @@ use crate::node_state::context::NodeContext;
 use crate::stream::holds::StreamHolds;
 use crate::stream::{Stream, StreamStorage};
 use futures::StreamExt as _;
-use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,19 +23,18 @@ pub(super) struct Sizes(Vec<(Arc<Stream>, StreamStorage, Option<StreamHolds>)>);
 impl Sizes {
     pub(super) async fn measure(node: &NodeContext) -> Sizes {
         let streams = &node.as_server().streams;
-        let held = &streams.readers().into_iter().flat_map(|reader| reader.held).collect::<HashSet<_>>();
-        let measured = futures::stream::iter(streams.with_prefix("")).map(|stream| async move {
-            let holds = async {
-                if !held.contains(&stream.id) {
-                    return None;
-                }
-                tokio::time::timeout(HOLDS_TIMEOUT, streams.held_totals(&stream)).await.ok()?.ok()
-            };
-            let (storage, holds) = tokio::join!(streams.storage(&stream), holds);
-            Some((stream, storage.ok()?, holds))
-        });
-        let measured =
-            measured.buffer_unordered(MAX_CONCURRENT_STREAMS).take_until(tokio::time::sleep(MEASURE_TIMEOUT));
+        let mut held = streams.held_totals_by_stream();
+        let measured = Vec::from_iter(streams.with_prefix("").into_iter().map(|stream| {
+            let totals = held.remove(&stream.id);
+            async move {
+                let holds = async { tokio::time::timeout(HOLDS_TIMEOUT, totals?).await.ok()?.ok() };
+                let (storage, holds) = tokio::join!(streams.storage(&stream), holds);
+                Some((stream, storage.ok()?, holds))
+            }
+        }));
+        let measured = futures::stream::iter(measured)
+            .buffer_unordered(MAX_CONCURRENT_STREAMS)
+            .take_until(tokio::time::sleep(MEASURE_TIMEOUT));
         let mut sizes: Vec<_> = measured.collect::<Vec<_>>().await.into_iter().flatten().collect();
         sizes.sort_by(|(one, ..), (other, ..)| one.name.cmp(&other.name));
         Sizes(sizes)

@@ -183,9 +183,41 @@ impl Streams {
         self.holds_among(stream, self.readers.known()).await
     }
 
+    /// Like [`Streams::holds`], as if every reader of the stream held its unread records.
+    ///
+    /// # Errors
+    /// Returns any store error.
+    #[doc(hidden)]
+    pub async fn unread_records(&self, stream: &Stream) -> Result<StreamHolds> {
+        let mut readers = self.readers.known();
+        for ListedReader { reader, .. } in &mut readers {
+            reader.held.extend(&reader.streams);
+        }
+        self.holds_among(stream, readers).await
+    }
+
     /// Returns an unstarted [`Streams::holds`] for each stream that has holders. It lists the readers only once.
     #[doc(hidden)]
     pub fn holds_by_stream(&self) -> HashMap<StreamId, BoxFuture<'_, Result<StreamHolds>>> {
+        let holds = self.held_streams().map(|(stream, readers)| {
+            (stream.id, async move { self.holds_among(&stream, readers).await }.boxed())
+        });
+        holds.collect()
+    }
+
+    /// Like [`Streams::holds_by_stream`], for [`Streams::held_totals`].
+    #[doc(hidden)]
+    pub fn held_totals_by_stream(&self) -> HashMap<StreamId, BoxFuture<'_, Result<StreamHolds>>> {
+        let totals = self.held_streams().map(|(stream, readers)| {
+            (
+                stream.id,
+                async move { self.totals(&stream, &Self::known_holds(&stream, readers).await).await }.boxed(),
+            )
+        });
+        totals.collect()
+    }
+
+    fn held_streams(&self) -> impl Iterator<Item = (Arc<Stream>, Vec<ListedReader>)> {
         let mut holders = HashMap::<StreamId, Vec<ListedReader>>::new();
         for ListedReader { reader, catalog } in self.readers.known() {
             for id in BTreeSet::from_iter(&reader.held) {
@@ -193,11 +225,7 @@ impl Streams {
                 holders.entry(*id).or_default().push(listed);
             }
         }
-        let holds = holders.into_iter().filter_map(|(id, readers)| {
-            let stream = self.by_id(id)?;
-            Some((id, async move { self.holds_among(&stream, readers).await }.boxed()))
-        });
-        holds.collect()
+        holders.into_iter().filter_map(|(id, readers)| Some((self.by_id(id)?, readers)))
     }
 
     async fn holds_among(&self, stream: &Stream, readers: Vec<ListedReader>) -> Result<StreamHolds> {
