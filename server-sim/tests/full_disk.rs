@@ -115,6 +115,8 @@ async fn a_full_disk_is_reported_and_a_view_stays_readable_across_a_restart() {
     let machine = Machine::start(&disk).await;
     assert_eq!(machine.problems().await, ["disk: the disk is full, so appends fail and queries wait"]);
     assert_eq!(machine.view().await, (json!([{"k": "a", "n": 1}]), vec!["stalled".to_owned()]));
+    let found = machine.client.list_findings().await.unwrap();
+    assert!(found.iter().any(|one| one.code == "query_lacks_space" && one.subject == "v"), "{found:?}");
 
     disk.set_capacity(None);
     assert_eq!(machine.problems().await, [""; 0]);
@@ -171,6 +173,7 @@ async fn a_truncation_whose_old_rows_do_not_fit_names_the_followers() {
     leave(&disk, Priority::Freeing, 1 << 20);
     let refusal = machine.refusal("TRUNCATE t").await;
     assert!(refusal.contains("that follow the table (view v)"), "{refusal}");
+    assert!(refusal.contains("delete in parts"), "{refusal}");
     assert_eq!(machine.count().await, 100);
     machine.stop().await;
 }
@@ -196,5 +199,27 @@ async fn deleted_rows_free_their_space_although_the_others_do_not_fit_twice() {
 
     let machine = Machine::start(&disk).await;
     assert!(rows.len() == 600 && machine.client.execute_query("SELECT * FROM t").await.unwrap() == rows);
+    machine.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_state_that_does_not_fit_is_refused_and_the_old_one_stays() {
+    const CHANGES: [&str; 2] = [
+        "ALTER TABLE t ADD COLUMN tag TEXT",
+        "CREATE OR REPLACE VIEW v AS SELECT COUNT(*) AS n, MAX(id) AS m FROM t",
+    ];
+    let disk = FaultDisk::new();
+    let machine = Machine::with_table(&disk, true).await;
+    assert_eq!(machine.view().await.0, json!([{"n": 100}]));
+    leave(&disk, Priority::Backlog, 4 << 20);
+    for sql in CHANGES {
+        assert!(machine.refusal(sql).await.contains("the store is too full"), "{sql}");
+    }
+    machine.run("DELETE FROM t WHERE id = 0").await;
+    assert_eq!(machine.view().await, (json!([{"n": 99}]), vec![]));
+    disk.set_capacity(None);
+    for sql in CHANGES {
+        machine.run(sql).await;
+    }
     machine.stop().await;
 }

@@ -3,6 +3,7 @@
 use super::config::NodeConfig;
 use crate::io::Registry;
 use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
 impl NodeConfig {
@@ -24,6 +25,9 @@ impl NodeConfig {
         }
         let mut registry = self.connectors.clone();
         registry.include(&hosts, exports.as_deref());
+        if self.exports_beside_store().is_some() {
+            registry.share_store_volume();
+        }
         registry
     }
 
@@ -50,6 +54,15 @@ impl NodeConfig {
             self.advertised_address.iter().chain(&self.cluster.gossip_address).chain(&self.http_hosts);
         let named = named.chain(self.extra_listeners.iter().map(|extra| &extra.host));
         bound.map(|address| address.to_string()).chain(named.cloned()).find(|host| !is_loopback(host))
+    }
+
+    /// Returns the export directory, if it is on the volume of the embedded store. Neither needs to exist yet.
+    pub(crate) fn exports_beside_store(&self) -> Option<PathBuf> {
+        let device =
+            |path: &Path| Some(resolved(path)?.ancestors().find_map(|one| one.metadata().ok())?.dev());
+        self.export_path()
+            .ok()?
+            .filter(|exports| self.store.is_none() && device(exports) == device(&self.data_dir))
     }
 
     /// Returns the absolute export directory. A node with a shared store has none by default.

@@ -14,8 +14,20 @@ const SINKS: [&str; 6] = ["postgresql", "sqlite", "files", "s3", "http", "blackh
 const INHERITED_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "SSL_CERT_DIR"];
 /// Time for the HTTP sink to end. It has nothing to flush, but may be waiting for its next attempt.
 const HTTP_END_TIMEOUT: Duration = Duration::from_secs(5);
+/// The variable that marks a program whose output takes space from the store.
+pub(crate) const SHARES_VOLUME: &str = "HSTREAM_SHARES_VOLUME";
 
 impl Registry {
+    /// Notes that the export directory is on the store's volume, so that file sinks leave its reserve.
+    #[doc(hidden)]
+    pub fn share_store_volume(&mut self) {
+        let files = self.programs().find(|one| one.target == included_name("files"));
+        if let Some(mut files) = files.map(|files| Program::clone(files)) {
+            files.environment.insert(SHARES_VOLUME.to_owned(), "1".to_owned());
+            self.add(files);
+        }
+    }
+
     /// Adds the included connectors. They may connect only to `hosts`, and write only below the absolute path
     /// `exports`.
     #[doc(hidden)]

@@ -157,7 +157,10 @@ impl Queries {
                 format!(" once you drop the views, queries and sinks that follow the table{names}")
             }
         };
-        error.text = format!("{}. TRUNCATE needs almost no space{condition}", error.text);
+        error.text = format!(
+            "{}. A DELETE of fewer rows needs less, so delete in parts. TRUNCATE needs almost no space{condition}",
+            error.text
+        );
         invalid_sql(&error)
     }
 

@@ -34,6 +34,8 @@ pub(super) struct Growth {
     pub awaited_space: usize,
     /// Whether the status says so.
     reports_wait: bool,
+    /// Whether the steps still journal the rows that an `ALTER TABLE` has changed. `None` before the first step.
+    pub is_rewriting: Option<bool>,
 }
 
 impl Growth {
@@ -46,6 +48,7 @@ impl Growth {
             backlog: Backlog::default(),
             awaited_space: 0,
             reports_wait: false,
+            is_rewriting: None,
         }
     }
 }

@@ -36,7 +36,12 @@ impl Run {
 
     /// Returns the priority of ordinary steps.
     pub(super) fn priority(&self) -> Priority {
-        if self.admits_input() || self.input.drains_log() { Priority::Draining } else { Priority::Backlog }
+        let is_rewriting = self.growth.as_ref().is_some_and(|growth| growth.is_rewriting == Some(true));
+        if (self.admits_input() && !is_rewriting) || self.input.drains_log() {
+            Priority::Draining
+        } else {
+            Priority::Backlog
+        }
     }
 
     /// Sets the priorities for an entry and its results.
@@ -57,6 +62,8 @@ impl Run {
 
     /// Makes the next steps small enough for the store. A journal entry that it takes only in part frees nothing.
     pub(crate) fn limit_steps(&mut self) {
+        let has_rows_left = self.growth.is_some() && self.is_busy() && !self.is_truncating();
+        self.growth.iter_mut().for_each(|growth| *growth.is_rewriting.get_or_insert(true) &= has_rows_left);
         let room =
             self.journal.room(if self.input.drains_log() { Priority::Draining } else { Priority::Backlog });
         self.input.max_step_bytes = if room < SHORT_BYTES { room / (4 * LOGGED_COPIES) } else { usize::MAX };
