@@ -14,13 +14,13 @@ const NOTE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(client: &Client, name: Option<&str>, show: Show) -> Result<ExitCode> {
     let usage = client.storage_usage(name).await?;
-    let text = usage_text(&usage);
+    let text = usage_text(&usage, name.is_some());
     show.either(Value::from(usage), || text)
 }
 
-fn usage_text(usage: &StorageUsage) -> String {
-    let other =
-        ["", "(other)", &size(usage.other_bytes), "metadata, overhead, unlisted", ""].map(str::to_owned);
+fn usage_text(usage: &StorageUsage, is_filtered: bool) -> String {
+    let rest = if is_filtered { "all other owners, overhead" } else { "metadata, overhead, unlisted" };
+    let other = ["", "(other)", &size(usage.other_bytes), rest, ""].map(str::to_owned);
     let rows = usage.owners.iter().map(owner_row).chain([other]);
     let free = usage.free_bytes.map_or("no known limit".to_owned(), size);
     let estimate = if usage.is_estimate { " Some sizes are estimates or missing." } else { "" };

@@ -47,7 +47,7 @@ def _listed(node: Node, streams: list[str]) -> list[Row]:
 def _follow(node: Node, finding: Row, workload: Workload) -> bool:
     """Returns false if the server refuses the remedy."""
     code, kind, command = finding["code"], finding["subject_kind"], finding.get("command")
-    if code == "space_in_stream":
+    if code in ("space_in_stream", "space_unread"):
         workload.before_trim(finding["subject"])
         return node.run(finding["command"])
     if code == "space_held":

@@ -7,11 +7,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The server answers earlier, with a finding for each check that has timed out.
-const LIST_TIMEOUT: Duration = Duration::from_secs(12);
+const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) async fn check(client: &Client, nodes: &[Node], report: &mut Report) {
     let failure = match timeout(LIST_TIMEOUT, client.list_findings()).await {
-        Ok(Ok(found)) => return found.into_iter().filter_map(step).for_each(|step| report.add(step)),
+        Ok(Ok(found)) => return found.into_iter().for_each(|finding| add(finding, report)),
         Ok(Err(error)) if error.kind() == ErrorKind::PermissionDenied => None,
         Ok(Err(error)) if error.kind() == ErrorKind::Unimplemented => {
             let is_mixed =
@@ -32,10 +32,10 @@ pub(super) async fn check(client: &Client, nodes: &[Node], report: &mut Report) 
     older_server::check(client, nodes, report).await;
 }
 
-fn step(finding: Finding) -> Option<Step> {
+fn add(finding: Finding, report: &mut Report) {
     let name = match finding.code.as_str() {
         // The check of the connection has reported these.
-        "node_down" | "node_not_serving" => return None,
+        "node_down" | "node_not_serving" => return report.explain_node(finding),
         // Scripts know these conditions by their steps.
         "store_full" | "store_almost_full" => "disk",
         "store_unwritable" => "store",
@@ -53,5 +53,5 @@ fn step(finding: Finding) -> Option<Step> {
     let saw = finding.text.strip_prefix(&format!("{name} ")).unwrap_or(&finding.text);
     let command = finding.command.as_ref().map_or_else(String::new, |command| format!(": `{command}`"));
     let step = Step::new(name, Some(severity), saw, format!("{}{command}", finding.remedy));
-    Some(step.with_finding(finding))
+    report.add(step.with_finding(finding));
 }

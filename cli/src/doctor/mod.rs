@@ -259,7 +259,7 @@ async fn check_advertised_addresses(client: &Client, report: &mut Report) -> Vec
     for node in nodes {
         let name = format!("node {} at {}", node.id, node.address);
         if node.state != NodeState::Running {
-            report.problem("cluster", format!("{name} is {}", node.state.name()), advice_for(&node));
+            report.node_problem(node.id, format!("{name} is {}", node.state.name()), advice_for(&node));
             // A node whose store is full loses its lease, and can still report the cause.
             to_ask.push(node);
             continue;

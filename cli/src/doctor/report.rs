@@ -24,6 +24,8 @@ pub(super) struct Step {
     saw: String,
     advice: String,
     finding: Option<Finding>,
+    /// The node whose state it reports.
+    node: Option<u32>,
 }
 
 impl Step {
@@ -33,7 +35,14 @@ impl Step {
         saw: impl Into<String>,
         advice: impl Into<String>,
     ) -> Step {
-        Step { name: name.to_owned(), severity, saw: saw.into(), advice: advice.into(), finding: None }
+        Step {
+            name: name.to_owned(),
+            severity,
+            saw: saw.into(),
+            advice: advice.into(),
+            finding: None,
+            node: None,
+        }
     }
 
     pub fn with_finding(self, finding: Finding) -> Step {
@@ -59,6 +68,18 @@ impl Report {
 
     pub fn problem(&mut self, step: &str, saw: impl Into<String>, advice: impl Into<String>) {
         self.add(Step::new(step, Some(Severity::Critical), saw, advice));
+    }
+
+    pub fn node_problem(&mut self, node: u32, saw: String, advice: String) {
+        self.add(Step { node: Some(node), ..Step::new("cluster", Some(Severity::Critical), saw, advice) });
+    }
+
+    /// Attaches a finding about the state of a node to the step that has reported it.
+    pub fn explain_node(&mut self, finding: Finding) {
+        let is_subject = |node: u32| node.to_string() == finding.subject;
+        if let Some(step) = self.0.iter_mut().find(|step| step.node.is_some_and(is_subject)) {
+            step.finding = Some(finding);
+        }
     }
 
     /// Steps below `fail_on` are warnings, which do not change the exit code.

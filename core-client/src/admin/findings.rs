@@ -9,6 +9,7 @@ use crate::{
     value::{Count, IntoValue, Shape, Value, described},
 };
 use hstreamdb_proto::management as wire;
+use std::time::Duration;
 
 described! {
     /// A condition that needs an operator.
@@ -115,7 +116,9 @@ impl Client {
     /// `Unimplemented` if the server lacks the call.
     pub async fn list_findings(&self) -> Result<Vec<Finding>> {
         let request = wire::ListFindingsRequest {};
-        let listed = self.manage(Operation::read("list findings"), None, Target::Any, request).await?;
+        // The server waits for each check that a failed store or node does not answer.
+        let operation = Operation::read("list findings").with_min_timeout(Duration::from_secs(15));
+        let listed = self.manage(operation, None, Target::Any, request).await?;
         let findings = listed.findings.into_iter().map(|found| {
             let wire::Finding {
                 code,

@@ -7,6 +7,7 @@ use axum::http::Method;
 use hstream_server::auth::Tokens;
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::{Node, NodeConfig};
+use hstream_server::store::condition::Priority;
 use hstream_server::store::disk::FaultDisk;
 use hstream_server::store::embedded::EmbeddedOptions;
 use hstream_testkit::eventually;
@@ -122,14 +123,16 @@ async fn a_full_store_names_the_owners_that_a_token_may_see_with_their_remedies(
         "view v journal",
     ];
     assert_eq!(admin.logs().await, logs);
+    let old = admin.call(Method::GET, "storage?name=old", Value::Null).await;
+    assert_eq!(old["owners"][0]["parts"][0]["holders"][0]["name"], "late");
     assert_eq!(narrow.logs().await, ["stream s records"]);
     admin.findings(&["stopped_holder v"]).await;
 
     disk.set_capacity(Some(disk.used() + EmbeddedOptions::default().reserve_bytes));
     let remedies = [
         "space_held v",
-        "space_in_stream s",
         "space_in_stream t",
+        "space_in_stream s",
         "space_in_deleted late",
         "space_in_state t",
     ];
@@ -188,6 +191,55 @@ async fn waiting_and_unwritable_dead_letters_are_findings_and_metrics_after_a_re
         lines.iter().all(|line| metrics.contains(line)).then_some(())
     })
     .await;
+    node.shutdown(DEADLINE).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_store_names_blocked_dead_letters_exports_and_the_readers_that_a_trim_would_harm() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let config = NodeConfig { tokens: tokens(), ..with_http(dir.path()) };
+    let exports = config.data_dir.join("exports");
+    let node = Node::start_on(config, |_| Ok(Arc::new(disk.clone()))).await.unwrap();
+    let [admin, narrow] = ["admin", "narrow"].map(|token| Rest(node.http_address().unwrap(), token));
+    std::fs::create_dir_all(exports.join("s")).unwrap();
+    std::fs::write(exports.join("s/file"), [0; 1000]).unwrap();
+    let exports = exports.canonicalize().unwrap().display().to_string();
+    admin.sql(&["CREATE STREAM s"]).await;
+    admin.post("subscriptions", json!({"subscription_id": "late", "stream_name": "s"})).await;
+    admin.post("queues", json!({"name": "q", "max_deliveries": 1, "ack_timeout_seconds": 1})).await;
+    for stream in ["streams/s", "streams/q"] {
+        admin.post(stream, json!({"data": 1})).await;
+    }
+    let reserve = EmbeddedOptions::default().reserve_bytes;
+    disk.set_capacity(Some(disk.used() + reserve - Priority::Draining.share_of(reserve)));
+    poll("the job has failed", async || {
+        admin.post("subscriptions/q/fetch", json!({"wait_ms": 100})).await;
+        admin.call(Method::GET, "subscriptions/q/status", Value::Null).await["rejected_records"] == 1
+    })
+    .await;
+    let files = format!("space_in_files {exports}");
+    let found = admin
+        .findings(&["store_full", "dead_letters_unwritable q", "space_held q", &files, "space_unread s"])
+        .await;
+    assert!(text(&found[2]["remedy"]).starts_with("free space"), "{found:?}");
+    assert_eq!(found[3]["bytes"], 1000);
+    assert!(text(&found[4]["remedy"]).contains("subscription late (up to 1 record)"), "{found:?}");
+    assert!(admin.logs().await.contains(&format!("directory {exports} exports")));
+    narrow.findings(&["store_full", "space_unread s"]).await;
+    node.shutdown(DEADLINE).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_that_expires_before_it_is_due_is_a_finding_without_a_consumer() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start_node(with_http(dir.path())).await.unwrap();
+    let rest = Rest(node.http_address().unwrap(), "any");
+    rest.sql(&["CREATE STREAM s"]).await;
+    rest.post("subscriptions", json!({"subscription_id": "due", "stream_name": "s"})).await;
+    rest.post("streams/s", json!({"data": 1, "delay_ms": 7_200_000})).await;
+    rest.findings(&[]).await;
+    rest.call(Method::PATCH, "streams/s", json!({"backlog_duration": 3600})).await;
+    rest.findings(&["expires_before_due due"]).await;
     node.shutdown(DEADLINE).await;
 }
 

@@ -82,7 +82,8 @@ pub(super) async fn release(node: &Access, Holder { reader, scheduled, .. }: &Ho
         (Some((_, remedy)), _) => remedy,
         (None, ReaderKind::Subscription) => of_subscription(node, &reader.name).await.into(),
         (None, ReaderKind::Connector) => {
-            "let it catch up: repair or speed up its destination, or delete it".into()
+            "let it catch up: repair its destination, speed it up or give it space; or delete the connector"
+                .into()
         }
         (None, _) => "let it catch up, or drop it".into(),
     }

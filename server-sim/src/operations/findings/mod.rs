@@ -9,7 +9,7 @@
 //! | `nodes`, `store`, `queries`, `connectors`, `subscriptions`, `retention` | The checks. |
 //! | `other_nodes` | Asks the other nodes. |
 //! | `holders` | The remedy for a reader that holds records. |
-//! | `space` | The remedies for a store that is short of space. |
+//! | `space`, `trims` | The remedies for a store that is short of space. |
 
 mod amounts;
 mod code;
@@ -23,6 +23,7 @@ mod retention;
 mod space;
 mod store;
 mod subscriptions;
+mod trims;
 
 pub(crate) use code::FindingCode;
 pub(crate) use nodes::problems as node_problems;
@@ -60,9 +61,16 @@ pub(crate) async fn of_cluster(node: &Access) -> Vec<Finding> {
     ];
     let mut found = Vec::from_iter(join_all(checks).await.into_iter().flatten());
     found.extend([nodes::members(node), store::check(node), retention::losses(node)].into_iter().flatten());
-    space::explain_shortage(node, &mut found).boxed().await;
+    let remedies = space::explain_shortage(node, &mut found).boxed().await;
     found.sort_by_cached_key(|one| (rank(one), Reverse(one.bytes), one.subject.clone()));
     found.dedup();
+    let first = found
+        .iter()
+        .take_while(|one| {
+            one.severity != Severity::Warning.name() || one.code == FindingCode::StoreSpaceLow.name()
+        })
+        .count();
+    found.splice(first..first, remedies);
     found
 }
 

@@ -67,7 +67,10 @@ fn member(member: &Member) -> Option<Finding> {
             "its log says why it waits; a new cluster with several seeds needs `hstream init`",
         ),
         (_, Phase::Draining) => ("is stopping", "start it again when it has stopped"),
-        (_, Phase::NoLease) => ("is disconnected from the store", "check NATS; the node's log has the cause"),
+        (_, Phase::NoLease) => (
+            "is disconnected from the store",
+            "check NATS and the storage limit of its account; the node's log has the cause",
+        ),
     };
     Some(subject.finding(NodeNotServing, format!("{subject} {state}"), remedy))
 }
@@ -95,8 +98,7 @@ fn disk(log: &LogStats) -> Option<NodeProblem> {
         ),
         DiskSpace::Full => (StoreFull, "the disk is full, so appends fail and queries wait".to_owned()),
     };
-    let advice =
-        "give the store more space, or free some: `hstream doctor` has a remedy for each large owner";
+    let advice = "give the store more space, or free some: `hstream storage` lists its largest owners";
     Some(NodeProblem { code, notice, advice: advice.into() })
 }
 

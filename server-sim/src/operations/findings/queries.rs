@@ -3,6 +3,7 @@
 use super::amounts::lag_above;
 use super::code::FindingCode::*;
 use super::finding::{Remedy, Subject};
+use crate::disk_space::DiskSpace;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::operations::query_progress::live_queries;
@@ -14,11 +15,11 @@ use std::time::Duration;
 const MAX_LAG: Duration = Duration::from_secs(60);
 
 pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
-    let mut found = Vec::new();
+    let (space, mut found) = (DiskSpace::of(&node.as_server().log.figures()), Vec::new());
     for query in live_queries(node).await {
         let reader = query.definition.reader_id();
         let subject = Subject::new(reader.kind.as_str(), reader.name);
-        found.extend(of_state(&subject, &query));
+        found.extend(of_state(&subject, &query, space));
         for text in query.definition.source_differences(&query.report) {
             found.push(subject.finding(
                 TableDiffers,
@@ -30,12 +31,17 @@ pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-fn of_state(subject: &Subject, query: &QueryDetails) -> Option<Finding> {
+fn of_state(subject: &Subject, query: &QueryDetails, space: DiskSpace) -> Option<Finding> {
     let QueryDetails { definition, report, behind, is_estimate, .. } = query;
     let resume = |text: &str| Remedy::sql(text, "RESUME QUERY", &definition.id);
     let resumes = report.current_shortage(definition.intent).map(|shortage| shortage.resumes);
     let trouble = report.trouble_or_wait(definition.intent);
     let lagging = lag_above(*behind, *is_estimate, MAX_LAG).map(|lag| format!("is lagging, with {lag}"));
+    let lacks_space = match space {
+        DiskSpace::Enough => false,
+        DiskSpace::Low { .. } => report.task.waits_for.is_some(),
+        DiskSpace::Full => report.task.waits_for.is_some() || lagging.is_some(),
+    };
     let (code, state, remedy) = match report.state(definition.intent, definition.terminated) {
         TaskAborted if resumes == Some(true) => (
             QueryLacksMemory,
@@ -58,6 +64,11 @@ fn of_state(subject: &Subject, query: &QueryDetails) -> Option<Finding> {
             TableFull,
             "accepts only deletions",
             "delete rows, drop a column or raise the memory limit; it then continues by itself".into(),
+        ),
+        TaskRunning | TaskResuming if lacks_space => (
+            QueryLacksSpace,
+            "needs space in the store",
+            "give the store more space, or free some without trimming its unread input; it then continues by itself".into(),
         ),
         TaskRunning | TaskResuming => (
             QueryLagging,

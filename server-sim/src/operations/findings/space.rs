@@ -4,8 +4,12 @@ use super::amounts::size;
 use super::code::FindingCode::{self, *};
 use super::finding::{Remedy, Subject, incomplete};
 use super::holders::{HIDDEN_READER, held_log, release};
+use super::trims::trims;
 use crate::node_state::access::Access;
-use crate::operations::storage_usage::{LogRole, MeasuredLog, MeasuredLogs, Owner, by_owner, measure};
+use crate::operations::storage_usage::{
+    Files, LogRole, MeasuredLog, MeasuredLogs, Owner, by_owner, keepers, measure, measure_files,
+};
+use crate::store::condition::Priority;
 use crate::stream::holds::ReaderId;
 use crate::stream::{StreamId, is_hidden};
 use futures::future::join_all;
@@ -19,21 +23,46 @@ const MAX_REMEDIES: usize = 10;
 /// A remedy is left out if the best one frees this many times as much.
 const MAX_RATIO: u64 = 100;
 
-/// Merges the nodes' reports of a shortage into one, and adds the remedies.
-pub(super) async fn explain_shortage(node: &Access, found: &mut Vec<Finding>) {
+/// What a remedy destroys, the least first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loss {
+    Nothing,
+    /// Finished jobs, and changes that a table has applied.
+    Processed,
+    /// Records that only a future reader would get.
+    History,
+    Data,
+}
+
+/// Merges the nodes' reports of a shortage into one. Returns the remedies, the least harmful first.
+pub(super) async fn explain_shortage(node: &Access, found: &mut Vec<Finding>) -> Vec<Finding> {
     let worst = SHORTAGES.iter().find_map(|code| found.iter().find(|one| one.code == code.name()));
-    let Some(mut shortage) = worst.cloned() else { return };
+    let Some(mut shortage) = worst.cloned() else { return Vec::new() };
     found.retain(|one| SHORTAGES.iter().all(|code| one.code != code.name()));
-    let MeasuredLogs { mut logs, is_complete } = measure(node, &|_, _| true).await;
+    let (MeasuredLogs { mut logs, is_complete }, files) =
+        tokio::join!(measure(node, &|_, _| true), measure_files(node));
     logs.retain(|log| log.bytes > 0);
-    let largest = by_owner(&logs).into_iter().take(MAX_NAMED_OWNERS);
+    let mut largest = Vec::from_iter(by_owner(&logs).into_iter().map(|(owner, bytes, _)| (owner, bytes)));
+    largest.extend(files.iter().map(|one| (&one.owner, one.bytes)));
+    largest.sort_by_key(|(_, bytes)| Reverse(*bytes));
+    largest.truncate(MAX_NAMED_OWNERS);
     let largest = Vec::from_iter(
-        largest.map(|(owner, bytes, _)| format!("{} {} ({})", owner.kind, owner.name, size(bytes))),
+        largest.into_iter().map(|(owner, bytes)| format!("{} {} ({})", owner.kind, owner.name, size(bytes))),
     );
+    let account_room =
+        node.config.store.as_ref().and_then(|_| node.as_server().log.room(0, Priority::Freeing));
+    if account_room == Some(0) {
+        shortage.text += "; the NATS account is near or above its storage limit, at which nodes lose their leases and trims fail";
+    }
     if !largest.is_empty() {
         shortage.text += &format!("; largest owners: {}", largest.join(", "));
     }
-    shortage.remedy = "give the store more space, or follow the remedies for its largest owners".to_owned();
+    let enlarge = if account_room.is_some() {
+        "raise max_file of the NATS account"
+    } else {
+        "give the store more space"
+    };
+    shortage.remedy = format!("{enlarge}, or follow the remedies for its largest owners");
     shortage.command = Some("hstream storage".to_owned());
     found.push(shortage);
     if !is_complete {
@@ -45,22 +74,44 @@ pub(super) async fn explain_shortage(node: &Access, found: &mut Vec<Finding>) {
     }
     let remedies = join_all(logs.into_iter().take(MAX_REMEDIES).map(|log| of_log(node, log)));
     let mut remedies = Vec::from_iter(remedies.await.into_iter().flatten());
-    remedies.sort_by_key(|one| Reverse(one.bytes));
-    let least = remedies.first().and_then(|best| best.bytes).unwrap_or(0) / MAX_RATIO;
-    found.extend(remedies.into_iter().take(MAX_REMEDIES).filter(|one| one.bytes > Some(least)));
+    remedies.sort_by_key(|(_, one)| Reverse(one.bytes));
+    let least = remedies.first().and_then(|(_, best)| best.bytes).unwrap_or(0) / MAX_RATIO;
+    remedies.extend(files.iter().map(of_files));
+    remedies.retain(|(_, one)| one.bytes > Some(least));
+    remedies.sort_by_key(|(_, one)| Reverse(one.bytes));
+    remedies.truncate(MAX_REMEDIES);
+    remedies
+        .sort_by_key(|(loss, one)| (*loss, FindingCode::ALL.iter().position(|code| code.name() == one.code)));
+    remedies.into_iter().map(|(_, one)| one).collect()
 }
 
-async fn of_log(node: &Access, measured: MeasuredLog) -> Vec<Finding> {
+fn of_files(Files { owner, bytes, are_exports }: &Files) -> (Loss, Finding) {
+    let (subject, amount) = (Subject::new(owner.kind, &owner.name), size(*bytes));
+    let (text, remedy) = match are_exports {
+        true => (
+            format!("{subject} has {amount} of exports on the store's volume"),
+            "move the finished files elsewhere, and set --io-export-path to another volume; file sinks wait while this one is full",
+        ),
+        false => (
+            format!("the store's volume has {amount} of files besides the log and the exports"),
+            "move the files of other programs elsewhere, and leave those of the server",
+        ),
+    };
+    (Loss::Nothing, Finding { bytes: Some(*bytes), ..subject.finding(SpaceInFiles, text, remedy) })
+}
+
+async fn of_log(node: &Access, measured: MeasuredLog) -> Vec<(Loss, Finding)> {
     let MeasuredLog { log, bytes, holds, .. } = &measured;
     let Owner { kind, name } = &log.owner;
-    let whole = |code, subject: Subject, content: &str, remedy: Remedy| {
+    let whole = |code: FindingCode, subject: Subject, content: &str, remedy: Remedy| {
         let text = format!("{kind} {name} has {} {content}", size(*bytes));
-        vec![Finding { bytes: Some(*bytes), ..subject.finding(code, text, remedy) }]
+        let loss = if code == SpaceHeld { Loss::Nothing } else { Loss::Data };
+        vec![(loss, Finding { bytes: Some(*bytes), ..subject.finding(code, text, remedy) })]
     };
     let mut found = match log.role {
         LogRole::DeletedRecords => return of_deleted(node, log.stream.id, &held_log(log), *bytes),
         LogRole::Records | LogRole::DeadLetters | LogRole::Results if !is_hidden(&log.stream.name) => {
-            vec![trim(&measured)]
+            trims(node, &measured).await
         }
         LogRole::Records | LogRole::DeadLetters | LogRole::Results | LogRole::Journal => {
             let catalog = &node.as_server().queries.context().catalog;
@@ -106,36 +157,16 @@ async fn of_log(node: &Access, measured: MeasuredLog) -> Vec<Finding> {
             let subject = Subject::of_reader(node, &holder.reader);
             let text = format!("{subject} holds {} of {}", size(holder.bytes), held_log(log));
             let remedy = release(node, holder).await;
-            Finding { bytes: Some(holder.bytes), ..subject.finding(SpaceHeld, text, remedy) }
+            let loss = if holder.scheduled.is_some() { Loss::Data } else { Loss::Nothing };
+            (loss, Finding { bytes: Some(holder.bytes), ..subject.finding(SpaceHeld, text, remedy) })
         });
     }
     found.extend(join_all(held).await);
     found
 }
 
-/// The trim stops before the oldest held record, so it needs no force.
-fn trim(MeasuredLog { log, bytes, holds, .. }: &MeasuredLog) -> Finding {
-    let (subject, bytes) = (Subject::new("stream", &log.stream.name), bytes.saturating_sub(holds.held_bytes));
-    let oldest_ms = holds.holders.iter().filter_map(|holder| holder.oldest_ms).min();
-    let before = oldest_ms.map_or_else(|| "latest".to_owned(), |ms| ms.to_string());
-    let (content, effect) = match (log.role, log.owner.kind) {
-        (LogRole::DeadLetters, _) => ("dead letters", "they cannot be redriven afterwards"),
-        (_, "queue") => ("jobs that no reader holds", "the held jobs stay"),
-        (_, "table") => {
-            ("applied changes", "the table keeps its rows, and other readers lose the unread changes")
-        }
-        _ => ("records that no reader holds", "that deletes them, also if they are unread"),
-    };
-    let remedy = Remedy::command(
-        format!("trim the stream or lower its retention; {effect}"),
-        format!("stream trim {} --before {before}", subject.name),
-    );
-    let text = format!("{subject} has {} of {content}", size(bytes));
-    Finding { bytes: Some(bytes), ..subject.finding(SpaceInStream, text, remedy) }
-}
-
 /// A deleted stream or a dropped table stays until its last reader is deleted.
-fn of_deleted(node: &Access, stream: StreamId, what: &str, bytes: u64) -> Vec<Finding> {
+fn of_deleted(node: &Access, stream: StreamId, what: &str, bytes: u64) -> Vec<(Loss, Finding)> {
     let finding = |reader: &ReaderId| {
         let subject = Subject::of_reader(node, reader);
         let remedy = if subject.name.is_empty() {
@@ -146,9 +177,7 @@ fn of_deleted(node: &Access, stream: StreamId, what: &str, bytes: u64) -> Vec<Fi
         let text = format!("{subject} keeps {what}, which has {}", size(bytes));
         Finding { bytes: Some(bytes), ..subject.finding(SpaceInDeleted, text, remedy) }
     };
-    let readers = node.as_server().streams.readers();
-    let keepers = readers.iter().filter(|one| one.streams.contains(&stream) || one.held.contains(&stream));
-    keepers.take(MAX_REMEDIES).map(|one| finding(&one.id)).collect()
+    keepers(node, stream).iter().map(|reader| (Loss::Data, finding(reader))).collect()
 }
 
 fn deletion(kind: &str, name: &str) -> Remedy {

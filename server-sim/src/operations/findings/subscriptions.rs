@@ -27,7 +27,7 @@ const REASONS: [(&str, FindingCode, &str); 6] = [
     (
         "dead_letters_unwritable",
         DeadLettersUnwritable,
-        "correct the cause, or choose another dead-letter stream; the failed records wait until then",
+        "free space if the store is full, or else repair or replace the dead-letter stream; the failed records wait until then",
     ),
     (
         "schedule_full",
@@ -100,6 +100,12 @@ async fn of_subscription(
     }
     let request = StatusRequest { may_read: false, is_owner_missing: false };
     let status = node.as_server().subscriptions.status(id, request).await?;
+    // No consumer would get a record.
+    if status.dead_letter_problem.is_some()
+        && status.waiting_records + status.delayed_records + status.in_flight_records == 0
+    {
+        found.clear();
+    }
     for (code, remedy) in causes(&status) {
         found.push(subject.finding(code, format!("{subject}: {}", status.summary), remedy));
     }

@@ -1,15 +1,17 @@
 //! Lists the use of the store by owner.
 
+mod files;
 mod owners;
 
+pub(crate) use files::{Files, measure_files};
 pub(crate) use owners::{LogRole, OwnedLog, Owner};
 
 use super::storage::wire_holder;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
-use crate::stream::holds::StreamHolds;
-use crate::stream::{Streams, is_hidden};
+use crate::stream::holds::{Holder, ReaderId, StreamHolds};
+use crate::stream::{StreamId, Streams, is_hidden};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use hstreamdb_proto::management as wire;
@@ -22,6 +24,8 @@ use tokio::time::{sleep, timeout};
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for measuring all logs. It exceeds the time after which a store answers with an estimate.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A log whose holders take longer is listed without them.
+const HOLDS_TIMEOUT: Duration = Duration::from_millis(1800);
 /// Maximum number of logs measured concurrently.
 const MAX_CONCURRENT_LOGS: usize = 256;
 /// Maximum number of owners in a response, and of holders for each log.
@@ -34,7 +38,8 @@ pub(crate) struct MeasuredLog {
     pub log: OwnedLog,
     pub bytes: u64,
     pub holds: StreamHolds,
-    replicas: u32,
+    pub are_holds_known: bool,
+    pub replicas: u32,
     is_estimate: bool,
 }
 
@@ -71,7 +76,8 @@ pub(crate) async fn measure(
     let mut logs = Vec::from_iter(measured.collect::<Vec<_>>().await.into_iter().flatten());
     logs.sort_by_key(|one| (Reverse(one.bytes), one.log.stream.id));
     let remaining = ids.into_iter().filter(|id| streams.by_id(*id).is_some()).count();
-    MeasuredLogs { is_complete: logs.len() >= remaining && queues.is_some() && connectors.is_some(), logs }
+    let known = logs.iter().filter(|one| one.are_holds_known).count();
+    MeasuredLogs { is_complete: known >= remaining && queues.is_some() && connectors.is_some(), logs }
 }
 
 async fn measure_log(
@@ -79,7 +85,9 @@ async fn measure_log(
     log: OwnedLog,
     holds: BoxFuture<'_, Result<StreamHolds>>,
 ) -> Result<MeasuredLog> {
-    let (storage, mut holds) = tokio::try_join!(streams.storage(&log.stream), holds)?;
+    let (storage, holds) = tokio::join!(streams.storage(&log.stream), timeout(HOLDS_TIMEOUT, holds));
+    let (storage, holds) = (storage?, holds.ok().and_then(Result::ok));
+    let (are_holds_known, mut holds) = (holds.is_some(), holds.unwrap_or_default());
     let replicas = streams.replicas(&log.stream).unwrap_or(1);
     let mut bytes = storage.bytes;
     let sizes = holds.holders.iter_mut().map(|holder| &mut holder.bytes);
@@ -87,7 +95,7 @@ async fn measure_log(
         *size = size.saturating_mul(replicas.into());
     }
     holds.holders.sort_by_key(|holder| Reverse(holder.bytes));
-    Ok(MeasuredLog { log, bytes, holds, replicas, is_estimate: storage.is_estimate })
+    Ok(MeasuredLog { log, bytes, holds, are_holds_known, replicas, is_estimate: storage.is_estimate })
 }
 
 /// Groups logs by owner. Returns each with its size, the largest first.
@@ -102,12 +110,41 @@ pub(crate) fn by_owner(logs: &[MeasuredLog]) -> Vec<(&Owner, u64, Vec<&MeasuredL
     owners
 }
 
+/// Lists some of the readers that keep a deleted stream.
+pub(crate) fn keepers(node: &Access, stream: StreamId) -> Vec<ReaderId> {
+    let readers = node.as_server().streams.readers().into_iter();
+    let keepers = readers.filter(|one| one.streams.contains(&stream) || one.held.contains(&stream));
+    keepers.take(MAX_HOLDERS).map(|one| one.id).collect()
+}
+
+/// Each reader of a deleted stream keeps all of it, also without a hold.
+fn add_keepers(node: &Access, MeasuredLog { log, bytes, holds, .. }: &mut MeasuredLog) {
+    for reader in keepers(node, log.stream.id) {
+        if holds.holders.iter().all(|holder| holder.reader != reader) {
+            holds.holders.push(Holder { reader, records: 0, bytes: 0, oldest_ms: None, scheduled: None });
+        }
+    }
+    for holder in &mut holds.holders {
+        (holder.bytes, holds.held_bytes) = (*bytes, *bytes);
+    }
+}
+
+fn wire_files(Files { owner, bytes, are_exports }: Files) -> wire::StorageOwner {
+    let role = if are_exports { "exports" } else { "files" }.to_owned();
+    let parts = vec![wire::StoragePart { role, bytes, replicas: 1, ..wire::StoragePart::default() }];
+    wire::StorageOwner { kind: owner.kind.to_owned(), name: owner.name, bytes, parts }
+}
+
 /// Lists the owners that the caller may see.
 pub(crate) async fn list(node: &Access, request: wire::GetStorageUsageRequest) -> Result<wire::StorageUsage> {
     let store = &node.cluster()?.as_server().log;
-    let is_wanted =
-        |log: &OwnedLog, _: bool| request.name.as_ref().is_none_or(|name| *name == log.owner.name);
-    let MeasuredLogs { logs, is_complete } = measure(node, &is_wanted).await;
+    let is_named = |owner: &Owner| request.name.as_ref().is_none_or(|name| *name == owner.name);
+    let is_wanted = |log: &OwnedLog, _: bool| is_named(&log.owner);
+    let (MeasuredLogs { mut logs, is_complete }, files) =
+        tokio::join!(measure(node, &is_wanted), measure_files(node));
+    logs.iter_mut()
+        .filter(|one| one.log.role == LogRole::DeletedRecords)
+        .for_each(|one| add_keepers(node, one));
     let part = |MeasuredLog { log, bytes, holds, replicas, .. }: &MeasuredLog| wire::StoragePart {
         role: log.role.name().to_owned(),
         stream_name: (!is_hidden(&log.stream.name)).then(|| log.stream.name.clone()),
@@ -123,14 +160,17 @@ pub(crate) async fn list(node: &Access, request: wire::GetStorageUsageRequest) -
             bytes,
             parts: logs.into_iter().map(part).collect(),
         });
-    let (owners, figures) = (Vec::from_iter(owners), store.figures());
+    let (mut owners, figures) = (Vec::from_iter(owners), store.figures());
+    let used = figures.bytes + files.iter().map(|one| one.bytes).sum::<u64>();
+    owners.extend(files.into_iter().filter(|one| is_named(&one.owner)).map(wire_files));
+    owners.sort_by_key(|owner| Reverse(owner.bytes));
     let listed: u64 = owners.iter().map(|owner| owner.bytes).sum();
     Ok(wire::StorageUsage {
         // NATS reports its usage with a delay.
-        used_bytes: figures.bytes.max(listed),
+        used_bytes: used.max(listed),
         free_bytes: figures.free_bytes,
         owners,
-        other_bytes: figures.bytes.saturating_sub(listed),
+        other_bytes: used.saturating_sub(listed),
         is_estimate: !is_complete || logs.iter().any(|one| one.is_estimate),
     })
 }

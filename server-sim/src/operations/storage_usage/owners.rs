@@ -163,6 +163,11 @@ fn claim_for_subscriptions(
             if let Some(dead_letters) = &subscription.policy.dead_letter {
                 claims.claim_named(&dead_letters.name, &owner, LogRole::DeadLetters);
             }
+        } else if let Some(dead_letters) =
+            subscription.policy.dead_letter.as_ref().filter(|_| queues.is_none())
+        {
+            // The store has not said whether it is a queue.
+            claims.claim_named(&dead_letters.name, &owner, LogRole::DeadLetters);
         }
         for redrive in subscription.start.keys().filter_map(|shard| by_shard.get(shard)) {
             claims.claim(*redrive, &owner, LogRole::Redriven);

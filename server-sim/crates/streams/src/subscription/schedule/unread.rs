@@ -3,9 +3,10 @@
 //! Only lags and lists of jobs cause these reads, and only in streams that have scheduled records. Each batch is read
 //! once, and is not unpacked.
 
-use super::DueTally;
+use super::{DueTally, Rank};
 use crate::stream::due_times;
 use crate::subscription::entries::Entry;
+use crate::subscription::live::read_settled_ahead;
 use crate::subscription::part::Part;
 use crate::subscription::registry::Subscriptions;
 use crate::subscription::window_memory::WindowMemory;
@@ -163,6 +164,25 @@ impl Subscriptions {
     ) -> Result<Option<UndueBatches>, StoreError> {
         self.examine_unread(entry, shard, from, deadline, |times, _, _| times.undue_batches(listed, now_ms()))
             .await
+    }
+
+    /// Returns the oldest scheduled record of each shard and the one that is due last, among the examined records.
+    pub(in crate::subscription) async fn longest_unread_waits(
+        &self,
+        entry: &Entry,
+    ) -> crate::error::Result<Vec<(ShardId, Rank)>> {
+        let (_, cancelled) = read_settled_ahead(&entry.definition(), &*self.meta).await?;
+        let (unread, now_ms, mut longest) = (entry.unread_times.lock().await, now_ms(), Vec::new());
+        for (shard, times) in unread.iter().flat_map(|unread| &unread.shards) {
+            let is_wanted = |record: &Part| cancelled.get(shard).is_none_or(|all| !all.contains(*record));
+            let mut ranks = times.runs.iter().filter(|run| run.time_ms >= now_ms).filter_map(|run| {
+                let mut records =
+                    (run.end.first - run.scheduled..run.end.first).map(|first| Part { first, ..run.end });
+                Some(Rank { due_ms: run.time_ms, record: records.find(is_wanted)? })
+            });
+            longest.extend([ranks.next(), ranks.max()].into_iter().flatten().map(|rank| (*shard, rank)));
+        }
+        Ok(longest)
     }
 
     /// `result` receives the times, the first stored record from `from` on, and the tail.

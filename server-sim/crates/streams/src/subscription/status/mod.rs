@@ -25,6 +25,7 @@ use super::registry::Subscriptions;
 use super::schedule::Rank;
 use crate::error::Result;
 use hstream_records::decoder::Unpacked;
+use hstream_store::condition::Priority;
 use hstream_store::{ReadLimits, ShardId, now_ms};
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use hstreamdb_proto::management as wire;
@@ -35,6 +36,9 @@ use tokio::time::Instant;
 
 /// Maximum length of a key or a consumer name in a status.
 const MAX_TEXT_BYTES: usize = 256;
+/// With less room, the store may refuse a batch of dead letters.
+const DEAD_LETTER_ROOM_BYTES: u64 = 2 << 20;
+const NO_SPACE: &str = "the store is full; trim or delete streams, or give it more space";
 
 /// The circumstances of a request for a status.
 #[derive(Debug, Clone, Copy)]
@@ -149,7 +153,11 @@ impl Subscriptions {
         let WindowStatus {
             counts, consumers, awaits_former, waits, next_due_ms, blockers, is_estimate, ..
         } = window;
-        let expiring = self.first_expiring(&definition, window.longest_waits).await;
+        let mut longest_waits = window.longest_waits;
+        if lags.iter().any(|lag| lag.scheduled_records > 0) {
+            longest_waits.extend(self.longest_unread_waits(&entry).await?);
+        }
+        let expiring = self.first_expiring(&definition, longest_waits).await;
         let rank = |blocker: &Blocker| {
             let lag = lags.iter().find(|lag| lag.value.shard == blocker.shard);
             (Reverse(blocker.held_back), lag.and_then(|lag| lag.value.lag.oldest_ms).unwrap_or(u64::MAX))
@@ -183,7 +191,10 @@ impl Subscriptions {
             is_memory_full: counts.is_memory_full,
             awaits_former_consumers: awaits_former,
             dead_letters: dead_letters.records,
-            dead_letter_problem: self.dead_letter_problem(&definition).await?,
+            dead_letter_problem: self.dead_letter_problem(&definition).await?.or_else(|| {
+                (counts.rejected > 0 && self.lacks_dead_letter_space(&definition))
+                    .then(|| NO_SPACE.to_owned())
+            }),
             is_estimate: is_estimate
                 || request.is_owner_missing
                 || dead_letters.is_estimate
@@ -218,6 +229,13 @@ impl Subscriptions {
             Some((entry.definition(), counts))
         });
         running.collect()
+    }
+
+    fn lacks_dead_letter_space(&self, definition: &Definition) -> bool {
+        let stream =
+            definition.policy.dead_letter.as_ref().and_then(|chosen| self.streams.by_name(&chosen.name));
+        let room = stream.and_then(|stream| self.log.room(stream.shards.first()?.id, Priority::Progress));
+        room.is_some_and(|room| room < DEAD_LETTER_ROOM_BYTES)
     }
 
     /// Converts a record, with its key if the caller may see that.
