@@ -120,3 +120,22 @@ async fn a_graceful_stop_leaves_no_outcome_unknown() {
     assert_eq!(rows(&nodes[2], "SELECT n FROM t").await, Ok(json!([{"n": applied.load(Relaxed)}])));
     cluster.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_current_view_has_no_lag_wherever_its_table_runs() {
+    let cluster = steady_cluster(2).await;
+    let nodes = wires(&cluster).await;
+    let create = async || rows(&nodes[0], "CREATE TABLE IF NOT EXISTS t (id BIGINT PRIMARY KEY);").await.ok();
+    eventually("all nodes have published their release", DEADLINE, create).await;
+    for (number, node) in nodes.iter().enumerate() {
+        for sql in ["CREATE VIEW v# AS SELECT id FROM t;", "INSERT INTO t VALUES (#);", "SELECT * FROM v#;"] {
+            rows(node, &sql.replace('#', &number.to_string())).await.unwrap();
+        }
+        let describe = CommandQuery { stmt_text: format!("DESCRIBE QUERY v{number};") };
+        let shown = node.clone().execute_query(describe).await.unwrap().into_inner().result_set;
+        let status = &json!(Object(&shown[0]))["description"]["settings"];
+        assert_eq!(status["rowsBehind"].as_f64(), Some(0.0), "{status}");
+        assert_eq!(status["nodeId"].as_f64(), Some(number as f64 + 1.0));
+    }
+    cluster.shutdown().await;
+}

@@ -3,6 +3,7 @@
 mod arrival_order;
 mod audit_log;
 mod cascade;
+mod change_streams;
 mod common_snapshot;
 mod dead_letter_streams;
 mod declarations;
@@ -10,12 +11,14 @@ mod dialects;
 mod field_warnings;
 mod followers;
 mod holds;
+mod indexes;
 mod join_recovery;
 mod json_booleans;
 mod large_views;
 mod lifecycle;
 #[cfg(target_os = "linux")]
 mod memory_limit;
+mod online;
 mod push_queries;
 mod refused_statements;
 mod replacement;
@@ -29,6 +32,7 @@ mod table_outcomes;
 mod table_reads;
 mod table_rights;
 mod tables;
+mod view_stacks;
 mod views_as_sources;
 mod with_tokens;
 

@@ -2,7 +2,7 @@
 
 use crate::upgrade::release::{Feature, old_server_that};
 use crate::upgrade::stored_state::{client_of, start, view};
-use hstream_testkit::{Store, server_binary};
+use hstream_testkit::{HANG_TIMEOUT, Store, eventually, server_binary};
 use hstreamdb::Client;
 use serde_json::json;
 
@@ -119,4 +119,44 @@ async fn changes_that_stored_copies_cannot_apply_are_refused_until_they_are_upgr
     expect_refusals(&changes, "copied by query top,").await;
     run(&client, &[&["REFRESH VIEW top;", "DROP VIEW ended;"][..], &changes, &alterations].concat()).await;
     assert_eq!(view(&client, "top").await, [json!({"n": 131})]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
+async fn a_new_follower_has_the_dead_letters_and_the_counts_of_a_stored_copy() {
+    let (old, folder) = (old_server_that(&[Feature::Tables], &[]).await, tempfile::tempdir().unwrap());
+    let create = async |client: &Client, name: &str| {
+        let sql = format!(
+            "CREATE VIEW {name} AS SELECT id, 1 / (n - 100) AS q FROM t WITH (DEAD_LETTER_STREAM = of_{name});"
+        );
+        run(client, &[&format!("CREATE STREAM of_{name};"), &sql]).await;
+        view(client, name).await;
+    };
+    let server = start(&old, folder.path(), Store::Embedded);
+    let client = client_of(server.port()).await;
+    run(&client, &TABLE).await;
+    create(&client, "copier").await;
+    server.stop().unwrap();
+
+    let server = start(&server_binary(), folder.path(), Store::Embedded);
+    let client = client_of(server.port()).await;
+    create(&client, "follower").await;
+    assert!(advice(&client, "copier").await.unwrap().contains("STATE = DISCARD"));
+    assert_eq!(advice(&client, "follower").await, None);
+    let changes = [
+        "INSERT INTO t VALUES (3, 100);",
+        "UPDATE t SET n = 100 WHERE id = 2;",
+        "UPDATE t SET n = n / 0 WHERE id = 1;",
+        "INSERT INTO t VALUES (4, 100) WITH (WAIT = TRUE);",
+    ];
+    run(&client, &changes).await;
+    let outcome = async |name: &str| {
+        let sql = format!("SELECT @key AS k, * FROM of_{name} ORDER BY k;");
+        let all = async || client.execute_query(&sql).await.ok().filter(|all| all.len() == changes.len());
+        let letters = eventually("each change has a dead letter", HANG_TIMEOUT, all).await;
+        let status = client.execute_query(&format!("DESCRIBE QUERY {name};")).await.unwrap();
+        let dropped = status[0]["description"]["settings"]["rowsDropped"].as_array().unwrap().iter();
+        (letters, Vec::from_iter(dropped.map(|one| json!([one["reason"], one["rows"], one["why"]]))))
+    };
+    assert_eq!(outcome("follower").await, outcome("copier").await);
 }

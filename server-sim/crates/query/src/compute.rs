@@ -84,7 +84,7 @@ pub(crate) fn compute_now(
         error.place.take_if(|(shard, ..)| *shard == 0);
         !error.place.is_some_and(|place| errors.is_reported(place))
     });
-    let dead_letters = dead_letters(errors, &step.dropped, &input.slices);
+    let dead_letters = dead_letters(&*operator, errors, &step.dropped, &input.slices);
     Ok(Computed { operator, read, step, dead_letters })
 }
 

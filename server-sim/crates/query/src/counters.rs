@@ -1,5 +1,6 @@
 //! Counts the rows that a query reads, writes and drops, and converts the counters to and from table entries.
 
+use crate::change_log::Place;
 use crate::engine::RowError;
 use crate::state_table::{KeyKind, StateTable};
 use crate::status::{DroppedRows, Status};
@@ -41,8 +42,19 @@ pub(crate) fn add(
     status.written += written;
     let totals = Totals { read: status.read, written: status.written };
     let mut changed = vec![(KeyKind::Totals.key(&[]), totals.encode_to_vec().into())];
+    changed
+        .extend(add_dropped(status, errors.into_iter().map(|error| (error.reason, error.place, error.why))));
+    changed
+}
+
+/// Like [`add`], for the reason, the record and the message of each dropped row.
+pub(crate) fn add_dropped<'a>(
+    status: &mut Status,
+    errors: impl Iterator<Item = (&'a str, Option<Place>, String)>,
+) -> Vec<(Bytes, Bytes)> {
+    let mut changed = Vec::new();
     let mut by_reason: BTreeMap<&str, DroppedRows> = BTreeMap::new();
-    for RowError { reason, place, why } in errors {
+    for (reason, place, why) in errors {
         let dropped = by_reason.entry(reason).or_default();
         *dropped = DroppedRows { rows: dropped.rows + 1, last: place, why };
     }

@@ -5,10 +5,12 @@
 
 use crate::change_log::{InputRecord, Place, RowChange};
 use crate::compute::{ErrorPolicy, run_blocking};
-use crate::engine::{Output, RowError};
+use crate::counters::add_dropped;
+use crate::engine::{Operator, Output, RowError};
 use crate::failure::Failure;
 use crate::input::{Content, Slice};
 use crate::memory::step_limit;
+use crate::status::Status;
 use bytes::Bytes;
 use hstream_records::dead_letter::mark;
 use hstream_records::decoder::Unpacked;
@@ -32,13 +34,20 @@ pub(crate) struct DeadLetter {
     output: Output,
     /// The reason, if `output` has a row of a table that the record at `place` should replace.
     unread: Option<String>,
+    /// The [description](RowError::describe) of the error, if a followed table has dropped the record.
+    table_error: Option<String>,
 }
 
 /// Builds one dead letter for each failed record of this step, in the order of their ids.
 ///
 /// An error in a record of an earlier step gives none. A join can fail for a stored record any number of times, and the
 /// record must not be written twice.
-pub(crate) fn dead_letters(policy: &ErrorPolicy, dropped: &[RowError], slices: &[Slice]) -> Vec<DeadLetter> {
+pub(crate) fn dead_letters(
+    operator: &dyn Operator,
+    policy: &ErrorPolicy,
+    dropped: &[RowError],
+    slices: &[Slice],
+) -> Vec<DeadLetter> {
     let Some(query) = policy.dead_letter_query.as_deref() else { return Vec::new() };
     let errors: HashMap<Place, &RowError> =
         dropped.iter().rev().filter_map(|error| Some((error.place?, error))).collect();
@@ -55,7 +64,7 @@ pub(crate) fn dead_letters(policy: &ErrorPolicy, dropped: &[RowError], slices: &
             let reason = errors.get(&place).map(|error| error.describe());
             let letter = match is_change {
                 true if policy.is_reported(place) => None,
-                true => of_change(query, bytes, place, reason),
+                true => of_change(operator, query, bytes, place, reason),
                 false => reason.map(|reason| of_record(query, bytes.clone(), place, reason)),
             };
             if let Some(letter) = letter {
@@ -67,28 +76,43 @@ pub(crate) fn dead_letters(policy: &ErrorPolicy, dropped: &[RowError], slices: &
 }
 
 fn of_record(query: &str, bytes: Bytes, place: Place, reason: String) -> DeadLetter {
-    let record = HStreamRecord::decode(bytes.clone()).unwrap_or_else(|_| new_record(Flag::Raw, bytes));
-    DeadLetter { place, output: marked(query, record, place, reason), unread: None }
+    let record =
+        HStreamRecord::decode(bytes.clone()).unwrap_or_else(|_| new_record(Flag::Raw, String::new(), bytes));
+    DeadLetter { place, output: marked(query, record, place, reason), unread: None, table_error: None }
 }
 
 /// `reason` is set if the change has failed in the query.
-fn of_change(query: &str, change: &Bytes, in_log: Place, reason: Option<String>) -> Option<DeadLetter> {
+fn of_change(
+    operator: &dyn Operator,
+    query: &str,
+    change: &Bytes,
+    in_log: Place,
+    reason: Option<String>,
+) -> Option<DeadLetter> {
     let input = InputRecord::of(change);
     if let Some(InputRecord { place, dropped: Some((reason, record)) }) = input {
-        return Some(of_record(
-            query,
-            change.slice_ref(record),
-            place,
-            String::from_utf8_lossy(reason).into_owned(),
-        ));
+        let reason = String::from_utf8_lossy(reason).into_owned();
+        let table_error = Some(reason.clone());
+        return Some(DeadLetter { table_error, ..of_record(query, change.slice_ref(record), place, reason) });
     }
     let (reason, place) = (reason?, input.map_or(in_log, |input| input.place));
-    let row = new_record(Flag::Json, change.slice_ref(RowChange::parse(change)?.new?));
+    let RowChange { key, new, .. } = RowChange::parse(change)?;
+    let row = new_record(Flag::Json, operator.partition_key(key).unwrap_or_default(), change.slice_ref(new?));
     Some(DeadLetter {
+        table_error: None,
         place,
         unread: input.map(|_| reason.clone()),
         output: marked(query, row, place, reason),
     })
+}
+
+/// Counts the letters for records that a followed table has dropped. Returns the changed entries of the state table.
+pub(crate) fn count_table_drops(status: &mut Status, letters: &[DeadLetter]) -> Vec<(Bytes, Bytes)> {
+    let errors = letters.iter().filter_map(|letter| {
+        let (reason, why) = letter.table_error.as_ref()?.split_once(": ")?;
+        Some((reason, Some(letter.place), why.to_owned()))
+    });
+    add_dropped(status, errors)
 }
 
 /// Replaces the rows of tables with their input records. A row stays if its record is gone, or exceeds the limit of the
@@ -102,7 +126,7 @@ pub(crate) async fn with_input_records(
     letters: Vec<DeadLetter>,
 ) -> Result<Vec<Output>, Failure> {
     let (mut outputs, mut batch, mut bytes) = (Vec::with_capacity(letters.len()), ((0, 0), None), 0);
-    for DeadLetter { place: place @ (shard, lsn, index), mut output, unread } in letters {
+    for DeadLetter { place: place @ (shard, lsn, index), mut output, unread, .. } in letters {
         if let Some(reason) = unread.filter(|_| bytes < step_limit(MAX_READ_BYTES)) {
             if batch.0 != (shard, lsn) {
                 batch = ((shard, lsn), read_batch(log, shard, lsn).await?);
@@ -149,7 +173,7 @@ fn marked(
     Output { key, record: record.encode_to_vec().into() }
 }
 
-fn new_record(flag: Flag, payload: Bytes) -> HStreamRecord {
-    let header = HStreamRecordHeader { flag: flag as i32, ..HStreamRecordHeader::default() };
+fn new_record(flag: Flag, key: String, payload: Bytes) -> HStreamRecord {
+    let header = HStreamRecordHeader { flag: flag as i32, key, ..HStreamRecordHeader::default() };
     HStreamRecord { header: Some(header), payload }
 }

@@ -62,6 +62,9 @@ impl Feed {
         let leading = operator.leading_sources();
         let starts = starts.map(|(shard, batch, source)| (shard, batch, leading.contains(&source)));
         let merge = TimeMerge::open(log, starts.collect(), max_buffered_bytes)?;
+        // A table publishes its order, and a query without a pace wants the lowest latency.
+        let merge =
+            if operator.pace().is_zero() || operator.rows().is_some() { merge } else { merge.settled() };
         Ok(Feed::TimeOrder(Held::new(merge), gate.map(Box::new)))
     }
 

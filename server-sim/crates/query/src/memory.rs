@@ -32,9 +32,10 @@ const MIN_CHECKED_BYTES: usize = 1 << 20;
 /// The lowest supported memory limit.
 const MIN_LIMIT_BYTES: usize = 128 << 20;
 
-/// The estimated state of all holders, and of the statements and the tables among them.
+/// The estimated state of all holders, and of the reads, the writes and the tables among them.
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
 static STATEMENT_BYTES: AtomicUsize = AtomicUsize::new(0);
+static WRITE_BYTES: AtomicUsize = AtomicUsize::new(0);
 static TABLE_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// The size of the tables and queries of this node once all are restored.
 static EXPECTED_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -54,6 +55,8 @@ pub(crate) static TRANSIENT_POOL: LazyLock<Arc<MemoryPool>> =
 pub enum Holder {
     /// A `SELECT` that ends.
     Statement,
+    /// A statement that changes rows. It can wait for a table, so no other holder waits for it.
+    Write,
     /// A continuous query or a view.
     Query,
     /// A table. It evicts queries before it is refused.
@@ -90,7 +93,8 @@ impl MemoryUsage {
         let (limit, held) = (memory::limit(), HELD_BYTES.load(Ordering::Relaxed));
         let measured = memory::used_bytes(limit.counts_mappings).unwrap_or(held + held / 2);
         let used_bytes = measured + reserved_bytes(limit);
-        let states = held.saturating_sub(STATEMENT_BYTES.load(Ordering::Relaxed));
+        let states = held
+            .saturating_sub(STATEMENT_BYTES.load(Ordering::Relaxed) + WRITE_BYTES.load(Ordering::Relaxed));
         let awaited = EXPECTED_BYTES.load(Ordering::Relaxed).saturating_sub(states);
         // Between the ceilings of running and of recovering states. Like placement, it doubles an estimate.
         let lasting_ceiling = limit.bytes.saturating_sub(reserve(limit.bytes) / 8 * 7);
@@ -177,7 +181,7 @@ fn reserved_bytes(limit: MemoryLimit) -> usize {
     growth_bytes(limit, HELD_BYTES.load(Ordering::Relaxed).saturating_sub(tables), tables)
 }
 
-/// Returns whether statements hold memory, which they will free soon.
+/// Returns whether reads hold memory, which they will free soon.
 pub(crate) fn has_large_statements() -> bool {
     STATEMENT_BYTES.load(Ordering::Relaxed) > 0
 }
@@ -186,7 +190,7 @@ fn refuse(holder: Holder, bytes: usize) -> SqlError {
     REFUSALS.fetch_add(1, Ordering::Relaxed);
     // Only the caller knows whether a query can be resumed.
     let (subject, retry) = match holder {
-        Holder::Statement => ("this SELECT", ", and try again"),
+        Holder::Statement | Holder::Write => ("this SELECT", ", and try again"),
         Holder::Query | Holder::Table => ("the query", ""),
         Holder::Recovery | Holder::TableRecovery => ("restoring the state", ""),
     };
@@ -229,7 +233,7 @@ fn ceiling(limit: usize, holder: Holder, bytes: usize) -> usize {
         _ if is_small(limit, bytes) => 2,
         Holder::Recovery => 3,
         Holder::Query | Holder::Table => 4,
-        Holder::Statement => 5,
+        Holder::Statement | Holder::Write => 5,
     };
     limit.saturating_sub(reserve(limit) / 4 * quarters)
 }
@@ -307,6 +311,8 @@ impl StateMemory {
         HELD_BYTES.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
         if self.holder == Holder::Statement {
             STATEMENT_BYTES.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        } else if self.holder == Holder::Write {
+            WRITE_BYTES.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
         } else if self.holder.is_table() {
             TABLE_BYTES.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
         }
@@ -330,12 +336,11 @@ async fn wait_until(holder: Holder, bytes: usize, has_room: impl Fn() -> bool) -
         if has_room() {
             return Ok(());
         }
-        let outlasts = holder != Holder::Statement && has_large_statements();
-        if began.elapsed() >= if outlasts { LONG_WAIT } else { SHORT_WAIT } {
-            if !(holder.is_table() && evict_largest()) {
-                return Err(refuse(holder, bytes));
-            }
+        let outlasts = !matches!(holder, Holder::Statement | Holder::Write) && has_large_statements();
+        if holder.is_table() && began.elapsed() >= SHORT_WAIT && evict_largest() {
             began = Instant::now();
+        } else if began.elapsed() >= if outlasts { LONG_WAIT } else { SHORT_WAIT } {
+            return Err(refuse(holder, bytes));
         }
         sleep(POLL_INTERVAL).await;
     }

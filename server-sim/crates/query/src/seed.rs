@@ -3,6 +3,7 @@
 use crate::engine::SqlError;
 use crate::failure::Failure;
 use crate::follow::Progress;
+use crate::handover::OldResults;
 use crate::journal::{Change, Entry, Journal};
 use crate::positions::Positions;
 use crate::recovery::Restorer;
@@ -20,6 +21,9 @@ pub struct Seed {
     pub generation: u16,
     /// The state of each view, by its index in [`Context::sources`](crate::engine::Context::sources).
     pub views: BTreeMap<u8, ViewState>,
+    /// Internal. The results of the statement that this one replaces.
+    #[doc(hidden)]
+    pub old_results: OldResults,
     /// The first record to read from each shard.
     pub positions: Positions,
     /// The positions of the statement that this one replaces. Errors in earlier records have been reported already.
@@ -63,6 +67,9 @@ impl Seed {
             if let Some(reported) = self.reported.get(&shard).filter(|reported| **reported > position) {
                 set(KeyKind::Reported.shard(shard), stored_position(*reported));
             }
+        }
+        for change in self.old_results.changes {
+            append(vec![change]).await?;
         }
         append(changes).await.map(drop)
     }

@@ -4,6 +4,8 @@
 //! therefore releases a batch only after it has [caught up](LogStore::catch_up) with the store at least once since that
 //! batch was stored.
 //!
+//! A batch that is still being stored can precede a stored one. A [settled](TimeMerge::settled) merge waits for it.
+//!
 //! The order needs only the time of each shard's next batch. If memory is short, the merge frees batches and reads them
 //! again.
 
@@ -16,11 +18,17 @@ use hstream_store::{Gap, LogStore, Lsn, ReadLimits, Result, Retry, ShardId, Stor
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// Bytes that all shards together read ahead.
 const MAX_READ_AHEAD_BYTES: usize = 32 << 20;
 /// Lower bound for the size of one read.
 const MIN_READ_BYTES: usize = 16 << 10;
+/// After this time, new batches have a later append time than the stored ones.
+const TICK: Duration = Duration::from_millis(2);
+/// Maximum wait for batches that are being stored.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of the step that is being filled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +59,7 @@ pub(crate) struct TimeMerge {
     buffered_bytes: usize,
     /// Beyond this, only the shard that is next keeps the batches that it reads.
     max_buffered_bytes: usize,
+    is_settled: bool,
 }
 
 #[derive(Debug)]
@@ -91,7 +100,14 @@ impl TimeMerge {
             last_ms: 0,
             buffered_bytes: 0,
             max_buffered_bytes,
+            is_settled: false,
         })
+    }
+
+    /// Gives new batches the order that a backlog of them would have, at the cost of some latency. A view and its
+    /// copies then agree.
+    pub fn settled(self) -> TimeMerge {
+        TimeMerge { is_settled: true, ..self }
     }
 
     /// Returns the next event that belongs to the step, or `None` if the step is complete.
@@ -182,6 +198,9 @@ impl TimeMerge {
         };
         let tails: Vec<Lsn> = self.shards.iter().map(tail).collect::<Result<_>>()?;
         let ids: Vec<ShardId> = self.shards.iter().map(|shard| shard.cursor.shard).collect();
+        if self.is_settled {
+            settle(&*self.log, &ids).await?;
+        }
         let mut tries = Retry::default();
         loop {
             match self.log.catch_up(&ids).await {
@@ -265,6 +284,20 @@ impl TimeMerge {
         self.shards.iter_mut().for_each(MergedShard::unread);
         self.buffered_bytes = 0;
     }
+}
+
+/// Waits until no further batch can have the append time of one that is stored now, as far as the store knows.
+async fn settle(log: &dyn LogStore, shards: &[ShardId]) -> Result<()> {
+    sleep(TICK).await;
+    let accepted: Vec<Lsn> = shards.iter().map(|shard| log.accepted_tail(*shard)).collect::<Result<_>>()?;
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    for (shard, accepted) in shards.iter().zip(accepted) {
+        // The accepted tail falls if a write fails.
+        while log.tail(*shard)? < accepted.min(log.accepted_tail(*shard)?) && Instant::now() < deadline {
+            sleep(TICK).await;
+        }
+    }
+    Ok(())
 }
 
 impl MergedShard {

@@ -7,6 +7,7 @@ use crate::lanes::Lane;
 use crate::memory::StateMemory;
 use crate::positions::Positions;
 use crate::recovery::JournalState;
+use crate::restore::entries;
 use hstream_store::memory::scaled;
 use hstream_store::{LogStore, Lsn, ShardId, StoreError};
 use std::fmt;
@@ -55,6 +56,15 @@ impl ViewState {
             .run(move || Ok(entries.into_pages(scaled(MAX_PAGE_BYTES))))
             .await?;
         Ok(ViewState { pages, positions: table.positions(), progress: Progress::of(&table), _memory: memory })
+    }
+
+    /// Internal. Returns whether a state key has this prefix.
+    #[doc(hidden)]
+    pub fn has_entries(&self, prefix: &[u8]) -> bool {
+        let is_earlier = |page: &Vec<u8>| entries(page).next().is_some_and(|(key, _)| key < prefix);
+        let pages = self.pages.iter().skip(self.pages.partition_point(is_earlier).saturating_sub(1));
+        let next = pages.flat_map(|page| entries(page)).find(|(key, _)| *key >= prefix);
+        next.is_some_and(|(key, _)| key.starts_with(prefix))
     }
 
     /// Returns the next record to process in each shard. A shard is absent if the view has not read from it.

@@ -157,6 +157,10 @@ impl<L: Layer> LogStore for Layered<L> {
         self.0.log().room(shard, priority)
     }
 
+    fn accepted_tail(&self, shard: ShardId) -> Result<Lsn> {
+        Ok(self.0.lsn_map(shard).public(self.0.log().accepted_tail(shard)?))
+    }
+
     fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
         let map = self.0.lsn_map(shard);
         Ok(map.public(self.0.log().keyless_through(shard, map.stored_up_to(after))?).max(after))

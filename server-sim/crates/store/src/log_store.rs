@@ -244,6 +244,13 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Returns the log's statistics. This may block briefly to query the free disk space.
     fn figures(&self) -> LogStats;
 
+    /// Internal. Returns the tail that a shard will have once the batches that already have an append time are stored.
+    /// An engine that does not know them returns the current tail.
+    #[doc(hidden)]
+    fn accepted_tail(&self, shard: ShardId) -> Result<Lsn> {
+        self.tail(shard)
+    }
+
     /// Waits until [`LogStore::tail`] and [`LogStore::trim_point`] of these shards are up to date.
     ///
     /// They then reflect every operation that any node acknowledged before this call. Do not use this on hot

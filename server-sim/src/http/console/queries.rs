@@ -9,7 +9,7 @@ use crate::auth::Right;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;
 use crate::operations::query_progress::{live_queries, live_query};
-use crate::query::QueryDetails;
+use crate::query::{QueryDetails, Recomputed};
 use axum::Json;
 use axum::extract::{Path, Query};
 use serde::{Deserialize, Serialize};
@@ -123,6 +123,7 @@ pub(super) struct Detail {
     row: Row,
     sql: String,
     sources: Vec<String>,
+    recomputes: Vec<Recomputed>,
     created_ms: u64,
     read: u64,
     written: u64,
@@ -168,6 +169,7 @@ impl Detail {
             row: Row::of(shown, seen),
             sql: definition.sql.clone(),
             sources: definition.sources.iter().map(|source| source.name.clone()).collect(),
+            recomputes: definition.recomputed(report),
             created_ms: definition.created_ms,
             read: report.read,
             written: report.written,

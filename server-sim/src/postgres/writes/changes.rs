@@ -171,7 +171,7 @@ pub(super) async fn apply(
 
 /// Counts memory against the node's limit until the result is dropped.
 pub(super) async fn reserve(bytes: usize) -> Result<StateMemory> {
-    let mut memory = StateMemory::new(Holder::Statement);
+    let mut memory = StateMemory::new(Holder::Write);
     memory.resize(bytes).await.map_err(|error| Error::new(code::OUT_OF_MEMORY, error.text))?;
     Ok(memory)
 }

@@ -22,13 +22,6 @@ pub(crate) struct LogInput {
     pub start: (Lsn, u32),
 }
 
-/// Whether a query over these inputs can copy all its tables. It cannot if a view follows one, or if release 0.7 could
-/// not run one.
-pub(crate) fn can_copy_tables(inputs: &[Input]) -> bool {
-    let mut copies = flatten(inputs).into_iter().filter_map(Input::as_view);
-    copies.all(|copy| if copy.is_table { copy.features.is_empty() } else { !follows_tables(&copy.features) })
-}
-
 /// Whether a query with these features follows the tables that it names.
 pub(crate) fn follows_tables(features: &FeatureNames) -> bool {
     features.contains(TABLE_LOG.0)
@@ -72,6 +65,11 @@ pub(crate) fn with_logs_of_tables(mut sources: Vec<Source>, inputs: &[Input]) ->
 }
 
 impl Definition {
+    /// Whether it has its own copy of a table, as queries of earlier releases can.
+    pub(in crate::query) fn copies_tables(&self) -> bool {
+        self.all_copies().any(|copy| copy.is_table && copy.log.is_none())
+    }
+
     /// See [`uses`].
     pub(in crate::query) fn followed(&self) -> impl Iterator<Item = (&ViewCopy, &LogInput)> {
         uses(&self.inputs)

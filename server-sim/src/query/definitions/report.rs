@@ -9,6 +9,7 @@ use hstream_query as engine;
 use hstream_query::internal::Notice;
 use hstream_query::internal::Warning;
 use hstreamdb_proto::api::TaskStatusPb;
+use hstreamdb_proto::sql_error::Fault;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -33,6 +34,12 @@ pub struct Report {
     pub positions: Vec<(ShardId, Lsn)>,
     /// Size of the query's state in bytes.
     pub held_bytes: u64,
+    /// The part of that for the copy of each source.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub copy_bytes: Vec<usize>,
+    /// The failures that affect the current rows of a view, if it tracks them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing: BTreeMap<String, Dropped>,
     /// The memory that a replay needs for the largest entry of the journal, if that is significant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unpack_bytes: Option<u64>,
@@ -106,6 +113,14 @@ pub fn dropped_rows(status: &engine::Status) -> BTreeMap<String, Dropped> {
     dropped.collect()
 }
 
+/// Converts the current failures of a view to their stored form.
+pub fn failing_rows(failures: Vec<(String, u64, Fault)>) -> BTreeMap<String, Dropped> {
+    failures
+        .into_iter()
+        .map(|(reason, rows, why)| (reason, Dropped { rows, last: None, why: why.into() }))
+        .collect()
+}
+
 impl Report {
     /// Builds the report of a running query.
     pub fn now(task: Status, stats: &engine::QueryStats) -> Report {
@@ -120,6 +135,8 @@ impl Report {
             positions: now.positions.into_iter().collect(),
             held_bytes: now.held_bytes as u64,
             unpack_bytes: Some(stats.unpack_bytes() as u64).filter(|bytes| *bytes > 0),
+            copy_bytes: stats.copy_bytes(),
+            failing: failing_rows(stats.current_failures()),
             warnings: stats.warnings(),
             notices: stats.notices(),
             holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
@@ -158,6 +175,7 @@ impl Report {
             || self.warnings != other.warnings
             || self.notices != other.notices
             || self.build != other.build
+            || !self.failing.keys().eq(other.failing.keys())
             || !self.dropped.keys().eq(other.dropped.keys())
     }
 

@@ -1,5 +1,6 @@
 //! The parts of a status report that describe a lack of memory.
 
+use crate::stream::StreamId;
 use hstream_query::internal::{Fullness, TableLimit};
 use hstream_store::memory;
 use serde::{Deserialize, Serialize};
@@ -79,6 +80,20 @@ pub struct Shortage {
     at_ms: u64,
     /// The memory limit of the node on which it stopped.
     limit_bytes: usize,
+    /// Set if it is a view that continues from the current rows of its sources.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<Rebuild>,
+}
+
+/// The intention to rebuild a view that has stopped for lack of memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rebuild {
+    /// The journal that the view gives up. The intention ends when it has another one.
+    pub journal: StreamId,
+    /// Whether it needs only the rows of tables, and so holds none of their changes.
+    pub is_from_tables: bool,
+    /// The size of the tables and views that it names, with which it did not fit.
+    pub source_bytes: u64,
 }
 
 impl Shortage {
@@ -94,6 +109,7 @@ impl Shortage {
             needed_bytes: insufficient + insufficient / 16 + SPARE_BYTES,
             resumes: false,
             at_ms: now_ms,
+            rebuild: None,
             limit_bytes: memory::limit().bytes,
         }
     }

@@ -20,7 +20,12 @@ impl Definition {
             && self.is_view
             && self.dead_letters.is_none()
             && self.inputs().iter().all(Input::is_of_tables)
-            && self.all_copies().all(|copy| !copy.is_table || copy.log.is_some())
+            && !self.copies_tables()
+    }
+
+    /// Whether this is a view that takes over the failed rows of its views. Others would stop at them.
+    pub(in crate::query) fn inherits_failures(&self) -> bool {
+        self.is_view && (!self.is_strict() || self.reads_only_tables())
     }
 
     /// Refuses the read of a strict view that has current failures: their reason, number and message.

@@ -31,6 +31,7 @@ impl Queries {
         warnings.extend(self.binding(query).unwrap_or_default().warnings);
         warnings.extend(self.context.outdated_copies(query).map(|warning| warning.message));
         warnings.extend(self.stopped_tables(query).into_iter().map(|warning| warning.message));
+        warnings.extend(self.unordered_copies(query));
         warnings.extend(self.shared_names(query));
         warnings.extend(self.view_instead_of_copy(query));
         warnings.extend(self.filling_warning(query));

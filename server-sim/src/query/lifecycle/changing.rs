@@ -86,9 +86,7 @@ impl Queries {
             Ok(())
         });
         let changed = change.await?;
-        let earlier = self.report_of(id).task;
-        self.manager.start(&query, claim, earlier, changed.intent.revision);
-        Ok(())
+        self.restart(&query, claim, &changed).await
     }
 
     /// Refuses a query whose source was deleted together with its records.

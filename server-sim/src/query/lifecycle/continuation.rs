@@ -202,6 +202,10 @@ impl Queries {
 
     /// Whether a query has skipped removed records, or will when it continues.
     async fn has_lost_changes(&self, query: &Definition) -> Result<bool> {
+        // It is rebuilt when it starts, and keeps its readers current.
+        if self.due_rebuild(query).is_some_and(|rebuild| rebuild.is_from_tables) {
+            return Ok(false);
+        }
         // The live report is empty while the query restores its state.
         let stored = self.context.catalog.read().report(&query.id).map(|report| (**report).clone());
         let reports = [self.report_of(&query.id), stored.unwrap_or_default()];

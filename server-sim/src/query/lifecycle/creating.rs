@@ -183,11 +183,7 @@ impl Queries {
         let mut definition = Definition::new(id.to_owned(), read.sql.clone(), &read.context, now_ms());
         definition.is_table = table.is_some();
         resolved.store_in(&mut definition);
-        definition.notice = self.choose_plan(
-            &mut definition,
-            resolved.schemas(&read.namespace),
-            read.options.dead_letters.is_some(),
-        )?;
+        definition.notice = self.choose_plan(&mut definition, resolved.schemas(&read.namespace))?;
         definition.dead_letters = self.dead_letters(caller, read).await?;
         Ok((definition, resolved))
     }

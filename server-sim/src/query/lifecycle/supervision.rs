@@ -165,12 +165,12 @@ impl Tasks for Queries {
             return Ok(());
         }
         let (earlier, revision) = (self.report_of(id).task, definition.intent.revision);
-        if self.shortage_of(&definition).is_none() {
+        if self.shortage_of(&definition).is_none() && self.due_rebuild(&definition).is_none() {
             self.manager.start_when_due(&query, claim, earlier, revision);
-        } else if !self.stopped_views.is_loading() {
+        } else if !self.stopped_views.is_loading() && !self.rebuild_awaits_commit(&definition).await? {
             tracing::info!(query = id, "a query that lacked memory resumes");
             self.stopped_views.evict(id);
-            self.manager.start(&query, claim, earlier, revision);
+            self.restart(&query, claim, &definition).await?;
         }
         Ok(())
     }

@@ -44,12 +44,18 @@ impl Queries {
         Ok(())
     }
 
-    /// Moves the start of a use past the last commit. The log must be held, because only that commit survives earlier
-    /// trims.
-    pub(super) async fn start_after_last_commit(&self, used: &mut LogInput) -> Result<()> {
-        self.context.journals.catch_up(&[used.shard]).await?;
-        let last = self.context.last_commit(used.shard).await?;
-        used.start = (self.context.position_after(last, used.shard)?, 0);
+    /// Moves the start of each followed table past its last commit, also behind views. Their copies must then begin
+    /// without state. The logs must be held, because only that commit survives earlier trims.
+    pub(in crate::query) async fn start_from_tables(&self, inputs: &mut [Input]) -> Result<()> {
+        let mut rest = Vec::from_iter(inputs);
+        while let Some(input) = rest.pop() {
+            let Input::View(ViewCopy { log, inputs, .. }) = input else { continue };
+            rest.extend(inputs);
+            let Some(used) = log else { continue };
+            self.context.journals.catch_up(&[used.shard]).await?;
+            let last = self.context.last_commit(used.shard).await?;
+            used.start = (self.context.position_after(last, used.shard)?, 0);
+        }
         Ok(())
     }
 
@@ -74,23 +80,19 @@ impl Queries {
         if tables.is_empty() {
             return None;
         }
-        let has_copy = |view: &Definition| view.all_copies().any(is_copied_table);
         let inputs = query.inputs();
         // A view comes after the views that it reads.
         let mut views = Vec::new();
         for copy in flatten(&inputs).into_iter().rev().filter_map(Input::as_view) {
             let current = self.context.catalog.read().view(&copy.name).cloned();
             let step = format!("upgrade view {}, then ", copy.name);
-            if current.is_some_and(|view| has_copy(&view)) && !views.contains(&step) {
+            if current.is_some_and(|view| view.copies_tables()) && !views.contains(&step) {
                 views.push(step);
             }
         }
         let refresh = |state| format!("run REFRESH QUERY {} WITH (STATE = {state})", quoted_name(&query.id));
         let remedy = match (query.is_function_of_tables(), query.is_view) {
             (true, _) => refresh("REBUILD"),
-            _ if query.dead_letters.is_some() && !query.is_strict() => {
-                "create it again WITH (STRICT = TRUE)".to_owned()
-            }
             _ if query.is_feed() => "reset its sink, which exports all rows again".to_owned(),
             (_, true) => format!("{}, which discards what it has computed from streams", refresh("DISCARD")),
             (_, false) => format!(

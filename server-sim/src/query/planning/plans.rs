@@ -8,7 +8,6 @@
 use crate::cluster::features::listed;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
-use crate::query::definitions::followed::{can_copy_tables, follows_tables};
 use crate::query::definitions::inputs::Schemas;
 use crate::query::definitions::release::StoredRelease;
 use crate::query::running::manager::Queries;
@@ -26,19 +25,12 @@ impl Queries {
         &self,
         definition: &mut Definition,
         schemas: Schemas,
-        has_dead_letters: bool,
     ) -> Result<Option<String>> {
         let had_features = definition.rules().plans_with_features;
         if !definition.try_allow_features(schemas) {
             return self.check_plan(definition).map(|_| None);
         }
-        // Only a copy has each record when it fails, and counts those that the table drops. A replaced follower would
-        // lose its state with a copy.
-        let needs_records = has_dead_letters && !definition.is_strict();
-        let mut supported = self.context.engine()?.planner().features();
-        if needs_records && !follows_tables(&definition.features) && can_copy_tables(&definition.inputs()) {
-            supported.remove(feature::TABLE_LOG.0);
-        }
+        let supported = self.context.engine()?.planner().features();
         let warning = self.choose_features(definition, supported)?;
         if !had_features
             && definition.features.is_empty()

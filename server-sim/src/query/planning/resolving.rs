@@ -6,8 +6,9 @@
 use super::parsed::Parsed;
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::definition::{Definition, Source};
-use crate::query::definitions::followed::{can_copy_tables, uses};
+use crate::query::definitions::followed::uses;
 use crate::query::definitions::inputs::{
     Input, Schemas, StreamInput, context_sources, earliest_starts, flatten, stream_names,
 };
@@ -16,15 +17,17 @@ use crate::query::running::manager::Queries;
 use crate::store::FIRST_LSN;
 use crate::stream::{Stream, StreamId};
 use hstream_query::engine::{Query, SqlError};
-use hstream_query::internal::{FeatureNames, Rules, feature};
+use hstream_query::internal::{FeatureNames, Rules};
 use hstream_query::{Seed, ViewState};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum distinct streams of a query, including those behind its views.
 const MAX_STREAMS: usize = 16;
-/// Maximum copies of views in a query, including the copies within those views.
+/// Maximum distinct views of a query, including those behind its views. The limit of streams covers tables.
 const MAX_VIEWS: usize = 16;
+/// Maximum uses of tables and views. Each has its own operators, and the journal numbers those of tables in one byte.
+const MAX_USES: usize = 128;
 
 /// The streams and views of a statement.
 #[derive(Debug, Default)]
@@ -33,6 +36,8 @@ pub(crate) struct Resolved {
     pub inputs: Vec<Input>,
     /// The definitions of the views, by their index in `inputs`.
     pub views: BTreeMap<u8, Arc<Definition>>,
+    /// Whether the statement is a view that continues after failed rows, and so can take over those of its views.
+    pub inherits_failures: bool,
     stream_ids: BTreeMap<String, StreamId>,
     schemas: Schemas,
 }
@@ -86,7 +91,15 @@ impl Resolved {
                 format!("a query reads at most {MAX_STREAMS} streams, including those behind its views");
             return Err(refused(text));
         }
-        if flatten(&self.inputs).into_iter().filter_map(Input::as_view).count() > MAX_VIEWS {
+        let used = Vec::from_iter(flatten(&self.inputs).into_iter().filter_map(Input::as_view));
+        if used.len() > MAX_USES {
+            return Err(refused(format!(
+                "a query uses tables and views at most {MAX_USES} times, including the uses behind its views; write one \
+                 of the views to a table, and read that"
+            )));
+        }
+        let views = used.iter().filter(|view| !view.is_table).map(|view| &view.name);
+        if BTreeSet::from_iter(views).len() > MAX_VIEWS {
             let text = format!("a query reads at most {MAX_VIEWS} views, including those behind its views");
             return Err(refused(text));
         }
@@ -102,6 +115,17 @@ impl Queries {
         query: &Query,
         rules: Rules,
     ) -> Result<Resolved> {
+        self.resolve_planned(caller, query, rules, &Planned::new()).await
+    }
+
+    /// Like [`Queries::resolve`], with the definitions that some views and tables are about to get.
+    pub(in crate::query) async fn resolve_planned(
+        &self,
+        caller: &Principal,
+        query: &Query,
+        rules: Rules,
+        planned: &Planned,
+    ) -> Result<Resolved> {
         let mut resolved = Resolved::default();
         futures::future::try_join(self.context.streams.catch_up(), async {
             Ok(self.context.catalog.catch_up().await?)
@@ -109,6 +133,7 @@ impl Queries {
         .await?;
         for (slot, name) in (0..=u8::MAX).zip(&query.sources) {
             let schema = if let Some(view) = self.view_as_source(name) {
+                let view = planned.get(name).cloned().unwrap_or(view);
                 view.check_read(caller)?;
                 self.check_view_source(&view, rules)?;
                 resolved.inputs.push(Input::View(view.to_copy()));
@@ -127,7 +152,25 @@ impl Queries {
                 .extend(schema.filter(|_| rules.knows_columns).map(|schema| (name.clone(), schema)));
             resolved.check_limits()?;
         }
+        resolved.inherits_failures =
+            query.is_view && (!rules.strict || resolved.inputs.iter().all(Input::is_of_tables));
         Ok(resolved)
+    }
+
+    /// Resolves the sources of a stored view. Returns `None` if it names a stream, or if one of its views has changed.
+    pub(in crate::query) fn resolve_again(&self, view: &Definition) -> Option<Resolved> {
+        let mut resolved = Resolved { inherits_failures: view.inherits_failures(), ..Resolved::default() };
+        resolved.stream_ids.extend(view.sources.iter().map(|one| (one.name.clone(), one.stream)));
+        for (slot, mut input) in (0..=u8::MAX).zip(view.inputs()) {
+            let original = self.context.original_of(input.as_view()?)?;
+            if !original.is_table {
+                let (current, engine) = (Input::View(original.to_copy()), self.context.engine.as_deref()?);
+                input = current.is_same(&input, engine).then_some(current)?;
+            }
+            resolved.inputs.push(input);
+            resolved.views.insert(slot, original);
+        }
+        Some(resolved)
     }
 
     /// Returns the view or the table that a name means in a continuous query, according to this node's catalogs.
@@ -213,9 +256,6 @@ impl Queries {
         let mut context = context.clone();
         if is_continuous {
             context.features = self.common_features(&context.features);
-        }
-        if words.has("DEAD_LETTER_STREAM") && !context.is_strict && can_copy_tables(&resolved.inputs) {
-            context.features.remove(feature::TABLE_LOG.0);
         }
         let followed = if is_continuous { context.features.clone() } else { FeatureNames::new() };
         context.sources =

@@ -10,6 +10,7 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::{Definition, start_positions};
 use crate::query::definitions::followed::follows_tables;
 use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
+use crate::query::definitions::recomputed::views_in;
 use crate::query::definitions::statement::{invalid_sql, refused};
 use crate::query::running::context::QueryContext;
 use crate::query::running::manager::Queries;
@@ -35,7 +36,7 @@ const MAX_LISTED_QUERIES: usize = 5;
 
 impl Queries {
     /// Reads the state of each view, and moves its starts to the matching positions. A followed table starts at its
-    /// last commit.
+    /// last commit. A view without a state in the result is computed from its tables.
     ///
     /// The caller must then use [`QueryContext::confirm_copies`], because a view may be replaced meanwhile.
     pub(in crate::query) async fn load_views(
@@ -45,11 +46,27 @@ impl Queries {
         let (mut states, deadline) = (BTreeMap::new(), Instant::now() + CATCH_UP_TIMEOUT);
         for (slot, view) in &resolved.views {
             let Some(input) = resolved.inputs.get_mut(usize::from(*slot)) else { continue };
-            if let Input::View(ViewCopy { log: Some(log), .. }) = input {
-                self.start_after_last_commit(log).await?;
-                continue;
+            let is_followed = matches!(input, Input::View(ViewCopy { log: Some(_), .. }));
+            let mut state = None;
+            if !is_followed && self.due_rebuild(view).is_none_or(|rebuild| !rebuild.is_from_tables) {
+                state =
+                    Some(self.load_view(view, deadline).await.map_err(|failure| not_copied(view, failure))?);
             }
-            let state = self.load_view(view, deadline).await.map_err(|failure| not_copied(view, failure))?;
+            // A copy has other stages and fewer columns than its view, so it must find the failed rows itself.
+            state.take_if(|state| {
+                resolved.inherits_failures
+                    && self.context.is_recomputable(view)
+                    && self
+                        .context
+                        .traits_of(view)
+                        .failures_prefix
+                        .as_ref()
+                        .is_some_and(|key| state.has_entries(key))
+            });
+            let Some(state) = state else {
+                self.start_from_tables(std::slice::from_mut(input)).await?;
+                continue;
+            };
             input.advance(state.positions());
             states.insert(*slot, state);
         }
@@ -95,9 +112,17 @@ impl Queries {
         if kind == "table" && follows_tables(features) {
             return format!("\nFollows the table {name} with {columns}, without a copy.");
         }
+        let behind = view.as_ref().map(|view| views_in(&view.inputs())).unwrap_or_default();
+        let behind = match behind.is_empty() {
+            true => String::new(),
+            false => format!(
+                " That includes its copies of {}, which the query also recomputes.",
+                behind.join(", ")
+            ),
+        };
         let size = view.map(|view| self.report_of(&view.id).held_bytes.div_ceil(1 << 10));
         let size = size.map(|size| format!(" The {kind} holds {size} KiB now.")).unwrap_or_default();
-        format!("\nCopies the {kind} {name} with {columns}.{size}")
+        format!("\nCopies the {kind} {name} with {columns}.{size}{behind}")
     }
 
     /// Refuses to drop a view that a stored query reads. A terminated query has released its views.

@@ -7,7 +7,7 @@ use crate::query::definitions::captured::MISFIT_REMEDY;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 pub(crate) use crate::query::definitions::report::BACKLOG;
-use crate::query::definitions::report::{self, GONE, Report};
+use crate::query::definitions::report::{self, Dropped, GONE, Report};
 use crate::query::running::manager::Queries;
 use crate::stream::holds::RemovedUnread;
 use hstream_query::QueryStats;
@@ -16,6 +16,7 @@ use hstream_query::internal::Notice;
 use hstream_query::internal::quoted_name;
 use hstream_query::internal::{Effect, Warning};
 use hstreamdb_proto::api::TaskStatusPb;
+use std::collections::BTreeMap;
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
@@ -193,8 +194,30 @@ impl Queries {
             .into_iter()
             .chain(self.table_warnings(view, &read.notices))
             .chain(copies)
+            .chain(self.inherited_warnings(view, &read.dropped))
             .chain(own)
             .collect()
+    }
+
+    /// Repeats the warnings of the views behind a view, unless its `own` failures cover them.
+    fn inherited_warnings(&self, view: &Definition, own: &BTreeMap<String, Dropped>) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        for (lower, report) in self.troubled_views(view) {
+            let subject = lower.reader_id().to_string();
+            for (reason, lost) in &report.dropped {
+                if own.get(reason).is_none_or(|own| own.rows < lost.rows) {
+                    warnings
+                        .push(dropped_rows(&subject, reason, lost.rows, &lost.why).about(&lower.result.name));
+                }
+            }
+            warnings.extend(
+                report
+                    .warnings
+                    .iter()
+                    .map(|one| Warning::new(&one.reason, format!("{subject}: {}", one.message))),
+            );
+        }
+        warnings
     }
 
     /// Builds the warnings about the tables that a query follows. The right to its rows includes the right to theirs.

@@ -34,6 +34,8 @@ use tokio::time::timeout;
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(5);
 /// Maximum time that a deletion spends writing the results still in the journal.
 pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum wait of a status for the last commit of a table.
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Shown in place of the details of a dropped row.
 const HIDDEN_REASON: &str = "the details require the right to read the query's sources";
 
@@ -239,10 +241,11 @@ impl Queries {
         self.add_source_states(&definition, &mut report.notices).await;
         report.warnings.extend(self.capture_warnings(&definition, &report.notices));
         let journals = &self.context.journals;
-        let measures = self
-            .processed(&definition, &report)
-            .into_iter()
-            .map(|(shard, after)| journals.measure(shard, after));
+        let tables = self.context.tables_of(&definition);
+        let of_tables = tables.iter().map(|(log, table)| self.applied_by(table, *log));
+        let of_tables = join_all(Vec::from_iter(of_tables)).await.concat();
+        let processed = Vec::from_iter(read_up_to(&definition, &report).chain(of_tables));
+        let measures = processed.into_iter().map(|(shard, after)| journals.measure(shard, after));
         let (lags, journal_bytes, change_log_bytes) = tokio::join!(
             join_all(measures),
             self.stored_bytes(self.context.journal_of(&definition).ok()),
@@ -269,6 +272,18 @@ impl Queries {
             change_log_bytes,
             definition,
         }
+    }
+
+    /// Like [`read_up_to`] for a followed table. The report of another node is seconds old, but the log is current.
+    async fn applied_by(&self, table: &Definition, log: ShardId) -> Vec<(ShardId, Lsn)> {
+        let mut report = self.report_of(&table.id);
+        if !self.context.ownership.is_here(Kind::Query, &table.id)
+            && self.lag(table, &report).records > 0
+            && let Ok(Ok(Some(last))) = timeout(COMMIT_TIMEOUT, self.context.last_commit(log)).await
+        {
+            report.positions.extend(last.header.inputs.iter().map(|input| (input.shard, input.next)));
+        }
+        read_up_to(table, &report).collect()
     }
 
     /// Returns the size of a hidden shard, or 0 if it cannot be measured.

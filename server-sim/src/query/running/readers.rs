@@ -53,6 +53,9 @@ impl ReaderCatalog for Queries {
                 catalog.pending_holds().get(&reader.name).into_iter().flat_map(|hold| &hold.positions);
             return Ok(pending.map(|(shard, next)| (*shard, (*next, 0))).collect());
         };
+        if let Some(ends) = self.context.released_logs(&query) {
+            return Ok(ends);
+        }
         let Ok(journal) = self.context.journal_of(&query) else { return Ok(Positions::new()) };
         match self.manager.known(&query.id).and_then(|handle| handle.journalled(journal)) {
             Some(positions) => Ok(positions),

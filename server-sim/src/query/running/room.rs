@@ -71,7 +71,8 @@ impl Queries {
             let state = (query.is_table, self.report_of(&query.id).demand());
             let has_room = self.shortage_of(query).is_none_or(|shortage| {
                 let fits = self.can_resume(usage, query, shortage, &starting);
-                shortage.is_due(now_ms()) && (fits || (shortage.had_lower_limit() && starting.is_empty()))
+                let may_fit = shortage.had_lower_limit() || self.has_smaller_sources(query);
+                shortage.is_due(now_ms()) && (fits || (may_fit && starting.is_empty()))
             });
             let starts = has_room && has_turn(state, &starting, usage.free_bytes() as u64);
             if starts && self.context.ownership.is_here(Kind::Query, &query.id) {

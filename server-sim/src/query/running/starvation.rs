@@ -92,6 +92,7 @@ pub(super) async fn shortage(
     let (cost, room) = (usage.cost(query.is_table, bytes), usage.room_to_resume(query.is_table, bytes));
     let buffers = if is_restored { 0 } else { stats.unpack_bytes().min(room) };
     let mut shortage = Shortage::new(cost.max(buffers) as u64, room as u64, origin.shortage, now_ms());
+    shortage.rebuild = context.plan_rebuild(query, origin.shortage.and_then(|earlier| earlier.rebuild));
     let can_return = origin.previous_room(context).is_some_and(|free| free >= shortage.needed_bytes);
     let is_disturbed = origin.is_disturbed(is_restored);
     if is_disturbed && !can_return {

@@ -3,6 +3,7 @@
 mod full_tables;
 mod many_readers;
 mod moves;
+mod rebuilds;
 mod state_size;
 
 use futures::future::join_all;

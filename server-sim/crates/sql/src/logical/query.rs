@@ -21,8 +21,8 @@ pub(crate) fn has_call(expression: &Expression) -> bool {
     expression.columns().iter().any(|column| *column >= FIRST_CALL)
 }
 
-pub(crate) const VIEW_NEEDS_GROUPS: &str =
-    "a view needs a GROUP BY or a Top-N; CREATE STREAM … AS keeps every row";
+pub(crate) const VIEW_NEEDS_GROUPS: &str = "a view needs a GROUP BY or a Top-N; CREATE STREAM … AS keeps every row, and so does a view over tables that \
+     all have a primary key";
 
 /// A bound query.
 #[derive(Debug)]

@@ -4,6 +4,7 @@
 
 use super::edge::{Edge, WindowField, selected_windows};
 use super::following::Following;
+use super::stack::Stack;
 use super::view_uses::ViewUses;
 use crate::binding::MAX_SOURCES;
 use crate::expressions::Expression;
@@ -58,8 +59,7 @@ pub(super) struct Graph {
     pub(super) own_features: FeatureNames,
     /// The warnings for `CREATE`.
     pub(super) warnings: Vec<String>,
-    /// The state prefix for the current failures of a view that follows a table.
-    pub(super) failed_prefix: Option<Vec<u8>>,
+    pub(super) stack: Stack,
 }
 
 /// Plans one query, or one copied view, into a graph.

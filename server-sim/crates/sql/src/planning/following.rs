@@ -30,7 +30,18 @@ fn reads_log(context: &Context) -> bool {
     })
 }
 
-fn has_ttl(block: &Block) -> bool {
+/// Whether a block reads the append time or the id of its rows.
+pub(super) fn reads_origin(block: &Block) -> bool {
+    block
+        .owners
+        .iter()
+        .flatten()
+        .map(|(_, column)| column)
+        .chain(&block.select.columns)
+        .any(Column::is_origin)
+}
+
+pub(super) fn has_ttl(block: &Block) -> bool {
     block.options.ttl.is_some()
         || block.select.grouping.as_ref().is_some_and(|grouping| grouping.ttl.is_some())
 }
@@ -39,8 +50,7 @@ fn has_ttl(block: &Block) -> bool {
 fn notices_repeats(block: &mut Block) -> bool {
     let has_volatile = Cell::new(false);
     block.rewrite(|expression| has_volatile.set(has_volatile.get() || is_volatile(expression)));
-    let mut columns = block.owners.iter().flatten().map(|(_, column)| column).chain(&block.select.columns);
-    has_volatile.get() || has_ttl(block) || columns.any(Column::is_origin)
+    has_volatile.get() || has_ttl(block) || reads_origin(block)
 }
 
 impl Following {

@@ -80,6 +80,8 @@ pub(super) fn plan(
     let is_optimised = is_finite || blocks.features.first().is_some();
     let read_columns = read_columns(&mut blocks);
     let following = Following::of(&mut blocks, context, role);
+    graph.stack.note_blocks(&blocks, role == Role::ViewCopy);
+    let is_grouped = blocks.root.select.grouping.is_some();
     upkeep::prepare(&mut blocks, context, role);
     let Blocks { subqueries, root, change_column, change_key, features, table, .. } = blocks;
     let has_keys = subqueries
@@ -112,8 +114,10 @@ pub(super) fn plan(
         builder.graph.own_features = builder.features.names_to_store();
     }
     builder.graph.schedule.has_changing_results = edge.is_updating || role == Role::View;
-    if role == Role::View && following.is_some() {
-        builder.graph.failed_prefix = Some(builder.take_slot()?);
+    match role {
+        Role::View => builder.track_failures()?,
+        Role::ViewCopy if is_grouped => builder.graph.stack.copied_groups.push(edge.stage),
+        _ => {}
     }
     let edge = if role == Role::Results { builder.whole_commits(edge)? } else { edge };
     match change_column {
@@ -307,9 +311,14 @@ impl Builder<'_> {
             (Some(Source::View { query, context }), Mode::Continuous) => {
                 let (blocks, prefix) =
                     (binding::blocks(query, context, Purpose::View)?, self.prefix_of(index)?);
-                self.narrow_copy(index, blocks, |builder, blocks| {
+                let first = self.graph.stages.len();
+                let edge = self.narrow_copy(index, blocks, |builder, blocks| {
                     plan(builder.graph, blocks, context, Role::ViewCopy, prefix)
-                })?
+                })?;
+                if !self.is_copy() {
+                    self.graph.stack.copies.push((index, first..self.graph.stages.len()));
+                }
+                edge
             }
             _ => return Err(refused(format!("this kind of query cannot read {}", self.names[index]))),
         };

@@ -27,6 +27,7 @@ pub(super) enum Warning<'a> {
     JoinCondition(&'a str),
     FixedValue,
     CopiedValue,
+    RecomputedValue,
     Lookup { stream: &'a str, table: &'a str },
     SubqueryLookup { stream: &'a str },
     LateJoinRows(&'a str),
@@ -75,15 +76,21 @@ impl fmt::Display for Warning<'_> {
                 "a view that this query reads has NOW() or a random value in HAVING or in its columns, and its copy \
                  computes that only when a group changes: move that expression to the SELECT that reads the result"
             ),
+            Warning::RecomputedValue => write!(
+                f,
+                "a view that this view reads computes NOW() or a random value once for each row, and its copy computes \
+                 other values: store them in a table, or compute them when you read the view"
+            ),
             Warning::Lookup { stream, table } => write!(
                 f,
                 "each record of {stream} is joined once, with the rows that {table} has at that time, so later changes \
-                 of {table} do not reach its results: group {stream} in a subquery before the join, or make it a table"
+                 of {table} do not reach its results: group {stream} in a subquery before the join, or make it a table \
+                 with a primary key"
             ),
             Warning::SubqueryLookup { stream } => write!(
                 f,
                 "each record of {stream} is tested once, against the result that the subquery has at that time: \
-                 group {stream} in a subquery before the test, or make it a table"
+                 group {stream} in a subquery before the test, or make it a table with a primary key"
             ),
             Warning::LateJoinRows(text) => write!(
                 f,
@@ -131,6 +138,25 @@ impl fmt::Display for Warning<'_> {
 
 impl Builder<'_> {
     pub(super) fn warn(&mut self, upkeep: Upkeep, warning: Warning<'_>) {
+        match warning {
+            Warning::FixedValue
+            | Warning::FixedCondition(_)
+            | Warning::PinnedCondition(_)
+            | Warning::FirstPlanCondition(_)
+            | Warning::JoinCondition(_) => {
+                let is_copy = self.is_copy();
+                self.graph.stack.note_history(is_copy);
+                self.graph.stack.copies_fixed_values |= is_copy;
+            }
+            Warning::Lookup { .. }
+            | Warning::SubqueryLookup { .. }
+            | Warning::LateJoinRows(_)
+            | Warning::UnmatchedRows(_)
+            | Warning::EventTimeOrder(_)
+            | Warning::FollowingRows(_)
+            | Warning::LaterTies(_) => self.graph.stack.traits.needs_tables = true,
+            _ => {}
+        }
         if upkeep.warns {
             self.add_warning(warning);
         }
@@ -147,6 +173,9 @@ impl Builder<'_> {
     /// groups.
     pub(super) fn check_values(&mut self, block: &mut Block, is_read_late: bool) {
         let upkeep = block.select.view.upkeep;
+        if self.graph.stack.copies_fixed_values {
+            self.warn(upkeep, Warning::RecomputedValue);
+        }
         let conditions = (block.select.filter.take(), block.qualify.take());
         let in_rows = block.row_expressions().into_iter().any(|expression| is_volatile(expression));
         (block.select.filter, block.qualify) = conditions;

@@ -228,6 +228,10 @@ impl LogStore for SegmentLog {
         Space::recent(&self.shared).room(priority)
     }
 
+    fn accepted_tail(&self, shard: ShardId) -> Result<Lsn> {
+        Ok(self.shard(shard)?.accepted_tail())
+    }
+
     fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
         Ok(self.shard(shard)?.keyless_through(after))
     }

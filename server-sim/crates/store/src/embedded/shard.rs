@@ -228,6 +228,11 @@ impl Shard {
         Ok(Accepted::Write(reply))
     }
 
+    /// Returns the tail, including the pending batches.
+    pub fn accepted_tail(&self) -> Lsn {
+        self.state().accepted_lsn
+    }
+
     /// Returns an LSN up to which no batch after `after` has idempotency keys.
     pub fn keyless_through(&self, after: Lsn) -> Lsn {
         let state = self.state();

@@ -151,6 +151,10 @@ impl LogStore for LinkedLog {
         self.log.room(shard, priority)
     }
 
+    fn accepted_tail(&self, shard: ShardId) -> Result<Lsn> {
+        self.gate.through_now("asking for the accepted tail", || self.log.accepted_tail(shard))
+    }
+
     fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
         self.gate.through_now("asking for idempotency keys", || self.log.keyless_through(shard, after))
     }

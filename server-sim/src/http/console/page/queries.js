@@ -118,6 +118,11 @@ export function actions(query) {
   ]
 }
 
+/** @param {QueryDetail['recomputes'][number]} copy */
+function recomputed({ view, includes, held_bytes: size }) {
+  return [view, ...includes].join(', ') + (size === null ? '' : ` (${bytes(size)})`)
+}
+
 /**
  * @param {Element} container
  * @param {QueryDetail} seen
@@ -135,6 +140,7 @@ function detail(container, seen, flow) {
       ['Read', counted(seen.read, 'record')],
       ['Written', counted(seen.written, 'result')],
       ['State size', bytes(seen.held_bytes)],
+      ['Recomputed views', seen.recomputes.map(recomputed).join('; ') || 'None'],
       ...ownership(seen),
     ]),
     slot(flow),
