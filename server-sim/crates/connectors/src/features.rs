@@ -8,11 +8,15 @@ use hstream_cluster::features::FeatureNames;
 pub const SOURCE_PURPOSES: &str = "the source settings purpose, on_blocking and on_schema_change = follow";
 
 pub(super) fn needed(definition: &Definition) -> FeatureNames {
+    if definition.kind == ConnectorKind::Sink {
+        // A mirror has those of its source.
+        return definition.features.clone();
+    }
     let own = &definition.config.own;
     let reaction = own.get("on_schema_change").and_then(|value| value.as_str()).unwrap_or_default();
     let has_setting = own.contains_key("purpose")
         || own.contains_key("on_blocking")
         || reaction.trim().eq_ignore_ascii_case("follow");
-    let is_needed = has_setting && definition.kind == ConnectorKind::Source && definition.is_included();
+    let is_needed = has_setting && definition.is_included();
     FeatureNames::from_iter(is_needed.then(|| SOURCE_PURPOSES.to_owned()))
 }

@@ -19,6 +19,8 @@ impl ConnectorContext {
             .ok_or_else(|| refused(format!("there is no source connector {name:?}; create it first")))?;
         let settings = source.settings().map_err(refused)?;
         sink.mirrored = Some(MirroredSource { prefix: settings.prefix, stream: settings.stream });
+        // A node that cannot run the source would not follow its migrations either.
+        sink.features.extend(source.features.iter().cloned());
         sink.check_rights(caller)?;
         if !source.extension.confirmations || (source.is_included() && source.type_name() == "generator") {
             return Err(refused(format!(

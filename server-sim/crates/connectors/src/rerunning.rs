@@ -105,7 +105,7 @@ impl Connectors {
         let current = self.context.with_current_view(sink).await?;
         let changed = connector.change(&claim, |definition| {
             (definition.view_key, definition.view_columns) = (current.view_key, current.view_columns);
-            definition.mirrored = current.mirrored;
+            (definition.mirrored, definition.features) = (current.mirrored, current.features);
             // With a new revision, the connector runs again even if this node fails.
             definition.intent.want(definition.intent.wanted);
             Ok(())
