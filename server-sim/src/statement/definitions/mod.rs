@@ -11,6 +11,7 @@ use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::{Definition, Parsed, Queries};
 use hstream_query::engine::{Command, Kind, Query, Statement};
+use hstream_query::internal::Warning;
 use hstream_query::internal::{CatalogCommand, SchemaKind, ServerOptions, StatePolicy, quoted_name};
 use hstreamdb_proto::sql_error::SqlState;
 use refusal::refusal;
@@ -105,6 +106,13 @@ pub(crate) fn is_keyless_table(node: &Access, name: &str) -> bool {
             && streams.retention_bytes(&stream) == 0
             && streams.schema(&stream).is_some_and(|schema| schema.kind == SchemaKind::Stream)
     })
+}
+
+/// Returns a warning for each view in a `SELECT` that such a table makes inexact.
+pub(crate) fn missing_keys(node: &Access, select: &Command) -> Vec<Warning> {
+    let Ok(queries) = queries(node) else { return Vec::new() };
+    let views = queries.views_of(select).into_iter().flatten();
+    views.filter_map(|view| queries.missing_keys(&view, |name| is_keyless_table(node, name))).collect()
 }
 
 fn check_replacement(queries: &Queries, name: &str, query: &Query, options: ServerOptions) -> Result<()> {

@@ -470,6 +470,7 @@ export type Query = {
 export type QueryDetail = {
   sql: string
   sources: Array<string>
+  recomputes: Array<Recomputed>
   created_ms: number
   read: number
   written: number
@@ -548,6 +549,21 @@ export type QueueList = {
    * Whether the caller's token may hide further rows.
    */
   is_restricted: boolean
+}
+
+/**
+ * The copy of a view that a statement names.
+ */
+export type Recomputed = {
+  view: string
+  /**
+   * The copies within this one.
+   */
+  includes: Array<string>
+  /**
+   * The memory of all these. It is `None` until the owner reports it, which release 0.8 does not.
+   */
+  held_bytes: number | null
 }
 
 /**
