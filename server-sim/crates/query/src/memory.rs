@@ -171,7 +171,7 @@ impl MemoryUsage {
 
 /// Returns the room that is kept for the growth of states with these sizes.
 fn growth_bytes(limit: MemoryLimit, queries: usize, tables: usize) -> usize {
-    // An rlimit counts a doubled hash table at once. Otherwise only rehashing needs both copies, of one query at a time.
+    // An rlimit counts a doubled hash table at once. Otherwise only rehashing needs both copies, of one query.
     tables / TABLE_GROWTH_SHARE
         + if limit.counts_mappings { queries } else { (queries / 2).min(StateLimit::stored_bytes()) }
 }
