@@ -6,10 +6,12 @@ use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::connector;
 use crate::operations::query::queries;
+use crate::query::DryRun;
 use crate::routing::call::Call;
 use crate::task::DesiredState;
 use hstream_query::internal::StatePolicy;
 use hstreamdb_proto::extension::{RESET_CONNECTOR_STREAM, ResetConnectorStreamRequest};
+use std::sync::Arc;
 
 /// A sink that exports a view or a table.
 pub(super) struct ViewSink {
@@ -18,6 +20,8 @@ pub(super) struct ViewSink {
     pub feed: String,
     pub keeps_position: bool,
     pub key: Vec<String>,
+    view: String,
+    definition: Arc<hstream_connectors::Definition>,
 }
 
 impl ViewSink {
@@ -38,6 +42,8 @@ impl ViewSink {
                 feed,
                 keeps_position: settings.keep_position,
                 key: settings.primary_key.clone(),
+                view: settings.view.clone().unwrap_or_default(),
+                definition: definition.clone(),
             });
         }
         Ok(sinks)
@@ -53,16 +59,42 @@ impl ViewSink {
             Err(error) if error.class() == Some(Class::QueryNotFound) => false,
             Err(error) => return Err(error),
         };
-        let obstacle = match state {
-            _ if is_stopped => "its query is stopped",
-            _ if self.key.is_empty() => "it has no key, and would append all rows again",
-            Some(StatePolicy::Keep) => "the statement has STATE = KEEP",
-            _ => return self.reset(node).await.map(|()| None),
+        let Some(obstacle) = self.obstacle(is_stopped, state) else {
+            return self.reset(node).await.map(|()| None).map_err(in_words);
         };
         Ok(Some(format!(
             "connector {} exports the previous definition until you reset it, because {obstacle}",
             self.name
         )))
+    }
+
+    /// Fails if [`ViewSink::refresh`] would refuse the planned key of the view.
+    pub(super) async fn check(
+        &self,
+        node: &Access,
+        dry_run: &DryRun<'_>,
+        state: Option<StatePolicy>,
+    ) -> Result<()> {
+        let feed = match queries(node)?.named(&self.feed).await {
+            Err(error) if error.class() == Some(Class::QueryNotFound) => return Ok(()),
+            found => found?,
+        };
+        let is_stopped = feed.intent.wanted != DesiredState::Running;
+        if !dry_run.outdates(&feed) || self.obstacle(is_stopped, state).is_some() {
+            return Ok(());
+        }
+        let key = dry_run.feed_key(&self.view).await?;
+        self.definition.check_new_view_key(key).map_err(in_words)
+    }
+
+    /// Returns the reason why an outdated sink is not reset.
+    fn obstacle(&self, is_stopped: bool, state: Option<StatePolicy>) -> Option<&'static str> {
+        match state {
+            _ if is_stopped => Some("its query is stopped"),
+            _ if self.key.is_empty() => Some("it has no key, and would append all rows again"),
+            Some(StatePolicy::Keep) => Some("the statement has STATE = KEEP"),
+            _ => None,
+        }
     }
 
     async fn reset(&self, node: &Access) -> Result<()> {
@@ -77,4 +109,14 @@ impl ViewSink {
         entry.finish(&call, &outcome);
         outcome
     }
+}
+
+/// Replaces the JSON object of a failed check with its message.
+fn in_words(error: ServerError) -> ServerError {
+    if let ServerError::Classified { class: Class::ConnectorCheckFailed, extra } = &error
+        && let Some(message) = extra.get("message").and_then(serde_json::Value::as_str)
+    {
+        return ServerError::new(Class::ConnectorCheckFailed, message);
+    }
+    error
 }

@@ -280,3 +280,24 @@ mod system {
         until([["U2", "6"], ["U8", "3"]]).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_online_cascade_checks_the_key_of_a_sink_first() {
+    let node = IoNode::start().await;
+    node.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT);").await;
+    node.sql("CREATE VIEW w AS SELECT id, v FROM t;").await;
+    sink(&node, "implied", json!({"view": "w"})).await.unwrap();
+    sink(&node, "named", json!({"view": "w", "primary_key": "id"})).await.unwrap();
+    let client = node.library().await;
+    for (columns, is_online, says) in [
+        ("v", true, "nothing was changed, because connector implied cannot"),
+        ("id AS k", true, "nothing was changed, because connector named cannot"),
+        ("v", false, "once this is corrected: view w does not select a key"),
+    ] {
+        let options = format!("CASCADE = TRUE, ONLINE = {is_online}");
+        let sql = format!("CREATE OR REPLACE VIEW w AS SELECT {columns} FROM t WITH ({options});");
+        let refused = client.execute_query(&sql).await.unwrap_err().to_string();
+        assert!(refused.contains(says), "{refused}");
+        assert_eq!(client.execute_query("SELECT id FROM w;").await.is_ok(), is_online);
+    }
+}

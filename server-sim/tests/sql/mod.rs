@@ -8,6 +8,7 @@ mod common_snapshot;
 mod dead_letter_streams;
 mod declarations;
 mod dialects;
+mod fed_tables;
 mod field_warnings;
 mod followers;
 mod holds;

@@ -65,6 +65,17 @@ impl Definition {
         if self.own_key().is_none() && key.iter().all(is_typed) { Vec::new() } else { key }
     }
 
+    /// Checks that a reset would accept this key of the sink's view.
+    ///
+    /// # Errors
+    /// [`Class::ConnectorCheckFailed`].
+    #[doc(hidden)]
+    pub fn check_new_view_key(&self, key: Option<Vec<String>>) -> Result<()> {
+        let mut planned = self.clone();
+        planned.view_key = key;
+        planned.check_view_key()
+    }
+
     fn check_view_key(&self) -> Result<()> {
         let Some(view) = self.view() else { return Ok(()) };
         let Some(key) = &self.view_key else {

@@ -63,6 +63,8 @@ pub struct Catalog {
     table_shards: OnceLock<BTreeSet<ShardId>>,
     /// The queries of each view and table, in name order. It is computed like `table_shards`.
     views: OnceLock<BTreeMap<String, Vec<Arc<Definition>>>>,
+    /// The queries that write their results to each stream. It is computed like `table_shards`.
+    writers: OnceLock<BTreeMap<StreamId, Vec<Arc<Definition>>>>,
     /// The queries whose report says that their table is full.
     full_tables: BTreeSet<String>,
     /// The links of captured streams, by the stream and the commit log.
@@ -126,6 +128,7 @@ impl Mirror for Catalog {
         } else if let Some(id) = key.strip_prefix(DEFINITIONS) {
             self.table_shards.take();
             self.views.take();
+            self.writers.take();
             let decoded = value.map(|found| Definition::decode(key, &found.value));
             if let Err(error) = self.entries.set_definition(id, decoded) {
                 tracing::error!(query = id, %error, "a query cannot be run here");
@@ -189,6 +192,24 @@ impl Catalog {
             by_name
         });
         by_name.get(name).into_iter().flatten()
+    }
+
+    /// Returns the queries whose results a table applies, except terminated ones.
+    pub(in crate::query) fn writers_of(&self, table: &Definition) -> &[Arc<Definition>] {
+        let by_stream = self.writers.get_or_init(|| {
+            let mut by_stream: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for query in self.definitions().filter(|one| !one.is_view && !one.terminated && !one.is_deleted())
+            {
+                by_stream.entry(query.result.stream).or_default().push(query.clone());
+            }
+            by_stream
+        });
+        table
+            .sources
+            .first()
+            .and_then(|source| by_stream.get(&source.stream))
+            .map(Vec::as_slice)
+            .unwrap_or_default()
     }
 
     /// Returns the last report that the query's owner wrote.

@@ -36,6 +36,7 @@ impl Queries {
         warnings.extend(self.view_instead_of_copy(query));
         warnings.extend(self.filling_warning(query));
         warnings.extend(self.ignored_deletions(query));
+        warnings.extend(self.changing_key(query));
         warnings.extend(self.source_warnings(query).await.unwrap_or_default());
         warnings.extend(self.sampled_warnings(query).await);
         warnings

@@ -16,6 +16,8 @@ pub(crate) struct DryRun<'a> {
     queries: &'a Queries,
     caller: &'a Principal,
     planned: Planned,
+    /// The tables that cannot take the new results of a query, each with a cause.
+    pub misfit_tables: Vec<(Arc<Definition>, String)>,
 }
 
 impl<'a> DryRun<'a> {
@@ -26,7 +28,7 @@ impl<'a> DryRun<'a> {
         view: &Definition,
         (command, parsed): (&Command, &Parsed),
     ) -> Result<DryRun<'a>> {
-        let mut run = DryRun { queries, caller, planned: Planned::new() };
+        let mut run = DryRun { queries, caller, planned: Planned::new(), misfit_tables: Vec::new() };
         match command {
             Command::AlterTable { statement, .. } => {
                 let mut after = view.clone();
@@ -51,6 +53,14 @@ impl<'a> DryRun<'a> {
         self.queries.is_outdated_by(reader, &self.planned)
     }
 
+    /// Like [`Queries::feed_key`], for the definition that a view would have.
+    pub async fn feed_key(&self, view: &str) -> Result<Option<Vec<String>>> {
+        match self.planned.get(view) {
+            Some(planned) => self.queries.key_in_feed(planned),
+            None => self.queries.feed_key(self.caller, view).await,
+        }
+    }
+
     /// Plans the refresh of a query. It must follow those of the views that it reads.
     pub async fn refresh(&mut self, query: &Definition, state: Option<StatePolicy>) -> Result<()> {
         let statement = self.queries.as_new(self.caller, query, state, &self.planned)?;
@@ -69,6 +79,7 @@ impl<'a> DryRun<'a> {
             self.queries.bind_replacement(self.caller, before, statement, &self.planned).await?;
         self.queries.plan_replacement(before, &mut after, statement).await?;
         self.queries.check_cycle(&after)?;
+        self.misfit_tables.extend(self.queries.misfit_tables(before, &after));
         self.enter(after);
         Ok(())
     }

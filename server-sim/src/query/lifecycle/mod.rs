@@ -6,6 +6,7 @@ pub(super) mod continuation;
 pub(super) mod creating;
 pub(super) mod dependents;
 pub(super) mod dry_run;
+mod fed_tables;
 mod full_tables;
 mod handover;
 pub(super) mod hold_option;

@@ -63,7 +63,9 @@ impl Queries {
         let replaced = self.replace(caller, statement, &query, claim).await;
         self.end_pending_hold(id).await;
         replaced?;
-        Ok(Vec::from_iter(self.manager.find(id).await?.notice.clone()))
+        let after = self.manager.find(id).await?;
+        let lost_key = self.changing_key(&after).filter(|_| self.changing_key(&before).is_none());
+        Ok(after.notice.clone().into_iter().chain(lost_key).collect())
     }
 
     /// Parses the statement of a query with the current columns of its sources.

@@ -109,7 +109,11 @@ impl Queries {
         self.start_streams(&mut resolved, statement.options.from_earliest, &kept).await?;
         resolved.store_in(&mut after);
         self.context.catalog.catch_up().await?;
-        let notices = notice.into_iter().chain(plan_notice).chain(self.outdated_readers(caller, &after));
+        let notices = notice
+            .into_iter()
+            .chain(plan_notice)
+            .chain(self.misfit_warnings(caller, &before, &after))
+            .chain(self.outdated_readers(caller, &after));
         after.notice = notices.reduce(|first, second| format!("{first}; {second}"));
         // Once the run has ended, the journal has its final position. If a later step fails, the supervisor restarts
         // the query.

@@ -38,7 +38,6 @@ impl Queries {
     /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; [`Class::InvalidQuerySql`] if a stream hides the view;
     /// store errors.
     pub async fn feed_key(&self, caller: &Principal, view: &str) -> Result<Option<Vec<String>>> {
-        let engine = &**self.context.engine()?;
         self.context.catalog.catch_up().await?;
         let definition = self.view(view).await?;
         definition.check_read(caller)?;
@@ -47,6 +46,11 @@ impl Queries {
                 "a stream is also named {view}, so no query can read the view; rename the view"
             )));
         }
+        self.key_in_feed(&definition)
+    }
+
+    pub(super) fn key_in_feed(&self, definition: &Definition) -> Result<Option<Vec<String>>> {
+        let engine = &**self.context.engine()?;
         let key = definition
             .parse(engine)
             .and_then(|(query, _)| engine.key_columns(&query, &definition.plan_context(engine)?))

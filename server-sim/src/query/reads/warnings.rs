@@ -224,7 +224,11 @@ impl Queries {
     pub(in crate::query) fn table_warnings(&self, query: &Definition, notices: &[Notice]) -> Vec<Warning> {
         let stopped = self.stopped_tables(query).into_iter().chain(self.capture_warnings(query, notices));
         let mut warnings = Vec::from_iter(stopped);
+        if query.is_table {
+            warnings.extend(self.failing_writer(query));
+        }
         for table in self.context.tables_of(query).into_values() {
+            warnings.extend(self.failing_writer(&table));
             let (subject, report) = (table.reader_id().to_string(), self.report_of(&table.id));
             // Removed records have a warning of their own.
             let dropped = report.dropped.iter().filter(|(reason, _)| *reason != GONE);

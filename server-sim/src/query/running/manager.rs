@@ -234,6 +234,7 @@ impl Queries {
             report.warnings.extend(self.context.about_copies(&definition));
         } else if !definition.is_feed() && !definition.is_push() && !definition.terminated {
             report.warnings.extend(self.context.outdated_copies(&definition));
+            report.warnings.extend(self.failing_view(&definition));
         }
         report
             .warnings

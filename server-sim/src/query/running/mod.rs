@@ -2,6 +2,7 @@
 
 pub(super) mod captured_tables;
 pub(super) mod context;
+mod failed_inputs;
 pub(super) mod followed_tables;
 pub(super) mod handle;
 pub(super) mod held_streams;

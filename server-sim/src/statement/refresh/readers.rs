@@ -61,13 +61,15 @@ impl Readers {
         };
         view.check_change(caller)?;
         let mut readers = scope.readers(node, &view).await?;
+        let mut checked = None;
         if is_online && !readers.is_empty() {
-            let dry_run = DryRun::of(queries, caller, &view, (command, parsed)).await?;
+            let mut dry_run = DryRun::of(queries, caller, &view, (command, parsed)).await?;
             // Programs repeat their statements at each start, which must not depend on the readers.
             if scope == Scope::Views && !dry_run.changes(&view) {
                 return Ok(None);
             }
-            scope.check(caller, dry_run, &readers, parsed).await?;
+            scope.check(caller, &mut dry_run, &readers, parsed).await?;
+            checked = Some(dry_run);
         }
         readers.retain(|reader| scope.includes(caller, reader));
         let views = [&view].into_iter().chain(&readers).filter(|one| one.is_view);
@@ -75,6 +77,13 @@ impl Readers {
         let (mut exported, mut partly_refreshed) = (Vec::new(), Vec::new());
         if scope == Scope::All {
             let sinks = ViewSink::of(node, &Vec::from_iter(views.iter().map(String::as_str))).await?;
+            if let Some(dry_run) = &checked {
+                for sink in &sinks {
+                    let outcome = sink.check(node, dry_run, parsed.options.state).await;
+                    outcome
+                        .map_err(|error| scope.refusal(Some(format!("connector {}", sink.name)), error))?;
+                }
+            }
             readers.retain(|query| sinks.iter().all(|sink| sink.feed != query.id));
             exported.extend(views.into_iter().filter(|_| !sinks.is_empty()));
         } else {
@@ -152,7 +161,7 @@ impl Scope<'_> {
     async fn check(
         self,
         caller: &Principal,
-        mut dry_run: DryRun<'_>,
+        dry_run: &mut DryRun<'_>,
         readers: &[Arc<Definition>],
         parsed: &Parsed,
     ) -> Result<()> {
@@ -164,18 +173,19 @@ impl Scope<'_> {
                 true => dry_run.refresh(reader, self.state(reader, parsed)).await,
                 false => dry_run.bind(reader).await,
             };
-            checked.map_err(|error| self.refusal(caller, reader, error))?;
+            checked.map_err(|error| self.refusal(visible_name(caller, reader), error))?;
         }
-        Ok(())
+        let Some((table, cause)) = dry_run.misfit_tables.pop() else { return Ok(()) };
+        Err(self.refusal(visible_name(caller, &table), ServerError::new(Class::InvalidQuerySql, cause)))
     }
 
-    fn refusal(self, caller: &Principal, reader: &Definition, error: ServerError) -> ServerError {
+    fn refusal(self, reader: Option<String>, error: ServerError) -> ServerError {
         if error.code() == Code::Unavailable {
             return error;
         }
-        let (subject, cause) = match reader.check_see_columns(caller) {
-            Ok(()) => (reader.reader_id().to_string(), format!(": {}", error.sentence())),
-            Err(_) => ("a reader that this token cannot list".to_owned(), String::new()),
+        let (subject, cause) = match reader {
+            Some(reader) => (reader, format!(": {}", error.sentence())),
+            None => ("a reader that this token cannot list".to_owned(), String::new()),
         };
         let alternative = match self {
             Scope::Widened(_) => "",
@@ -191,4 +201,8 @@ impl Scope<'_> {
 
 fn may_replace(caller: &Principal, view: &Definition) -> bool {
     view.check_change(caller).and_then(|()| view.check_create(caller)).is_ok()
+}
+
+fn visible_name(caller: &Principal, reader: &Definition) -> Option<String> {
+    reader.check_see_columns(caller).is_ok().then(|| reader.reader_id().to_string())
 }
