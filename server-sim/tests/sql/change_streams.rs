@@ -45,7 +45,9 @@ async fn only_the_rows_that_the_new_query_lacks_are_withdrawn() {
     expect(client, &[&capped], (all, "delete 3, insert 1, insert 3")).await;
     let copy = "CREATE TABLE b (id INT PRIMARY KEY, v INT) FROM cs WITH (CHANGE_COLUMN = 'op');";
     let narrow = replacement("SELECT id, v FROM a WHERE id > 1", "");
-    expect(client, &[copy, &narrow], (all, "delete 1, insert 3")).await;
+    run(client, &[copy]).await;
+    assert_eq!(warnings(client, &narrow).await, [""; 0]);
+    expect(client, &[], (all, "delete 1, insert 3")).await;
     assert_eq!(read(client, "b").await.unwrap(), json!([{"id": 3, "v": 30}]));
 }
 

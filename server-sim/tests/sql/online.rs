@@ -3,6 +3,7 @@
 use crate::sql::TIMEOUT;
 use crate::sql::lifecycle::{read, refusal, run};
 use crate::sql::schemas::{select, warnings};
+use crate::sql::tables::{assert_warns, read_warnings};
 use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::eventually;
 use serde_json::json;
@@ -75,7 +76,7 @@ async fn reads_get_the_previous_rows_until_the_rebuild_ends() {
     // A further replacement keeps the rows from before the first.
     let warned =
         warnings(&client, &replace("id, id AS v, 7 AS w FROM gate", ", CASCADE = FALSE")).await.concat();
-    assert!(warned.contains("view a is being rebuilt"), "{warned}");
+    assert!(warned.contains("the view is being rebuilt"), "{warned}");
     let previous = async {
         let mut body = server.http(ADMIN, "POST /v1/sql", "SELECT * FROM a").await;
         assert!(body.header("hstream-warnings").unwrap().contains("have no values for w"));
@@ -104,9 +105,13 @@ async fn a_cascade_finishes_after_its_statement_is_cancelled() {
     let server = with_closed_gate().await;
     let (client, sql) = (server.client(ADMIN).await, replace("id, id AS v FROM gate", ""));
     let logged = async |text| eventually(text, TIMEOUT, async || server.logged(text).pop()).await;
+    let meanwhile = async {
+        logged("the statement of a query was replaced").await;
+        assert_warns(&read_warnings(&client, "total").await, "the server is refreshing view");
+    };
     tokio::select! {
         reply = client.execute_query(&sql) => panic!("the statement has not waited: {reply:?}"),
-        _ = logged("the statement of a query was replaced") => server.set_tokens(WITH_GATE),
+        () = meanwhile => server.set_tokens(WITH_GATE),
     }
     logged("an interrupted cascade has ended").await;
     let is_current = async || (read(&client, "total").await.unwrap() == json!([{"s": 2}])).then_some(());

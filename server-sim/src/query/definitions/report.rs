@@ -1,6 +1,6 @@
 //! The status report of a query, which its owner stores for other nodes to read.
 
-use super::shortage::{Demand, Full, SPARE_BYTES, Shortage};
+use super::shortage::{Demand, Full, Rebuild, SPARE_BYTES, Shortage};
 use crate::store::{Lsn, ShardId, StoreError, now_ms};
 use crate::stream::holds::RemovedUnread;
 use crate::task::{Activity, DesiredState, Intent, Status};
@@ -65,6 +65,9 @@ pub struct Report {
     /// Set if the last run has ended for lack of memory. See [`Report::current_shortage`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shortage: Option<Shortage>,
+    /// Set if it is an aborted view that continues from the current rows of its sources.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<Rebuild>,
     /// The records that were removed before the query read them, after [`Report::count_removed`].
     #[serde(skip)]
     pub removed_unread: RemovedUnread,
@@ -144,6 +147,7 @@ impl Report {
             build: stats.build(),
             full: stats.fullness().map(Full::of),
             shortage: None,
+            rebuild: None,
             removed_unread: RemovedUnread::default(),
         }
     }

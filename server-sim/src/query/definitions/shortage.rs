@@ -80,12 +80,9 @@ pub struct Shortage {
     at_ms: u64,
     /// The memory limit of the node on which it stopped.
     limit_bytes: usize,
-    /// Set if it is a view that continues from the current rows of its sources.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub rebuild: Option<Rebuild>,
 }
 
-/// The intention to rebuild a view that has stopped for lack of memory.
+/// The intention to rebuild a view that has stopped for lack of memory, or at a size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rebuild {
     /// The journal that the view gives up. The intention ends when it has another one.
@@ -109,7 +106,6 @@ impl Shortage {
             needed_bytes: insufficient + insufficient / 16 + SPARE_BYTES,
             resumes: false,
             at_ms: now_ms,
-            rebuild: None,
             limit_bytes: memory::limit().bytes,
         }
     }

@@ -1,4 +1,4 @@
-//! Starts a stopped query, and first rebuilds it if it is a view that lacked memory.
+//! Starts a stopped query, and first rebuilds it if it is a view that had grown too large.
 //!
 //! The view keeps its task and its generation, so the copies in its readers stay current.
 
@@ -31,7 +31,7 @@ impl Queries {
             if is_rebuilt {
                 tracing::info!(
                     query = stored.id,
-                    "a view that lacked memory is rebuilt from the current rows"
+                    "a view that was too large is rebuilt from the current rows"
                 );
                 self.drop_journal(stored).await;
             }

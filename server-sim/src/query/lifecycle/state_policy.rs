@@ -19,6 +19,13 @@ impl Queries {
         before: &Definition,
         after: &Definition,
     ) -> Result<Continuation> {
+        // Such a query loses nothing. If it cannot list its old results, that has a warning of its own.
+        if matches!(policy, None | Some(StatePolicy::Rebuild))
+            && matches!(chosen, Continuation::Reset { notice: Some(_) })
+            && self.withdraws_results(before, after)
+        {
+            return Ok(Continuation::Reset { notice: None });
+        }
         let (Continuation::Resume { notice }
         | Continuation::Reset { notice }
         | Continuation::Rebuild { notice, .. }) = &chosen;
@@ -31,12 +38,6 @@ impl Queries {
         }
         // Such a view is computed from the current rows of its sources.
         if after.is_view && before.names_no_stream() && after.names_no_stream() {
-            return Ok(Continuation::Reset { notice: None });
-        }
-        if policy == StatePolicy::Rebuild
-            && matches!(chosen, Continuation::Reset { .. })
-            && self.withdraws_results(before, after)
-        {
             return Ok(Continuation::Reset { notice: None });
         }
         let remedy = match (policy, self.can_rebuild(before, after).await?) {

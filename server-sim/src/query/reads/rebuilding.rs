@@ -62,13 +62,13 @@ impl Queries {
         };
         let rows = Box::pin(self.read_frozen(&previous.view, select, context, max_bytes)).await?;
         let mut warnings = self.view_warnings(view, &rows);
-        warnings.insert(0, rebuilding(&previous));
+        warnings.insert(0, rebuilding(&view.reader_id().to_string(), &previous));
         Ok((rows, warnings))
     }
 
-    /// Returns the warning for a statement that has not waited for the end of a rebuild.
+    /// Returns the warning for a statement that has not waited for the end of a rebuild. A cascade adds the name.
     pub(crate) fn rebuild_warning(&self, id: &str) -> Option<String> {
-        Some(rebuilding(&*self.manager.known(id)?.previous.get()?).message)
+        Some(rebuilding("the view", &*self.manager.known(id)?.previous.get()?).message)
     }
 
     /// Whether the rows have the columns that a statement names, with the types that it expects.
@@ -118,15 +118,14 @@ async fn usable_rows(slot: &PreviousSlot, is_usable: impl Fn(&PreviousRows) -> b
     }
 }
 
-fn rebuilding(PreviousRows { view, added, .. }: &PreviousRows) -> Warning {
+fn rebuilding(subject: &str, PreviousRows { view, added, .. }: &PreviousRows) -> Warning {
     let lacking = if added.is_empty() {
         String::new()
     } else {
         format!(" and have no values for {}", added.join(", "))
     };
     let message = format!(
-        "{} is being rebuilt; until that ends, reads get its previous rows, which are {} s old{lacking}",
-        view.definition.reader_id(),
+        "{subject} is being rebuilt; until that ends, reads get its previous rows, which are {} s old{lacking}",
         view.since.elapsed().as_secs().max(1)
     );
     Warning::new("rebuilding", message).about(&view.definition.result.name).with_effect(Effect::Previous)

@@ -2,13 +2,12 @@
 
 use super::context::QueryContext;
 use super::previous_rows::PreviousSlot;
-use super::run_loop::RunLoop;
+use super::run_loop::{Abort, RunLoop};
 use super::starvation::Origin;
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
-use crate::query::definitions::shortage::Shortage;
 use crate::store::ShardId;
 use crate::task::{Progress, Runner, Status, TaskHandle};
 use hstream_query::internal::{Fullness, InputHold, LastState, TableLink};
@@ -40,7 +39,7 @@ pub(crate) struct QueryHandle {
 struct Running {
     runner: Arc<Runner>,
     stats: QueryStats,
-    shortage: Arc<OnceLock<Shortage>>,
+    abort: Arc<OnceLock<Abort>>,
     started: Instant,
     view_reads: mpsc::Sender<SnapshotRead>,
 }
@@ -86,11 +85,10 @@ impl QueryHandle {
 
     /// Returns the live report, if this node's run is the current one.
     pub fn report(&self) -> Option<Report> {
-        let Running { runner, stats, shortage, .. } = self.runs()?;
-        runner.is_current().then(|| Report {
-            shortage: shortage.get().copied(),
-            ..Report::now(runner.progress().status(), &stats)
-        })
+        let Running { runner, stats, abort, .. } = self.runs()?;
+        let report = runner.is_current().then(|| Report::now(runner.progress().status(), &stats))?;
+        let Abort { shortage, rebuild } = abort.get().copied().unwrap_or_default();
+        Some(Report { shortage, rebuild, ..report })
     }
 
     /// Returns for how long the query has been running on this node.
@@ -123,7 +121,7 @@ impl QueryHandle {
         let stored = self.context.catalog.read().report(&self.id).cloned().unwrap_or_default();
         stats.inherit(stored.held_bytes as usize, stored.full.as_ref().map(|full| full.limit()));
         let origin = Origin::note(&stored, progress.status().revision, self.context.ownership.me());
-        let shortage = Arc::new(OnceLock::new());
+        let abort = Arc::new(OnceLock::new());
         let (view_reads, asked) = mpsc::channel(MAX_QUEUED_VIEW_READS);
         let runs = |stop_signal| {
             let (id, context) = (self.id.clone(), self.context.clone());
@@ -136,7 +134,7 @@ impl QueryHandle {
                 stats,
                 stop_signal,
                 view_reads: asked,
-                shortage: shortage.clone(),
+                abort: abort.clone(),
                 hold: self.hold.clone(),
                 table: self.table.clone(),
                 last_state: self.last_state.clone(),
@@ -144,8 +142,7 @@ impl QueryHandle {
             .run_all(pause, origin)
         };
         let runner = Runner::start(claim.clone(), progress.clone(), runs);
-        let running =
-            Running { runner: Arc::new(runner), stats, shortage, started: Instant::now(), view_reads };
+        let running = Running { runner: Arc::new(runner), stats, abort, started: Instant::now(), view_reads };
         *self.runs.lock() = Some(running);
     }
 

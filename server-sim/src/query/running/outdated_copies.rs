@@ -4,6 +4,7 @@ use super::context::QueryContext;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
 use crate::query::definitions::report::GONE;
+use crate::task::DesiredState;
 use hstream_query::internal::{Effect, Warning};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,8 @@ struct Outdated<'a> {
     changed: BTreeSet<String>,
     /// The queries to replace. Each follows those that it reads.
     order: Vec<String>,
+    /// The outdated queries that a cascade will refresh instead.
+    scheduled: Vec<String>,
 }
 
 impl Outdated<'_> {
@@ -46,13 +49,39 @@ impl Outdated<'_> {
         }
         if is_outdated {
             self.visited.insert(own.clone(), true);
-            self.order.push(own);
+            // A refresh does not help a query whose sources stay outdated.
+            match self.order.is_empty() && self.context.awaits_cascade(query) {
+                true => self.scheduled.push(own),
+                false => self.order.push(own),
+            }
         }
         is_outdated
+    }
+
+    fn remedy(&self) -> String {
+        let (scheduled, order) = (self.scheduled.join(", then "), self.order.join(", then "));
+        let wait = format!("the server is refreshing {scheduled}");
+        let replace =
+            format!("replace {order} (repeat the statement with CREATE OR REPLACE, or create it again)");
+        match (scheduled.is_empty(), order.is_empty()) {
+            (true, _) => replace,
+            (false, true) => wait,
+            (false, false) => format!("{wait}; after that, {replace}"),
+        }
     }
 }
 
 impl QueryContext {
+    /// Whether an unfinished cascade includes a query. It skips one that is stopped.
+    fn awaits_cascade(&self, query: &Definition) -> bool {
+        let catalog = self.catalog.read();
+        query.intent.wanted == DesiredState::Running
+            && catalog.cascades.values().any(|(cascade, _)| {
+                cascade.queries.iter().any(|(id, _)| *id == query.id)
+                    && catalog.view(&cascade.view).is_some_and(|view| cascade.has_begun(view))
+            })
+    }
+
     /// Returns `dropped` or `replaced` if the view no longer matches its copy.
     pub(in crate::query) fn change_of(&self, copy: &ViewCopy) -> Option<&'static str> {
         let Some(view) = self.catalog.read().view(&copy.name).cloned() else { return Some("dropped") };
@@ -129,15 +158,15 @@ impl QueryContext {
             visited: BTreeMap::new(),
             changed: BTreeSet::new(),
             order: Vec::new(),
+            scheduled: Vec::new(),
         };
         found.visit(query).then(|| Warning {
             reason: "outdated".to_owned(),
             message: format!(
-                "{} has a copy of an earlier definition of {}, so it can differ from its SELECT; replace {} \
-                 (repeat the statement with CREATE OR REPLACE, or create it again){}",
+                "{} has a copy of an earlier definition of {}, so it can differ from its SELECT; {}{}",
                 query.reader_id(),
-                Vec::from_iter(found.changed).join(" and "),
-                found.order.join(", then "),
+                Vec::from_iter(found.changed.iter().map(String::as_str)).join(" and "),
+                found.remedy(),
                 self.lost_column_clause(query).or_else(|| self.misfit_clause(query)).unwrap_or_default()
             ),
             ..Warning::default()

@@ -7,10 +7,18 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
 use crate::query::definitions::shortage::Rebuild;
 use hstream_query::Positions;
-use hstream_query::internal::{FeatureNames, ViewTraits, feature};
+use hstream_query::internal::{FeatureNames, ViewTraits, feature, quoted_name};
 
 fn rebuild_in(report: &Report, view: &Definition) -> Option<Rebuild> {
-    report.shortage?.rebuild.filter(|rebuild| rebuild.journal == view.journal)
+    report.rebuild.filter(|rebuild| rebuild.journal == view.journal)
+}
+
+/// Returns the advice for a query that is not rebuilt, so that it reaches its limit again after its sources shrink.
+pub(super) fn discard_advice(query: &Definition) -> Option<String> {
+    let can_refresh = query.rules().knows_columns && !query.is_push() && !query.is_feed();
+    (can_refresh && query.copies().next().is_some()).then(|| {
+        format!("after deleting rows, run REFRESH QUERY {} WITH (STATE = DISCARD)", quoted_name(&query.id))
+    })
 }
 
 impl QueryContext {
@@ -33,7 +41,7 @@ impl QueryContext {
             && !has_history(self.traits_of(view))
     }
 
-    /// Returns `None` if a query that lacks memory must later continue from its journal.
+    /// Returns `None` if a query that has grown too large must later continue from its journal.
     pub(super) fn plan_rebuild(&self, query: &Definition, failed: Option<Rebuild>) -> Option<Rebuild> {
         // A node of release 0.8 would continue from the journal in any case.
         let needed = FeatureNames::from([feature::CORRECTIONS.0.to_owned()]);

@@ -2,13 +2,14 @@
 
 use super::captured_tables::TableSource;
 use super::context::QueryContext;
+use super::rebuilds::discard_advice;
 use super::starvation::{self, Origin};
 use crate::auth::Tokens;
 use crate::cluster::ownership::Claim;
 use crate::query::definitions::definition::{Definition, Source, Target};
 use crate::query::definitions::followed::with_logs_of_tables;
 use crate::query::definitions::report::Report;
-use crate::query::definitions::shortage::Shortage;
+use crate::query::definitions::shortage::{Rebuild, Shortage};
 use crate::store::{StoreError, now_ms};
 use crate::stream::StreamId;
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
@@ -40,8 +41,8 @@ pub(crate) struct RunLoop {
     pub claim: Claim,
     pub progress: Arc<Progress>,
     pub stats: QueryStats,
-    /// Set when the runs end for lack of memory.
-    pub shortage: Arc<OnceLock<Shortage>>,
+    /// Set when the runs end for lack of memory, or at a size limit.
+    pub abort: Arc<OnceLock<Abort>>,
     pub stop_signal: StopSignal,
     /// Queued reads of the query's view.
     pub view_reads: mpsc::Receiver<SnapshotRead>,
@@ -50,23 +51,37 @@ pub(crate) struct RunLoop {
     pub last_state: LastState,
 }
 
+/// The conditions on which a query that has grown too large continues.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Abort {
+    pub shortage: Option<Shortage>,
+    pub rebuild: Option<Rebuild>,
+}
+
+/// The limit that a query has exceeded.
+enum Exceeded {
+    /// The node had too little memory. The supervisor can resume the query.
+    Memory,
+    /// The maximum size of a state or a step, which is the same on all nodes.
+    Size,
+}
+
 /// The reason why a run ended without being stopped.
 struct RunError {
     /// The error message.
     why: String,
     /// Retries allowed before the user must intervene; `None` for unlimited.
     tries: Option<u32>,
-    /// Whether the node had too little memory. The supervisor then resumes the query.
-    is_shortage: bool,
+    exceeded: Option<Exceeded>,
 }
 
 impl RunError {
     fn transient(why: impl ToString) -> RunError {
-        RunError { why: why.to_string(), tries: None, is_shortage: false }
+        RunError { why: why.to_string(), tries: None, exceeded: None }
     }
 
     fn permanent(why: impl ToString) -> RunError {
-        RunError { why: why.to_string(), tries: Some(0), is_shortage: false }
+        RunError { why: why.to_string(), tries: Some(0), exceeded: None }
     }
 }
 
@@ -134,17 +149,27 @@ impl RunLoop {
                 return self.stop_signal.retry_write(|| self.write()).await;
             }
             // Otherwise a run ends without an error only if it was stopped.
-            let Err(RunError { mut why, tries, is_shortage }) = ended else { break };
+            let Err(RunError { mut why, tries, exceeded }) = ended else { break };
             if self.stop_signal.stop.is_cancelled() {
                 break;
             }
             failures = if health.has_changed().unwrap_or(false) { 1 } else { failures.saturating_add(1) };
             let is_final = tries.is_some_and(|tries| failures > tries);
-            if is_shortage && is_final {
-                let shortage =
-                    starvation::shortage(&self.context, &definition, &self.stats, origin, was_evicted).await;
-                why = format!("{why}; {}", shortage.outlook());
-                self.shortage.get_or_init(|| shortage);
+            if let Some(exceeded) = exceeded.filter(|_| is_final) {
+                let shortage = match exceeded {
+                    Exceeded::Memory => Some(
+                        starvation::shortage(&self.context, &definition, &self.stats, origin, was_evicted)
+                            .await,
+                    ),
+                    Exceeded::Size => None,
+                };
+                let rebuild = self.context.plan_rebuild(&definition, origin.rebuild);
+                if let Some(shortage) = shortage {
+                    why = format!("{why}; {}", shortage.outlook());
+                } else if let Some(advice) = discard_advice(&definition).filter(|_| rebuild.is_none()) {
+                    why = format!("{why}; {advice}");
+                }
+                self.abort.get_or_init(|| Abort { shortage, rebuild });
             }
             pause = backoff_delay(failures, MAX_RETRY_DELAY, rand::random());
             tracing::warn!(query = self.id, failures, is_final, "a query has failed: {why}");
@@ -262,7 +287,14 @@ impl RunLoop {
                 }
                 // One step of a table was too large. Its next run begins with small steps, and then counts as full.
                 let retries = definition.is_table && !self.stats.now().positions.is_empty();
-                RunError { why: failure.to_string(), tries: Some(retries.into()), is_shortage: true }
+                RunError {
+                    why: failure.to_string(),
+                    tries: Some(retries.into()),
+                    exceeded: Some(Exceeded::Memory),
+                }
+            }
+            Failure::Engine(error) if Cause::of(error) == Some(Cause::Limit) && !definition.is_table => {
+                RunError { exceeded: Some(Exceeded::Size), ..failure.into() }
             }
             Failure::Engine(error)
                 if definition.is_strict() && Cause::of(error) == Some(Cause::Evaluation) =>
@@ -297,7 +329,8 @@ impl RunLoop {
     }
 
     fn report(&self) -> Report {
-        Report { shortage: self.shortage.get().copied(), ..Report::now(self.progress.status(), &self.stats) }
+        let Abort { shortage, rebuild } = self.abort.get().copied().unwrap_or_default();
+        Report { shortage, rebuild, ..Report::now(self.progress.status(), &self.stats) }
     }
 
     async fn write(&self) -> bool {

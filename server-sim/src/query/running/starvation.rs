@@ -5,7 +5,7 @@ use super::moves::{MOVES, SETTLING_TIME};
 use crate::cluster::NodeId;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
-use crate::query::definitions::shortage::{SPARE_BYTES, Shortage};
+use crate::query::definitions::shortage::{Rebuild, SPARE_BYTES, Shortage};
 use crate::store::{memory, now_ms};
 use hstream_query::internal::{Cause, Evictable, MemoryUsage};
 use hstream_query::{Failure, QueryStats};
@@ -43,6 +43,8 @@ pub(super) async fn eviction(query: &Definition, stats: &QueryStats) -> Failure 
 pub(super) struct Origin {
     /// The lack of memory for which it had stopped.
     shortage: Option<Shortage>,
+    /// The rebuild with which it started.
+    pub rebuild: Option<Rebuild>,
     /// The node on which it ran until the cluster moved it.
     moved_from: Option<NodeId>,
     started: Instant,
@@ -57,7 +59,7 @@ impl Origin {
         if moved_from.is_some() && stored.demand().is_large() {
             MOVES.lock().last_arrival = Some(started);
         }
-        Origin { shortage: stored.shortage, moved_from, started }
+        Origin { shortage: stored.shortage, rebuild: stored.rebuild, moved_from, started }
     }
 
     /// Returns the free memory of the node from which the query was moved.
@@ -92,7 +94,6 @@ pub(super) async fn shortage(
     let (cost, room) = (usage.cost(query.is_table, bytes), usage.room_to_resume(query.is_table, bytes));
     let buffers = if is_restored { 0 } else { stats.unpack_bytes().min(room) };
     let mut shortage = Shortage::new(cost.max(buffers) as u64, room as u64, origin.shortage, now_ms());
-    shortage.rebuild = context.plan_rebuild(query, origin.shortage.and_then(|earlier| earlier.rebuild));
     let can_return = origin.previous_room(context).is_some_and(|free| free >= shortage.needed_bytes);
     let is_disturbed = origin.is_disturbed(is_restored);
     if is_disturbed && !can_return {

@@ -39,3 +39,28 @@ async fn tables_and_views_stop_at_the_state_size_and_continue_with_a_higher_one(
         eventually("the view has all rows", TIMEOUT, is_whole).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_that_was_too_large_continues_from_the_remaining_rows() {
+    let folder = TempDir::new().unwrap();
+    let server = Server::start(&folder, Cap::None, &["--max-state-size", "16MiB"]).await;
+    server.run("CREATE STREAM letters").await;
+    server.run("CREATE TABLE big (u BIGINT PRIMARY KEY)").await;
+    server.append(0..ROWS, 0).await;
+    server.select("SELECT COUNT(*) FROM big").await.unwrap();
+    let discard = "REFRESH QUERY kept WITH (STATE = DISCARD)";
+    let views = [("v", "", "RESUME QUERY v"), ("kept", "WITH (DEAD_LETTER_STREAM = letters)", discard)];
+    for (view, options, _) in views {
+        server.run(&format!("CREATE VIEW {view} AS SELECT u, {WIDE} AS w FROM big {options}")).await;
+    }
+    for (view, _, advice) in views {
+        server.wait_for_state(view, TaskState::Aborted).await;
+        let error = server.select(&format!("SELECT u FROM {view}")).await.unwrap_err().to_string();
+        assert!(error.contains(advice) && error.contains("DISCARD") == (advice == discard), "{error}");
+    }
+    server.run("DELETE FROM big WHERE u > 0 WITH (WAIT = TRUE)").await;
+    for (view, _, advice) in views {
+        server.run(advice).await;
+        assert_eq!(server.select(&format!("SELECT u FROM {view}")).await.unwrap(), json!([{"u": 0}]));
+    }
+}
