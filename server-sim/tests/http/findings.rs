@@ -86,6 +86,25 @@ fn tokens() -> Tokens {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outdated_view_is_named_until_it_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start_node(NodeConfig { tokens: tokens(), ..with_http(dir.path()) }).await.unwrap();
+    let admin = Rest(node.http_address().unwrap(), "admin");
+    let outer = "CREATE OR REPLACE VIEW w AS SELECT SUM(n) AS total FROM v";
+    admin
+        .sql(&[
+            "CREATE STREAM s",
+            "CREATE VIEW v AS SELECT a, COUNT(*) AS n FROM s GROUP BY a",
+            outer,
+            "CREATE OR REPLACE VIEW v AS SELECT a, COUNT(b) AS n FROM s GROUP BY a",
+        ])
+        .await;
+    admin.findings(&["query_outdated w"]).await;
+    admin.sql(&[outer]).await;
+    admin.findings(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_store_names_the_owners_that_a_token_may_see_with_their_remedies() {
     let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
     let config = NodeConfig { tokens: tokens(), ..with_http(dir.path()) };

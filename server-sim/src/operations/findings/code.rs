@@ -89,6 +89,7 @@ codes! {
         StoppedHolder = "stopped_holder",
         QueryStopped = "query_stopped",
         QueryLagging = "query_lagging",
+        QueryOutdated = "query_outdated",
         TableDiffers = "table_differs",
         ConnectorUnhealthy = "connector_unhealthy",
         ConnectorQueued = "connector_queued",

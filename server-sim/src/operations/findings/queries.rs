@@ -20,6 +20,10 @@ pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
         let reader = query.definition.reader_id();
         let subject = Subject::new(reader.kind.as_str(), reader.name);
         found.extend(of_state(&subject, &query, space));
+        for warning in query.report.warnings.iter().filter(|warning| warning.reason == "outdated") {
+            let remedy = "replace it with a statement that fits the current definitions, or drop it";
+            found.push(subject.finding(QueryOutdated, warning.message.clone(), remedy));
+        }
         for text in query.definition.source_differences(&query.report) {
             found.push(subject.finding(
                 TableDiffers,
@@ -36,7 +40,10 @@ fn of_state(subject: &Subject, query: &QueryDetails, space: DiskSpace) -> Option
     let resume = |text: &str| Remedy::sql(text, "RESUME QUERY", &definition.id);
     let resumes = report.current_shortage(definition.intent).map(|shortage| shortage.resumes);
     let trouble = report.trouble_or_wait(definition.intent);
-    let lagging = lag_above(*behind, *is_estimate, MAX_LAG).map(|lag| format!("is lagging, with {lag}"));
+    // A lag without records is the time since a source has stopped, which is no fault of the query.
+    let lagging = lag_above(*behind, *is_estimate, MAX_LAG)
+        .filter(|_| behind.records > 0)
+        .map(|lag| format!("is lagging, with {lag}"));
     let lacks_space = match space {
         DiskSpace::Enough => false,
         DiskSpace::Low { .. } => report.task.waits_for.is_some(),
