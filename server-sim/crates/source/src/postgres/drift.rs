@@ -102,7 +102,16 @@ impl Comparison<'_, '_> {
             is_rewritten = is_rewritten || !self.probe.is_empty(self.lookup.client()?, part)?;
         }
         let in_place = self.lookup.config.policy.follows_in_place;
+        // A rewrite also changes the entries of columns that were added with a default. A new type is the surer cause.
+        let table = self.table;
+        let is_retyped = |old: &ColumnShape| {
+            table
+                .column(old.id)
+                .is_some_and(|new| new.type_oid != old.type_oid && new.version() != old.version)
+        };
+        let has_retyped = self.before.columns.iter().any(is_retyped);
         for old in &self.before.columns {
+            let is_suspect = is_rewritten && (!has_retyped || is_retyped(old));
             let new = self.table.column(old.id);
             if in_place && new.is_none_or(|new| new.name != old.name) {
                 self.lineage.retire(old.id, &old.name);
@@ -112,7 +121,7 @@ impl Comparison<'_, '_> {
                 None => "was dropped",
                 Some(new) if !in_place && new.name != old.name => &format!("was renamed to {:?}", new.name),
                 Some(new) if !new.is_captured => "is no longer captured",
-                Some(new) if is_rewritten && new.version() != old.version => {
+                Some(new) if is_suspect && new.version() != old.version => {
                     "was altered, and its values were rewritten"
                 }
                 Some(new) if !self.lookup.have_same_form(old.type_oid, new.type_oid)? => "has another type",

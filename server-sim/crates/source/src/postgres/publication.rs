@@ -128,7 +128,7 @@ impl Publication {
     }
 
     pub fn addition(&self, table: &Table) -> String {
-        format!("ALTER PUBLICATION {} ADD TABLE {}", self.sql_name, table.row_source())
+        addition(&self.sql_name, table)
     }
 
     /// Returns the options that would hide changes of the tables.
@@ -154,24 +154,35 @@ impl Publication {
 /// Returns the statement that creates a suitable publication. `ONLY` keeps out inheriting tables, which may have no
 /// key.
 pub fn creation(name: &str, tables: &[&Table]) -> String {
-    let has_generated = tables.iter().any(|table| table.can_publish_generated);
-    let generated = if has_generated { format!(", {GENERATED_OPTION}") } else { String::new() };
-    let tables: Vec<String> = tables.iter().map(|table| table.row_source()).collect();
-    let tables = if tables.is_empty() { String::new() } else { format!(" FOR TABLE {}", tables.join(", ")) };
-    format!(
-        "CREATE PUBLICATION {}{tables} WITH (publish_via_partition_root = true{generated})",
-        escape_identifier(name)
-    )
+    let names: Vec<String> = tables.iter().map(|table| table.row_source()).collect();
+    let list = if names.is_empty() { String::new() } else { format!(" FOR TABLE {}", names.join(", ")) };
+    format!("CREATE PUBLICATION {}{list} {}", escape_identifier(name), options(tables))
 }
 
-/// Creates the source's own publication.
+fn options(tables: &[&Table]) -> String {
+    let has_generated = tables.iter().any(|table| table.can_publish_generated);
+    let generated = if has_generated { format!(", {GENERATED_OPTION}") } else { String::new() };
+    format!("WITH (publish_via_partition_root = true{generated})")
+}
+
+/// Creates the source's own publication. Each table has its own transaction, so that none stays locked during the wait
+/// for another.
 pub fn create(client: &mut Client, name: &str, tables: &[&Table]) -> Result<()> {
+    let (sql_name, doing) = (escape_identifier(name), format!("set up the publication {name}"));
     let sql = format!(
-        "{}; COMMENT ON PUBLICATION {} IS 'Created by hstream-source, and dropped with its connector'",
-        creation(name, tables),
-        escape_identifier(name)
+        "CREATE PUBLICATION {sql_name} {};
+         COMMENT ON PUBLICATION {sql_name} IS 'Created by hstream-source, and dropped with its connector'",
+        options(tables)
     );
-    client.batch_execute(&sql).reason(&format!("set up the publication {name}"))
+    client.batch_execute(&sql).reason(&doing)?;
+    let added =
+        tables.iter().try_for_each(|table| client.batch_execute(&addition(&sql_name, table)).reason(&doing));
+    // If the removal fails too, the next run adds the other tables.
+    added.inspect_err(|_| drop(remove(client, name)))
+}
+
+fn addition(sql_name: &str, table: &Table) -> String {
+    format!("ALTER PUBLICATION {sql_name} ADD TABLE {}", table.row_source())
 }
 
 pub fn remove(client: &mut Client, name: &str) -> Result<()> {

@@ -26,6 +26,23 @@ fn a_snapshot_gives_way_under_backpressure_and_finishes_afterwards() {
     assert_eq!(snapshots(&connector, "wide"), 1, "an unchanged table continues at its last part");
 }
 
+#[test]
+fn a_new_publication_locks_no_table_while_it_waits_for_another() {
+    let database = Database::new("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)");
+    let (mut connector, mut other) = (database.connector("a,b"), database.session());
+    connector.config["purpose"] = json!("copy");
+    other.batch_execute("BEGIN; LOCK b IN SHARE UPDATE EXCLUSIVE MODE").unwrap();
+    let mut run = connector.start();
+    let until_awaited = "DO $$ BEGIN
+        WHILE NOT EXISTS (SELECT FROM pg_locks WHERE relation = 'b'::regclass AND NOT granted) LOOP
+            PERFORM pg_sleep(0.02);
+        END LOOP; END $$";
+    for sql in ["SET statement_timeout = '60s'", until_awaited, "LOCK a NOWAIT; ROLLBACK"] {
+        other.batch_execute(sql).unwrap();
+    }
+    run.until_condition("b", "in_sync");
+}
+
 mod extended {
     use super::*;
 
