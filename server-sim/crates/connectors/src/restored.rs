@@ -22,7 +22,8 @@ pub(super) const WARNING: &str = "it was restored from a backup, and shares what
     false and delete this one";
 /// The warning of a restore, and of the first start after it.
 pub const RESTORED_SINKS: &str = "any restored sink writes to its destination as soon as the server starts, and can replace newer \
-    rows there; to prevent that, start with --pause-connectors, or with --copy-name if the original server still runs";
+    rows there; a mirror also undoes later migrations, and drops their columns until its source has caught up; \
+    to prevent that, start with --pause-connectors, or with --copy-name if the original server still runs";
 /// Metadata key of the last restore after which a node has started.
 const STARTED: &str = "started-after-restore";
 

@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// With more skipped rows, only a snapshot repairs the table.
 const MAX_KEYS: usize = 1000;
 
-const NEW_SNAPSHOT: &str = "copy the table again with `hstream connector reset SOURCE TABLE`";
+pub const NEW_SNAPSHOT: &str = "copy the table again with `hstream connector reset SOURCE TABLE`";
 
 /// The known differences between a table and its source.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -1,6 +1,9 @@
 //! The operations that a database offers to a mirror.
 
-use super::{ledger::Condition, migration::Migration};
+use super::{
+    ledger::Condition,
+    migration::{Migration, Recreated},
+};
 use crate::{bookkeeping::Bookkeeping, catalog::Stream, skipped::Rejections, snapshot::Bound};
 use hstream_airbyte::failure::{Failure, FailureKind, Result};
 use hstreamdb_proto::change::TableState;
@@ -66,6 +69,8 @@ pub struct Opened<T> {
     pub is_referenced: bool,
     /// The source's columns that get no values.
     pub lacking: Vec<String>,
+    /// Those of [`Migration::recreated`] that the mirror writes.
+    pub recreated: Recreated,
 }
 
 /// A table of a mirror.
@@ -85,6 +90,8 @@ pub struct Member<T> {
     pub(super) failure: Option<Failure>,
     /// Whether the current transaction has compared `table` with its definition.
     pub(super) is_current: bool,
+    /// Whether `table` has got a record since it was opened.
+    pub(super) is_written: bool,
     /// The condition that the runtime was told.
     pub(super) reported: Option<Condition>,
 }
@@ -101,6 +108,7 @@ impl<T> Member<T> {
             rejections: Rejections::tracked(continues),
             failure: None,
             is_current: false,
+            is_written: false,
             reported: None,
         }
     }

@@ -1,11 +1,11 @@
 //! The table `_hstream_tables`, which has the state of each mirrored table. It is committed together with the rows.
 
-use super::{last_commit::LastCommit, ownership::Claim};
+use super::{last_commit::LastCommit, migration::Recreated, ownership::Claim};
 use crate::{
     bookkeeping::{Bookkeeping, connector_id, connector_name},
     declaration::Declaration,
     message::{Dropped, Uncaptured},
-    skipped::Defects,
+    skipped::{Defects, NEW_SNAPSHOT},
     snapshot::STILL_REFERENCED,
 };
 use hstream_airbyte::failure::{Failure, Result};
@@ -65,6 +65,7 @@ pub struct Entry {
     pub is_uncaptured: bool,
     /// The source's columns that get no values.
     pub lacking: Vec<String>,
+    pub recreated: Recreated,
 }
 
 impl Entry {
@@ -72,8 +73,16 @@ impl Entry {
     pub fn condition_of_rows(&self) -> Condition {
         let reason =
             self.defects.reason().or_else(|| self.has_leftovers.then(|| STILL_REFERENCED.to_owned()));
+        let reason = reason.or_else(|| self.recreated_reason());
         let reason = reason.or_else(|| self.lacking_reason().filter(|_| self.declaration.is_in_place));
         reason.map_or_else(Condition::default, |reason| Condition { state: TableState::Stale, reason })
+    }
+
+    fn recreated_reason(&self) -> Option<String> {
+        let column = self.recreated.keys().next()?;
+        Some(format!(
+            "the column {column:?} was dropped or renamed in the destination, so rows may lack its values; {NEW_SNAPSHOT}"
+        ))
     }
 
     pub fn lacking_reason(&self) -> Option<String> {

@@ -1,6 +1,21 @@
 //! Finds the changes between two declarations of a table, and those that a copy still lacks.
 
 use crate::declaration::{Declaration, SourceColumn};
+use hstream_airbyte::{failure::Result, output};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The source's columns that were missing from a copy with rows, and that the mirror has added again.
+pub type Recreated = BTreeMap<String, Contents>;
+
+/// The values in one of the [`Recreated`] columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Contents {
+    Empty,
+    /// Rows were written since, so a NULL may be the source's value or a missing one.
+    Partial,
+}
 
 /// The changes from the declaration that a table has followed so far.
 #[derive(Debug, Default)]
@@ -13,6 +28,8 @@ pub struct Migration<'a> {
     pub changes_key: bool,
     /// A column that is taken for a renamed one only because of its place and its type.
     pub guessed: Option<&'a str>,
+    /// By their previous names.
+    recreated: Recreated,
 }
 
 /// The reason why a table is stale if one of [`Migration::filled`] cannot be written.
@@ -27,6 +44,8 @@ pub enum Alteration {
     Rename(String, String),
     /// Copies the values of the first column to the second.
     Copy(String, String),
+    /// The same for the values that are not NULL.
+    Merge(String, String),
 }
 
 impl Alteration {
@@ -39,7 +58,19 @@ impl Alteration {
                 format!("ALTER TABLE {table} RENAME COLUMN {} TO {}", quoted(from), quoted(to))
             }
             Alteration::Copy(from, to) => format!("UPDATE {table} SET {} = {}", quoted(to), quoted(from)),
+            Alteration::Merge(from, to) => {
+                format!("UPDATE {table} SET {} = {1} WHERE {1} IS NOT NULL", quoted(to), quoted(from))
+            }
         }
+    }
+
+    /// Logs a warning if the step has replaced values that may have been the user's own.
+    pub fn warn_of_overwrite(&self, table: &str) -> Result<()> {
+        let Alteration::Copy(from, to) = self else { return Ok(()) };
+        let text = format!(
+            "the source has renamed {from:?} to {to:?}, which {table} already had, so the values of that column were replaced"
+        );
+        output::log("WARN", &text)
     }
 }
 
@@ -80,6 +111,32 @@ impl<'a> Migration<'a> {
         migration
     }
 
+    pub fn with_recreated(self, recreated: Recreated) -> Migration<'a> {
+        Migration { recreated, ..self }
+    }
+
+    /// Returns the columns that will lack values, by their new names. `existing` describes the copy before any step.
+    pub fn recreated(&self, existing: impl Fn(&str) -> Option<String>) -> Recreated {
+        let lacking = self.kept.iter().filter_map(|(from, to)| {
+            let contents = match (self.recreated.get(&from.name), existing(&from.name), existing(&to.name)) {
+                // The user has renamed it first, and the new name still has all values.
+                (Some(Contents::Empty), Some(old), Some(new)) if old != new && !self.had(&to.name) => {
+                    return None;
+                }
+                (Some(known), ..) => *known,
+                (None, None, None) => Contents::Empty,
+                (None, ..) => return None,
+            };
+            Some((to.name.clone(), contents))
+        });
+        lacking.collect()
+    }
+
+    /// Whether the previous declaration has a column with this name.
+    fn had(&self, name: &str) -> bool {
+        self.dropped.contains(&name) || self.kept.iter().any(|(from, _)| from.name == name)
+    }
+
     /// Returns the drops and renames, without those that the user has made already. `existing` finds the column of a
     /// field in the copy, and `name_for` names a new one.
     pub fn alterations(
@@ -105,7 +162,7 @@ impl<'a> Migration<'a> {
         let renamed: Vec<String> = open.iter().filter_map(|(from, _)| existing(from)).collect();
         let mut steps: Vec<Alteration> = dropped.iter().cloned().map(Alteration::Drop).collect();
         let mut last = Vec::new();
-        for (from, (_, to)) in renamed.iter().cloned().zip(open) {
+        for (from, (field, to)) in renamed.iter().cloned().zip(open) {
             match existing(to).filter(|taken| *taken != from && !dropped.contains(taken)) {
                 None if from == name_for(to) => {}
                 None => steps.push(Alteration::Rename(from, name_for(to))),
@@ -114,8 +171,15 @@ impl<'a> Migration<'a> {
                     steps.push(Alteration::Rename(from, interim.clone()));
                     last.push(Alteration::Rename(interim, name_for(to)));
                 }
-                // The copy was created from a later schema.
-                Some(taken) => steps.extend([Alteration::Copy(from.clone(), taken), Alteration::Drop(from)]),
+                // The copy was created from a later schema, or migrated first.
+                Some(taken) => {
+                    steps.extend(match self.recreated.get(field) {
+                        None => Some(Alteration::Copy(from.clone(), taken)),
+                        Some(Contents::Partial) => Some(Alteration::Merge(from.clone(), taken)),
+                        Some(Contents::Empty) => None,
+                    });
+                    steps.push(Alteration::Drop(from));
+                }
             }
         }
         steps.extend(last);
@@ -159,6 +223,7 @@ mod tests {
                 Alteration::Drop(name) => format!("-{name}"),
                 Alteration::Rename(from, to) => format!("{from}>{to}").replace("_hstream_renamed_", ""),
                 Alteration::Copy(from, to) => format!("{to}={from}"),
+                Alteration::Merge(from, to) => format!("{to}|={from}"),
             });
             assert_eq!(steps.collect::<Vec<_>>().join(" "), expected, "{old} to {new} in {copy}");
         }

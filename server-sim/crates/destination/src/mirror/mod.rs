@@ -17,6 +17,6 @@ mod session;
 
 pub use engine::{Engine, Member, Opened};
 pub use ledger::TABLES;
-pub use migration::{Alteration, Migration, unfit_fill};
+pub use migration::{Alteration, Migration, Recreated, unfit_fill};
 pub use ownership::warn_of_owners;
 pub use session::run;

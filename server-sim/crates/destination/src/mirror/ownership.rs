@@ -9,6 +9,9 @@ use hstream_airbyte::{failure::Result, output};
 use hstreamdb_proto::change::TableState;
 use serde::{Deserialize, Serialize};
 
+const ABANDONED: &str =
+    "its mirror was dropped, so no changes arrive; mirror the table again, or delete this row";
+
 /// A mirror's claim to a table.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Claim {
@@ -91,13 +94,21 @@ impl Owner {
                 .is_none_or(|claim| claim.cluster == peers.cluster && claim.time_ms < peers.time_ms)
     }
 
-    /// Removes the entry of a dropped mirror, unless it is in a schema that this one may not write.
+    /// Removes the entry of a dropped mirror and marks its others, unless this one may not write their schema.
     pub fn remove(&self, database: &mut dyn Bookkeeping) -> Result<()> {
         if !self.shares_ledger {
             return Ok(());
         }
         let sql = format!("DELETE FROM {} WHERE connector_id = $1 AND table_name = $2", self.ledger);
         database.texts(&sql, &[&self.connector_id, &self.table_name], "take over a table")?;
+        // Without a claim, it may still run in another cluster.
+        if self.claim.is_some() {
+            let sql = format!(
+                "UPDATE {} SET state = 'failed', reason = $1 WHERE connector_id = $2 AND state <> 'dropped' AND reason <> $1",
+                self.ledger
+            );
+            database.texts(&sql, &[ABANDONED, &self.connector_id], "mark the tables of a dropped mirror")?;
+        }
         output::log(
             "INFO",
             &format!("taking over {} from the dropped mirror {}", self.table_name, self.connector),

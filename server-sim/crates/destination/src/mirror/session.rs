@@ -3,7 +3,7 @@
 use super::{
     engine::{Engine, Member, Opened},
     ledger::{Condition, Ledger, Outage, table_name},
-    migration::Migration,
+    migration::{Contents, Migration},
     ownership::{Claim, Owner},
 };
 use crate::{
@@ -226,12 +226,17 @@ impl<E: Engine> Session<E> {
         member.target = target;
         let entry = self.ledger.entry(&member.name);
         (member.table, member.is_current, self.is_linked) = (None, true, false);
-        let migration = Migration::between(&entry.declaration, &member.stream.declaration);
-        let Opened { table, id, is_empty, is_referenced, lacking } =
+        let migration = Migration::between(&entry.declaration, &member.stream.declaration)
+            .with_recreated(entry.recreated.clone());
+        let Opened { table, id, is_empty, is_referenced, lacking, recreated } =
             match self.engine.open(&member.stream, &migration, &member.rejections) {
                 Ok(opened) => opened,
                 Err(failure) => return member.fail(failure),
             };
+        (entry.recreated, member.is_written) = (recreated, false);
+        if is_empty {
+            entry.recreated.clear();
+        }
         if let Some(column) = migration.guessed.filter(|_| !is_empty) {
             member
                 .rejections
@@ -307,8 +312,13 @@ impl<E: Engine> Session<E> {
         self.inspect(index)?;
         self.link()?;
         let member = &mut self.members[index];
+        if member.table.is_some() && !std::mem::replace(&mut member.is_written, true) {
+            self.ledger.entry(&member.name).recreated.values_mut().for_each(|one| *one = Contents::Partial);
+        }
         if member.attempt(|table| self.engine.write(table, record))? {
-            self.ledger.entry(&member.name).is_copying = false;
+            let entry = self.ledger.entry(&member.name);
+            entry.is_copying = false;
+            entry.recreated.clear();
         }
         self.buffered_bytes += record.len();
         if self.buffered_bytes > MAX_BUFFERED_BYTES { self.flush().map(drop) } else { Ok(()) }
@@ -320,7 +330,11 @@ impl<E: Engine> Session<E> {
         self.flush()?;
         let member = &mut self.members[index];
         if member.attempt(|table| self.engine.snapshot(table, bound).map(|()| true))? {
-            self.ledger.entry(&member.name).is_copying = bound == Bound::Begin;
+            let entry = self.ledger.entry(&member.name);
+            entry.is_copying = bound == Bound::Begin;
+            if entry.is_copying {
+                entry.recreated.clear();
+            }
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     catalog::Stream,
     declaration::{Declaration, SourceColumn},
-    mirror::{Migration, unfit_fill},
+    mirror::{Migration, Recreated, unfit_fill},
     name::{quoted, quoted_list},
     plan::is_same,
     policy::{CREATED, ExtraFields, Options},
@@ -42,16 +42,16 @@ pub fn migrate(
     stream: &Stream,
     migration: &Migration<'_>,
     rejections: &Rejections,
-) -> Result<()> {
+) -> Result<Recreated> {
     let (location, declaration) = (Location::find(connection, options, stream)?, &stream.declaration);
     // Reading the definition would wait for a lock too. The later steps explain any other error.
     let lock = format!("LOCK TABLE {} IN ACCESS SHARE MODE", location.sql());
     let _ = connection.in_savepoint(|client| client.batch_execute(&lock))?;
     let Some(relation) = Relation::read(connection, &location)? else {
-        return create(connection, &location, declaration);
+        return create(connection, &location, declaration).map(|()| Recreated::new());
     };
     if relation.other_kind.is_some() {
-        return Ok(());
+        return Ok(Recreated::new());
     }
     refuse_original(connection, &location, &relation, declaration)?;
     let mut migrator = Migrator {
@@ -64,8 +64,10 @@ pub fn migrate(
         rejections,
     };
     let existing = |field: &str| migrator.column(field).map(|(name, _)| name.clone());
+    let recreated = migration.recreated(existing);
     for alteration in migration.alterations(existing, new_column_name) {
         migrator.run(&alteration.sql(&migrator.table))?;
+        alteration.warn_of_overwrite(&migrator.table)?;
     }
     let (prepared, absent): (Vec<Fill<'_>>, Vec<Fill<'_>>) =
         migration.filled.iter().copied().partition(|(column, _)| migrator.column(&column.name).is_some());
@@ -81,7 +83,8 @@ pub fn migrate(
     migrator.accept_values(migration)?;
     prepared.into_iter().try_for_each(|fill| migrator.fill_existing(fill))?;
     let mut relaxed = migration.kept.iter().filter(|(old, new)| old.is_not_null() && !new.is_not_null());
-    relaxed.try_for_each(|(_, new)| migrator.allow_null(&new.name))
+    relaxed.try_for_each(|(_, new)| migrator.allow_null(&new.name))?;
+    Ok(recreated)
 }
 
 /// Fails for the captured table itself. A clone of its database has the same ids, but no replication slot.

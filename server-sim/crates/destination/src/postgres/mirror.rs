@@ -141,9 +141,10 @@ impl Engine for Mirror<'_> {
         rejections: &Rejections,
     ) -> Result<Opened<Table>> {
         self.connection.atomically(|connection| {
-            migrate(connection, self.options, stream, migration, rejections)?;
+            let mut recreated = migrate(connection, self.options, stream, migration, rejections)?;
             let mut layout = Layout::read(connection, self.options, stream)?;
             layout.plan.check_columns()?;
+            recreated.retain(|field, _| layout.plan.columns.of_field(field).is_some());
             let has_warned = self.warned.entry(layout.sql.clone()).or_default();
             *has_warned = hazards::report_columns(connection, &layout, stream, *has_warned)?;
             layout.rejections = rejections.clone();
@@ -158,6 +159,7 @@ impl Engine for Mirror<'_> {
                 is_empty: table.expects_new_rows,
                 is_referenced: relation.is_referenced && !connection.is_replica,
                 lacking,
+                recreated,
                 table,
             })
         })

@@ -46,7 +46,8 @@ impl<'a> Mirror<'a> {
     fn alter(&self, table: &str, alteration: &Alteration) -> Result<()> {
         let sql = alteration.sql(&quoted(table));
         self.file.connection.execute_batch(&sql).reason(&format!("follow the source with {sql}"))?;
-        output::log("INFO", &format!("following the source: {sql}"))
+        output::log("INFO", &format!("following the source: {sql}"))?;
+        alteration.warn_of_overwrite(&quoted(table))
     }
 
     fn migrate(
@@ -72,6 +73,8 @@ impl<'a> Mirror<'a> {
         let mut layout = Layout::read(connection, self.options, stream)?;
         layout.plan.check_columns()?;
         layout.apply()?;
+        let mut recreated = migration.recreated(|field| relation.column_of(field));
+        recreated.retain(|field, _| layout.plan.columns.of_field(field).is_some());
         for (column, json) in &migration.filled {
             if !layout.fill(&column.name, json)? {
                 rejections.note_lasting(|| unfit_fill(&column.name));
@@ -93,6 +96,7 @@ impl<'a> Mirror<'a> {
             is_empty: table.is_empty()?,
             is_referenced: false,
             lacking,
+            recreated,
             table,
         })
     }

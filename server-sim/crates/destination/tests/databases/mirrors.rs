@@ -239,7 +239,34 @@ fn a_table_has_one_mirror_until_that_is_known_to_be_dropped(database: &Database)
     assert_eq!(database.rows("SELECT connector FROM _hstream_tables WHERE table_name = 'u'"), ["second"]);
 }
 
+fn a_takeover_marks_the_other_tables_of_the_dropped_mirror(database: &Database) {
+    let first = Mirror::new(database, true, &[("kept", "!id:integer"), ("taken", "!id:integer")]);
+    let mut second = Mirror::new(database, true, &[("taken", "!id:integer")]);
+    second.catalog["hstream_mirrors"] = json!({"time_ms": 1});
+    second.apply(&[resume("taken")]);
+    first.expect("kept", "failed its mirror was dropped", &[]);
+}
+
+fn a_recreated_column_erases_nothing_and_is_not_in_sync(database: &Database) {
+    let mut mirror = Mirror::new(database, true, &[("h", "!id:integer a:text b:text")]);
+    mirror.apply(&[put("h", 1, "a", "one"), put("h", 2, "a", "two")]);
+    database.run("ALTER TABLE h RENAME a TO x; ALTER TABLE h DROP b");
+    mirror.apply(&[]);
+    assert_eq!(database.rows("SELECT state FROM _hstream_tables WHERE table_name = 'h'"), ["stale"]);
+    mirror.migrate("h", "!id:integer x:text");
+    mirror.expect("h", "in_sync", &["1 one", "2 two"]);
+    // A row changes between the two renames.
+    database.run("ALTER TABLE h RENAME x TO y");
+    mirror.apply(&[put("h", 2, "x", "new")]);
+    mirror.migrate("h", "!id:integer y:text");
+    mirror.expect("h", r#"stale the column "y""#, &["1 one", "2 new"]);
+    mirror.apply(&[snapshot("h", "begin"), put("h", 1, "y", "one"), snapshot("h", "end")]);
+    mirror.expect("h", "in_sync", &["1 one"]);
+}
+
 fn as_a_replica(database: &Database) {
+    a_recreated_column_erases_nothing_and_is_not_in_sync(database);
+    a_takeover_marks_the_other_tables_of_the_dropped_mirror(database);
     new_columns_are_filled_and_missing_ones_reported(database);
     a_table_has_one_mirror_until_that_is_known_to_be_dropped(database);
     two_names_never_share_a_table(database);

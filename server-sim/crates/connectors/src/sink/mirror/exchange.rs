@@ -40,7 +40,11 @@ impl Mirror<'_> {
     pub fn send_conditions(&mut self) {
         for table in self.tables.iter_mut().filter(|table| !table.position.is_omitted) {
             let mut condition = table.condition(self.is_partial);
-            if let (TableState::InSync, Some(stop)) = (condition.state, &self.source_stop) {
+            let awaits_source = condition.state == TableState::CatchingUp && !table.is_behind();
+            if let Some(stop) = &self.source_stop
+                && (condition.state == TableState::InSync
+                    || (awaits_source && stop.state == TableState::Failed))
+            {
                 condition.clone_from(stop);
             }
             let has_ended = table.commit.is_dropped && !(table.is_active() && table.is_behind());
