@@ -18,6 +18,8 @@ hserver:
   postgres-address: 127.0.0.1
   # Accept PostgreSQL clients on other machines without TLS.
   postgres-allow-plaintext: false
+  # Start a session in the time zone that its client names. Default: true with the edition.
+  postgres-client-time-zone: true
   # Address advertised to clients. Default: the bind address.
   advertised-address: hstream.example.com
   # Additional listeners. Each entry opens its port, and its clients are given the addresses with the same key.

@@ -18,6 +18,9 @@ public class Jdbc {
         var properties = new Properties();
         properties.setProperty("user", System.getenv("PGUSER"));
         Step[] steps = {Jdbc::types, Jdbc::writes, Jdbc::fetchSize, Jdbc::errors, Jdbc::changedColumns, Jdbc::metadata};
+        if (arguments.length > 1) {
+            steps = new Step[] {Jdbc::localTimes};
+        }
         for (var step : steps) {
             try (var connection = DriverManager.getConnection(arguments[0], properties)) {
                 step.run(connection);
@@ -51,6 +54,33 @@ public class Jdbc {
             select.setTimestamp(1, Timestamp.from(at.toInstant()));
             printRows(select.executeQuery());
         }
+    }
+
+    /** The server must be in the zone of this program. The clocks of New York change in the second and third night. */
+    static void localTimes(Connection connection) throws Exception {
+        var statement = connection.createStatement();
+        statement.execute("CREATE TABLE jdbc_local (id int PRIMARY KEY, at timestamptz, wall timestamp)");
+        var insert = connection.prepareStatement("INSERT INTO jdbc_local VALUES (?, ?, ?)");
+        var count = connection.prepareStatement("SELECT count(*), min(id) FROM jdbc_local WHERE at >= ? AND at < ?");
+        int id = 0;
+        for (var text : new String[] {"2024-07-01", "2024-03-10", "2024-11-03"}) {
+            var day = LocalDate.parse(text);
+            for (int hour = -3; hour < 27; hour++) {
+                var local = day.atStartOfDay().plusHours(hour);
+                insert.setInt(1, id++);
+                insert.setObject(2, local);
+                insert.setObject(3, local.atOffset(ZoneOffset.UTC));
+                insert.addBatch();
+            }
+            insert.executeBatch();
+            count.setObject(1, day);
+            count.setObject(2, day.plusDays(1));
+            printRows(count.executeQuery());
+        }
+        var copy = connection.unwrap(PGConnection.class).getCopyAPI();
+        copy.copyIn("COPY jdbc_local FROM STDIN CSV", new StringReader("99,7/1/2024 9:00,7/1/2024 9:00\n"));
+        printRows(statement.executeQuery("SELECT *, at::text FROM jdbc_local ORDER BY id"));
+        printRows(statement.executeQuery("SELECT at::date, count(*) FROM jdbc_local GROUP BY 1 ORDER BY 1"));
     }
 
     static void writes(Connection connection) throws Exception {

@@ -8,19 +8,31 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from harness import Comparison
+from harness import Comparison, Endpoint, started, theirs
 
 VERSION = "42.7.7"
 PROGRAM = Path(__file__).resolve().with_name("Jdbc.java")
 DRIVER = PROGRAM.parents[2] / f".setup/jdbc/postgresql-{VERSION}.jar"
 
 
+def run(at: Endpoint, zone: str, *arguments: str) -> str:
+    """The driver names the zone when it connects."""
+    java = ["java", "-XX:TieredStopAtLevel=1", f"-Duser.timezone={zone}", "-cp", str(DRIVER), str(PROGRAM)]
+    return at.run(*java, f"jdbc:postgresql://{at.host}:{at.port}/{at.database}", *arguments)
+
+
 @unittest.skipUnless(os.environ.get("HSTREAM_TEST_ALL") and shutil.which("mvn"), "needs HSTREAM_TEST_ALL and Maven")
 class Jdbc(Comparison):
-    def test_everyday_calls(self) -> None:
+    @classmethod
+    def setUpClass(cls) -> None:
         if not DRIVER.exists():
             artifact = f"-Dartifact=org.postgresql:postgresql:{VERSION}"
             subprocess.run(["mvn", "-q", "dependency:copy", artifact, f"-DoutputDirectory={DRIVER.parent}"], check=True)
-        # The driver names this zone when it connects. Our session stays in UTC, yet the values must be equal.
-        java = ["java", "-XX:TieredStopAtLevel=1", "-Duser.timezone=Asia/Kolkata", "-cp", str(DRIVER), str(PROGRAM)]
-        self.same(lambda at: at.run(*java, f"jdbc:postgresql://{at.host}:{at.port}/{at.database}"))
+
+    def test_everyday_calls(self) -> None:
+        # Our session stays in UTC, yet the values must be equal.
+        self.same(lambda at: run(at, "Asia/Kolkata"))
+
+    def test_local_times(self) -> None:
+        with started("--postgres-client-time-zone") as node:
+            self.assertEqual(*(run(at, "America/New_York", "local") for at in (theirs(), node)))

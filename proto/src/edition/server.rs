@@ -59,4 +59,11 @@ pub(super) static E2027: &[Entry] = &[
         with: "A query that was aborted for lack of memory resumes once a node has room.",
         without: "It waits for `RESUME QUERY`.",
     },
+    Entry {
+        scope: Scope::Server,
+        option: "postgres-client-time-zone",
+        value: "true",
+        with: "A PostgreSQL session starts in the time zone that its client names when it connects.",
+        without: "It starts in UTC, and only `SET TIME ZONE` changes that.",
+    },
 ];

@@ -13,6 +13,7 @@ pub mod declared;
 pub mod interval;
 pub mod json;
 pub mod number;
+pub mod pg_datetime;
 pub mod pg_input;
 pub mod pg_type;
 pub mod struct_codec;

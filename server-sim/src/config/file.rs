@@ -77,6 +77,7 @@ section! {
         postgres_port: OptionalPort,
         postgres_address: IpAddr,
         postgres_allow_plaintext: bool,
+        postgres_client_time_zone: bool,
         advertised_address: String,
         advertised_listeners: BTreeMap<String, Vec<Listener>>,
         listeners_security_protocol_map: String,

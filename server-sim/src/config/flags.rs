@@ -103,6 +103,9 @@ pub struct Arguments {
     /// Accept PostgreSQL clients on other machines without TLS; their tokens are then sent unencrypted
     #[arg(long, env = "HSTREAM_POSTGRES_ALLOW_PLAINTEXT", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) postgres_allow_plaintext: Option<bool>,
+    /// Start a PostgreSQL session in the time zone that its client names when it connects, instead of UTC
+    #[arg(long, env = "HSTREAM_POSTGRES_CLIENT_TIME_ZONE", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    pub(super) postgres_client_time_zone: Option<bool>,
     /// Host name or address advertised to clients [default: the bind address]
     #[arg(long, env = "HSTREAM_ADVERTISED_ADDRESS")]
     pub(super) advertised_address: Option<String>,

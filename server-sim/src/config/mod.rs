@@ -140,10 +140,17 @@ impl Arguments {
         let host = self.postgres_address.or(server.postgres_address).unwrap_or(Ipv4Addr::LOCALHOST.into());
         let allows_plaintext =
             self.postgres_allow_plaintext.or(server.postgres_allow_plaintext).unwrap_or_default();
+        let applies_client_zone = self
+            .postgres_client_time_zone
+            .or(server.postgres_client_time_zone)
+            .unwrap_or(defaults.is(Scope::Server, "postgres-client-time-zone", "true"));
         let port = self.postgres_port.or(server.postgres_port).and_then(|port| port.0);
         Ok(ProcessSettings {
-            postgres: port
-                .map(|port| PostgresListen { address: SocketAddr::new(host, port), allows_plaintext }),
+            postgres: port.map(|port| PostgresListen {
+                address: SocketAddr::new(host, port),
+                allows_plaintext,
+                applies_client_zone,
+            }),
             log_format,
             memory_limit: self.memory_limit.or(file.hserver.memory_limit).map(|size| size.0),
             state_limit: self

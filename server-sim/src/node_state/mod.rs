@@ -5,6 +5,7 @@ pub(crate) mod call_counts;
 pub(crate) mod config;
 pub(crate) mod context;
 pub(crate) mod dead_letter_users;
+pub(crate) mod ignored_zones;
 mod included;
 pub(crate) mod named_producer;
 pub(crate) mod postgres_sessions;

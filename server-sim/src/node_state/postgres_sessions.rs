@@ -1,6 +1,7 @@
 //! The state that the PostgreSQL sessions of a node share.
 
-use crate::limits::{Budget, Limits};
+use super::ignored_zones::IgnoredZones;
+use crate::limits::{Budget, Limits, LogThrottle};
 use hstream_pgwire::Service;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -24,10 +25,19 @@ pub(crate) struct PostgresSessions {
     pub writes: AtomicU64,
     /// By SQLSTATE.
     pub errors: Mutex<BTreeMap<&'static str, u64>>,
+    /// Whether a session starts in the time zone of its startup message.
+    pub applies_client_zone: bool,
+    pub ignored_zones: IgnoredZones,
+    /// For rollbacks that could not undo their writes.
+    pub kept_writes: LogThrottle,
 }
 
 impl PostgresSessions {
-    pub(crate) fn new(limits: &Limits, service: Option<Arc<Service>>) -> PostgresSessions {
+    pub(crate) fn new(
+        limits: &Limits,
+        service: Option<Arc<Service>>,
+        applies_client_zone: bool,
+    ) -> PostgresSessions {
         PostgresSessions {
             service,
             memory: Budget::new(limits.request_memory, limits.stall),
@@ -36,6 +46,9 @@ impl PostgresSessions {
             reads: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             errors: Mutex::default(),
+            applies_client_zone,
+            ignored_zones: IgnoredZones::default(),
+            kept_writes: LogThrottle::default(),
         }
     }
 }

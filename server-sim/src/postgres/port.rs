@@ -28,6 +28,8 @@ pub(crate) struct PostgresListen {
     pub address: SocketAddr,
     /// Whether clients on other machines may connect without TLS.
     pub allows_plaintext: bool,
+    /// Whether a session starts in the time zone of its startup message.
+    pub applies_client_zone: bool,
 }
 
 impl PostgresListen {
@@ -74,7 +76,7 @@ impl PostgresPort {
         stop: CancellationToken,
     ) -> PostgresPort {
         let PostgresSocket { socket, listen, tls, verifies_clients } = socket;
-        let PostgresListen { address, allows_plaintext } = listen;
+        let PostgresListen { address, allows_plaintext, .. } = listen;
         if allows_plaintext && verifies_clients {
             tracing::warn!(
                 "--postgres-allow-plaintext is IGNORED, because --tls-ca-path requires a client certificate"

@@ -82,6 +82,7 @@ codes! {
         SpaceInState = "space_in_state",
         StoreUnlimited = "store_unlimited",
         ReplicasMissing = "replicas_missing",
+        TimeZoneIgnored = "time_zone_ignored",
         RecordsLost = "records_lost",
         RecordsExpireSoon = "records_expire_soon",
         HoldOverLimit = "hold_over_limit",

@@ -6,7 +6,7 @@
 //! | Module | Purpose |
 //! | --- | --- |
 //! | `code`, `finding`, `amounts` | The parts of a finding. |
-//! | `nodes`, `store`, `queries`, `connectors`, `subscriptions`, `retention` | The checks. |
+//! | `nodes`, `store`, `queries`, `connectors`, `subscriptions`, `retention`, `time_zones` | The checks. |
 //! | `other_nodes` | Asks the other nodes. |
 //! | `holders` | The remedy for a reader that holds records. |
 //! | `space`, `trims` | The remedies for a store that is short of space. |
@@ -23,6 +23,7 @@ mod retention;
 mod space;
 mod store;
 mod subscriptions;
+mod time_zones;
 mod trims;
 
 pub(crate) use code::FindingCode;
@@ -76,6 +77,7 @@ pub(crate) async fn of_cluster(node: &Access) -> Vec<Finding> {
 
 async fn of_this_node(node: &Access) -> Vec<Finding> {
     let mut found = Vec::from_iter(node_problems(node).into_iter().map(|problem| problem.on(node.me())));
+    found.extend(time_zones::check(node));
     found.extend(retention::expiries(node).await);
     found.extend(subscriptions::check(node).boxed().await);
     found

@@ -5,7 +5,7 @@ use super::options::{Header, Layout, Options};
 use super::{Fields, Step, binary, malformed};
 use crate::backend::Column;
 use crate::error::{Error, Result, code};
-use crate::types::{decode_column, excerpt, utf8};
+use crate::types::{Decoder, Style, excerpt, utf8};
 use hstreamdb_proto::sql_value::Value;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -30,6 +30,7 @@ pub struct Reader {
     options: Options,
     relation: String,
     columns: Vec<Column>,
+    decoder: Decoder,
     max_row_bytes: usize,
     /// The input from the start of the incomplete row.
     pending: Vec<u8>,
@@ -47,11 +48,13 @@ impl Reader {
         relation: &str,
         columns: &[Column],
         max_row_bytes: usize,
+        style: Style,
     ) -> Result<Reader> {
         Ok(Reader {
             options: options.clone(),
             relation: relation.to_owned(),
             columns: columns.to_vec(),
+            decoder: Decoder::new(style),
             max_row_bytes,
             pending: Vec::new(),
             stage: Stage::Start,
@@ -78,6 +81,11 @@ impl Reader {
     /// The number of rows that the sink has accepted.
     pub fn rows(&self) -> u64 {
         self.rows
+    }
+
+    /// Whether a `timestamptz` had no zone of its own.
+    pub fn has_used_zone(&self) -> bool {
+        self.decoder.has_used_zone()
     }
 
     fn advance(&mut self, is_last: bool, sink: &mut Sink<'_>) -> Result<()> {
@@ -179,7 +187,7 @@ impl Reader {
         Ok(())
     }
 
-    fn decode<'a>(&self, fields: &Fields<'a>, values: &mut Vec<Value<'a>>) -> Result<()> {
+    fn decode<'a>(&mut self, fields: &Fields<'a>, values: &mut Vec<Value<'a>>) -> Result<()> {
         if fields.len() > self.columns.len() {
             return Err(malformed("extra data after last expected column"));
         }
@@ -187,7 +195,9 @@ impl Reader {
         for (column, field) in self.columns.iter().zip(fields) {
             values.push(match *field {
                 None => Value::Null,
-                Some(bytes) => decode_column(column.pg_type, format, bytes)
+                Some(bytes) => self
+                    .decoder
+                    .column(column.pg_type, format, bytes)
                     .map_err(|error| self.explained(self.in_column(error, column, bytes), fields))?,
             });
         }

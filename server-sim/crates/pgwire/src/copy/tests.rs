@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::backend::Column;
-use crate::types::PgType;
 use crate::types::tests::{any_type, any_value, column, damage, repeat};
+use crate::types::{PgType, Style};
 use bytes::{Buf as _, BytesMut};
 use hstreamdb_proto::sql_value::{Value, struct_codec};
 use rand::prelude::*;
@@ -18,7 +18,8 @@ fn options(text: &str) -> Options {
 
 /// Returns all values as JSON, and the error that ended them.
 fn read(options: &Options, columns: &[Column], data: &[u8], chunk: usize) -> (Vec<String>, Option<Error>) {
-    let (mut reader, mut values) = (Reader::new(options, "t", columns, MAX_ROW_BYTES).unwrap(), Vec::new());
+    let (mut reader, mut values) =
+        (Reader::new(options, "t", columns, MAX_ROW_BYTES, Style::default()).unwrap(), Vec::new());
     let mut sink = |row: &[Value<'_>]| {
         values.extend(row.iter().map(Value::to_json));
         Ok(())
@@ -41,7 +42,8 @@ fn rows_read_back_and_chunks_do_not_matter_even_in_damaged_data() {
         let options = options(choices.choose(random).unwrap());
         let columns = [column("a", PgType::TEXT), column("b", any_type(random))];
         let columns = &columns[..random.random_range(1..=2)];
-        let (mut writer, mut out) = (Writer::new(&options, columns).unwrap(), BytesMut::new());
+        let (mut writer, mut out) =
+            (Writer::new(&options, columns, Style::default()).unwrap(), BytesMut::new());
         let (mut values, mut data) = (Vec::new(), Vec::new());
         writer.begin(&mut out);
         for _ in 0..random.random_range(0..4) {

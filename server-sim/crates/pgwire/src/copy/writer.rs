@@ -4,8 +4,8 @@ use super::options::{Header, Layout, Options};
 use super::{CONTROL_LETTERS, END_MARKER, binary};
 use crate::backend::Column;
 use crate::error::Result;
-use crate::types::RowEncoder;
 use crate::types::buffer::{escape, message, put};
+use crate::types::{RowEncoder, Style};
 use bytes::BytesMut;
 
 const COPY_DATA: u8 = b'd';
@@ -23,7 +23,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    pub fn new(options: &Options, columns: &[Column]) -> Result<Writer> {
+    pub fn new(options: &Options, columns: &[Column], style: Style) -> Result<Writer> {
         let mut names = BytesMut::new();
         if options.header == Header::Present {
             line(options, &mut names, |out| {
@@ -37,7 +37,7 @@ impl Writer {
         }
         Ok(Writer {
             options: options.clone(),
-            encoder: RowEncoder::new(columns, &[options.format()]),
+            encoder: RowEncoder::new(columns, &[options.format()], style),
             force_quote: options.force_quote.selects(columns)?,
             names,
             header: binary::HEADER,

@@ -1,8 +1,8 @@
 //! Arrays, `int2vector` and `oidvector`. SQL holds them as JSON arrays.
 
 use super::buffer::{NULL, begin_sized, end_sized, escape, put, take};
-use super::input::{Refusal, decode_column, excerpt};
-use super::{Base, Format, PgType, output};
+use super::input::{Decoder, Refusal, excerpt};
+use super::{Base, Format, PgType, Style, output};
 use crate::error::{Error, Result, code};
 use bytes::BytesMut;
 use hstreamdb_proto::sql_value::{Value, json};
@@ -45,7 +45,7 @@ impl Shape {
     }
 
     /// Writes one level of an array, and returns whether it has a NULL.
-    fn write(&self, array: &str, depth: usize, out: &mut BytesMut) -> Result<bool> {
+    fn write(&self, array: &str, depth: usize, style: &Style, out: &mut BytesMut) -> Result<bool> {
         let [open, separator, close] = match self.format {
             Format::Binary => ["", "", ""],
             Format::Text if self.is_vector => ["", " ", ""],
@@ -66,9 +66,9 @@ impl Shape {
             if depth + 1 == self.dimensions {
                 let value = Value::of_json(element).ok_or_else(ragged)?;
                 has_null |= value.is_null();
-                self.write_element(&value, out)?;
+                self.write_element(&value, style, out)?;
             } else if element.starts_with('[') {
-                has_null |= self.write(element, depth + 1, out)?;
+                has_null |= self.write(element, depth + 1, style, out)?;
             } else {
                 return Err(ragged());
             }
@@ -77,14 +77,14 @@ impl Shape {
         if count == self.lengths[depth] { Ok(has_null) } else { Err(ragged()) }
     }
 
-    fn write_element(&self, value: &Value<'_>, out: &mut BytesMut) -> Result<()> {
+    fn write_element(&self, value: &Value<'_>, style: &Style, out: &mut BytesMut) -> Result<()> {
         let is_binary = self.format == Format::Binary;
         if value.is_null() {
             put(out, if is_binary { NULL } else { *b"NULL" });
             return Ok(());
         }
         let start = if is_binary { begin_sized(out) } else { out.len() };
-        output::write(self.element, self.format, value, out)?;
+        output::write(self.element, self.format, value, style, out)?;
         let text = &out[start..];
         let is_special = |byte: &u8| matches!(byte, b'{' | b'}' | b',' | b'"' | b'\\') || is_space(byte);
         if is_binary {
@@ -100,7 +100,13 @@ fn is_space(byte: &u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }
 
-pub(super) fn write(pg_type: PgType, format: Format, value: &Value<'_>, out: &mut BytesMut) -> Result<()> {
+pub(super) fn write(
+    pg_type: PgType,
+    format: Format,
+    value: &Value<'_>,
+    style: &Style,
+    out: &mut BytesMut,
+) -> Result<()> {
     let array = match value {
         Value::Json(array) if array.starts_with('[') => &**array,
         _ => return Err(output::misfit(pg_type, value)),
@@ -120,7 +126,7 @@ pub(super) fn write(pg_type: PgType, format: Format, value: &Value<'_>, out: &mu
             put(out, [*length as u32, shape.lower_bound()].map(u32::to_be_bytes).as_flattened());
         }
     }
-    let has_null = shape.write(array, 0, out)?;
+    let has_null = shape.write(array, 0, style, out)?;
     if format == Format::Binary {
         out[start + 7] = has_null.into();
     } else if is_empty {
@@ -130,9 +136,14 @@ pub(super) fn write(pg_type: PgType, format: Format, value: &Value<'_>, out: &mu
     Ok(())
 }
 
-pub(super) fn read(pg_type: PgType, format: Format, bytes: &[u8]) -> Result<Value<'static>> {
+pub(super) fn read(
+    decoder: &mut Decoder,
+    pg_type: PgType,
+    format: Format,
+    bytes: &[u8],
+) -> Result<Value<'static>> {
     let shape = Shape::new(pg_type, format);
-    let mut parser = Parser { shape, rest: bytes, json: String::new(), error: None };
+    let mut parser = Parser { decoder, shape, rest: bytes, json: String::new(), error: None };
     let parsed = match format {
         Format::Binary => parser.binary(),
         Format::Text if parser.shape.is_vector => parser.vector(),
@@ -151,6 +162,7 @@ pub(super) fn read(pg_type: PgType, format: Format, bytes: &[u8]) -> Result<Valu
 
 /// Converts an array to JSON. Methods return `None` if it is malformed, or after they have set `error`.
 struct Parser<'a> {
+    decoder: &'a mut Decoder,
     shape: Shape,
     rest: &'a [u8],
     json: String,
@@ -180,7 +192,7 @@ impl Parser<'_> {
 
     fn element(&mut self, bytes: Option<&[u8]>) -> Option<()> {
         let Shape { element, format, .. } = self.shape;
-        match bytes.map_or(Ok(Value::Null), |bytes| decode_column(element, format, bytes)) {
+        match bytes.map_or(Ok(Value::Null), |bytes| self.decoder.column(element, format, bytes)) {
             Ok(value) => value.write_json(&mut self.json),
             Err(error) => return self.fail(error),
         }

@@ -1,39 +1,79 @@
-//! Writes dates, times and intervals, with `DateStyle` ISO and `IntervalStyle` postgres.
+//! Writes dates and times in each `DateStyle`.
 
 use super::buffer::{put, put_digits};
+use super::style::{DateForm, DateOrder, Style};
 use bytes::BytesMut;
-use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Timelike as _, Utc};
-use hstreamdb_proto::sql_value::interval::{Interval, SECOND};
+use chrono::{DateTime, Datelike as _, NaiveDate, NaiveDateTime, NaiveTime, Timelike as _, Utc};
+use hstream_zone::Zone;
+use hstreamdb_proto::sql_value::interval::SECOND;
+pub(super) use hstreamdb_proto::sql_value::pg_datetime::EPOCH_DAY;
+use hstreamdb_proto::sql_value::pg_datetime::{MONTHS, WEEKDAYS};
+use std::fmt::Write as _;
 
-/// Binary forms count from January 1, 2000. This is that day in the common era, and in microseconds since 1970.
-pub(super) const EPOCH_DAY: i32 = 730_120;
+/// Binary forms count from January 1, 2000. This is that day in microseconds since 1970.
 pub(super) const EPOCH_MICROS: i64 = 946_684_800 * SECOND;
 
 pub(super) fn micros_of_day(time: NaiveTime) -> u64 {
     u64::from(time.num_seconds_from_midnight()) * 1_000_000 + u64::from(time.nanosecond() / 1000)
 }
 
-pub(super) fn write_date(date: NaiveDate, out: &mut BytesMut) {
-    let era = write_day(date, out);
-    put(out, era);
+pub(super) fn write_date(date: NaiveDate, style: &Style, out: &mut BytesMut) {
+    write_day(date, style, out);
+    write_era(date, out);
 }
 
-/// Sessions are in UTC, so `offset` is a constant.
-pub(super) fn write_timestamp(time: DateTime<Utc>, separator: u8, offset: &str, out: &mut BytesMut) {
-    let time = time.naive_utc();
-    let era = write_day(time.date(), out);
-    put(out, [separator]);
-    write_clock(micros_of_day(time.time()), out);
-    put(out, offset);
-    put(out, era);
+/// Writes a `timestamp`.
+pub(super) fn write_timestamp(time: NaiveDateTime, style: &Style, out: &mut BytesMut) {
+    write_day_and_clock(time, style, out);
+    write_era(time.date(), out);
 }
 
-/// Writes hours, minutes, seconds, and a fraction without trailing zeros.
+/// Writes a `timestamptz` in the zone of the session.
+pub(super) fn write_instant(time: DateTime<Utc>, style: &Style, out: &mut BytesMut) {
+    let (local, offset) = in_zone(time, &style.zone);
+    write_day_and_clock(local, style, out);
+    if style.dates == DateForm::Iso {
+        write_offset(offset, false, out);
+    } else {
+        put(out, " ");
+        put(out, style.zone.abbreviation_at(time));
+    }
+    write_era(local.date(), out);
+}
+
+/// Writes an instant for JSON, which has one form in every `DateStyle`.
+pub(super) fn write_json_instant(time: DateTime<Utc>, zone: &Zone, out: &mut BytesMut) {
+    let (local, offset) = in_zone(time, zone);
+    write_iso_day(local.date(), out);
+    put(out, "T");
+    write_clock(micros_of_day(local.time()), out);
+    write_offset(offset, true, out);
+    write_era(local.date(), out);
+}
+
+/// Returns the wall-clock time and its offset in seconds. An instant at the end of the calendar stays in UTC.
+#[inline]
+fn in_zone(time: DateTime<Utc>, zone: &Zone) -> (NaiveDateTime, i32) {
+    let utc = time.naive_utc();
+    if zone.is_utc() {
+        return (utc, 0);
+    }
+    let offset = zone.offset_at(time);
+    utc.checked_add_offset(offset).map_or((utc, 0), |local| (local, offset.local_minus_utc()))
+}
+
 pub(super) fn write_clock(micros: u64, out: &mut BytesMut) {
-    let (seconds, fraction) = (micros / 1_000_000, (micros % 1_000_000) as u32);
+    let seconds = micros / 1_000_000;
     write_padded((seconds / 3600) as u32, out);
     write_part(b':', (seconds / 60 % 60) as u32, out);
     write_part(b':', (seconds % 60) as u32, out);
+    write_fraction(micros, out);
+}
+
+/// Writes the fraction of a second, if there is one, without trailing zeros.
+#[inline]
+pub(super) fn write_fraction(micros: u64, out: &mut BytesMut) {
+    let fraction = (micros % 1_000_000) as u32;
     if fraction != 0 {
         write_part(b'.', fraction / 10_000, out);
         write_padded(fraction / 100 % 100, out);
@@ -43,37 +83,76 @@ pub(super) fn write_clock(micros: u64, out: &mut BytesMut) {
     }
 }
 
-pub(super) fn write_interval(Interval { months, days, micros }: Interval, out: &mut BytesMut) {
-    let mut previous = 0;
-    let separator = |previous: i32, is_positive: bool| match previous {
-        0 => "",
-        ..0 if is_positive => " +",
-        _ => " ",
-    };
-    for (count, unit) in [(months / 12, " year"), (months % 12, " mon"), (days, " day")] {
-        if count != 0 {
-            put(out, separator(previous, count > 0));
-            put_digits(out, count.into());
-            put(out, unit);
-            put(out, if count == 1 { "" } else { "s" });
-            previous = count;
-        }
+#[inline]
+fn write_offset(east: i32, needs_minutes: bool, out: &mut BytesMut) {
+    let all = east.unsigned_abs();
+    let (minutes, seconds) = (all / 60 % 60, all % 60);
+    write_part(if east < 0 { b'-' } else { b'+' }, all / 3600, out);
+    if needs_minutes || minutes != 0 || seconds != 0 {
+        write_part(b':', minutes, out);
     }
-    if micros != 0 || previous == 0 {
-        put(out, separator(previous, micros > 0));
-        put(out, if micros < 0 { "-" } else { "" });
-        write_clock(micros.unsigned_abs(), out);
+    if seconds != 0 {
+        write_part(b':', seconds, out);
     }
 }
 
-/// Returns the suffix for the era, which ends the whole value.
-fn write_day(date: NaiveDate, out: &mut BytesMut) -> &'static str {
-    let (is_common_era, year) = date.year_ce();
-    write_padded(year / 100, out);
-    write_padded(year % 100, out);
+fn write_day_and_clock(time: NaiveDateTime, style: &Style, out: &mut BytesMut) {
+    if style.dates == DateForm::Postgres {
+        return write_with_names(time, style.order, out);
+    }
+    write_day(time.date(), style, out);
+    put(out, " ");
+    write_clock(micros_of_day(time.time()), out);
+}
+
+/// Writes `Thu Mar 14 13:05:00 2024`.
+fn write_with_names(time: NaiveDateTime, order: DateOrder, out: &mut BytesMut) {
+    let weekday = &WEEKDAYS[time.weekday().num_days_from_monday() as usize][..3];
+    let (month, day) = (&MONTHS[time.month0() as usize][..3], time.day());
+    let _ = match order {
+        DateOrder::Dmy => write!(out, "{weekday} {day:02} {month} "),
+        _ => write!(out, "{weekday} {month} {day:02} "),
+    };
+    write_clock(micros_of_day(time.time()), out);
+    put(out, " ");
+    write_year(time.date(), out);
+}
+
+#[inline]
+fn write_day(date: NaiveDate, style: &Style, out: &mut BytesMut) {
+    let (separator, order) = match style.dates {
+        DateForm::Iso => return write_iso_day(date, out),
+        DateForm::Sql => (b'/', style.order),
+        DateForm::Postgres => (b'-', style.order),
+        DateForm::German => (b'.', DateOrder::Dmy),
+    };
+    let (first, second) =
+        if order == DateOrder::Dmy { (date.day(), date.month()) } else { (date.month(), date.day()) };
+    write_padded(first, out);
+    write_part(separator, second, out);
+    put(out, [separator]);
+    write_year(date, out);
+}
+
+fn write_iso_day(date: NaiveDate, out: &mut BytesMut) {
+    write_year(date, out);
     write_part(b'-', date.month(), out);
     write_part(b'-', date.day(), out);
-    if is_common_era { "" } else { " BC" }
+}
+
+#[inline]
+fn write_year(date: NaiveDate, out: &mut BytesMut) {
+    let (_, year) = date.year_ce();
+    write_padded(year / 100, out);
+    write_padded(year % 100, out);
+}
+
+/// The era ends the whole value.
+#[inline]
+fn write_era(date: NaiveDate, out: &mut BytesMut) {
+    if date.year() < 1 {
+        put(out, " BC");
+    }
 }
 
 #[inline]

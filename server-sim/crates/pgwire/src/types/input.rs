@@ -1,7 +1,7 @@
 //! Reads a value of a PostgreSQL type.
 
 use super::buffer::take;
-use super::{Base, Format, PgType, array, datetime_input, json, number};
+use super::{Base, Format, PgType, Style, array, datetime_input, interval, json, number};
 use crate::error::{Error, Result, code};
 use hstreamdb_proto::sql_value::decimal::MAX_DIGITS;
 use hstreamdb_proto::sql_value::interval::Interval;
@@ -18,33 +18,58 @@ const SHOWN_BYTES: usize = 100;
 pub(super) enum Refusal {
     Malformed,
     OutOfRange,
+    /// The date is valid with this other order in `DateStyle`.
+    NeedsDateOrder(&'static str),
     NotFinite,
     TooLong,
     Encoding,
 }
 
-/// Reads a parameter. The type's modifier does not apply: `price = $1` must not round.
-pub fn decode(pg_type: PgType, format: Format, bytes: &[u8]) -> Result<Value<'_>> {
-    decode_column(PgType { modifier: -1, ..pg_type }, format, bytes)
+/// Reads the values of one Bind or `COPY`.
+#[derive(Debug, Default)]
+pub struct Decoder {
+    style: Style,
+    has_used_zone: bool,
 }
 
-/// Reads a value for a column, with its length or its precision and scale.
-#[inline]
-pub(crate) fn decode_column(pg_type: PgType, format: Format, bytes: &[u8]) -> Result<Value<'_>> {
-    if pg_type.levels > 0 || pg_type.base.vector_element().is_some() {
-        return array::read(pg_type, format, bytes);
+impl Decoder {
+    pub fn new(style: Style) -> Decoder {
+        Decoder { style, has_used_zone: false }
     }
-    if matches!(pg_type.base, Base::Json | Base::Jsonb) {
-        return json::read(pg_type, format, bytes);
+
+    /// Whether a `timestamptz` had no zone of its own.
+    pub fn has_used_zone(&self) -> bool {
+        self.has_used_zone
     }
-    match format {
-        Format::Text => of_text(pg_type, bytes),
-        Format::Binary => of_binary(pg_type, bytes),
+
+    /// Reads a parameter. The type's modifier does not apply: `price = $1` must not round.
+    pub fn parameter<'a>(&mut self, pg_type: PgType, format: Format, bytes: &'a [u8]) -> Result<Value<'a>> {
+        self.column(PgType { modifier: -1, ..pg_type }, format, bytes)
     }
-    .map_err(|refusal| refusal.error(pg_type, format, bytes))
+
+    /// Reads a value for a column, with its length or its precision and scale.
+    #[inline]
+    pub(crate) fn column<'a>(
+        &mut self,
+        pg_type: PgType,
+        format: Format,
+        bytes: &'a [u8],
+    ) -> Result<Value<'a>> {
+        if pg_type.levels > 0 || pg_type.base.vector_element().is_some() {
+            return array::read(self, pg_type, format, bytes);
+        }
+        if matches!(pg_type.base, Base::Json | Base::Jsonb) {
+            return json::read(pg_type, format, bytes);
+        }
+        match format {
+            Format::Text => of_text(self, pg_type, bytes),
+            Format::Binary => of_binary(self, pg_type, bytes),
+        }
+        .map_err(|refusal| refusal.error(pg_type, format, bytes))
+    }
 }
 
-fn of_text(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
+fn of_text<'a>(decoder: &mut Decoder, pg_type: PgType, bytes: &'a [u8]) -> Result<Value<'a>, Refusal> {
     let (base, text) = (pg_type.base, str::from_utf8(bytes).map_err(|_| Refusal::Encoding)?);
     let trimmed = text.trim_ascii();
     let converted = |refusal| pg_type.column_type().convert(Value::text(text)).map_err(|_| refusal);
@@ -66,16 +91,10 @@ fn of_text(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
         },
         Base::Numeric => number::parse_numeric(trimmed, pg_type).map(Value::Decimal),
         Base::Bool | Base::Uuid => converted(Refusal::Malformed),
-        Base::Date | Base::Time | Base::Timestamp | Base::TimestampTz => datetime_input::parse(base, trimmed),
-        // PostgreSQL reads `1:30.5` as minutes and seconds, and SQL as hours and minutes.
-        Base::Interval
-            if text.split(' ').any(|part| part.matches(':').count() == 1 && part.contains('.')) =>
-        {
-            Err(Refusal::Malformed)
+        Base::Date | Base::Time | Base::Timestamp | Base::TimestampTz => {
+            datetime_input::parse(base, trimmed, &decoder.style, &mut decoder.has_used_zone)
         }
-        Base::Interval => {
-            Interval::parse(trimmed.trim_start_matches('@')).map(Value::Interval).ok_or(Refusal::Malformed)
-        }
+        Base::Interval => interval::parse(trimmed).map(Value::Interval).ok_or(Refusal::Malformed),
         _ if memchr::memchr(0, bytes).is_some() => Err(Refusal::Encoding),
         Base::Bytea => {
             pg_input::bytea(text).map(|bytes| Value::Bytes(bytes.into())).ok_or(Refusal::Malformed)
@@ -85,7 +104,7 @@ fn of_text(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
     }
 }
 
-fn of_binary(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
+fn of_binary<'a>(decoder: &mut Decoder, pg_type: PgType, bytes: &'a [u8]) -> Result<Value<'a>, Refusal> {
     Ok(match pg_type.base {
         Base::Bool => Value::Boolean(exactly(bytes)? != [0]),
         Base::Int2 => Value::Integer(i16::from_be_bytes(exactly(bytes)?).into()),
@@ -103,9 +122,9 @@ fn of_binary(pg_type: PgType, bytes: &[u8]) -> Result<Value<'_>, Refusal> {
         base @ (Base::Time | Base::Timestamp | Base::TimestampTz) => {
             datetime_input::of_count(base, i64::from_be_bytes(exactly(bytes)?))?
         }
-        Base::Interval => Value::Interval(interval(bytes).ok_or(Refusal::Malformed)?),
+        Base::Interval => Value::Interval(binary_interval(bytes).ok_or(Refusal::Malformed)?),
         Base::Char if exactly(bytes)? == [0] => Value::text(""),
-        _ => of_text(pg_type, bytes)?,
+        _ => of_text(decoder, pg_type, bytes)?,
     })
 }
 
@@ -117,7 +136,7 @@ fn float(number: f64) -> Result<Value<'static>, Refusal> {
     finite(number).map(Value::Float).ok_or(Refusal::NotFinite)
 }
 
-fn interval(mut bytes: &[u8]) -> Option<Interval> {
+fn binary_interval(mut bytes: &[u8]) -> Option<Interval> {
     let (micros, days) = (i64::from_be_bytes(take(&mut bytes)?), i32::from_be_bytes(take(&mut bytes)?));
     Some(Interval { micros, days, months: i32::from_be_bytes(bytes.try_into().ok()?) })
 }
@@ -149,7 +168,7 @@ impl Refusal {
                 let message = format!("incorrect binary data format for type {pg_type}");
                 return Error::new(code::INVALID_BINARY_REPRESENTATION, message);
             }
-            Refusal::OutOfRange => {
+            Refusal::OutOfRange | Refusal::NeedsDateOrder(_) => {
                 Error::new(range, format!("value{shown} is out of range for type {pg_type}"))
             }
             Refusal::NotFinite => {
@@ -165,7 +184,11 @@ impl Refusal {
             }
         };
         match (self, pg_type.base) {
-            (Refusal::NotFinite, _) => error.with_hint("Send NULL or a finite value."),
+            (Refusal::NotFinite, _) => error
+                .with_hint("Send NULL or a finite value. In COPY, an option such as NULL 'NaN' does that."),
+            (Refusal::NeedsDateOrder(order), _) => error.with_hint(format!(
+                "If the fields have the order {order}, run SET DateStyle = '{order}' first."
+            )),
             (Refusal::Malformed, Base::Interval) if is_time => {
                 error.with_hint("Write it like 1 day 02:30:00 or P1DT2H30M.")
             }

@@ -2,7 +2,7 @@
 
 use super::buffer::{escape, put};
 use super::input::{Refusal, utf8};
-use super::{Base, Format, PgType, datetime, number, output};
+use super::{Base, DateForm, Format, PgType, Style, datetime, number, output};
 use crate::error::{Error, Result, code};
 use bytes::{BufMut as _, BytesMut};
 use hstreamdb_proto::sql_value::{Value, json, pg_input};
@@ -22,7 +22,7 @@ pub(super) fn read(pg_type: PgType, format: Format, bytes: &[u8]) -> Result<Valu
 }
 
 /// Returns `None` if the value is damaged.
-pub(super) fn write(value: &Value<'_>, out: &mut BytesMut) -> Option<()> {
+pub(super) fn write(value: &Value<'_>, style: &Style, out: &mut BytesMut) -> Option<()> {
     match value {
         Value::Null => put(out, "null"),
         Value::Boolean(value) => put(out, if *value { "true" } else { "false" }),
@@ -34,27 +34,27 @@ pub(super) fn write(value: &Value<'_>, out: &mut BytesMut) -> Option<()> {
             put(out, "[");
             for (index, element) in json::elements(text).enumerate() {
                 put(out, if index == 0 { "" } else { ", " });
-                write(&Value::of_json(element)?, out)?;
+                write(&Value::of_json(element)?, style, out)?;
             }
             put(out, "]");
         }
         Value::Json(text) => match number::non_finite(value) {
             Some((name, ..)) => write_string(name, out)?,
-            None => write_object(json::fields(text).collect(), out)?,
+            None => write_object(json::fields(text).collect(), style, out)?,
         },
         _ => {
             let start = out.len();
             match value {
-                Value::Timestamp(time) => datetime::write_timestamp(*time, b'T', "+00:00", out),
-                _ => output::write_as_text(value, out)?,
+                Value::Timestamp(time) => datetime::write_json_instant(*time, &style.zone, out),
+                _ => output::write_as_text(value, &Style { dates: DateForm::Iso, ..*style }, out)?,
             }
-            escape(out, start, b"\"", |byte| (byte == b'\\').then_some([byte; 2]));
+            escape(out, start, b"\"", |byte| matches!(byte, b'\\' | b'"').then_some([b'\\', byte]));
         }
     }
     Some(())
 }
 
-fn write_object(mut fields: Vec<(Cow<'_, str>, &str)>, out: &mut BytesMut) -> Option<()> {
+fn write_object(mut fields: Vec<(Cow<'_, str>, &str)>, style: &Style, out: &mut BytesMut) -> Option<()> {
     // They are in the order of their names, and `jsonb` puts shorter names first.
     fields.sort_by_key(|(name, _)| name.len());
     put(out, "{");
@@ -62,7 +62,7 @@ fn write_object(mut fields: Vec<(Cow<'_, str>, &str)>, out: &mut BytesMut) -> Op
         put(out, if index == 0 { "" } else { ", " });
         write_string(name, out)?;
         put(out, ": ");
-        write(&Value::of_json(value)?, out)?;
+        write(&Value::of_json(value)?, style, out)?;
     }
     put(out, "}");
     Some(())

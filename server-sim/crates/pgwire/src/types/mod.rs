@@ -6,17 +6,20 @@ mod bytea;
 mod datetime;
 mod datetime_input;
 mod input;
+mod interval;
 mod json;
 mod number;
 mod output;
 mod row;
+mod style;
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
-pub use input::decode;
-pub(crate) use input::{decode_column, excerpt, utf8};
+pub use input::Decoder;
+pub(crate) use input::{excerpt, utf8};
 pub use row::RowEncoder;
+pub use style::{DateForm, DateOrder, IntervalStyle, Style};
 
 use crate::error::{Error, Result, code};
 

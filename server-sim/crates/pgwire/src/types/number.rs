@@ -69,6 +69,20 @@ pub(super) fn write_float(number: impl ryu::Float, is_positional: bool, out: &mu
     let _ = write!(out, "e{:+03}", exponent.parse::<isize>().unwrap_or(0) + power(point, first));
 }
 
+/// Writes a finite float with at most so many significant digits, like `%g` in C.
+pub(super) fn write_rounded(number: f64, digits: i32, out: &mut BytesMut) -> Option<()> {
+    fn trimmed(text: &str) -> &str {
+        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
+    }
+    let scientific = format!("{number:.*e}", digits as usize - 1);
+    let (mantissa, exponent) = scientific.split_once('e')?;
+    let exponent: i32 = exponent.parse().ok()?;
+    match (-4..digits).contains(&exponent) {
+        true => out.write_str(trimmed(&format!("{number:.*}", (digits - 1 - exponent) as usize))).ok(),
+        false => write!(out, "{}e{exponent:+03}", trimmed(mantissa)).ok(),
+    }
+}
+
 /// The power of 10 of the digit at an offset, given the offset of the decimal point.
 fn power(point: usize, offset: usize) -> isize {
     point as isize - offset as isize - isize::from(offset < point)

@@ -1,7 +1,7 @@
 //! Converts encoded `Struct`s to the columns of a result.
 
 use super::buffer::{begin_sized, end_sized, message, put};
-use super::{Format, output};
+use super::{Format, Style, output};
 use crate::backend::Column;
 use crate::error::{Error, Result, code};
 use bytes::BytesMut;
@@ -12,15 +12,16 @@ use hstreamdb_proto::structure::wire::number::OBJECT;
 #[derive(Debug)]
 pub struct RowEncoder {
     columns: Vec<(Column, Format)>,
+    style: Style,
     /// The row as a `google.protobuf.Value`, if a column has all of it.
     whole: Vec<u8>,
 }
 
 impl RowEncoder {
     /// `formats` follows [`Format::at`].
-    pub fn new(columns: &[Column], formats: &[Format]) -> RowEncoder {
+    pub fn new(columns: &[Column], formats: &[Format], style: Style) -> RowEncoder {
         let columns = columns.iter().cloned().zip((0..).map(|index| Format::at(formats, index)));
-        RowEncoder { columns: columns.collect(), whole: Vec::new() }
+        RowEncoder { columns: columns.collect(), style, whole: Vec::new() }
     }
 
     /// Writes a `DataRow` message, or nothing if a value does not fit its column.
@@ -65,7 +66,7 @@ impl RowEncoder {
             let (start, mut value) = (begin(out), Value::Null);
             match encoded.and_then(|encoded| struct_codec::read_into(encoded, &mut value)) {
                 Some(()) if value.is_null() => Ok(()),
-                Some(()) => output::write(column.pg_type, *format, &value, out),
+                Some(()) => output::write(column.pg_type, *format, &value, &self.style, out),
                 None => Err(Error::new(code::INTERNAL_ERROR, "the value is damaged or nested too deeply")),
             }
             .map_err(|error| Error {

@@ -75,12 +75,17 @@ pub(crate) fn damage(random: &mut StdRng, bytes: &mut Vec<u8>) {
     }
 }
 
+fn decode(pg_type: PgType, format: Format, bytes: &[u8]) -> Result<Value<'_>> {
+    Decoder::default().parameter(pg_type, format, bytes)
+}
+
 /// Sends a value through a row.
 fn encoded(pg_type: PgType, format: Format, value: &Value<'_>) -> Result<Vec<u8>> {
     let (mut row, mut out) = (Vec::new(), BytesMut::new());
     struct_codec::write_field(&mut row, "other", &Value::Null).unwrap();
     struct_codec::write_field(&mut row, "a", value).unwrap();
-    let written = RowEncoder::new(&[column("a", pg_type)], &[format]).data_row(&row, &mut out);
+    let written =
+        RowEncoder::new(&[column("a", pg_type)], &[format], Style::default()).data_row(&row, &mut out);
     assert_eq!(written.is_err(), out.is_empty());
     written.map(|()| out[11..].to_vec())
 }
