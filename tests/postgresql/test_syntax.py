@@ -135,9 +135,10 @@ class Syntax(Comparison):
             with self.subTest(sql), self.assertRaises(psycopg.errors.FeatureNotSupported):
                 ours().execute(sql)
 
-    def test_a_date_begins_with_its_year(self) -> None:
-        with self.assertRaises(psycopg.errors.InvalidDatetimeFormat):
-            ours().execute("SELECT '01-02-03'::date")
+    def test_a_date_has_the_order_of_its_session(self) -> None:
+        for order in ["MDY", "DMY", "YMD"]:
+            script = f"SET DateStyle = {order}; SELECT '01-02-03'::date, '{{01/02/03 4:05 PM}}'::timestamp[];"
+            self.same(lambda endpoint, script=script: endpoint.psql(script))
 
     def test_times_of_a_long_insert(self) -> None:
         rows = ",".join(f"({id}, '2024-01-01 10:00+02', now(){' ' * 20_000})" for id in range(4))

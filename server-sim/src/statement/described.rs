@@ -9,7 +9,7 @@ use crate::operations::query::queries;
 use crate::query::{Definition, Parsed, Settings, SqlText, in_place, without_stalling};
 use bytes::Bytes;
 use hstream_query::engine::{Command, Output, Statement};
-use hstream_query::internal::{Description, ResultColumn, SessionUse, TypedParameters};
+use hstream_query::internal::{Description, ResultColumn, SessionUse, TypedParameters, Zone, ZoneUse};
 use hstreamdb_proto::parse::sql::RowChange;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use parking_lot::Mutex;
@@ -28,18 +28,22 @@ pub(crate) struct Described {
     pub types: Arc<[Option<PgType>]>,
     /// Unless it is `None`, a run needs [`Prepared::with_session`].
     pub session_use: SessionUse,
+    /// Whether it turns a date, or a time without an offset, into an instant.
+    pub reads_local_time: bool,
     /// The session is no part of a stored definition.
     has_session: bool,
-    settings: Settings,
     basis: Mutex<Arc<Basis>>,
 }
 
 /// The inputs for which the description is known to hold.
 struct Basis {
+    settings: Settings,
     parsed: Parsed,
     views: Vec<Option<Arc<Definition>>>,
     /// Whether it reads a single view or changes a table, and was bound with this definition of it.
     has_plan: bool,
+    /// Whether the zone of the session can change its result.
+    uses_zone: bool,
 }
 
 impl Basis {
@@ -67,6 +71,7 @@ impl Described {
         let mut types =
             Vec::from_iter(given.iter().map(|given| given.filter(|one| one.base != Base::Unknown)));
         let parameters = TypedParameters::described(&types);
+        let zone_uses = parameters.described.clone().unwrap_or_default();
         let text = SqlText { typed_parameters: Some(&parameters), ..SqlText::new(sql, settings) };
         let prepared = Prepared::new(node, text).await;
         if prepared
@@ -106,7 +111,9 @@ impl Described {
             (Command::ChangeTable(change), [Some(table)]) => table.sql == change.definition,
             _ => false,
         };
-        let (sql, basis) = (parsed.text.clone(), Mutex::new(Arc::new(Basis { parsed, views, has_plan })));
+        let (sql, uses_zone) =
+            (parsed.text.clone(), !zone_uses.is_empty() && !settings.session.zone.is_utc());
+        let basis = Mutex::new(Arc::new(Basis { settings, parsed, views, has_plan, uses_zone }));
         let parameters = types.iter().map(|known| known.unwrap_or(PgType::TEXT)).collect();
         Ok(Described {
             parameters,
@@ -115,8 +122,8 @@ impl Described {
             sql,
             types: types.into(),
             session_use,
+            reads_local_time: zone_uses.has(ZoneUse::LocalTime),
             has_session,
-            settings,
             basis,
         })
     }
@@ -130,14 +137,26 @@ impl Described {
         }
     }
 
-    /// Binds the statement to values of its parameter types. Returns `None` if its columns have changed.
+    /// Binds the statement to values of its parameter types, with the current settings of its session. Returns `None`
+    /// if its columns have changed.
     ///
     /// # Errors
     /// As [`Described::new`].
-    pub(crate) async fn bind(&self, node: &Access, values: &TypedParameters) -> Result<Option<Prepared>> {
-        let (queries, basis) = (queries(node)?, self.basis.lock().clone());
+    pub(crate) async fn bind(
+        &self,
+        node: &Access,
+        values: &TypedParameters,
+        settings: Settings,
+    ) -> Result<Option<Prepared>> {
+        let (queries, mut basis) = (queries(node)?, self.basis.lock().clone());
+        if basis.settings != settings {
+            if !Box::pin(self.describe_again(node, settings)).await? {
+                return Ok(None);
+            }
+            basis = self.basis.lock().clone();
+        }
         let is_current = |command| basis.has_views(&queries.views_of(command));
-        if basis.has_plan && is_current(&self.command) {
+        if basis.has_plan && basis.settings == settings && is_current(&self.command) {
             let (engine, mut parsed) = (queries.context().engine()?.internals(), basis.parsed.clone());
             parsed.context.typed_parameters = Some(values.clone());
             let command = match &self.command {
@@ -151,28 +170,34 @@ impl Described {
             }
         }
         let text = match self.has_session {
-            true => SqlText { typed_parameters: Some(values), ..SqlText::new(&self.sql, self.settings) },
-            false => SqlText::new(&self.sql, self.settings.for_definition()),
+            true => SqlText { typed_parameters: Some(values), ..SqlText::new(&self.sql, settings) },
+            false => SqlText::new(&self.sql, settings.for_definition()),
         };
-        let prepared = Box::pin(Prepared::new(node, text)).await?;
+        let mut prepared = Box::pin(Prepared::new(node, text)).await?;
+        prepared.warning = (basis.uses_zone && !self.has_session).then(|| utc_warning(settings.session.zone));
         let is_same =
             is_current(&prepared.command) && prepared.parsed.context.schemas == basis.parsed.context.schemas;
         if is_same || (self.columns.is_empty() && !matches!(self.command, Command::ChangeTable(_))) {
             return Ok(Some(prepared));
         }
-        let current = match Box::pin(Described::new(node, &self.sql, &self.types, self.settings)).await {
+        match Box::pin(self.describe_again(node, settings)).await {
             // Without a result, a new description would only give a new plan.
-            Err(_) if self.columns.is_empty() => return Ok(Some(prepared)),
-            current => current?,
-        };
+            Err(_) if self.columns.is_empty() => Ok(Some(prepared)),
+            has_columns => Ok(has_columns?.then_some(prepared)),
+        }
+    }
+
+    /// Renews the basis. Returns `false` if the columns have changed.
+    async fn describe_again(&self, node: &Access, settings: Settings) -> Result<bool> {
+        let current = Described::new(node, &self.sql, &self.types, settings).await?;
         if current.columns != self.columns {
-            return Ok(None);
+            return Ok(false);
         }
         // The plan of the new description may rely on further parameter types.
         if current.types == self.types {
             *self.basis.lock() = current.basis.into_inner();
         }
-        Ok(Some(prepared))
+        Ok(true)
     }
 
     /// Whether a result with these fields is the described one. The owner of a view may know a newer definition than
@@ -181,6 +206,13 @@ impl Described {
         let described = || self.columns.iter().map(|column| column.field.as_ref());
         fields.is_empty() || described().any(|field| field.is_none()) || described().flatten().eq(fields)
     }
+}
+
+fn utc_warning(zone: Zone) -> String {
+    format!(
+        "this definition computes dates and times in UTC, and not in the session's time zone: for local times, \
+         convert with AT TIME ZONE '{zone}', and write literals with an offset"
+    )
 }
 
 /// Frees the bound rows of a change. With all columns of their target, they can be hundreds of times larger than their

@@ -70,9 +70,9 @@ async fn attempt(
     let owner = call.other_owner(node, Kind::Query, &table.id).await.map_err(not_begun)?;
     if let Some(owner) = owner {
         let (sql, parameters) = without_stalling(&parsed.text, &parsed.context, || {
-            (parsed.rendered(), parsed.encoded_parameters())
+            (parsed.rendered(), parsed.parameters_for(owner.node, &node.ownership))
         });
-        let request = ExecuteRequest { sql, parameters, ..ExecuteRequest::default() };
+        let request = ExecuteRequest { sql, parameters: parameters?, ..ExecuteRequest::default() };
         return call.forward(node, owner, EXECUTE, request).await.map(Reply::from_response).map(Some);
     }
     let (columns, reads_begun) = (statement.returning.clone(), Instant::now());

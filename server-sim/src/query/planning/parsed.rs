@@ -1,9 +1,14 @@
 //! A statement before and after it is parsed, and its text for a definition or another node.
 
 use super::settings::Settings;
+use crate::cluster::NodeId;
+use crate::cluster::ownership::Ownership;
+use crate::error::{Class, Result, ServerError};
 use hstream_query::engine::Context;
+use hstream_query::internal::feature::SESSION_ZONES;
 use hstream_query::internal::{Outline, ServerOptions, SessionRules, StatePolicy, TypedParameters};
 use hstreamdb_proto::parse::sql::with_option;
+use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 
 /// A statement as a client sent it.
@@ -24,9 +29,9 @@ impl<'a> SqlText<'a> {
         SqlText { text, parameters: "", typed_parameters: None, namespace: "", settings }
     }
 
-    /// Continues the statement of a session that has these parameters, such as on the owner of its table.
-    pub(crate) fn in_session(self, typed: &'a TypedParameters) -> SqlText<'a> {
-        let settings = Settings { session: SessionRules::POSTGRESQL, ..self.settings };
+    /// Continues the statement of a session that has these parameters and rules, such as on the owner of its table.
+    pub(crate) fn in_session(self, (typed, rules): &'a (TypedParameters, SessionRules)) -> SqlText<'a> {
+        let settings = Settings { session: *rules, ..self.settings };
         SqlText { parameters: "", typed_parameters: Some(typed), settings, ..self }
     }
 }
@@ -66,9 +71,21 @@ impl Parsed {
     }
 
     /// The parameters for another node.
-    pub(crate) fn encoded_parameters(&self) -> String {
-        let Context { parameters, typed_parameters, .. } = &self.context;
-        typed_parameters.as_ref().map_or_else(|| parameters.clone(), TypedParameters::encode)
+    ///
+    /// # Errors
+    /// That node would ignore the time zone of the session.
+    pub(crate) fn parameters_for(&self, owner: NodeId, ownership: &Ownership) -> Result<String> {
+        let (Context { parameters, typed_parameters, .. }, rules) = (&self.context, self.settings.session);
+        if !rules.zone.is_utc()
+            && let Err(shortfall) = ownership.check_features(&[SESSION_ZONES.0.to_owned()].into())
+            && shortfall.nodes.contains(&owner)
+        {
+            let text = format!(
+                "the statement was not run, because it needs {shortfall}; until then, SET TIME ZONE 'UTC'"
+            );
+            return Err(ServerError::new(Class::InvalidSqlStatement, text).with_state(SqlState::Unsupported));
+        }
+        Ok(typed_parameters.as_ref().map_or_else(|| parameters.clone(), |typed| typed.encode(rules)))
     }
 }
 
@@ -82,6 +99,7 @@ pub(super) fn rendered(text: &str, written: ServerOptions, all: ServerOptions) -
         ("CASCADE", all.cascade.xor(written.cascade).map(word)),
         ("HOLD_RECORDS", all.holds_records.xor(written.holds_records).map(word)),
         ("DURATION", all.keeps_records.xor(written.keeps_records).map(|_| "UNLIMITED")),
+        ("SKIP_ERRORS", all.skip_errors.xor(written.skip_errors).map(word)),
         ("ONLINE", all.online.xor(written.online).map(word)),
     ];
     let defaults = defaults.into_iter().filter_map(|(name, value)| Some((name, value?)));

@@ -1,10 +1,11 @@
 //! The settings with which an interface runs a statement. They are the only way in which interfaces differ.
 
 use crate::query::definitions::versions::fields::DefaultDialect;
-use hstream_query::internal::SessionRules;
+use hstream_query::internal::{SessionRules, Zone};
+use hstreamdb_proto::sql_value::pg_datetime::DateOrder;
 
 /// An option in the text of a statement takes precedence over its setting.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Settings {
     /// The default dialect of the node that the client called.
     pub default_dialect: DefaultDialect,
@@ -12,6 +13,8 @@ pub(crate) struct Settings {
     pub strict: Option<bool>,
     /// Without that default, a statement over only tables is strict.
     pub strict_over_tables: bool,
+    /// The default of `SKIP_ERRORS` for a `SELECT` and a view.
+    pub skips_errors: bool,
     /// The default of `WAIT`.
     pub wait: bool,
     /// `START = EARLIEST` is the default of a new view, and of a new query that writes to a stream.
@@ -50,6 +53,7 @@ impl Settings {
             default_dialect,
             strict: None,
             strict_over_tables: false,
+            skips_errors: false,
             wait: false,
             from_earliest: false,
             keeps_records: false,
@@ -66,6 +70,16 @@ impl Settings {
     /// Applies the fields `strict` and `wait` of a request.
     pub(crate) fn with_defaults(self, strict: bool, wait: bool) -> Settings {
         Settings { strict: strict.then_some(true), wait: wait || self.wait, ..self }
+    }
+
+    /// Applies the `TimeZone` of a session.
+    pub(crate) fn in_zone(self, zone: Zone) -> Settings {
+        Settings { session: SessionRules { zone, ..self.session }, ..self }
+    }
+
+    /// Applies the `DateStyle` of a session.
+    pub(crate) fn with_date_order(self, date_order: DateOrder) -> Settings {
+        Settings { session: SessionRules { date_order, ..self.session }, ..self }
     }
 
     /// Removes the rules that a stored definition cannot have.

@@ -37,6 +37,7 @@ features! {
     STRICT = "strict mode",
     IN_PLACE_MIGRATIONS = "migrations in place",
     INDEXES = "indexes",
+    SESSION_ZONES = "the time zone of a session",
     WITHDRAWALS = "the withdrawal of replaced results",
     CORRECTIONS = "the corrected expressions of release 0.9",
 }

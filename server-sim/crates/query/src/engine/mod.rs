@@ -25,6 +25,7 @@ pub(crate) mod row_snapshot;
 pub(crate) mod rules;
 pub(crate) mod server_options;
 pub(crate) mod session_rules;
+pub(crate) mod session_settings;
 pub(crate) mod statement;
 mod step;
 pub(crate) mod store_room;
@@ -37,6 +38,7 @@ pub(crate) mod view_traits;
 pub(crate) mod warning;
 pub(crate) mod watcher;
 pub(crate) mod words;
+pub(crate) mod zone_use;
 
 pub use context::{Context, Dialect, Source};
 pub use error::SqlError;

@@ -1,18 +1,26 @@
 //! The ways in which a statement of a PostgreSQL session differs from the same text on another port.
 
+use hstream_zone::Zone;
+use hstreamdb_proto::sql_value::pg_datetime::DateOrder;
+
 macro_rules! session_rules {
     ($($(#[$doc:meta])* $name:ident,)*) => {
         /// Each rule is off by default, and for every stored query.
         #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
         pub struct SessionRules {
             $($(#[$doc])* pub $name: bool,)*
+            /// The zone of times without an offset, and of the calendar.
+            pub zone: Zone,
+            /// The order of the fields in a literal such as `'01/02/03'`.
+            pub date_order: DateOrder,
         }
 
         impl SessionRules {
             /// The rules of gRPC and REST.
-            pub const NONE: SessionRules = SessionRules { $($name: false,)* };
+            pub const NONE: SessionRules =
+                SessionRules { $($name: false,)* zone: Zone::UTC, date_order: DateOrder::Mdy };
             /// The rules of the PostgreSQL port.
-            pub const POSTGRESQL: SessionRules = SessionRules { $($name: true,)* };
+            pub const POSTGRESQL: SessionRules = SessionRules { $($name: true,)* ..SessionRules::NONE };
         }
     };
 }

@@ -1,5 +1,6 @@
 //! Statements that the owner of a table evaluates, and their outcomes.
 
+use super::session_rules::SessionRules;
 use super::typed_parameters::TypedParameters;
 use bytes::Bytes;
 use std::any::Any;
@@ -51,8 +52,8 @@ pub struct StatementRead {
     pub sql: String,
     /// Its parameters as JSON, or empty.
     pub parameters: String,
-    /// Its parameters in a PostgreSQL session, whose rules it then has.
-    pub typed_parameters: Option<TypedParameters>,
+    /// Its parameters in a PostgreSQL session, and the rules of that session.
+    pub typed_parameters: Option<(TypedParameters, SessionRules)>,
     /// Whether it runs in strict mode.
     pub is_strict: bool,
 }

@@ -3,13 +3,21 @@
 //! That text is the one of release 0.8. One set is `{"@session":[23,0],"@values":[7,"a"]}`, with the OID of each type
 //! or 0. Several sets are lines: `{"@session":[]}`, the [`Repetition`], and then the values of each set. Whenever the
 //! types change, a line with `=` and the text before the first value comes first.
+//!
+//! `"@zone"` and `"@order"` precede the values unless they have their defaults. Release 0.8 ignores them, so it must
+//! not get a zone. It refuses the literals that depend on the order.
 
+use super::session_rules::SessionRules;
+use super::zone_use::ZoneUses;
+use hstream_zone::Zone;
 use hstreamdb_proto::sql_value::Value;
+use hstreamdb_proto::sql_value::pg_datetime::DateOrder;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use serde_json::value::RawValue;
 use std::sync::Arc;
 
 const START: &str = r#"{"@session":["#;
+const ORDERS: [(&str, DateOrder); 2] = [("DMY", DateOrder::Dmy), ("YMD", DateOrder::Ymd)];
 
 /// The meaning of several sets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -38,8 +46,8 @@ pub struct TypedParameters {
     pub sets: Arc<[ParameterSet]>,
     /// Their meaning.
     pub repetition: Repetition,
-    /// Whether the statement is only being described, so that its set has no values.
-    pub is_described: bool,
+    /// It is present if the statement is only being described, so that its set has no values.
+    pub described: Option<ZoneUses>,
     /// Whether the statement is the `SELECT` of an `INSERT` or an `UPDATE`.
     pub is_written: bool,
 }
@@ -48,6 +56,10 @@ pub struct TypedParameters {
 struct EncodedSet<'a> {
     #[serde(rename = "@session")]
     oids: Vec<u32>,
+    #[serde(rename = "@zone")]
+    zone: Option<&'a str>,
+    #[serde(rename = "@order")]
+    order: Option<&'a str>,
     #[serde(rename = "@values", borrow)]
     values: Vec<&'a RawValue>,
     #[serde(rename = "@written", default)]
@@ -61,9 +73,16 @@ impl ParameterSet {
             + self.values.iter().map(|value| size_of_val(value) + value.text_bytes()).sum::<usize>()
     }
 
-    fn write_types(&self, out: &mut String) {
+    fn write_start(&self, rules: SessionRules, out: &mut String) {
         let oids = self.types.iter().map(|known| known.map_or(0, PgType::oid).to_string());
-        out.extend([START, &Vec::from_iter(oids).join(","), r#"],"@values":["#]);
+        out.extend([START, &Vec::from_iter(oids).join(","), "]"]);
+        if !rules.zone.is_utc() {
+            out.extend([r#","@zone":""#, &rules.zone.to_string(), "\""]);
+        }
+        if let Some((name, _)) = ORDERS.into_iter().find(|(_, order)| *order == rules.date_order) {
+            out.extend([r#","@order":""#, name, "\""]);
+        }
+        out.push_str(r#","@values":["#);
     }
 
     fn write_values(&self, out: &mut String) {
@@ -77,7 +96,7 @@ impl ParameterSet {
 impl TypedParameters {
     /// Creates the parameters of a run.
     pub fn new(repetition: Repetition, sets: impl Into<Arc<[ParameterSet]>>) -> TypedParameters {
-        TypedParameters { sets: sets.into(), repetition, is_described: false, is_written: false }
+        TypedParameters { sets: sets.into(), repetition, described: None, is_written: false }
     }
 
     /// Creates the parameters of a single statement.
@@ -88,7 +107,7 @@ impl TypedParameters {
     /// Creates the parameters of a statement that is being described.
     pub fn described(types: &[Option<PgType>]) -> TypedParameters {
         let set = ParameterSet { types: types.into(), values: Vec::new() };
-        TypedParameters { is_described: true, ..TypedParameters::one(set) }
+        TypedParameters { described: Some(ZoneUses::default()), ..TypedParameters::one(set) }
     }
 
     /// The memory of the values.
@@ -96,11 +115,11 @@ impl TypedParameters {
         self.sets.iter().map(ParameterSet::bytes).sum()
     }
 
-    /// Encodes the parameters for another node.
-    pub fn encode(&self) -> String {
+    /// Encodes the parameters, and the rules that their session has chosen, for another node.
+    pub fn encode(&self, rules: SessionRules) -> String {
         let (mut text, mut types) = (String::new(), None);
         if let [set] = &*self.sets {
-            set.write_types(&mut text);
+            set.write_start(rules, &mut text);
             set.write_values(&mut text);
             return text + if self.is_written { r#"],"@written":true}"# } else { "]}" };
         }
@@ -108,7 +127,7 @@ impl TypedParameters {
         for set in &*self.sets {
             if types.replace(&set.types) != Some(&set.types) {
                 text.push_str("\n=");
-                set.write_types(&mut text);
+                set.write_start(rules, &mut text);
             }
             text.push('\n');
             set.write_values(&mut text);
@@ -122,31 +141,37 @@ impl TypedParameters {
     }
 
     /// Reverses [`TypedParameters::encode`]. Returns `None` if the text or one of its values is invalid.
-    pub fn decode(text: &str) -> Option<TypedParameters> {
-        let mut lines = text.split('\n');
+    pub fn decode(text: &str) -> Option<(TypedParameters, SessionRules)> {
+        let (mut lines, mut rules) = (text.split('\n'), SessionRules::POSTGRESQL);
         let repetition = match lines.nth(1) {
             Some("rows") => Repetition::Rows,
             Some("statements") => Repetition::Statements,
             _ => {
-                return decode_set(text)
-                    .map(|(set, is_written)| TypedParameters { is_written, ..Self::one(set) });
+                let (set, is_written) = decode_set(text, &mut rules)?;
+                return Some((TypedParameters { is_written, ..Self::one(set) }, rules));
             }
         };
         let (mut sets, mut types) = (Vec::new(), Arc::default());
         for line in lines {
             if let Some(start) = line.strip_prefix('=') {
-                types = decode_set(&[start, "]}"].concat())?.0.types;
+                types = decode_set(&[start, "]}"].concat(), &mut rules)?.0.types;
             } else {
                 let values = decode_values(serde_json::from_str(&["[", line, "]"].concat()).ok()?)?;
                 sets.push(ParameterSet { types: types.clone(), values });
             }
         }
-        Some(TypedParameters::new(repetition, sets))
+        Some((TypedParameters::new(repetition, sets), rules))
     }
 }
 
-fn decode_set(text: &str) -> Option<(ParameterSet, bool)> {
-    let EncodedSet { oids, values, is_written } = serde_json::from_str(text).ok()?;
+fn decode_set(text: &str, rules: &mut SessionRules) -> Option<(ParameterSet, bool)> {
+    let EncodedSet { oids, zone, order, values, is_written } = serde_json::from_str(text).ok()?;
+    if let Some(zone) = zone {
+        rules.zone = Zone::of_setting(zone)?.0;
+    }
+    if let Some(order) = order {
+        rules.date_order = ORDERS.iter().find(|(name, _)| *name == order)?.1;
+    }
     let types = oids.into_iter().take(u16::MAX.into()).map(PgType::of_oid).collect();
     Some((ParameterSet { types, values: decode_values(values)? }, is_written))
 }
@@ -169,8 +194,8 @@ mod tests {
             ),
             ("{\"@session\":[]}\nstatements\n={\"@session\":[],\"@values\":[\n\n", 2),
         ] {
-            let decoded = TypedParameters::decode(text).unwrap();
-            assert_eq!((decoded.sets.len(), decoded.encode().as_str()), (sets, text));
+            let (decoded, rules) = TypedParameters::decode(text).unwrap();
+            assert_eq!((decoded.sets.len(), decoded.encode(rules).as_str()), (sets, text));
         }
         assert_eq!(TypedParameters::decode(r#"{"@session":[]}"#), None);
     }

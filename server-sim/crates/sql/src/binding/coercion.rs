@@ -123,6 +123,7 @@ impl Binder<'_> {
 
     /// Casts a number or a date to a wider type.
     pub(super) fn widened(&self, at: usize, bound: Bound, to: Types) -> Result<Bound, SqlError> {
+        let bound = self.zoned_for(at, bound, ColumnType::of_types(to))?;
         match (bound.types.only(), to.only()) {
             (Some(from), Some(kind)) if from != kind => self.converted(at, bound, to),
             _ => Ok(bound),
@@ -185,7 +186,8 @@ impl Binder<'_> {
 
     /// Converts a value whose text differs from PostgreSQL's to that text.
     pub(super) fn in_postgres_text(&self, at: usize, value: Bound) -> Result<Bound, SqlError> {
-        let value = self.system_text(at, value)?;
+        let mut value = self.system_text(at, value)?;
+        self.show_in_zone(at, &mut value)?;
         let scalar = scalar_of(value.types);
         if self.rules.strict && array_of(value.types).is_some() {
             return self.printed(at, value);
@@ -215,6 +217,9 @@ impl Binder<'_> {
         {
             to.levels = from.levels;
         }
+        // `literal_text` gives a literal its zone.
+        let is_literal = matches!(value.expression, Expression::Constant(Value::Text(_)));
+        let value = if is_literal { value } else { self.zoned_for(at, value, Some(to))? };
         let value = match (to.levels, to.scalar.kind()) {
             (0, Type::Text) if to.scalar != Scalar::Uuid => self.in_postgres_text(at, value)?,
             (0, Type::Integer) => self.whole_digits(at, value)?,

@@ -58,7 +58,7 @@ pub(crate) fn describe(text: &str, context: &Context, views: &ViewQueries) -> Re
             is_repeated = true;
             continue;
         }
-        super::catalog::check_use(found.session_use, &command)?;
+        let session_use = super::catalog::check_use(found.session_use, &command)?;
         if let Some(index) = found.parameters.iter().position(|one| one.uses == 0 && one.pg_type.is_none()) {
             let text = SqlState::IndeterminateDatatype
                 .fault(format!("the statement does not use ${}, so its type is unknown", index + 1));
@@ -73,7 +73,7 @@ pub(crate) fn describe(text: &str, context: &Context, views: &ViewQueries) -> Re
         };
         let change = found.change.map(|change| Attachment::new(Arc::new(change)));
         let plan = read.map(|read| Attachment::new(Arc::new(read))).or(change).unwrap_or_default();
-        return Ok(Description { parameters, columns, plan, session_use: found.session_use });
+        return Ok(Description { parameters, columns, plan, session_use });
     }
 }
 
@@ -116,8 +116,13 @@ pub(super) fn announced(types: Types) -> PgType {
 
 impl Binder<'_> {
     /// Gives the columns of a view without declared columns the types of its definition, if the statement is being
-    /// described.
+    /// described. A run outside UTC also needs those of its times.
     pub(super) fn with_view_types(&self, source: usize, mut columns: Vec<Known>) -> Vec<Known> {
+        if let Some(times) = self.sources.get(source).and_then(|name| self.view_times.get(name)) {
+            for column in &mut columns {
+                column.types = times.get(&column.name).map_or(column.types, |known| known.types());
+            }
+        }
         if let Some(findings) = self.findings()
             && let Some(view) = self.sources.get(source).and_then(|name| findings.views.get(name))
         {

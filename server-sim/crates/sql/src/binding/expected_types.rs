@@ -96,7 +96,9 @@ fn argument(function: &Function, arguments: &[Bound], index: usize) -> Option<Co
         ("[]", 1) if array().is_some() => Scalar::Integer,
         ("TO_TIMESTAMP", _) if arguments.len() == 1 => Scalar::Double,
         ("TO_TIMESTAMP" | "TO_DATE", _) => Scalar::Text,
-        ("MAKE_INTERVAL", 6) | ("MAKE_TIMESTAMP", 5) | ("MAKE_TIME", 2) => Scalar::Double,
+        ("MAKE_INTERVAL", 6) | ("MAKE_TIMESTAMP" | "MAKE_TIMESTAMPTZ", 5) | ("MAKE_TIME", 2) => {
+            Scalar::Double
+        }
         ("ROUND" | "TRUNC", 0) if arguments.len() == 2 => Scalar::Numeric,
         ("ROUND" | "TRUNC", 1) | ("WIDTH_BUCKET", 3) => Scalar::Integer,
         ("&" | "|" | "GCD", _) => return peers().or(Some(Scalar::Integer.into())),

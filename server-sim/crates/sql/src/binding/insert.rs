@@ -99,7 +99,7 @@ impl Binder<'_> {
 
     /// A value of `INSERT`. A time without a zone is stored as a producer stores it.
     fn stored(&mut self, value: &Located) -> Result<Value<'static>, SqlError> {
-        let mut evaluated = self.evaluated(value)?;
+        let (mut evaluated, declared) = self.evaluated_with_type(value)?;
         // In strict mode `0.5` is a DECIMAL, but consumers of an undeclared stream expect a number without a label.
         if self.rules.strict && matches!(evaluated, Value::Decimal(_) | Value::Json(_)) {
             let outer = std::mem::replace(&mut self.is_postgres, false);
@@ -109,6 +109,7 @@ impl Binder<'_> {
                 |plain: &Value<'_>| matches!(plain, Value::Json(_)) || plain.is(&evaluated) == Ok(true);
             evaluated = plain.filter(is_same).unwrap_or(evaluated);
         }
+        let evaluated = self.zoned_value(value.tokens.start, (evaluated, declared), None)?;
         Ok(self.wall_clock(&value.expr).cloned().unwrap_or(evaluated))
     }
 

@@ -117,7 +117,7 @@ impl Binder<'_> {
         if self.rules.session.jsonb && target.to == Type::Json {
             return self.jsonb_cast(at, Bound::text(text), Scalar::Json.into());
         }
-        if self.follows_postgres() {
+        if self.follows_postgres() || self.has_zoned_time(Some(target.to)) {
             return self.declared_cast(at, Bound::text(text), self.column_type(&literal.data_type)?);
         }
         let value = target.cast(&Value::text(text.as_str())).map_err(|why| self.error(at, why))?;
@@ -211,7 +211,7 @@ impl Binder<'_> {
             }
             None => self.bind(value)?,
         };
-        if self.is_declared(&value.expression) {
+        if self.is_declared(&value.expression) || self.has_zoned_time(Some(target.to)) {
             return self.declared_cast(self.at, value, self.column_type(data_type)?);
         }
         let cast = self.call(self.at, Operation::Cast(target), vec![value])?;

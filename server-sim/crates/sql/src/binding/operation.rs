@@ -16,11 +16,12 @@ type Outcome = Result<Bound, SqlError>;
 
 impl Binder<'_> {
     /// Builds a call, checks it, and folds it if its arguments are constants.
-    pub(super) fn call(&self, at: usize, operation: Operation, mut arguments: Vec<Bound>) -> Outcome {
+    pub(super) fn call(&self, at: usize, mut operation: Operation, mut arguments: Vec<Bound>) -> Outcome {
         self.infer(&operation, &mut arguments);
         if !self.rules.coerces_operands {
             return self.plain_call(at, operation, arguments);
         }
+        self.adapt_to_zone(at, &mut operation, &mut arguments)?;
         self.note_difference(&operation, &arguments);
         if let Some(equality) = self.jsonb_equality(at, &operation, &arguments) {
             return equality;
@@ -53,7 +54,10 @@ impl Binder<'_> {
 
     /// Whether an operation on these values follows PostgreSQL.
     pub(super) fn has_declared(&self, values: &[Bound]) -> bool {
-        self.follows_postgres() || values.iter().any(|value| self.is_declared(&value.expression))
+        self.follows_postgres()
+            || values
+                .iter()
+                .any(|value| self.is_declared(&value.expression) || self.has_zoned_time(value.types.only()))
     }
 
     /// See [`GroupKey::number_type`](crate::logical::select::GroupKey::number_type).
@@ -73,7 +77,10 @@ impl Binder<'_> {
         for (index, argument) in arguments.into_iter().enumerate() {
             if is_result(index) { results.push(argument) } else { tests.push(argument) }
         }
-        let tests = if operation == Operation::CaseOf { self.comparable(at, tests)? } else { tests };
+        if operation == Operation::CaseOf {
+            self.align_times(at, &mut tests)?;
+            tests = self.comparable(at, tests)?;
+        }
         let results = self.unified(at, results)?;
         let types = common_types(results.iter().map(|result| result.types));
         let (mut results, mut tests) = (results.into_iter(), tests.into_iter());
@@ -92,6 +99,11 @@ impl Binder<'_> {
         };
         let left = self.term(at, operator, left, &right)?;
         let right = self.term(at, operator, right, &left)?;
+        let mut operands = [left, right];
+        if let Some(call) = self.zoned_arithmetic(at, operator, &mut operands)? {
+            return Ok(call);
+        }
+        let [left, right] = operands;
         if let Some(call) = self.strict_arithmetic(at, operator, [&left, &right])? {
             return Ok(call);
         }

@@ -51,9 +51,10 @@ impl Binder<'_> {
         let spec = self.window_spec(at, name, function.over.as_ref())?;
         let partition: Vec<_> =
             self.bind_all(&spec.partition_by)?.into_iter().map(|bound| self.as_key(bound)).collect();
-        let order =
-            spec.order_by.iter().map(|key| self.bind(&key.expr).map(|bound| sort_key(key, bound.expression)));
-        let order: Vec<_> = order.collect::<Result<_, _>>()?;
+        let keys = self.bind_all(spec.order_by.iter().map(|key| &key.expr))?;
+        let order = Vec::from_iter(
+            spec.order_by.iter().zip(&keys).map(|(key, bound)| sort_key(key, bound.expression.clone())),
+        );
         let integer = Types::of(Type::Integer);
         let is_plain = function.filter.is_none()
             && !self.source.compact(at..self.source.after_parentheses(at)).contains(" NULLS");
@@ -83,6 +84,9 @@ impl Binder<'_> {
                 let call = self.aggregate_call(name.to_owned(), function)?;
                 let (function, inputs, types) = self.bound_aggregate(at, call)?;
                 let frame = self.frame(at, spec.window_frame.as_ref(), order.len())?;
+                if let (Frame::Range(Some(millis)), [key]) = (&frame, &keys[..]) {
+                    self.check_range(key, *millis);
+                }
                 (OverFunction::Aggregate { function, inputs, frame }, types)
             }
             _ => {

@@ -5,7 +5,7 @@ use super::scope::unbound;
 use crate::syntax::suggest::nearest;
 use crate::values::{Type, Value, json};
 use hstream_query::engine::{Context, SqlError};
-use hstream_query::internal::{ParameterSet, TypedParameters};
+use hstream_query::internal::{ParameterSet, TypedParameters, ZoneUses};
 use hstreamdb_proto::label::{self, Label};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::PgType;
@@ -45,6 +45,8 @@ pub(super) struct ParameterValues {
     pub(super) is_written: bool,
     /// Set while a statement is described.
     pub(super) findings: Option<Arc<Mutex<Findings>>>,
+    /// Set while the statement of a session is described.
+    pub(super) zone_uses: Option<ZoneUses>,
 }
 
 impl ParameterValues {
@@ -68,7 +70,8 @@ impl ParameterValues {
             values: values.collect::<Result<_, Fault>>()?,
             types: set.types.to_vec(),
             is_written: typed.is_written,
-            findings: typed.is_described.then(|| Findings::new(&set.types, BTreeMap::new())),
+            zone_uses: typed.described.clone(),
+            findings: typed.described.is_some().then(|| Findings::new(&set.types, BTreeMap::new())),
             ..ParameterValues::default()
         })
     }

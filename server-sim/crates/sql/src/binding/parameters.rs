@@ -104,9 +104,12 @@ impl Binder<'_> {
             {
                 column.data_type.into_iter().for_each(|to| _ = self.expecting(bound.clone(), to.into()));
                 self.findings().iter_mut().for_each(|findings| findings.parameters[index].plain_uses += 1);
+                self.zoned_for(value.tokens.start, bound, column.data_type)?;
                 return Ok(stand_in(column.types()));
             }
-            if is_unbound(&self.without_columns(value)?.expression) {
+            let bound = self.without_columns(value)?;
+            if is_unbound(&bound.expression) {
+                self.zoned_for(value.tokens.start, bound, column.data_type)?;
                 return Ok(stand_in(column.types()));
             }
         }
@@ -119,6 +122,7 @@ impl Binder<'_> {
         let evaluated = self.evaluated_with_type(value);
         self.is_postgres = outer;
         let (evaluated, declared) = evaluated?;
+        let evaluated = self.zoned_value(value.tokens.start, (evaluated, declared), column.data_type)?;
         let wall_clock =
             self.wall_clock(&value.expr).filter(|_| scalar_of(column.types()) != Some(Scalar::TimestampTz));
         let evaluated = wall_clock.cloned().unwrap_or(evaluated);

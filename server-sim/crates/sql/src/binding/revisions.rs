@@ -49,6 +49,8 @@ impl Binder<'_> {
     pub(super) fn revised(&self, function: &'static Function, of: &[Bound]) -> &'static Function {
         let is_strict = self.rules.strict;
         let differs = match (function.name, of) {
+            _ if function.is_revised => false,
+            ("TO_CHAR", [value, _]) if value.types.only() == Some(Type::Interval) => true,
             ("->>" | "#>>" | "JSON_EXTRACT_PATH_TEXT", [whole, ..]) => {
                 !is_strict && !self.rules.session.jsonb && self.may_be_document(whole)
             }
@@ -97,7 +99,7 @@ impl Binder<'_> {
                     });
                 }
             }
-            ("MAKE_DATE" | "MAKE_TIMESTAMP", [year, _, _, ..])
+            ("MAKE_DATE" | "MAKE_TIMESTAMP" | "MAKE_TIMESTAMPTZ", [year, _, _, ..])
                 if !matches!(year.expression, Expression::Constant(Value::Integer(1..)))
                     && self.corrects() =>
             {

@@ -168,11 +168,11 @@ impl Binder<'_> {
             Rows::Blocks(members) => {
                 let results =
                     members.first().and_then(|member| self.results.get(member)).into_iter().flatten();
-                for (known, result) in columns
-                    .iter_mut()
-                    .zip(results)
-                    .filter(|(_, result)| result.is_declared || self.parameters.findings.is_some())
-                {
+                for (known, result) in columns.iter_mut().zip(results).filter(|(_, result)| {
+                    result.is_declared
+                        || self.parameters.findings.is_some()
+                        || self.has_zoned_time(result.types.only())
+                }) {
                     (known.types, known.is_declared) =
                         (result.types, known.is_declared || result.is_declared);
                     known.label = result.label.clone().filter(|_| known.name == result.name);

@@ -12,6 +12,7 @@ use crate::logical::feature_use::FeatureUse;
 use crate::logical::query::Block;
 use crate::logical::select::Aggregate;
 use crate::syntax::{Source, position};
+use crate::values::declared::ColumnType;
 use crate::values::record::Column;
 use crate::values::{Type, Value};
 use chrono::{DateTime, Utc};
@@ -96,6 +97,8 @@ pub(super) struct Binder<'a> {
     pub(super) surprises: RefCell<Vec<String>>,
     /// See [`Context::schemas`].
     pub(super) schemas: BTreeMap<String, Arc<Schema>>,
+    /// See [`Context::view_times`].
+    pub(super) view_times: BTreeMap<String, BTreeMap<String, ColumnType>>,
     /// See [`Binder::follows_postgres`].
     pub(super) is_postgres: bool,
     /// Whether the statement is stored, and then bound without its session.
@@ -151,6 +154,7 @@ impl<'a> Binder<'a> {
             newest_function: Cell::new(None),
             features: FeatureUse::new(context),
             schemas: context.schemas.clone(),
+            view_times: context.view_times.clone(),
             surprises: RefCell::default(),
             is_postgres: context.rules().strict,
             is_definition: false,

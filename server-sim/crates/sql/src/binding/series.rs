@@ -4,6 +4,7 @@ use super::bound::Bound;
 use super::call::plain_arguments;
 use super::coercion::{common_types, scalar_of};
 use super::scope::Binder;
+use super::zone_calls::fixed_length;
 use crate::expressions::{Expression, Operation};
 use crate::logical::query::Block;
 use crate::logical::series::BOUNDS;
@@ -12,7 +13,7 @@ use crate::syntax::ast::Located;
 use crate::values::declared::Scalar;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::internal::{ZoneUse, feature};
 use sqlparser::ast::{Expr, Ident};
 
 const MISPLACED: &str = "GENERATE_SERIES gives rows in strict mode, so a SELECT without groups or OVER can select it once, \
@@ -77,6 +78,17 @@ impl Binder<'_> {
         } else {
             Types::ANY
         };
+        if let [first, last, step] = &mut arguments[..]
+            && types.may_be(Type::Timestamp)
+            && types.declared().is_none()
+        {
+            self.make_instant(at, first)?;
+            self.make_instant(at, last)?;
+            if types.only().is_some() && fixed_length(step).is_none() {
+                self.note_zone(ZoneUse::Calendar);
+            }
+            arguments.extend(self.zone_argument());
+        }
         let is_constant =
             arguments.iter().all(|argument| matches!(argument.expression, Expression::Constant(_)));
         // The call is not folded, because the planner recognises it.

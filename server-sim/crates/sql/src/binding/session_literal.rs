@@ -6,7 +6,6 @@ use super::array_literal::array_text;
 use super::coercion::read_literal;
 use super::scope::Binder;
 use super::session_values::real;
-use super::time_literal::{check_year, rounded, without_offset};
 use crate::expressions::functions::POSTGRES_TEXT;
 use crate::values::Value;
 use crate::values::declared::{ColumnType, Scalar};
@@ -26,10 +25,10 @@ impl Binder<'_> {
         if !self.rules.session.literals {
             return Ok(text.into());
         }
-        let plain = check_year(to, text).and_then(|()| match to.levels {
-            0 => scalar_text(to.scalar, text),
-            _ => Ok(array_text(to, text)?.map_or(text.into(), Cow::Owned)),
-        });
+        let plain = match to.levels {
+            0 => self.scalar_text(to.scalar, text),
+            _ => array_text(self, to, text).map(|array| array.map_or(text.into(), Cow::Owned)),
+        };
         let plain = plain.map_err(|why| self.bind_error(at, why))?;
         let read = |text| read_literal(to.unlimited(), text).ok();
         if self.is_definition && read(&plain).is_some_and(|value| Some(value) != read(text)) {
@@ -52,22 +51,19 @@ impl Binder<'_> {
         ));
         Err(self.bind_error(at, message))
     }
-}
 
-/// Converts a literal other than an array, or an element of one.
-pub(super) fn scalar_text(to: Scalar, text: &str) -> Result<Cow<'_, str>, Fault> {
-    let owned = |value: Value<'_>| Cow::Owned(value.to_text().into_owned());
-    match to {
-        Scalar::Date | Scalar::Time | Scalar::Timestamp | Scalar::TimestampTz => {
-            let local = without_offset(to, text);
-            Ok(rounded(to.kind(), local).map_or(local.into(), Cow::Owned))
+    /// Converts a literal other than an array, or an element of one.
+    pub(super) fn scalar_text<'t>(&self, to: Scalar, text: &'t str) -> Result<Cow<'t, str>, Fault> {
+        let owned = |value: Value<'_>| Cow::Owned(value.to_text().into_owned());
+        match to {
+            Scalar::Date | Scalar::Time | Scalar::Timestamp | Scalar::TimestampTz => self.time_text(to, text),
+            Scalar::Bytes if !text.starts_with("\\x") || text.contains(char::is_whitespace) => {
+                let bytes = pg_input::bytea(text).ok_or_else(|| Value::text(text).type_error("a BYTEA"))?;
+                POSTGRES_TEXT.run(&[Value::Bytes(bytes.into()), Value::Boolean(false)]).map(owned)
+            }
+            Scalar::Real => real(&Value::text(text)).map(owned),
+            Scalar::Json => pg_input::json(text),
+            _ => Ok(text.into()),
         }
-        Scalar::Bytes if !text.starts_with("\\x") || text.contains(char::is_whitespace) => {
-            let bytes = pg_input::bytea(text).ok_or_else(|| Value::text(text).type_error("a BYTEA"))?;
-            POSTGRES_TEXT.run(&[Value::Bytes(bytes.into()), Value::Boolean(false)]).map(owned)
-        }
-        Scalar::Real => real(&Value::text(text)).map(owned),
-        Scalar::Json => pg_input::json(text),
-        _ => Ok(text.into()),
     }
 }

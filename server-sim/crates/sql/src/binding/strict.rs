@@ -127,7 +127,8 @@ impl Binder<'_> {
     }
 
     /// Converts a boolean or an array to the text that PostgreSQL prints for it.
-    pub(super) fn printed(&self, at: usize, value: Bound) -> Outcome {
+    pub(super) fn printed(&self, at: usize, mut value: Bound) -> Outcome {
+        self.show_in_zone(at, &mut value)?;
         let shows_zone = value.types.declared().is_some_and(|column| column.scalar == Scalar::TimestampTz);
         let arguments = vec![value, Bound::constant(Value::Boolean(shows_zone))];
         Ok(self.plain_call(at, Operation::Function(&PRINTED), arguments)?.with_type(Scalar::Text))

@@ -1,27 +1,69 @@
 //! Adapts the literals of dates and times that PostgreSQL reads differently than our casts do.
 
-use crate::values::declared::{ColumnType, Scalar};
+use super::scope::Binder;
+use crate::values::declared::Scalar;
+use crate::values::time::Zone;
 use crate::values::{Type, Value};
-use chrono::TimeDelta;
+use chrono::{NaiveDate, NaiveTime, TimeDelta};
+use hstream_query::internal::ZoneUse;
 use hstreamdb_proto::sql_error::{Fault, SqlState};
+use hstreamdb_proto::sql_value::interval::DAY;
+use hstreamdb_proto::sql_value::pg_datetime::{self, EPOCH_DAY, Parts, Suffix};
+use std::borrow::Cow;
 
-/// Refuses a date such as `01-02-03`, whose order depends on PostgreSQL's `DateStyle`.
-pub(super) fn check_year(to: ColumnType, text: &str) -> Result<(), Fault> {
-    if !matches!(to.scalar.kind(), Type::Date | Type::Time | Type::Timestamp) {
-        return Ok(());
+impl Binder<'_> {
+    /// Converts the literal of a date or a time to the text that casts read.
+    pub(super) fn time_text<'t>(&self, to: Scalar, text: &'t str) -> Result<Cow<'t, str>, Fault> {
+        // In UTC, the forms that casts read keep the values of release 0.8, where `GMT+3` is east.
+        if let Some(value) = self.zone().and_then(|_| self.time_in_any_form(to, text)) {
+            return Ok(value.to_text().into_owned().into());
+        }
+        let local = without_offset(to, text);
+        let plain = rounded(to.kind(), local).map_or(local.into(), Cow::Owned);
+        // A cast would take the first number of `01-02-03` for the year.
+        let year_digits = text.trim_start().bytes().take_while(u8::is_ascii_digit).count();
+        match (to.kind().read(&plain).is_ok(), to == Scalar::Time || year_digits >= 4) {
+            (true, true) if to == Scalar::TimestampTz => Ok(self.with_offset(text).map_or(plain, Cow::Owned)),
+            (true, true) => Ok(plain),
+            (is_cast, _) => match self.time_in_any_form(to, text) {
+                Some(value) => Ok(value.to_text().into_owned().into()),
+                None if is_cast => Err(Value::text(text).input_error(
+                    SqlState::InvalidDatetime,
+                    "a DATE in the order of the session's DateStyle",
+                )),
+                // The cast reports the error.
+                None => Ok(plain),
+            },
+        }
     }
-    let lacks_year = |text: &&str| {
-        text.bytes().take_while(u8::is_ascii_digit).count() < 4 && Type::Timestamp.read(text).is_ok()
-    };
-    match text.split(|c| to.levels > 0 && "{},\"".contains(c)).map(str::trim).find(lacks_year) {
-        Some(date) => Err(Value::text(date)
-            .input_error(SqlState::InvalidDatetime, "a DATE that begins with a four-digit year")),
-        None => Ok(()),
+
+    /// Reads all forms of PostgreSQL, such as `3/14/2024 1:05 PM EST`.
+    fn time_in_any_form(&self, to: Scalar, text: &str) -> Option<Value<'static>> {
+        let read = if to == Scalar::Time { pg_datetime::read_time } else { pg_datetime::read };
+        let Parts { days, micros, zone: suffix } = read(text, self.rules.session.date_order).ok()?;
+        let zone = match suffix {
+            Some(Suffix::Offset(east)) => Zone::of_seconds_east(east)?.0,
+            Some(Suffix::Name(name)) => Zone::of_setting(name)?.0,
+            None => self.zone().unwrap_or_default(),
+        };
+        let date = NaiveDate::from_num_days_from_ce_opt(EPOCH_DAY.checked_add(days.try_into().ok()?)?)?;
+        let local = date.and_time(NaiveTime::MIN).checked_add_signed(TimeDelta::microseconds(micros))?;
+        match to {
+            Scalar::Date => Some(Value::Date(date)),
+            Scalar::Time => (micros < DAY).then(|| Value::Time(local.time())),
+            Scalar::Timestamp => Some(Value::Timestamp(local.and_utc())),
+            _ => {
+                if suffix.is_none() {
+                    self.note_zone(ZoneUse::LocalTime);
+                }
+                Some(Value::Timestamp(zone.to_later_utc(local)))
+            }
+        }
     }
 }
 
 /// Removes the offset for a type without a zone.
-pub(super) fn without_offset(to: Scalar, text: &str) -> &str {
+fn without_offset(to: Scalar, text: &str) -> &str {
     let local = || {
         let text = text.trim();
         let clock = text.find([' ', 'T', 't', ':'])?;
@@ -32,7 +74,7 @@ pub(super) fn without_offset(to: Scalar, text: &str) -> &str {
 }
 
 /// Rounds a time to microseconds, and removes the time of a date. Returns `None` if the text can stay.
-pub(super) fn rounded(kind: Type, text: &str) -> Option<String> {
+fn rounded(kind: Type, text: &str) -> Option<String> {
     if kind == Type::Date && text.contains(':') {
         return Some(kind.read(text).ok()?.to_text().into_owned());
     }

@@ -3,6 +3,7 @@
 use crate::expressions::functions::Function;
 use crate::expressions::{Arithmetic, Expression};
 use crate::values::interval::Interval;
+use crate::values::time::{self, Zone};
 use crate::values::{Type, Types, Value, json, midnight};
 use chrono::DateTime;
 use hstreamdb_proto::sql_error::{Fault, SqlState};
@@ -10,13 +11,15 @@ use std::cmp::Ordering;
 
 /// Maximum number of values in one series.
 const MAX_VALUES: u64 = 10_000_000;
+/// The same for days in a time zone. Such a series is computed again from its start whenever it is resumed.
+const MAX_ZONED_VALUES: u64 = 200_000;
 
-/// Checks the arguments of a series, and returns them as an array for [`Series::of_array`].
-pub(crate) static BOUNDS: Function = Function::new("GENERATE_SERIES", &[Types::ANY; 3], Types::ANY, |of| {
-    let series = Series::new(&of[0], &of[1], of.get(2))?;
-    Ok(Value::array([series.first, series.last, series.step].iter().map(Value::to_json)))
+/// Checks the arguments of a series, and returns them as an array for [`Series::of_array`]. A session adds its zone.
+pub(crate) static BOUNDS: Function = Function::new("GENERATE_SERIES", &[Types::ANY; 4], Types::ANY, |of| {
+    let series = Series::new(&of[0], &of[1], of.get(2), of.get(3))?;
+    Ok(Value::array([series.first, series.last, series.step].iter().chain(of.get(3)).map(Value::to_json)))
 })
-.optional(1);
+.optional(2);
 
 /// Whether the array of an `UNNEST` is a series.
 pub(crate) fn is_series(array: &Expression) -> bool {
@@ -32,12 +35,21 @@ pub(crate) struct Series {
     step: Value<'static>,
     /// How a value beyond the end compares with `last`.
     beyond: Ordering,
+    /// The zone of the months and the days of the step, if it has any.
+    zone: Option<Zone>,
 }
 
 impl Series {
-    fn new(first: &Value<'_>, last: &Value<'_>, step: Option<&Value<'_>>) -> Result<Series, Fault> {
+    fn new(
+        first: &Value<'_>,
+        last: &Value<'_>,
+        step: Option<&Value<'_>>,
+        zone: Option<&Value<'_>>,
+    ) -> Result<Series, Fault> {
         let (first, last, step) = match (first, last, step.unwrap_or(&Value::Integer(1))) {
-            (_, _, Value::Text(text)) => return Series::new(first, last, Some(&Type::Interval.read(text)?)),
+            (_, _, Value::Text(text)) => {
+                return Series::new(first, last, Some(&Type::Interval.read(text)?), zone);
+            }
             (_, _, step @ Value::Interval(_)) => (instant(first)?, instant(last)?, step.clone().into_owned()),
             (Value::Integer(first), Value::Integer(last), Value::Integer(step)) => {
                 (Value::Integer(*first), Value::Integer(*last), Value::Integer(*step))
@@ -57,11 +69,14 @@ impl Series {
             }
             number => number.order(&Value::Integer(0))?,
         };
-        let series = Series { first, last, step, beyond };
+        let has_days = matches!(step, Value::Interval(step) if (step.months, step.days) != (0, 0));
+        let zone = zone.filter(|_| has_days).map(|name| time::zone(&name.to_text())).transpose()?;
+        let series = Series { first, last, step, beyond, zone };
+        let max = if zone.is_some() { MAX_ZONED_VALUES } else { MAX_VALUES };
         if beyond.is_eq() {
             Err("the step is 0".into())
-        } else if !series.has_months() && series.nth(MAX_VALUES).is_some_and(|value| series.covers(&value)) {
-            Err(format!("a series has at most {MAX_VALUES} values: use a larger step").into())
+        } else if !series.has_months() && series.nth(max).is_some_and(|value| series.covers(&value)) {
+            Err(format!("a series has at most {max} values: use a larger step").into())
         } else {
             Ok(series)
         }
@@ -70,14 +85,21 @@ impl Series {
     /// Reads a result of [`BOUNDS`].
     pub(crate) fn of_array(array: &str) -> Option<Series> {
         let mut values = json::elements(array).filter_map(Value::of_json);
-        Series::new(&values.next()?, &values.next()?, Some(&values.next()?)).ok()
+        Series::new(&values.next()?, &values.next()?, Some(&values.next()?), values.next().as_ref()).ok()
     }
 
     /// The values, without the first `skipped`.
     pub(crate) fn values(&self, skipped: u64) -> impl Iterator<Item = Value<'static>> {
         // As in PostgreSQL, months are added one step at a time: January 31 is followed by February 28 and March 28.
-        let (start, passed) = if self.has_months() { (0, skipped) } else { (skipped, 0) };
-        let next = |value: &Value<'static>| Arithmetic::Add.apply(value, &self.step).ok();
+        let (start, passed) =
+            if self.has_months() || self.zone.is_some() { (0, skipped) } else { (skipped, 0) };
+        let next = |value: &Value<'static>| match (value, &self.step, &self.zone) {
+            // A change of the clocks can cancel a step.
+            (Value::Timestamp(time), Value::Interval(step), Some(zone)) => time::add_in(*time, *step, *zone)
+                .filter(|next| next.cmp(time) == self.beyond)
+                .map(Value::Timestamp),
+            _ => Arithmetic::Add.apply(value, &self.step).ok(),
+        };
         let values = std::iter::successors(self.nth(start), next).take_while(|value| self.covers(value));
         values.skip(passed as usize)
     }

@@ -10,7 +10,7 @@ use crate::syntax::table::Alteration;
 use crate::syntax::table_change::Target;
 use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
 use hstream_query::engine::{Command, SqlError};
-use hstream_query::internal::{Lineage, Schema, SchemaColumn};
+use hstream_query::internal::{Lineage, Schema, SchemaColumn, ZoneUse};
 use hstreamdb_proto::sql_error::Fault;
 use std::collections::BTreeMap;
 
@@ -79,6 +79,9 @@ impl Binder<'_> {
                     let effect = checked_widening(column, &new, schema.primary_key.contains(&column.name));
                     let effect = effect.map_err(|why| self.bind_error(tokens.start, why))?;
                     if column.data_type != new {
+                        if ColumnType::parse(&new).is_ok_and(|new| new.scalar == Scalar::TimestampTz) {
+                            self.note_zone(ZoneUse::LocalTime);
+                        }
                         widened.push((column.name.clone(), effect == Widening::ConvertsValues));
                     }
                     column.data_type = new;

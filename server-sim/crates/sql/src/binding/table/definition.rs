@@ -179,7 +179,8 @@ impl Binder<'_> {
         column: &DeclaredColumn,
     ) -> Result<Expression, SqlError> {
         (self.is_postgres, self.is_definition) = (true, true);
-        let (at, expression) = (value.tokens.start, self.without_columns(value)?.expression);
+        let (at, bound) = (value.tokens.start, self.without_columns(value)?);
+        let expression = self.zoned_for(at, bound, column.data_type)?.expression;
         if !expression.columns().is_empty() || is_volatile(&expression) {
             return Err(self.error(at, "a DEFAULT must be a constant, or be computed from NOW()"));
         }

@@ -14,6 +14,7 @@ mod row_expression;
 mod source_columns;
 mod source_options;
 mod stream_insert;
+mod zoned_defaults;
 
 pub(crate) use change_record::deletion_record;
 pub(crate) use definition::{blocks, is_table, plan, with_definition};
@@ -117,7 +118,7 @@ impl Binder<'_> {
             }
         };
         let definition = stored_text(target, self.source, context, rule)?;
-        let table = &definition::cached_plan(definition)?;
+        let table = &self.with_zoned_defaults(definition::cached_plan(definition)?, definition)?;
         if let (name, Some(stream)) = (&table.name, &table.follows) {
             let message = format!(
                 "table {name} follows the stream {stream}, so statements cannot change it: append the change to {stream}"

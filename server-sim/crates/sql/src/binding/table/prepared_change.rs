@@ -202,9 +202,11 @@ impl Run<'_> {
             Slot::Literal(value) => value.clone(),
             Slot::Default => self.binder.default_value(column, self.now).ok()?,
             Slot::Parameter(index) => {
-                let is_json =
-                    set.types.get(*index)?.is_some_and(|known| known.static_type() == Scalar::Json.into());
-                let read = self.binder.read_for(0, &column.declared, budget.take(set, *index).ok()?, is_json);
+                let from = set.types.get(*index)?.map(|known| known.static_type());
+                let given = (budget.take(set, *index).ok()?, from);
+                let given = self.binder.zoned_value(0, given, column.declared.data_type).ok()?;
+                let read =
+                    self.binder.read_for(0, &column.declared, given, from == Some(Scalar::Json.into()));
                 assign(&column.declared, read.ok()?).ok()?
             }
         };

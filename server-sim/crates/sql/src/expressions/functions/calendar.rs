@@ -4,7 +4,9 @@ use super::arguments::text;
 use crate::values::interval::{DAY, Interval, SECOND, Unit};
 use crate::values::time::{self, OUT_OF_RANGE, Zone, to_plausible_timestamp};
 use crate::values::{Type, Value, midnight};
-use chrono::{DateTime, Datelike as _, Days, NaiveDate, NaiveTime, TimeDelta, Timelike as _, Utc};
+use chrono::{
+    DateTime, Datelike as _, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, Timelike as _, Utc,
+};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 pub(super) fn unit(name: &Value<'_>) -> Result<Unit, Fault> {
@@ -134,6 +136,16 @@ fn months_since_year_zero(date: NaiveDate) -> i64 {
 
 /// The start of the unit that contains the time. Weeks start on Monday.
 pub(super) fn truncate(time: DateTime<Utc>, unit: Unit, zone: Zone) -> Result<DateTime<Utc>, Fault> {
+    truncate_with(time, unit, zone, Zone::to_utc)
+}
+
+/// Like [`truncate`], with the rule for a midnight that is skipped or repeated.
+pub(super) fn truncate_with(
+    time: DateTime<Utc>,
+    unit: Unit,
+    zone: Zone,
+    to_utc: impl Fn(Zone, NaiveDateTime) -> DateTime<Utc>,
+) -> Result<DateTime<Utc>, Fault> {
     let (local, Interval { months, micros, .. }) = (zone.to_local(time), unit.interval());
     let date = match unit {
         Unit::Day => Some(local.date()),
@@ -148,7 +160,7 @@ pub(super) fn truncate(time: DateTime<Utc>, unit: Unit, zone: Zone) -> Result<Da
             return Ok(time.checked_sub_signed(excess).ok_or(OUT_OF_RANGE)?);
         }
     };
-    Ok(zone.to_utc(date.ok_or(OUT_OF_RANGE)?.and_time(NaiveTime::MIN)))
+    Ok(to_utc(zone, date.ok_or(OUT_OF_RANGE)?.and_time(NaiveTime::MIN)))
 }
 
 /// The start of the bucket that contains the time. By default, buckets of weeks start on Monday.

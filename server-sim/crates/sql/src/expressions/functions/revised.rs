@@ -1,7 +1,9 @@
 //! The functions that replace released ones with wrong results. The binder chooses them, and statements cannot name
 //! them.
 
-use super::arguments::{ANY, BINARY, DATE, DOCUMENT, INSTANT, INTEGER, JSON, NUMBER, TEXT, TIME, TIMESTAMP};
+use super::arguments::{
+    ANY, BINARY, DATE, DOCUMENT, INSTANT, INTEGER, INTERVAL, JSON, NUMBER, TEXT, TIME, TIMESTAMP,
+};
 use super::arguments::{array, integer, kernel, text, values, whole_number};
 use super::arrays::index_of;
 use super::json::at_keys;
@@ -29,7 +31,7 @@ pub(crate) static FUNCTIONS: &[Function] = &[
     Function::new("JSON_EXTRACT_PATH_TEXT", &[DOCUMENT, TEXT.or(NUMBER)], TEXT, |of| json_text(at_keys(of)?))
         .variadic()
         .revised(),
-    Function::compiling("TO_CHAR", &[INSTANT.or(TIME), TEXT, TEXT], TEXT, &[1, 2], to_char)
+    Function::compiling("TO_CHAR", &[INSTANT.or(TIME).or(INTERVAL), TEXT, TEXT], TEXT, &[1, 2], to_char)
         .optional(1)
         .revised(),
     Function::compiling("TO_DATE", &[INSTANT, TEXT], DATE, &[1], |of| {
@@ -106,16 +108,19 @@ fn json_text(value: Value<'_>) -> Outcome<'_> {
     }
 }
 
-fn to_char(of: &[Value<'_>]) -> Result<Kernel, Fault> {
+pub(super) fn to_char(of: &[Value<'_>]) -> Result<Kernel, Fault> {
     if let Some(format) = NumberFormat::new(text(&of[1])?).filter(|_| of.len() == 2) {
         return kernel(move |of| format.write_revised(&of[0]).map(Value::text));
     }
     let Some(template) = Template::new(text(&of[1])?) else { return other_format("TO_CHAR", of) };
     let zone = zone(of, 2)?;
-    kernel(move |of| template.write(formatted_time(&of[0], zone)?, zone).map(Value::text))
+    kernel(move |of| match &of[0] {
+        Value::Interval(interval) => template.write_interval(*interval).map(Value::text),
+        time => template.write(formatted_time(time, zone)?, zone).map(Value::text),
+    })
 }
 
-fn parser(
+pub(super) fn parser(
     name: &str,
     of: &[Value<'_>],
     finish: fn(NaiveDateTime, Zone) -> Value<'static>,

@@ -83,6 +83,14 @@ pub(super) static FUNCTIONS: &[Function] = &[
     })
     .doc("year, month, day, hour, minute, second", "Builds a TIMESTAMP in UTC.")
     .example("MAKE_TIMESTAMP(2024, 3, 10, 14, 25, 36)", r#""2024-03-10T14:25:36Z""#),
+    Function::compiling("MAKE_TIMESTAMPTZ", &[NUMBER, NUMBER, NUMBER, NUMBER, NUMBER, NUMBER, TEXT], TIMESTAMP, &[6], |of| {
+        let zone = zone(of, 6)?;
+        kernel(move |of| Ok(Value::Timestamp(zone.to_later_utc(make_date(of)?.and_time(make_time(&of[3..])?)))))
+    })
+    .optional(1)
+    .since(0, 9)
+    .doc("year, month, day, hour, minute, second [, zone]", "Builds the instant of a wall-clock time in a zone.")
+    .example("MAKE_TIMESTAMPTZ(2024, 7, 1, 9, 0, 0, 'America/New_York')", r#""2024-07-01T13:00:00Z""#),
     Function::compiling("STRFTIME", &[INSTANT.or(TIME), TEXT, TEXT], TEXT, &[1, 2], |of| {
         formatter(of, Syntax::Python)
     })
@@ -112,7 +120,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .optional(1)
     .doc(
         "value, format [, zone]",
-        "Formats a time, by default with a PostgreSQL template, or a number with a template such as `FM9,990.00`.",
+        "Formats a time or an interval, by default with a PostgreSQL template, or a number with a template such as `FM9,990.00`.",
     )
     .example("TO_CHAR('2024-03-10 14:25', 'Dy DD Mon HH24:MI')", r#""Sun 10 Mar 14:25""#),
     Function::compiling("TO_DATE", &[INSTANT, TEXT], DATE, &[1], |of| match of.len() {

@@ -187,7 +187,7 @@ impl Format {
         let written = match zone {
             Zone::UTC => self.write_local(&time),
             Zone::Named(zone) => self.write_local(&time.with_timezone(&zone)),
-            Zone::Fixed(offset) => self.write_local(&time.with_timezone(&offset)),
+            _ => self.write_local(&time.with_timezone(&zone.offset_at(time))),
         };
         // Some formats have no years above 9999.
         written.map_err(|_| "there is no such date".into())

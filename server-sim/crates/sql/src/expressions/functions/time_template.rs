@@ -1,6 +1,7 @@
 //! Formats and parses times with all fields of PostgreSQL's templates.
 
 use super::time_format::{MAX_FORMAT_BYTES, Syntax, completed};
+use crate::values::interval::{Interval, SECOND};
 use crate::values::time::Zone;
 use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{DateTime, Datelike as _, NaiveDateTime, Timelike as _, Utc};
@@ -210,6 +211,23 @@ impl Template {
     }
 
     /// # Errors
+    /// Names a field that an interval lacks.
+    pub(super) fn write_interval(&self, interval: Interval) -> Result<String, Fault> {
+        let mut out = String::new();
+        for part in &self.parts {
+            match part {
+                Part::Text(letter) => out.push(*letter),
+                Part::Token(token) => token.write_interval(&mut out, interval).ok_or_else(|| {
+                    let name = token.name;
+                    SqlState::InvalidDatetime
+                        .fault(format!("an INTERVAL has no field {name}: put text in double quotes"))
+                })?,
+            }
+        }
+        Ok(out)
+    }
+
+    /// # Errors
     /// Names a field that can only be written.
     pub(super) fn check_readable(&self) -> Result<(), Fault> {
         self.parts.iter().try_for_each(|part| match part {
@@ -276,13 +294,43 @@ impl Token {
                 write!(out, "{}", offset(if offset_minutes() == 0 { "%:::z" } else { "%:z" }))
             }
             Field::OffsetMinutes => write!(out, "{:02}", offset_minutes()),
-            Field::ZoneName => match zone {
-                Zone::UTC => out.write_str("UTC"),
-                Zone::Named(zone) => write!(out, "{}", time.with_timezone(&zone).format("%Z")),
-                Zone::Fixed(offset) => write!(out, "{offset}"),
-            },
+            Field::ZoneName => out.write_str(&zone.abbreviation_at(time)),
             Field::Exact => Ok(()),
         }?;
+        self.finish(out, start);
+        Ok(())
+    }
+
+    fn write_interval(&self, out: &mut String, Interval { months, days, micros }: Interval) -> Option<()> {
+        let (start, months, days, seconds) = (out.len(), i64::from(months), i64::from(days), micros / SECOND);
+        let (years, hours) = (months / 12, seconds / 3600);
+        let padded = |width| if self.is_padded { width } else { 0 };
+        // The sign is part of the width only for days and fractions.
+        let signed = |value: i64, digits: usize| (value, padded(digits + usize::from(value < 0)));
+        let (value, width) = match (self.name, self.field) {
+            ("YYYY", _) => signed(years, 4),
+            ("YYY" | "YY" | "Y", Number(digits, ..)) => signed(years % 10_i64.pow(digits as u32), digits),
+            ("MM", _) => signed(months % 12, 2),
+            ("DDD", _) => (months * 30 + days, padded(3)),
+            ("DD", _) => (days, padded(2)),
+            ("HH24", _) => signed(hours, 2),
+            ("HH12" | "HH", _) => signed(if hours % 12 == 0 { 12 } else { hours % 12 }, 2),
+            ("MI", _) => signed(seconds / 60 % 60, 2),
+            ("SS", _) => signed(seconds % 60, 2),
+            (_, Field::SecondOfDay) => (seconds, 0),
+            (_, Fraction(digits)) => (micros % SECOND / 10_i64.pow(6 - digits as u32), digits),
+            (_, Meridiem(words)) => {
+                out.push_str(words[usize::from(hours % 24 >= 12)]);
+                self.finish(out, start);
+                return Some(());
+            }
+            _ => return None,
+        };
+        write!(out, "{value:0width$}").ok().map(|()| self.finish(out, start))
+    }
+
+    /// Applies the case and the suffix to the field that begins at `start`.
+    fn finish(&self, out: &mut String, start: usize) {
         self.case.apply(&mut out[start..]);
         if let Some(case) = self.ordinal {
             let end = out.len();
@@ -296,7 +344,6 @@ impl Token {
             });
             case.apply(&mut out[end..]);
         }
-        Ok(())
     }
 
     fn read(&self, text: &mut &str, Found { fields, deferred, is_bc }: &mut Found) -> Option<()> {

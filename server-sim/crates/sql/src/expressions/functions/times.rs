@@ -6,10 +6,11 @@ use super::arguments::{
 use super::calendar::{self, Field, interval, unit};
 use crate::expressions::Arithmetic;
 use crate::expressions::function_entry::{Expansion, Function, Outcome};
-use crate::values::interval::Unit;
+use crate::values::interval::{Interval, Unit};
 use crate::values::time::{self, OUT_OF_RANGE, Zone, to_plausible_timestamp as instant};
 use crate::values::{Types, Value};
 use chrono::Datelike as _;
+use hstreamdb_proto::sql_error::Fault;
 
 /// The types that have fields such as an hour.
 const TEMPORAL: Types = INSTANT.or(TIME).or(INTERVAL);
@@ -20,6 +21,11 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .alias(&["CURRENT_TIMESTAMP", "LOCALTIMESTAMP"])
         .doc("", "The server's clock when it processes the row. Rows of one batch get the same time.")
         .example("NOW() > '2024-01-01'", "true"),
+    Function::expanding("STATEMENT_TIMESTAMP", &[], Expansion::Now)
+        .alias(&["TRANSACTION_TIMESTAMP"])
+        .since(0, 9)
+        .doc("", "The same as `NOW()`.")
+        .example("STATEMENT_TIMESTAMP() = NOW()", "true"),
     Function::expanding("CURRENT_DATE", &[], Expansion::CurrentDate)
         .alias(&["TODAY"])
         .doc("", "The date of `NOW()` in UTC.")
@@ -163,9 +169,14 @@ pub(super) static FUNCTIONS: &[Function] = &[
 ];
 
 fn shift<'a>(of: &[Value<'_>], operator: Arithmetic) -> Outcome<'a> {
-    let distance = match of[1].to_float() {
-        Some(days) => Unit::Day.interval().times(days).ok_or(OUT_OF_RANGE)?,
-        None => interval(&of[1])?,
-    };
+    let distance = distance(&of[1])?;
     operator.apply(&Value::Timestamp(instant(&of[0])?), &Value::Interval(distance))
+}
+
+/// Reads an interval, or a number of days.
+pub(super) fn distance(value: &Value<'_>) -> Result<Interval, Fault> {
+    match value.to_float() {
+        Some(days) => Ok(Unit::Day.interval().times(days).ok_or(OUT_OF_RANGE)?),
+        None => interval(value),
+    }
 }
