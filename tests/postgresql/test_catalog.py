@@ -38,6 +38,9 @@ PSQL = r"""
 \dp cat_*
 \dx cat_*
 \dn pg_catalog
+\dd
+\des
+\dy
 """
 
 INDEXES = r"""
@@ -90,7 +93,32 @@ STATEMENTS = [
     "SELECT current_schemas(true), quote_literal('a''\\'), parse_ident('A . \"b\"\"C\"'), pg_size_pretty(10240::int8)",
     "SELECT array_upper(ARRAY[ARRAY[1, 2, 3]], 2), array_lower('{}'::int[], 1), current_setting('no.such', true)",
     "SELECT format('%s', 23::regtype), jsonb_agg(23::regtype), has_schema_privilege('public', 'usage')",
-    "SELECT quote_literal(1)",
+    "SELECT quote_literal(1), quote_nullable(NULL), 'trigger'::regtype, format_type(3220, NULL)",
+    "SELECT format('%I.%I %L %L %1$s %s %%I', name, 'order', 'it''s', tags[1]) FROM cat_items ORDER BY 1",
+    "SELECT row_to_json(t) ->> 'amname' FROM pg_am t WHERE oid = 2",
+    "SELECT a.tableoid::regclass, e.tableoid FROM pg_am a LEFT JOIN pg_enum e ON enumlabel = amname LIMIT 1",
+    "SELECT 1; PREPARE listed (int) AS SELECT $1; DECLARE held CURSOR WITH HOLD FOR SELECT 7",
+    "SELECT name, parameter_types, from_sql FROM pg_prepared_statements",
+    "SELECT name, is_holdable, is_binary FROM pg_cursors WHERE statement LIKE '%SELECT 7'",
+    "SELECT format('%I %3$I', 'a', 'b')",
+    """SELECT "substring"('abc', 2), pg_catalog."count"(*) FROM cat_items""",
+    "SELECT *, quote_ident(word) FROM pg_get_keywords() ORDER BY 1",
+    "SELECT has_column_privilege('cat_items', 'id', 'update'), pg_has_role(current_user, 'member')",
+    "SELECT has_column_privilege('cat_items', 'absent', 'select')",
+    "SELECT * FROM pg_timezone_names WHERE name IN ('Asia/Kathmandu', 'Europe/Berlin', 'Australia/Sydney') ORDER BY 1",
+    "SELECT character_set_name, character_repertoire FROM information_schema.character_sets",
+    "SELECT * FROM information_schema.element_types WHERE object_name = 'cat_items'",
+    "SELECT * FROM information_schema.view_table_usage WHERE view_name = 'cat_totals'",
+    "SELECT relid::regclass, schemaname FROM pg_stat_user_tables WHERE relname ~ '^cat_|^pg_am$' ORDER BY relname",
+    "SELECT relid::regclass, indexrelname FROM pg_statio_all_indexes WHERE relname ~ '^cat_' ORDER BY 2",
+    """SELECT datname, usename, state, query, ssl FROM pg_stat_activity JOIN pg_stat_ssl USING (pid)
+        WHERE pid = pg_backend_pid()""",
+    """SELECT classid::regclass, refobjsubid FROM pg_depend WHERE refobjid = 'cat_items'::regclass AND deptype = 'a'
+        ORDER BY 2""",
+    """SELECT DISTINCT ev_class::regclass, rulename FROM pg_depend JOIN pg_rewrite r ON r.oid = objid
+        WHERE refobjid = 'cat_items'::regclass""",
+    """SELECT opcname, opcdefault FROM pg_index JOIN pg_opclass c ON c.oid = ANY(indclass)
+        WHERE indrelid = '"cat_Lines"'::regclass ORDER BY 1""",
     "SELECT c FROM pg_available_extensions() e (a, c, comment) WHERE a = 'none'",
     "SELECT set_config('application_name', 'cat', false), current_setting('application_name')",
     "SELECT setting FROM pg_settings WHERE name = 'application_name'",
@@ -198,6 +226,39 @@ class Catalog(Comparison):
     def test_relations_functions_and_casts(self) -> None:
         self.same_outcomes(STATEMENTS)
 
+    def test_every_relation_has_the_columns_of_postgresql(self) -> None:
+        listing = """SELECT oid::regclass::text, relkind FROM pg_class WHERE relkind IN ('r', 'v')
+            AND relnamespace IN ('pg_catalog'::regnamespace, 'information_schema'::regnamespace) ORDER BY 1"""
+        names = [name for name, _ in self.same(lambda endpoint: sorted(endpoint.execute(listing)))]
+
+        def columns(endpoint: Endpoint) -> object:
+            found: list[object] = []
+            with endpoint.connect() as session:
+                for name in names:
+                    if os.environ.get("HSTREAM_TEST_ALL"):
+                        session.execute(f"SELECT * FROM {name} LIMIT 1")
+                    session.pgconn.prepare(b"", f"SELECT * FROM {name}".encode())
+                    shape = session.pgconn.describe_prepared(b"")
+                    self.assertGreater(shape.nfields, 0, name)
+                    for index in range(shape.nfields):
+                        column = shape.fname(index)
+                        # That column is an array of a relation's row type.
+                        found.append((name, column, column == b"stxdexpr" or shape.ftype(index)))
+            return found
+
+        self.same(columns)
+
+    def test_a_relation_that_omits_existing_objects_warns(self) -> None:
+        self.assertIn("pg_cast is always empty", ours().psql("SELECT * FROM pg_cast"))
+
+    def test_a_stream_keeps_a_name_that_the_catalog_of_0_8_lacks(self) -> None:
+        with ours().connect() as session:
+            session.execute("CREATE STREAM pg_locks (pid INT); INSERT INTO pg_locks VALUES (7)")
+            self.addCleanup(ours().execute, "DROP STREAM pg_locks")
+            sql = """SELECT pg_locks.pid, (SELECT count(*) FROM pg_catalog.pg_locks), $a$ pg_locks $a$,
+                'pg_locks'::regclass = 'public.pg_locks'::regclass FROM PG_LOCKS"""
+            self.assertEqual([(7, 0, " pg_locks ", True)], session.execute(sql).fetchall())
+
     def test_types_have_the_properties_that_postgresql_gives_them(self) -> None:
         oids = ", ".join(str(oid) for (oid,) in ours().execute("SELECT oid FROM pg_type"))
         columns = "oid::regtype, typname, typlen, typbyval, typtype, typcategory, typarray, typalign, typstorage"
@@ -251,3 +312,12 @@ class Catalog(Comparison):
                 self.assertRaises(errors.UndefinedTable, app.execute, lookup)
                 hidden = app.execute(f"SELECT {oid}::regclass, pg_get_viewdef({oid})")
                 self.assertEqual(hidden.fetchall(), [(str(oid), None)])
+                for sql, expected in [
+                    ("SELECT relname FROM pg_stat_user_tables", [("raw",)]),
+                    ("SELECT relname FROM pg_stat_all_indexes", []),
+                    ("SELECT view_name, table_name FROM information_schema.view_table_usage", [("sums", "raw")]),
+                    ("SELECT refobjid::regclass FROM pg_depend WHERE refclassid = 1259", [("raw",), ("sums",)]),
+                    ("SELECT DISTINCT privilege_type FROM information_schema.table_privileges", [("SELECT",)]),
+                    ("SELECT has_schema_privilege('public', 'CREATE')", [(False,)]),
+                ]:
+                    self.assertCountEqual(expected, app.execute(sql).fetchall(), sql)

@@ -74,12 +74,29 @@ types! {
     Jsonb 3802 3807 "jsonb" "jsonb" -1 'U' Scalar::Json;
     RegNamespace 4089 4090 "regnamespace" "regnamespace" 4 'N' Scalar::Text;
     RegRole 4096 4097 "regrole" "regrole" 4 'N' Scalar::Text;
+    // From here on, see `Base::is_only_listed`.
+    Inet 869 1041 "inet" "inet" -1 'I' Scalar::Text;
+    Record 2249 2287 "record" "record" -1 'P' Scalar::Text;
+    CString 2275 1263 "cstring" "cstring" -2 'P' Scalar::Text;
+    AnyArray 2277 0 "anyarray" "anyarray" -1 'P' Scalar::Text;
+    Trigger 2279 0 "trigger" "trigger" 4 'P' Scalar::Text;
+    Internal 2281 0 "internal" "internal" 8 'P' Scalar::Text;
+    Lsn 3220 3221 "pg_lsn" "pg_lsn" 8 'U' Scalar::Text;
+    NDistinct 3361 0 "pg_ndistinct" "pg_ndistinct" -1 'Z' Scalar::Text;
+    Dependencies 3402 0 "pg_dependencies" "pg_dependencies" -1 'Z' Scalar::Text;
+    EventTrigger 3838 0 "event_trigger" "event_trigger" 4 'P' Scalar::Text;
+    McvList 5017 0 "pg_mcv_list" "pg_mcv_list" -1 'Z' Scalar::Text;
 }
 
 impl Base {
     #[inline]
     pub fn entry(self) -> &'static Entry {
         &ENTRIES[self as usize]
+    }
+
+    /// Whether the type exists only for the catalog, where its columns are NULL. No cast or parameter can have it.
+    pub fn is_only_listed(self) -> bool {
+        self as usize >= Base::Inet as usize
     }
 
     /// Whether a value is an OID that is shown as the name of its object.
@@ -125,12 +142,22 @@ impl PgType {
     }
 
     pub fn of_oid(oid: u32) -> Option<PgType> {
+        PgType::listed_by_oid(oid).filter(|found| !found.base.is_only_listed())
+    }
+
+    /// Like [`PgType::of_oid`], among all rows of `pg_type`.
+    pub fn listed_by_oid(oid: u32) -> Option<PgType> {
         let entry = ENTRIES.iter().find(|entry| oid != 0 && (entry.oid == oid || entry.array_oid == oid))?;
         Some(PgType { levels: (entry.oid != oid).into(), ..PgType::of(entry.base) })
     }
 
     /// Looks up a name as SQL writes it, such as `int4`, `_text`, `pg_catalog.oid[]` or `varchar(5)`.
     pub fn named(name: &str) -> Option<PgType> {
+        PgType::listed_by_name(name).filter(|found| !found.base.is_only_listed())
+    }
+
+    /// Like [`PgType::named`], among all rows of `pg_type`.
+    pub fn listed_by_name(name: &str) -> Option<PgType> {
         let name = name.trim().to_ascii_lowercase();
         let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
         let element = name.strip_suffix("[]").or_else(|| name.strip_prefix('_'));
@@ -138,7 +165,7 @@ impl PgType {
         let is_wanted = |entry: &&Entry| entry.name == wanted.trim_matches('"') || entry.sql_name == wanted;
         // Without quotes, `char` means `character(1)`.
         match ENTRIES.iter().find(is_wanted).filter(|_| !matches!(name, "char" | "char[]")) {
-            Some(entry) => PgType::of_oid(if element.is_some() { entry.array_oid } else { entry.oid }),
+            Some(entry) => PgType::listed_by_oid(if element.is_some() { entry.array_oid } else { entry.oid }),
             None => ColumnType::parse(name).ok().map(PgType::from),
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 /// Lower OIDs are those of built-in objects.
 const FIRST_OID: u32 = 16_384;
 /// Each relation reserves this many OIDs: its own, that of its index and that of its constraint. The last is for
-/// defaults.
+/// the rule of a view, and for defaults.
 const OIDS_PER_RELATION: u32 = 4;
 /// Some drivers read an OID as a signed 32-bit integer.
 const SLOTS: u32 = (i32::MAX.cast_unsigned() - FIRST_OID) / OIDS_PER_RELATION;

@@ -4,9 +4,11 @@ use super::cause::Cause;
 use super::error::SqlError;
 use super::index::IndexDefinition;
 use super::oids;
+use super::session_settings::SessionSettings;
 use crate::memory::{Holder, StateMemory, step_limit};
 use hstream_records::internal::Schema;
 use hstreamdb_proto::sql_error::Fault;
+use hstreamdb_proto::sql_value::Value;
 use hstreamdb_proto::sql_value::declared::ColumnType;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use parking_lot::Mutex;
@@ -24,10 +26,14 @@ pub enum SessionUse {
     /// Any node can run the statement.
     #[default]
     None,
+    /// A finite `SELECT` reads the [`SessionFacts`]. Any other statement gets their defaults.
+    FactsOrDefaults,
     /// The [`SessionFacts`].
     Facts,
     /// Also the relations.
     Relations,
+    /// Also the [`SessionFacts::handles`].
+    Handles,
 }
 
 /// The properties of a connection.
@@ -39,8 +45,14 @@ pub struct SessionFacts {
     pub database: String,
     /// The result of `pg_backend_pid()`.
     pub process_id: i32,
-    /// The name and the value of each setting.
-    pub settings: Vec<(String, String)>,
+    /// Whether the connection is encrypted.
+    pub uses_tls: bool,
+    /// The text of the running statement.
+    pub statement: Arc<str>,
+    /// The prepared statements and cursors: the relation that lists each, and its values by column.
+    pub handles: Vec<(&'static str, Vec<(&'static str, Value<'static>)>)>,
+    /// `None` stands for the defaults.
+    pub settings: Option<Arc<dyn SessionSettings>>,
 }
 
 /// The kinds of relations that PostgreSQL distinguishes.
@@ -69,6 +81,8 @@ pub struct Relation {
     pub primary_key: Vec<usize>,
     /// The `SELECT` of a view.
     pub definition: Option<String>,
+    /// The names in the `FROM` of a view. The catalog shows those that are visible, and only with the definition.
+    pub sources: Vec<String>,
     /// For the result of `CREATE INDEX`, its table or view and its definition.
     pub index_of: Option<(Arc<Relation>, IndexDefinition)>,
 }
@@ -102,6 +116,8 @@ pub struct VisibleRelation {
 pub struct Session {
     /// The properties of the connection when the statement began.
     pub facts: SessionFacts,
+    /// Whether the caller may create a relation with some name.
+    pub may_create: bool,
     /// The relations and their indexes, by OID.
     pub relations: BTreeMap<u32, VisibleRelation>,
     oids: BTreeMap<String, u32>,
@@ -123,6 +139,7 @@ impl Relation {
             columns,
             primary_key,
             definition: None,
+            sources: Vec::new(),
             index_of: None,
         }
     }
@@ -188,10 +205,12 @@ impl Session {
     pub const INDEX: u32 = 1;
     /// The distance from the OID of a table to that of its primary key constraint.
     pub const CONSTRAINT: u32 = 2;
+    /// The distance from the OID of a view to that of its rule.
+    pub const RULE: u32 = 3;
 
     /// Creates a session without relations.
-    pub fn new(facts: SessionFacts) -> Session {
-        Session { facts, ..Session::default() }
+    pub fn new(facts: SessionFacts, may_create: bool) -> Session {
+        Session { facts, may_create, ..Session::default() }
     }
 
     /// Adds the visible relations. `all` has the creation time and the name of the others too, so that no OID depends
@@ -253,9 +272,10 @@ impl Session {
     /// Returns the value of a setting, after the changes of this statement.
     pub fn setting(&self, name: &str) -> Option<String> {
         let changes = self.changes.lock();
-        let changed = changes.iter().rev().map(|(name, value, _)| (name, value));
-        let mut all = changed.chain(self.facts.settings.iter().map(|(name, value)| (name, value)));
-        all.find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.clone())
+        match changes.iter().rfind(|(known, ..)| known.eq_ignore_ascii_case(name)) {
+            Some((_, value, _)) => Some(value.clone()),
+            None => self.facts.settings.as_ref()?.get(name).map(str::to_owned),
+        }
     }
 
     /// Notes a call of `set_config`. The connection validates and applies it.

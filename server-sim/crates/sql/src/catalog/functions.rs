@@ -1,9 +1,10 @@
 //! The functions that exist only in a PostgreSQL session.
 
-use super::objects::{self, PG_CATALOG, PUBLIC, ROLE};
+use super::names::{self, oid, reference};
+use super::objects::{self, PG_CATALOG, ROLE};
 use super::pg_catalog::UTF8;
 use super::rows::{TRUE, number};
-use super::{ONLY_IN_READS, names};
+use super::{ONLY_IN_READS, privileges};
 use crate::expressions::Operation;
 use crate::expressions::function_entry::{Compiled, Function, Kernel, MAX_BYTES, Outcome, TOO_LONG};
 use crate::values::{Types, Value, quoted};
@@ -72,6 +73,10 @@ impl CatalogFunction {
         CatalogFunction { function: self.function.volatile(), ..self }
     }
 
+    const fn or_defaults(self) -> CatalogFunction {
+        CatalogFunction { needs: SessionUse::FactsOrDefaults, ..self }
+    }
+
     const fn returning_array(self) -> CatalogFunction {
         CatalogFunction { returns: self.returns.array(), ..self }
     }
@@ -83,18 +88,24 @@ impl CatalogFunction {
     }
 }
 
-/// The result for comments, sequences, rules and other objects that do not exist here, and for sizes, which are
-/// unknown.
+/// The result for comments, sequences, rules and other objects that do not exist here, and for sizes and counters,
+/// which are unknown.
 const ABSENT: Run = |_, _| Ok(Value::Null);
 
 static FUNCTIONS: &[CatalogFunction] = &[
     pure("version", &[], Text, |_, _| {
         Ok(Value::text(concat!("PostgreSQL 15.0 (HStreamDB ", env!("CARGO_PKG_VERSION"), ")")))
     }),
-    pure("current_schema", &[], Name, |_, _| Ok(Value::text(PUBLIC))),
-    pure("current_schemas", &[Bool], Name, |_, of| {
-        Ok(Value::array([PG_CATALOG, PUBLIC].into_iter().skip(usize::from(of[0] != TRUE)).map(quoted)))
+    of_facts("current_schema", &[], Name, |session, _| {
+        Ok(objects::search_path(session).first().copied().map_or(Value::Null, Value::text))
     })
+    .or_defaults(),
+    of_facts("current_schemas", &[Bool], Name, |session, of| {
+        let path = objects::search_path(session);
+        let implicit = (of[0] == TRUE && !path.contains(&PG_CATALOG)).then_some(PG_CATALOG);
+        Ok(Value::array(implicit.into_iter().chain(path).map(quoted)))
+    })
+    .or_defaults()
     .returning_array(),
     of_facts("current_database", &[], Name, |session, _| text(session.facts.database.clone()))
         .alias(&["current_catalog"]),
@@ -112,11 +123,12 @@ static FUNCTIONS: &[CatalogFunction] = &[
     })
     .optional(1)
     .volatile(),
-    of_facts("set_config", &[Text, Text, Bool], Text, |session, of| match of {
-        [Value::Text(name), Value::Text(value), is_local] => {
-            session.change(name, value, *is_local == TRUE).and_then(|()| text(value.to_string()))
-        }
-        _ => Err("the name and the value cannot be NULL: use RESET for the default".into()),
+    of_facts("set_config", &[Text, Text, Bool], Text, |session, of| {
+        let ([Value::Text(name), value, is_local], Some(settings)) = (of, &session.facts.settings) else {
+            return Err("the name of a setting cannot be NULL".into());
+        };
+        let value = settings.normalized(name, (!value.is_null()).then(|| value.to_text()).as_deref());
+        session.change(name, &value, *is_local == TRUE).and_then(|()| text(value))
     })
     .accepting_null()
     .volatile(),
@@ -124,20 +136,33 @@ static FUNCTIONS: &[CatalogFunction] = &[
         ROLE => text(session.facts.user.clone()),
         other => text(format!("unknown (OID={other})")),
     }),
-    pure("pg_is_in_recovery", &[], Bool, |_, _| Ok(Value::Boolean(false))),
+    pure("pg_is_in_recovery", &[], Bool, |_, _| Ok(Value::Boolean(false)))
+        .alias(&["pg_is_wal_replay_paused"]),
+    pure("pg_is_other_temp_schema", &[Oid], Bool, |_, _| Ok(Value::Boolean(false))),
+    pure("pg_blocking_pids", &[Int4], Int4, |_, _| Ok(Value::Json("[]".into()))).returning_array(),
+    pure("pg_tablespace_location", &[Oid], Text, |_, _| text(String::new())),
     // No function takes such a lock.
     pure("pg_advisory_unlock_all", &[], Void, |_, _| text(String::new())),
     pure("pg_my_temp_schema", &[], Oid, |_, _| Ok(number(0))),
-    pure("pg_client_encoding", &[], Name, |_, _| Ok(Value::text("UTF8"))).alias(&["getdatabaseencoding"]),
+    of_facts("pg_client_encoding", &[], Name, |session, _| {
+        text(session.setting("client_encoding").unwrap_or_else(|| "UTF8".to_owned()))
+    })
+    .or_defaults(),
+    pure("getdatabaseencoding", &[], Name, |_, _| Ok(Value::text("UTF8"))),
+    pure("pg_char_to_encoding", &[Name], Int4, |_, of| {
+        Ok(if of[0].to_text().replace('-', "").eq_ignore_ascii_case("UTF8") {
+            number(UTF8)
+        } else {
+            number(-1)
+        })
+    }),
     pure("pg_encoding_to_char", &[Int4], Name, |_, of| match oid(&of[0])? {
         UTF8 => Ok(Value::text("UTF8")),
         _ => Err(format!("the only encoding is UTF8, with the number {UTF8}").into()),
     }),
     pure("quote_ident", &[Text], Text, |_, of| text(names::identifier(&of[0].to_text()))),
-    pure("quote_literal", &[Text], Text, |_, of| {
-        let escaped = of[0].to_text().replace('\'', "''").replace('\\', "\\\\");
-        text(format!("{}'{escaped}'", if escaped.contains('\\') { "E" } else { "" }))
-    }),
+    pure("quote_literal", &[Text], Text, literal),
+    pure("quote_nullable", &[Text], Text, literal).accepting_null(),
     pure("parse_ident", &[Text, Bool], Text, |_, of| match names::parts(&of[0].to_text()) {
         Some((parts, rest)) if rest.is_empty() || of.get(1).is_some_and(|is_strict| *is_strict != TRUE) => {
             Ok(Value::array(parts.iter().map(|part| quoted(part))))
@@ -162,11 +187,22 @@ static FUNCTIONS: &[CatalogFunction] = &[
     pure("to_regnamespace", &[Text], RegNamespace, |session, of| find(session, RegNamespace, of)),
     of_relations("pg_table_is_visible", &[Oid], Bool, |session, of| {
         Ok(objects::relation(session, oid(&of[0])?)
-            .map(objects::is_on_search_path)
+            .map(|relation| objects::is_on_search_path(session, relation))
             .map_or(Value::Null, Value::Boolean))
     }),
-    pure("pg_type_is_visible", &[Oid], Bool, |_, _| Ok(TRUE))
-        .alias(&["pg_function_is_visible", "pg_collation_is_visible"]),
+    pure("pg_type_is_visible", &[Oid], Bool, |_, _| Ok(TRUE)).alias(&[
+        "pg_function_is_visible",
+        "pg_collation_is_visible",
+        "pg_conversion_is_visible",
+        "pg_opclass_is_visible",
+        "pg_operator_is_visible",
+        "pg_opfamily_is_visible",
+        "pg_statistics_obj_is_visible",
+        "pg_ts_config_is_visible",
+        "pg_ts_dict_is_visible",
+        "pg_ts_parser_is_visible",
+        "pg_ts_template_is_visible",
+    ]),
     of_relations("pg_relation_is_publishable", &[RegClass], Bool, |_, _| Ok(Value::Boolean(false))),
     pure("pg_get_expr", &[NodeTree, Oid, Bool], Text, |_, of| Ok(of[0].clone().into_owned())).optional(1),
     of_relations("pg_get_viewdef", &[RegClass, Unknown], Text, |session, of| {
@@ -179,19 +215,25 @@ static FUNCTIONS: &[CatalogFunction] = &[
         text(table.map(|table| format!("PRIMARY KEY ({})", names::key_list(table))))
     })
     .optional(1),
-    of_relations("has_table_privilege", &[Unknown; 3], Bool, has_privilege)
+    of_relations("has_table_privilege", &[Unknown; 3], Bool, privileges::has_on_table)
         .optional(1)
         .alias(&["has_any_column_privilege"]),
-    of_facts("has_schema_privilege", &[Unknown; 3], Bool, |session, of| {
-        let (schema, privilege) = after_role(session, of)?;
-        reference(session, RegNamespace, schema).and_then(|_| common_privilege(&privilege, "USAGE"))
-    })
-    .optional(1),
-    of_facts("has_database_privilege", &[Unknown; 3], Bool, |session, of| {
-        common_privilege(&after_role(session, of)?.1, "CONNECT")
-    })
-    .optional(1),
-    pure("pg_database_size", &[Unknown], Int8, ABSENT),
+    of_relations("has_column_privilege", &[Unknown; 4], Bool, privileges::has_on_column).optional(1),
+    of_facts("has_schema_privilege", &[Unknown; 3], Bool, privileges::has_on_schema).optional(1),
+    of_facts("has_database_privilege", &[Unknown; 3], Bool, privileges::has_on_database).optional(1),
+    of_facts("pg_has_role", &[Unknown; 3], Bool, privileges::has_role).optional(1),
+    pure("pg_database_size", &[Unknown], Int8, ABSENT).alias(&["pg_tablespace_size"]),
+    pure("pg_stat_get_numscans", &[Oid], Int8, ABSENT).alias(&[
+        "pg_stat_get_blocks_fetched",
+        "pg_stat_get_blocks_hit",
+        "pg_stat_get_dead_tuples",
+        "pg_stat_get_live_tuples",
+        "pg_stat_get_tuples_deleted",
+        "pg_stat_get_tuples_fetched",
+        "pg_stat_get_tuples_inserted",
+        "pg_stat_get_tuples_returned",
+        "pg_stat_get_tuples_updated",
+    ]),
     pure("obj_description", &[Oid, Name], Text, ABSENT).optional(1).alias(&["shobj_description"]),
     pure("col_description", &[Oid, Int4], Text, ABSENT),
     pure("pg_get_serial_sequence", &[Text, Text], Text, ABSENT),
@@ -200,6 +242,9 @@ static FUNCTIONS: &[CatalogFunction] = &[
         "pg_get_statisticsobjdef_columns",
         "pg_get_function_result",
         "pg_get_function_arguments",
+        "pg_get_function_identity_arguments",
+        "pg_get_function_sqlbody",
+        "pg_get_functiondef",
     ]),
     of_relations("pg_table_size", &[RegClass], Int8, ABSENT).alias(&[
         "pg_relation_size",
@@ -220,6 +265,13 @@ pub(crate) static TO_NAME: CatalogFunction = pure("CAST TO NAME", &[Unknown, Oid
     each_element(&of[0], &|value| text(names::name_of(session, kind, oid(value)?)))
 });
 
+/// The `%I` of `FORMAT`.
+pub(crate) static IDENTIFIER: CatalogFunction = pure("FORMAT", &[Text], Text, |_, of| match &of[0] {
+    Value::Null => Err("the value for %I cannot be NULL".into()),
+    name => text(names::identifier(&name.to_text())),
+})
+.accepting_null();
+
 /// Looks up a name in any case.
 pub(crate) fn named(name: &str) -> Option<&'static CatalogFunction> {
     FUNCTIONS.iter().find(|CatalogFunction { function, .. }| {
@@ -231,12 +283,12 @@ fn text(text: impl Into<Option<String>>) -> Outcome<'static> {
     Ok(text.into().map_or(Value::Null, Value::text))
 }
 
-pub(crate) fn oid(value: &Value<'_>) -> Result<u32, Fault> {
-    let oid = match value {
-        Value::Text(digits) => digits.trim().parse().ok(),
-        other => other.as_integer().and_then(|number| number.try_into().ok()),
-    };
-    oid.ok_or_else(|| value.type_error("an OID"))
+fn literal(_: &Session, of: &[Value<'_>]) -> Outcome<'static> {
+    if of[0].is_null() {
+        return Ok(Value::text("NULL"));
+    }
+    let escaped = of[0].to_text().replace('\'', "''").replace('\\', "\\\\");
+    text(format!("{}'{escaped}'", if escaped.contains('\\') { "E" } else { "" }))
 }
 
 fn kind(value: &Value<'_>) -> Result<Base, Fault> {
@@ -259,15 +311,6 @@ fn each_element(value: &Value<'_>, convert: &dyn Fn(&Value<'_>) -> Outcome<'stat
         elements.push(element);
     }
     Ok(Value::array(elements))
-}
-
-fn reference(session: &Session, kind: Base, value: &Value<'_>) -> Result<u32, Fault> {
-    match (oid(value), value) {
-        (Err(_), Value::Text(name)) if kind.is_reference() => {
-            names::oid_of(session, kind, name).ok_or_else(|| names::missing(kind, name))
-        }
-        (oid, _) => oid,
-    }
 }
 
 fn find(session: &Session, kind: Base, of: &[Value<'_>]) -> Outcome<'static> {
@@ -293,7 +336,7 @@ fn format_type(_: &Session, of: &[Value<'_>]) -> Outcome<'static> {
     let modifier = of[1].as_integer().and_then(|modifier| modifier.try_into().ok()).unwrap_or(-1);
     text(match oid(&of[0])? {
         0 => "-".to_owned(),
-        oid => PgType::of_oid(oid)
+        oid => PgType::listed_by_oid(oid)
             .map_or_else(|| "???".to_owned(), |known| PgType { modifier, ..known }.to_string()),
     })
 }
@@ -312,11 +355,12 @@ fn keyed_table(session: &Session, oid: u32, distance: u32) -> Option<&Relation> 
 }
 
 fn index_definition(session: &Session, of: &[Value<'_>]) -> Outcome<'static> {
-    let (oid, is_short) = (oid(&of[0])?, of.get(2) == Some(&TRUE));
+    let oid = oid(&of[0])?;
+    let is_short = |table: &Relation| of.get(2) == Some(&TRUE) && objects::is_on_search_path(session, table);
     let Some(index) = objects::relation(session, oid) else { return Ok(Value::Null) };
     let whole = match (&index.index_of, keyed_table(session, oid, Session::INDEX)) {
-        (Some((table, index)), _) => names::created_index(table, index, is_short),
-        (None, Some(table)) => names::index_definition(table, is_short),
+        (Some((table, index)), _) => names::created_index(table, index, is_short(table)),
+        (None, Some(table)) => names::index_definition(table, is_short(table)),
         (None, None) => return Ok(Value::Null),
     };
     text(match of.get(1).and_then(Value::as_integer).unwrap_or(0) {
@@ -326,49 +370,4 @@ fn index_definition(session: &Session, of: &[Value<'_>]) -> Outcome<'static> {
             column.map(|(column, _)| names::identifier(&column.name)).unwrap_or_default()
         }
     })
-}
-
-/// Checks the optional role of a question about privileges. Returns the object, and the privileges in upper case.
-fn after_role<'a>(session: &Session, of: &'a [Value<'a>]) -> Result<(&'a Value<'a>, String), Fault> {
-    let [role @ .., object, privileges] = of else { return Err("wrong number of arguments".into()) };
-    match role.iter().find(|role| role.to_text() != session.facts.user && oid(role) != Ok(ROLE)) {
-        Some(other) => Err(names::missing(RegRole, &other.to_text())),
-        None => Ok((object, privileges.to_text().to_ascii_uppercase())),
-    }
-}
-
-/// Answers for a schema or a database, on which every token has the same privilege.
-fn common_privilege(asked: &str, common: &str) -> Outcome<'static> {
-    match asked.split(',').any(|privilege| privilege.trim() == common) {
-        true => Ok(TRUE),
-        false => Err(SqlState::Unsupported.fault(format!(
-            "it is supported only for {common}: a token's other rights depend on the relation's name"
-        ))),
-    }
-}
-
-/// Any of the listed privileges suffices.
-fn has_privilege(session: &Session, of: &[Value<'_>]) -> Outcome<'static> {
-    let (relation, privileges) = after_role(session, of)?;
-    let oid = reference(session, RegClass, relation)?;
-    let Some(relation) = objects::relation(session, oid) else { return Ok(Value::Null) };
-    let (may_read, may_write) =
-        session.relations.get(&oid).map_or((true, false), |own| (own.may_read, own.may_write));
-    let mut has_any = false;
-    for privilege in privileges.split(',') {
-        has_any |= match privilege.trim() {
-            "SELECT" => may_read,
-            "INSERT" => may_write,
-            "UPDATE" | "DELETE" => may_read && may_write && !relation.primary_key.is_empty(),
-            "TRUNCATE" => may_write && !relation.primary_key.is_empty(),
-            other if matches!(other, "REFERENCES" | "TRIGGER") || other.ends_with(" WITH GRANT OPTION") => {
-                false
-            }
-            other => {
-                return Err(Value::text(other)
-                    .input_error(SqlState::InvalidParameterValue, "the name of a privilege"));
-            }
-        };
-    }
-    Ok(Value::Boolean(has_any))
 }

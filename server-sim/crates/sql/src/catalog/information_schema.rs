@@ -1,46 +1,119 @@
 //! The rows of `information_schema`.
 
-use super::objects::{NAMESPACES, PG_CATALOG, PUBLIC, relations};
-use super::pg_types;
+use super::objects::{NAMESPACES, PG_CATALOG, PUBLIC, relations, sources};
+use super::pg_types::{self, COLLATIONS};
+use super::privileges;
 use super::rows::{Rows, UNSET, number, text};
 use crate::values::Value;
 use hstream_query::internal::{Relation, RelationColumn, RelationKind, Session};
-use hstreamdb_proto::sql_value::pg_type::Base;
+use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 
 /// The `character_octet_length` of a string without a limit.
 const UNLIMITED_OCTETS: u64 = 1 << 30;
 const MAX_UTF8_BYTES: u64 = 4;
 
 pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows<'_>) {
-    let database = &session.facts.database;
-    if name == "schemata" {
-        return NAMESPACES.iter().for_each(|(_, schema)| {
-            rows.add(&|column| match column {
-                "catalog_name" => text(database),
-                "schema_name" => text(schema),
-                "schema_owner" => text(&session.facts.user),
-                _ => UNSET,
-            });
-        });
-    }
-    for (_, relation) in relations(session).filter(|(_, relation)| relation.kind != RelationKind::Index) {
-        let (has_row, columns) = match name {
-            "tables" => (true, Vec::new()),
-            "views" => (relation.kind == RelationKind::View, Vec::new()),
-            "table_constraints" => (!relation.primary_key.is_empty(), Vec::new()),
-            "columns" => (false, relation.columns.iter().collect()),
-            "key_column_usage" | "constraint_column_usage" => (false, relation.key_columns().collect()),
-            _ => return,
-        };
-        if has_row {
-            rows.add(&|column| of_relation(database, relation, column));
+    let objects: &[(u32, &str)] = match name {
+        "schemata" => &NAMESPACES,
+        "collations" | "collation_character_set_applicability" | "usage_privileges" | "role_usage_grants" => {
+            &COLLATIONS
         }
-        for (own, position) in columns.into_iter().zip(1..) {
-            rows.add(&|column| {
-                of_column(own, position, column).unwrap_or_else(|| of_relation(database, relation, column))
-            });
+        // These have one row.
+        "character_sets" | "enabled_roles" | "information_schema_catalog_name" => &COLLATIONS[..1],
+        _ => {
+            let all = relations(session).filter(|(_, relation)| relation.kind != RelationKind::Index);
+            return all.for_each(|(oid, relation)| add_relation(name, session, oid, relation, rows));
         }
+    };
+    objects.iter().for_each(|(_, name)| rows.add(&|column| built_in(session, name, column)));
+}
+
+/// A column of an object that every session has.
+fn built_in<'a>(session: &'a Session, name: &'a str, column: &str) -> Value<'a> {
+    text(match column {
+        "schema_name" | "collation_name" | "default_collate_name" | "object_name" => name,
+        "catalog_name" | "collation_catalog" | "default_collate_catalog" | "object_catalog" => {
+            &session.facts.database
+        }
+        "collation_schema" | "default_collate_schema" | "object_schema" => PG_CATALOG,
+        "schema_owner" | "role_name" | "grantor" => &session.facts.user,
+        "character_set_name" | "form_of_use" => "UTF8",
+        "character_repertoire" => "UCS",
+        "pad_attribute" => "NO PAD",
+        "grantee" => "PUBLIC",
+        "object_type" => "COLLATION",
+        "privilege_type" => "USAGE",
+        "is_grantable" => "NO",
+        _ => return UNSET,
+    })
+}
+
+fn add_relation(name: &str, session: &Session, oid: u32, relation: &Relation, rows: &mut Rows<'_>) {
+    let whole = |column: &str| of_relation(&session.facts.database, relation, column);
+    let granted = |privilege: &'static str, column: &str| match column {
+        "grantor" | "grantee" => text(&session.facts.user),
+        "privilege_type" => text(privilege),
+        "with_hierarchy" => yes_or_no(privilege == "SELECT"),
+        _ => whole(column),
+    };
+    let columns = || relation.columns.iter().zip(1_u32..);
+    match name {
+        "tables" => rows.add(&whole),
+        "views" if relation.kind == RelationKind::View => rows.add(&whole),
+        "table_constraints" | "constraint_table_usage" if !relation.primary_key.is_empty() => {
+            rows.add(&whole)
+        }
+        "columns" | "column_udt_usage" | "data_type_privileges" => {
+            for (own, position) in columns() {
+                rows.add(&|column| of_column(own, position, column).unwrap_or_else(|| whole(column)));
+            }
+        }
+        "key_column_usage" | "constraint_column_usage" => {
+            for (own, position) in relation.key_columns().zip(1..) {
+                rows.add(&|column| of_column(own, position, column).unwrap_or_else(|| whole(column)));
+            }
+        }
+        "element_types" => {
+            for (own, position) in columns().filter(|(own, _)| own.pg_type.levels > 0) {
+                rows.add(&|column| {
+                    of_element(own.pg_type, position, column).unwrap_or_else(|| whole(column))
+                });
+            }
+        }
+        "view_table_usage" => {
+            for (_, source) in sources(session, relation) {
+                rows.add(&|column| if column == "table_name" { text(source) } else { whole(column) });
+            }
+        }
+        "table_privileges" | "role_table_grants" => {
+            for privilege in privileges::on_relation(session, oid) {
+                rows.add(&|column| granted(privilege, column));
+            }
+        }
+        "column_privileges" | "role_column_grants" => {
+            for privilege in
+                privileges::on_relation(session, oid).filter(|one| !matches!(*one, "DELETE" | "TRUNCATE"))
+            {
+                for (own, position) in columns() {
+                    rows.add(&|column| {
+                        of_column(own, position, column).unwrap_or_else(|| granted(privilege, column))
+                    });
+                }
+            }
+        }
+        _ => {}
     }
+}
+
+fn of_element(array: PgType, position: u32, column: &str) -> Option<Value<'static>> {
+    Some(match column {
+        "collection_type_identifier" => Value::text(position.to_string()),
+        "dtd_identifier" => Value::text(format!("a{position}")),
+        "data_type" => text(array.base.entry().sql_name),
+        "udt_schema" => text(PG_CATALOG),
+        "udt_name" => text(array.base.entry().name),
+        _ => return None,
+    })
 }
 
 fn yes_or_no(truth: bool) -> Value<'static> {
@@ -50,9 +123,12 @@ fn yes_or_no(truth: bool) -> Value<'static> {
 fn of_relation<'a>(database: &'a str, relation: &'a Relation, column: &str) -> Value<'a> {
     let is_table = relation.kind == RelationKind::Table;
     match column {
-        "table_catalog" | "constraint_catalog" | "udt_catalog" => text(database),
-        "table_schema" | "constraint_schema" => text(relation.namespace),
-        "table_name" => text(&relation.name),
+        "table_catalog" | "constraint_catalog" | "udt_catalog" | "object_catalog" | "view_catalog" => {
+            text(database)
+        }
+        "table_schema" | "constraint_schema" | "object_schema" | "view_schema" => text(relation.namespace),
+        "table_name" | "object_name" | "view_name" => text(&relation.name),
+        "object_type" => text("TABLE"),
         "table_type" => text(if is_table { "BASE TABLE" } else { "VIEW" }),
         "view_definition" => relation.definition.as_deref().map_or(UNSET, text),
         "check_option" => text("NONE"),

@@ -7,17 +7,24 @@
 //! | `objects` | the declarations in `relations.txt`, and all relations of a session |
 //! | `rows` | encodes the columns that a statement reads |
 //! | `pg_catalog`, `information_schema` | the rows of each relation |
+//! | `dependencies`, `keywords`, `settings`, `statistics` | the rows of further parts of `pg_catalog` |
+//! | `privileges` | the rights of a token as privileges |
 //! | `pg_types` | the properties of types |
 //! | `names` | identifiers, and the conversions of types such as `regclass` |
 //! | `functions` | the table of functions |
 
+mod dependencies;
 pub(crate) mod functions;
 mod information_schema;
-mod names;
+mod keywords;
+pub(crate) mod names;
 pub(crate) mod objects;
 mod pg_catalog;
 mod pg_types;
+mod privileges;
 mod rows;
+mod settings;
+mod statistics;
 
 use bytes::Bytes;
 use hstream_query::engine::SqlError;
@@ -46,7 +53,10 @@ impl CatalogScan {
     pub(crate) fn needs(&self) -> SessionUse {
         match self.relation.name.as_str() {
             // Drivers read these when they connect.
-            "pg_type" | "pg_namespace" | "pg_settings" => SessionUse::Facts,
+            "pg_type" | "pg_namespace" | "pg_settings" | "pg_show_all_settings" | "pg_get_keywords" => {
+                SessionUse::Facts
+            }
+            "pg_prepared_statements" | "pg_cursors" => SessionUse::Handles,
             _ => SessionUse::Relations,
         }
     }

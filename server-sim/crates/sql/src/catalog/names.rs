@@ -1,34 +1,18 @@
 //! Quotes and parses identifiers, and converts between names and OIDs.
 
+use super::keywords;
 use super::objects::{self, NAMESPACES, PG_CATALOG, PUBLIC, ROLE};
 use super::pg_types::FUNCTIONS;
 use crate::values::Value;
 use hstream_query::internal::{IndexDefinition, Relation, Session};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
-use std::collections::BTreeSet;
-use std::sync::LazyLock;
-
-/// The keywords that PostgreSQL quotes.
-const KEYWORDS: &str = "\
-    all analyse analyze and any array as asc asymmetric authorization between bigint binary bit boolean both case cast \
-    char character check coalesce collate collation column concurrently constraint create cross current_catalog \
-    current_date current_role current_schema current_time current_timestamp current_user dec decimal default deferrable \
-    desc distinct do else end except exists extract false fetch float for foreign freeze from full grant greatest group \
-    grouping having ilike in initially inner inout int integer intersect interval into is isnull join lateral leading \
-    least left like limit localtime localtimestamp national natural nchar none normalize not notnull null nullif \
-    numeric offset on only or order out outer overlaps overlay placing position precision primary real references \
-    returning right row select session_user setof similar smallint some substring symmetric table tablesample then time \
-    timestamp to trailing treat trim true union unique user using values varchar variadic verbose when where window \
-    with xmlattributes xmlconcat xmlelement xmlexists xmlforest xmlnamespaces xmlparse xmlpi xmlroot xmlserialize \
-    xmltable";
 
 /// `quote_ident`
-pub(super) fn identifier(name: &str) -> String {
-    static RESERVED: LazyLock<BTreeSet<&str>> = LazyLock::new(|| KEYWORDS.split(' ').collect());
+pub(crate) fn identifier(name: &str) -> String {
     let is_plain = name.starts_with(|first: char| !first.is_ascii_digit())
         && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
-        && !RESERVED.contains(name);
+        && !keywords::needs_quotes(name);
     if is_plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
@@ -57,17 +41,34 @@ pub(super) fn parts(mut text: &str) -> Option<(Vec<String>, &str)> {
     }
 }
 
+pub(crate) fn oid(value: &Value<'_>) -> Result<u32, Fault> {
+    let oid = match value {
+        Value::Text(digits) => digits.trim().parse().ok(),
+        other => other.as_integer().and_then(|number| number.try_into().ok()),
+    };
+    oid.ok_or_else(|| value.type_error("an OID"))
+}
+
+/// Returns the OID for a number or a name.
+pub(super) fn reference(session: &Session, kind: Base, value: &Value<'_>) -> Result<u32, Fault> {
+    match (oid(value), value) {
+        (Err(_), Value::Text(name)) if kind.is_reference() => {
+            oid_of(session, kind, name).ok_or_else(|| missing(kind, name))
+        }
+        (oid, _) => oid,
+    }
+}
+
 /// Looks up the OID for the text of a type such as `regclass`.
 pub(super) fn oid_of(session: &Session, kind: Base, text: &str) -> Option<u32> {
     if kind == Base::RegType {
-        return PgType::named(text).map(PgType::oid);
+        return PgType::listed_by_name(text).map(PgType::oid);
     }
     let (parts, _) = parts(text).filter(|(_, rest)| rest.is_empty())?;
-    let declared = |schema: &str, name: &str| objects::declared(schema, name).map(|(oid, _)| oid);
     match (kind, &parts.iter().map(String::as_str).collect::<Vec<_>>()[..]) {
-        (Base::RegClass, [name]) => declared(PG_CATALOG, name).or_else(|| session.oid_of(name)),
+        (Base::RegClass, [name]) => objects::unqualified(session, name),
         (Base::RegClass, [PUBLIC, name]) => session.oid_of(name),
-        (Base::RegClass, [schema, name]) => declared(schema, name),
+        (Base::RegClass, [schema, name]) => objects::declared(schema, name).map(|one| one.oid),
         (Base::RegNamespace, [name]) => objects::namespace_oid(name),
         (Base::RegRole, [name]) => (*name == session.facts.user).then_some(ROLE),
         (Base::RegProc, [name] | [PG_CATALOG, name]) => {
@@ -95,8 +96,9 @@ pub(super) fn name_of(session: &Session, kind: Base, oid: u32) -> String {
         |all: &[(u32, &str)]| all.iter().find(|(known, _)| *known == oid).map(|(_, name)| identifier(name));
     let name = match kind {
         _ if oid == 0 => Some("-".to_owned()),
-        Base::RegClass => objects::relation(session, oid).map(|relation| relation_name(relation, true)),
-        Base::RegType => PgType::of_oid(oid).map(|pg_type| pg_type.to_string()),
+        Base::RegClass => objects::relation(session, oid)
+            .map(|relation| relation_name(relation, objects::is_on_search_path(session, relation))),
+        Base::RegType => PgType::listed_by_oid(oid).map(|pg_type| pg_type.to_string()),
         Base::RegNamespace => among(&NAMESPACES),
         Base::RegRole => among(&[(ROLE, &session.facts.user)]),
         _ => FUNCTIONS.get(&oid).cloned(),
@@ -106,11 +108,7 @@ pub(super) fn name_of(session: &Session, kind: Base, oid: u32) -> String {
 
 fn relation_name(relation: &Relation, is_short: bool) -> String {
     let name = identifier(&relation.name);
-    if is_short && objects::is_on_search_path(relation) {
-        name
-    } else {
-        format!("{}.{name}", relation.namespace)
-    }
+    if is_short { name } else { format!("{}.{name}", relation.namespace) }
 }
 
 pub(super) fn key_list(table: &Relation) -> String {

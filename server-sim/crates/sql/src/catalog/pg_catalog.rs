@@ -1,16 +1,17 @@
 //! The rows of `pg_catalog`. The relations for features that this server lacks are empty.
 
 use super::names::{created_index, index_definition};
-use super::objects::{NAMESPACES, PG_CATALOG, PUBLIC, ROLE, namespace_oid, relations};
-use super::pg_types::{self, C_COLLATION, DEFAULT_COLLATION};
+use super::objects::{NAMESPACES, PG_CATALOG, PUBLIC, ROLE, database_oid, namespace_oid, relations};
+use super::pg_types::{self, COLLATIONS};
 use super::rows::{Rows, TRUE, UNSET, number, text};
+use super::{dependencies, keywords, settings, statistics};
 use crate::values::Value;
 use hstream_query::internal::{Relation, RelationColumn, RelationKind, Session};
-use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
+use hstreamdb_proto::sql_value::pg_type::PgType;
 
 const HEAP: u32 = 2;
 const BTREE: u32 = 403;
-const DATABASE: u32 = 5;
+const INTERNAL_LANGUAGE: u32 = 12;
 const TABLESPACE: u32 = 1663;
 pub(super) const UTF8: u32 = 6;
 
@@ -23,18 +24,33 @@ pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows<'_>) {
         "pg_namespace" => add_all(&NAMESPACES),
         "pg_am" => add_all(&[(HEAP, "heap"), (BTREE, "btree")]),
         "pg_proc" => pg_types::FUNCTIONS.iter().for_each(|(oid, name)| add_all(&[(*oid, name)])),
-        "pg_collation" => add_all(&[(DEFAULT_COLLATION, "default"), (C_COLLATION, "C")]),
+        "pg_collation" => add_all(&COLLATIONS),
         "pg_tablespace" => add_all(&[(TABLESPACE, "pg_default")]),
-        "pg_database" => add_all(&[(DATABASE, &facts.database)]),
-        "pg_roles" | "pg_user" => add_all(&[(ROLE, &facts.user)]),
+        "pg_database" => add_all(&[(database_oid(session), &facts.database)]),
+        "pg_language" => add_all(&[(INTERNAL_LANGUAGE, "internal")]),
+        "pg_roles" | "pg_user" | "pg_authid" | "pg_shadow" => add_all(&[(ROLE, &facts.user)]),
         "pg_type" => pg_types::all().for_each(|pg_type| rows.add(&|column| of_type(pg_type, column))),
-        "pg_settings" => facts.settings.iter().for_each(|(name, value)| {
-            rows.add(&|column| match column {
-                "name" => text(name),
-                "setting" => text(value),
-                _ => UNSET,
-            });
-        }),
+        "pg_opclass" | "pg_opfamily" => {
+            for (oid, base) in pg_types::operator_classes() {
+                let name = format!("{}_ops", base.entry().name.trim_start_matches("any"));
+                rows.add(&|column| match column {
+                    "opcintype" => number(base.entry().oid),
+                    _ => built_in(oid, &name, column),
+                });
+            }
+        }
+        "pg_settings" | "pg_show_all_settings" => settings::fill(session, rows),
+        "pg_prepared_statements" | "pg_cursors" => {
+            for (_, values) in facts.handles.iter().filter(|(relation, _)| *relation == name) {
+                rows.add(&|column| {
+                    values.iter().find(|(own, _)| *own == column).map_or(UNSET, |(_, value)| value.clone())
+                });
+            }
+        }
+        "pg_timezone_names" => settings::fill_zones(rows),
+        "pg_get_keywords" => keywords::fill(rows),
+        "pg_depend" => dependencies::fill(session, rows),
+        _ if name.starts_with("pg_stat") => statistics::fill(name, session, rows),
         _ => relations(session).for_each(|(oid, relation)| add_relation(name, session, oid, relation, rows)),
     }
 }
@@ -47,6 +63,15 @@ fn add_relation(name: &str, session: &Session, oid: u32, relation: &Relation, ro
             rows.add(&|column| index(session, oid, relation, column))
         }
         ("pg_index" | "pg_constraint", _, true) => rows.add(&|column| key(oid, relation, column)),
+        ("pg_rewrite", ..) if dependencies::has_rule(relation) => rows.add(&|column| match column {
+            "oid" => number(oid + Session::RULE),
+            "rulename" => text("_RETURN"),
+            "ev_class" => number(oid),
+            "ev_type" => text("1"),
+            "ev_enabled" => text("O"),
+            "is_instead" => TRUE,
+            _ => UNSET,
+        }),
         ("pg_attribute" | "pg_attrdef", ..) => {
             for (own, position) in relation.columns.iter().zip(1_u32..) {
                 if name == "pg_attribute" || own.default.is_some() {
@@ -84,18 +109,20 @@ fn namespace(name: &str) -> Value<'static> {
 /// A column of an object that every session has. The prefix of the column tells the kind of the object.
 fn built_in<'a>(oid: u32, name: &'a str, column: &str) -> Value<'a> {
     match column {
-        "oid" | "usesysid" => number(oid),
+        "oid" | "usesysid" | "opcfamily" => number(oid),
         _ if column.ends_with("name") => text(name),
         _ if column.ends_with("owner") || column == "datdba" => number(ROLE),
         _ if column.ends_with("namespace") => namespace(PG_CATALOG),
         "amtype" => text(if oid == HEAP { "t" } else { "i" }),
         "prokind" => text("f"),
+        "prolang" => number(INTERNAL_LANGUAGE),
+        "opcmethod" | "opfmethod" => number(BTREE),
         "encoding" => number(UTF8),
         "dattablespace" => number(TABLESPACE),
         "datlocprovider" | "collprovider" => text("c"),
         "datcollate" | "datctype" | "collcollate" | "collctype" => text("C"),
         "datconnlimit" | "rolconnlimit" | "collencoding" => number(-1),
-        "datallowconn" | "rolcanlogin" | "rolinherit" | "collisdeterministic" => TRUE,
+        "datallowconn" | "rolcanlogin" | "rolinherit" | "collisdeterministic" | "opcdefault" => TRUE,
         _ => UNSET,
     }
 }
@@ -116,6 +143,7 @@ fn class<'a>(session: &Session, oid: u32, relation: &'a Relation, column: &str) 
         // The number of rows is unknown.
         "reltuples" => Value::Float(-1.0),
         "relhasindex" => Value::Boolean(session.has_index(relation)),
+        "relhasrules" => Value::Boolean(dependencies::has_rule(relation)),
         "relpersistence" => text("p"),
         "relnatts" => number(relation.columns.len()),
         "relispopulated" => TRUE,
@@ -151,21 +179,24 @@ fn of_type(pg_type: PgType, column: &str) -> Value<'static> {
         "typalign" | "attalign" => text(pg_types::alignment(pg_type)),
         "typstorage" | "attstorage" => text(pg_types::storage(pg_type)),
         "typcollation" | "attcollation" => number(pg_types::collation(pg_type)),
-        "typtype" => text(if matches!(entry.base, Base::Void | Base::Unknown) { "p" } else { "b" }),
+        "typtype" => text(if matches!(pg_types::category(pg_type), 'P' | 'X') { "p" } else { "b" }),
         "typisdefined" => TRUE,
         "typdelim" => text(","),
         "typtypmod" => number(-1),
-        "typcategory" if is_array => text("A"),
+        "typcategory" => Value::text(pg_types::category(pg_type).to_string()),
         "typelem" if is_array => number(entry.oid),
         "typinput" | "typoutput" | "typreceive" | "typsend" => {
             pg_types::function(pg_type, column).map_or(UNSET, |(oid, _)| number(oid))
         }
         _ if is_array => UNSET,
-        "typcategory" => Value::text(entry.category.to_string()),
         "typelem" => entry.base.vector_element().map_or(UNSET, |element| number(element.entry().oid)),
         "typarray" => number(entry.array_oid),
         _ => UNSET,
     }
+}
+
+fn operator_class(column: &RelationColumn) -> String {
+    pg_types::operator_class(column.pg_type).0.to_string()
 }
 
 /// A column of the index or the constraint of a primary key.
@@ -183,7 +214,8 @@ fn key(oid: u32, table: &Relation, column: &str) -> Value<'static> {
         "indcollation" => {
             Value::array(table.key_columns().map(|own| pg_types::collation(own.pg_type).to_string()))
         }
-        "indclass" | "indoption" => Value::array(table.primary_key.iter().map(|_| "0".to_owned())),
+        "indclass" => Value::array(table.key_columns().map(operator_class)),
+        "indoption" => Value::array(table.primary_key.iter().map(|_| "0".to_owned())),
         "indisunique" | "indisprimary" | "indimmediate" | "indisvalid" | "indisready" | "indislive" => TRUE,
         "convalidated" | "conislocal" | "connoinherit" => TRUE,
         _ => UNSET,
@@ -208,7 +240,7 @@ fn index<'a>(session: &Session, oid: u32, relation: &'a Relation, column: &str) 
             Value::array(positions.map(|position| (position + 1).to_string()))
         }
         "indcollation" => Value::array(columns.map(|own| pg_types::collation(own.pg_type).to_string())),
-        "indclass" => Value::array(columns.map(|_| "0".to_owned())),
+        "indclass" => Value::array(columns.map(operator_class)),
         "indoption" => {
             let flags =
                 index.columns.iter().map(|own| u8::from(own.is_descending) | u8::from(own.nulls_first) << 1);

@@ -1,14 +1,11 @@
 //! Recognises the relations of PostgreSQL's catalog in `FROM`.
 
 use super::cursor::Cursor;
-use crate::catalog::objects::{INFORMATION_SCHEMA, PG_CATALOG, declared};
+use crate::catalog::objects::{INFORMATION_SCHEMA, PG_CATALOG, declared, table_function, yields};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Relation;
 use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
-
-/// PostgreSQL has it both as a view and as a function. Its declaration begins with the function's columns.
-const ALSO_A_FUNCTION: &str = "pg_available_extensions";
 
 impl Cursor<'_> {
     fn folded_word(&self, ahead: usize) -> Option<String> {
@@ -16,11 +13,20 @@ impl Cursor<'_> {
         Some(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() })
     }
 
-    /// Consumes the name of a catalog relation. As in PostgreSQL, `pg_catalog` is searched before `public`.
+    /// Consumes the name of a catalog relation. As in PostgreSQL, `pg_catalog` is searched before `public`, except
+    /// for a name in backticks that [`yields`].
     pub(super) fn catalog_relation(&mut self) -> Result<Option<&'static Relation>, SqlError> {
         let Some(first) = self.rules.session.catalog.then(|| self.folded_word(0)).flatten() else {
             return Ok(None);
         };
+        if (self.peek(1), self.peek(2)) == (&Token::LParen, &Token::RParen)
+            && let Some(function) = table_function(&first)
+        {
+            self.skip(3);
+            return Ok(Some(&function.relation));
+        } else if self.source.token(self.at()).starts_with('`') && yields(&first) {
+            return Ok(None);
+        }
         let has_schema = *self.peek(1) == Token::Period;
         let found = match self.folded_word(2) {
             _ if !has_schema => declared(PG_CATALOG, &first),
@@ -34,12 +40,9 @@ impl Cursor<'_> {
             }
             _ => None,
         };
-        let Some((_, relation)) = found else { return Ok(None) };
+        let Some(found) = found else { return Ok(None) };
         self.schemas += usize::from(has_schema);
         self.skip(if has_schema { 3 } else { 1 });
-        if relation.name == ALSO_A_FUNCTION && self.take("(") {
-            self.expect(")")?;
-        }
-        Ok(Some(relation))
+        Ok(Some(&found.relation))
     }
 }

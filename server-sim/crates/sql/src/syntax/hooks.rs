@@ -352,7 +352,9 @@ impl Hooks {
                 parser.advance_token();
                 array(parser)
             }
-            _ if !word.is_empty() && *next == Token::LParen => self.call(&word, parser),
+            _ if (self.has_session_syntax || !word.is_empty()) && *next == Token::LParen => {
+                self.call(&word, parser)
+            }
             "NULL" => Ok(Expr::Value(Value::Null.with_span(parser.next_token().span))),
             "TRUE" | "FALSE" => {
                 Ok(Expr::Value(Value::Boolean(word == "TRUE").with_span(parser.next_token().span)))

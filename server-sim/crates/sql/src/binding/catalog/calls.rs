@@ -13,7 +13,6 @@ use hstream_query::internal::SessionUse;
 use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use sqlparser::ast::Ident;
-use std::sync::Arc;
 
 type Outcome = Result<Bound, SqlError>;
 
@@ -37,6 +36,7 @@ impl Binder<'_> {
     /// Like [`Binder::scalar`], with the functions of the catalog.
     pub(in crate::binding) fn session_scalar(&self, at: usize, name: &str, of: Vec<Bound>) -> Outcome {
         let of = self.shown_arguments(at, name, of)?;
+        let of = if name == "FORMAT" { self.plain_format(at, of)? } else { of };
         let is_subscript_of_vector = matches!(name, "ARRAY_LOWER" | "ARRAY_UPPER" | "ARRAY_POSITION")
             && of.first().and_then(|first| array_of(first.types)).is_some_and(ColumnType::is_vector);
         let call = match (functions::named(name), &of[..]) {
@@ -66,7 +66,7 @@ impl Binder<'_> {
         of: Vec<Bound>,
     ) -> Result<Vec<Bound>, SqlError> {
         match name {
-            "QUOTE_LITERAL" => {
+            "QUOTE_LITERAL" | "QUOTE_NULLABLE" => {
                 of.into_iter().map(|value| self.declared_cast(at, value, Scalar::Text.into())).collect()
             }
             _ if name.contains("JSON") || matches!(name, "FORMAT" | "ARRAY_TO_STRING") => {
@@ -76,7 +76,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A call that reads the session is never folded here, so that a run binds it as its description did.
+    /// A call that needs the session is never folded here, so that a run binds it as its description did.
     pub(super) fn catalog_call(
         &self,
         at: usize,
@@ -92,12 +92,11 @@ impl Binder<'_> {
             .map(|(value, to)| self.catalog_argument(at, name, value, *to));
         let (arguments, returns) =
             (arguments.collect::<Result<Vec<_>, _>>()?, function.returns.static_type());
-        if needs == SessionUse::None {
-            return Ok(self
-                .plain_call(at, function.operation(Some(Arc::default())), arguments)?
-                .with_type(returns));
-        }
         self.note_session_use(needs);
+        if needs < SessionUse::Facts {
+            let session = self.catalog.session.clone().unwrap_or_default();
+            return Ok(self.plain_call(at, function.operation(Some(session)), arguments)?.with_type(returns));
+        }
         // A constant name must exist, even if no row needs it.
         if self.catalog.session.is_some() && !function.function.is_volatile {
             self.plain_call(at, function.operation(self.catalog.session.clone()), arguments.clone())?;

@@ -6,7 +6,8 @@
 use crate::binding::bound::Bound;
 use crate::binding::coercion::array_of;
 use crate::binding::scope::Binder;
-use crate::catalog::functions::{CatalogFunction, TO_NAME, TO_OID, oid};
+use crate::catalog::functions::{CatalogFunction, TO_NAME, TO_OID};
+use crate::catalog::names::oid;
 use crate::expressions::Expression;
 use crate::logical::query::Block;
 use crate::logical::select::Item;

@@ -2,6 +2,7 @@
 
 mod calls;
 mod casts;
+mod format;
 mod relations;
 
 pub(crate) use relations::relation;
@@ -19,10 +20,11 @@ pub(super) struct CatalogState {
     pub(super) scans: Vec<Arc<CatalogScan>>,
 }
 
-/// Refuses a statement that needs the session and may run on another node.
-pub(super) fn check_use(needs: SessionUse, command: &Command) -> Result<(), SqlError> {
+/// Refuses a statement that needs the session and may run on another node. Returns what a run must supply.
+pub(super) fn check_use(needs: SessionUse, command: &Command) -> Result<SessionUse, SqlError> {
     match (needs, command) {
-        (SessionUse::None, _) | (_, Command::Statement(Statement::Select { emits: false, .. })) => Ok(()),
+        (_, Command::Statement(Statement::Select { emits: false, .. })) => Ok(needs),
+        (SessionUse::None | SessionUse::FactsOrDefaults, _) => Ok(SessionUse::None),
         _ => Err(Cause::Plan.error(format!("reading the catalog, a setting or the user {ONLY_IN_READS}"))),
     }
 }
