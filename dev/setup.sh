@@ -78,6 +78,9 @@ test-system)
 test-all)
     dev/system-packages.sh "${for_system[@]}" erlang-{common_test,crypto,dialyzer,edoc,inets,tools} chromium nginx
     system_test_tools
+    # The ORMs and pgcli of tests/postgresql.
+    pip install --no-compile django==5.2.20 pgcli==4.7.1 pgspecial==2.2.1
+    [ -d .setup/sequelize/node_modules/sequelize ] || npm install --silent --ignore-scripts --no-audit --prefix .setup/sequelize pg@8 sequelize@6.37.8
     dev/setup.sh dist
     dev/rebar3.sh
     dev/test-servers.sh nginx mariadb mysql postgresql minio

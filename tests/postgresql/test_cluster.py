@@ -63,6 +63,16 @@ class Cluster(unittest.TestCase):
         self.nodes[0].execute("ALTER TABLE names ADD COLUMN more INT")
         self.assertEqual(self.nodes[1].execute(oid), before)
 
+    def test_the_zone_and_the_date_order_of_a_session_reach_the_owner(self) -> None:
+        self.nodes[0].execute("CREATE TABLE zoned (k INT PRIMARY KEY, at TIMESTAMPTZ)")
+        for node in self.nodes:
+            with node.connect() as session:
+                session.execute("SET TIME ZONE 'AAA5BBB'; SET DateStyle = DMY; DELETE FROM zoned")
+                session.cursor().executemany("INSERT INTO zoned VALUES (%s, '01/07/2024 09:00')", [[1], [2]])
+                session.execute("INSERT INTO zoned SELECT 3, '01/07/2024 09:00'::timestamptz")
+                rows = session.execute("SELECT at::text FROM zoned").fetchall()
+                self.assertEqual(rows, [("2024-07-01 09:00:00-04",)] * 3)
+
     def test_every_node_creates_uses_and_drops_an_index(self) -> None:
         self.nodes[0].execute("CREATE TABLE ix (k INT PRIMARY KEY, n INT); INSERT INTO ix VALUES (1, 2), (2, 1)")
         for one, other in (self.nodes, self.nodes[::-1]):
@@ -103,7 +113,12 @@ class Cluster(unittest.TestCase):
                 self.assertEqual([column.name for column in read.description or []], ["upper", "k", "k"])
                 self.assertEqual(read.fetchall(), [("A", key, key)])
                 self.assertRaises(errors.DivisionByZero, session.execute, "SELECT 1 / k FROM t")
-                self.assertRaises(errors.UniqueViolation, session.execute, "INSERT INTO t VALUES (0, 'b')")
+                with self.assertRaises(errors.UniqueViolation) as caught:
+                    session.execute("INSERT INTO t VALUES (0, 'b')")
+                self.assertEqual(caught.exception.diag.constraint_name, "t_pkey")
+                self.assertEqual(caught.exception.diag.message_detail, "Key (k)=(0) already exists.")
+                read = session.execute("SELECT to_jsonb(t) FROM t WHERE k = 0 AND to_jsonb(t) ?| '{v}'")
+                self.assertEqual(read.fetchall(), [({"k": 0, "v": "a"},)])
 
     def test_pipelined_changes_keep_their_outcomes_when_they_are_forwarded(self) -> None:
         self.nodes[0].execute("CREATE TABLE many (k INT PRIMARY KEY)")

@@ -260,6 +260,9 @@ class Writes(Comparison):
                 ]:
                     self.assertRaises(errors.InsufficientPrivilege, app.execute, sql)
                 self.assertRaises(errors.InsufficientPrivilege, copy, app, "COPY other FROM STDIN", "")
+                with self.assertRaises(errors.NotNullViolation) as caught:
+                    app.execute("INSERT INTO t VALUES (NULL)")
+                self.assertEqual((caught.exception.diag.column_name, caught.exception.diag.message_detail), ("k", None))
                 rights = "SELECT has_table_privilege('t', 'DELETE'), has_table_privilege('t', 'TRUNCATE')"
                 self.assertEqual(app.execute(rights).fetchall(), [(False, True)])
                 self.assertEqual(app.execute("TRUNCATE t").statusmessage, "TRUNCATE TABLE")

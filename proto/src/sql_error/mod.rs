@@ -4,7 +4,9 @@ mod diagnosis;
 mod fault;
 pub mod released;
 mod state;
+mod violation;
 
 pub use diagnosis::{Diagnosis, Position, with_position};
 pub use fault::Fault;
 pub use state::SqlState;
+pub use violation::Violation;

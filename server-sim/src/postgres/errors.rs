@@ -11,7 +11,9 @@ pub(super) fn pg_error(error: &ServerError, sql: &str) -> Error {
     let missing = || (diagnosis.state == SqlState::UndefinedTable).then(|| relation_offset(sql, &detail))?;
     let offset = diagnosis.offset_in(sql).or_else(missing);
     let (hint, has_written) = (error.hint().map(Box::from), error.has_written());
-    Error { offset, hint, has_written, ..Error::new(diagnosis.state.code(), message(error, detail)) }
+    let converted =
+        Error { offset, hint, has_written, ..Error::new(diagnosis.state.code(), message(error, detail)) };
+    error.violation().into_iter().fold(converted, Error::with_violation)
 }
 
 /// Finds the name of a missing relation. The engine takes it for an undeclared stream, and so reports no position.

@@ -13,7 +13,7 @@ use crate::node_state::access::Access;
 use hstream_streams::status::status;
 use hstreamdb_proto::internal::call_unary;
 use hstreamdb_proto::metadata::{OWNER_UNREACHABLE, STATEMENT_OWNER};
-use hstreamdb_proto::sql_error::Diagnosis;
+use hstreamdb_proto::sql_error::{Diagnosis, Violation};
 use prost::Message;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -137,7 +137,7 @@ impl Call {
 pub(super) fn server_error(status: Status) -> ServerError {
     let error = ServerError::from_wire(status.code(), status.message());
     match Diagnosis::read(status.metadata()).or_else(|| released_texts::diagnosis(&error)) {
-        Some(diagnosis) => error.with_diagnosis(diagnosis),
+        Some(diagnosis) => error.with_diagnosis(diagnosis).with_violation(Violation::read(status.metadata())),
         None => error,
     }
 }

@@ -1,5 +1,6 @@
 //! Errors and notices, with PostgreSQL's fields.
 
+use hstreamdb_proto::sql_error::Violation;
 use std::fmt;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -14,6 +15,8 @@ pub struct Error {
     pub hint: Option<Box<str>>,
     /// The operation that failed, such as a line of `COPY`.
     pub context: Option<Box<str>>,
+    /// The subject of a constraint error.
+    pub violation: Option<Box<Violation>>,
     /// The offset in the statement in bytes, from 0. The connection converts it to characters.
     pub offset: Option<usize>,
     /// Whether the connection closes after the error.
@@ -32,6 +35,7 @@ impl Error {
             detail: None,
             hint: None,
             context: None,
+            violation: None,
             offset: None,
             is_fatal: false,
             has_written: false,
@@ -49,6 +53,10 @@ impl Error {
 
     pub fn with_context(self, context: impl Into<Box<str>>) -> Error {
         Error { context: Some(context.into()), ..self }
+    }
+
+    pub fn with_violation(self, mut violation: Violation) -> Error {
+        Error { detail: violation.detail.take().map(Box::from), violation: Some(violation.into()), ..self }
     }
 
     pub fn at(self, offset: usize) -> Error {

@@ -4,7 +4,7 @@
 //! class is kept in `extra`, and is taken out before the error is shown or sent.
 
 use crate::error::{Class, Code, ServerError};
-use hstreamdb_proto::sql_error::{Diagnosis, Position, SqlState};
+use hstreamdb_proto::sql_error::{Diagnosis, Position, SqlState, Violation};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::borrow::Cow;
@@ -21,6 +21,7 @@ struct Diagnosed<'a> {
     message_start: usize,
     hint: Option<&'a str>,
     has_written: bool,
+    violation: Option<Violation>,
 }
 
 #[doc(hidden)]
@@ -30,19 +31,32 @@ impl ServerError {
         if self.known_diagnosis() == Some(diagnosis) {
             return self;
         }
-        self.with(diagnosis, self.hint(), self.has_written())
+        self.with(diagnosis, self.hint(), self.has_written(), self.violation())
     }
 
     /// Adds advice, which only the PostgreSQL port shows. It does not leave this node.
     #[must_use]
     pub fn with_hint(self, hint: &str) -> ServerError {
-        self.with(self.diagnosis(), Some(hint), self.has_written())
+        self.with(self.diagnosis(), Some(hint), self.has_written(), self.violation())
     }
 
     /// Notes that an earlier step of the statement was applied. It does not leave this node.
     #[must_use]
     pub fn after_write(self) -> ServerError {
-        self.with(self.diagnosis(), self.hint(), true)
+        self.with(self.diagnosis(), self.hint(), true, self.violation())
+    }
+
+    /// Names the constraint that the statement has violated, if there is one.
+    #[must_use]
+    pub fn with_violation(self, violation: Option<Violation>) -> ServerError {
+        match violation {
+            Some(_) => self.with(self.diagnosis(), self.hint(), self.has_written(), violation),
+            None => self,
+        }
+    }
+
+    pub fn violation(&self) -> Option<Violation> {
+        self.diagnosed()?.violation
     }
 
     pub fn hint(&self) -> Option<&str> {
@@ -59,7 +73,13 @@ impl ServerError {
         detail.get(self.diagnosis().message_start..).unwrap_or(&detail).to_owned()
     }
 
-    fn with(&self, diagnosis: Diagnosis, hint: Option<&str>, has_written: bool) -> ServerError {
+    fn with(
+        &self,
+        diagnosis: Diagnosis,
+        hint: Option<&str>,
+        has_written: bool,
+        violation: Option<Violation>,
+    ) -> ServerError {
         let (Diagnosis { state, position, message_start }, detail) = (diagnosis, &self.detail());
         let diagnosed = Diagnosed {
             status: self.code().into(),
@@ -69,6 +89,7 @@ impl ServerError {
             message_start,
             hint,
             has_written,
+            violation,
         };
         ServerError::new(self.class().unwrap_or(Class::Unclassified), json!({ FIELD: diagnosed }))
     }

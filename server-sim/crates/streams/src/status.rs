@@ -12,7 +12,8 @@ const MAX_DETAIL: usize = 4096;
 
 /// Converts an error to a gRPC status, truncating long details.
 pub fn status(error: ServerError) -> Status {
-    let (diagnosis, mut error) = (error.known_diagnosis(), error.bare().into_owned());
+    let (diagnosis, violation, mut error) =
+        (error.known_diagnosis(), error.violation(), error.bare().into_owned());
     let mut room = MAX_DETAIL;
     match &mut error {
         ServerError::Classified { extra: Value::String(text), .. } | ServerError::Plain { text, .. } => {
@@ -30,6 +31,7 @@ pub fn status(error: ServerError) -> Status {
     let (code, message) = error.to_wire();
     let mut status = Status::new(code, message);
     diagnosis.into_iter().for_each(|diagnosis| diagnosis.write(status.metadata_mut()));
+    violation.into_iter().for_each(|violation| violation.write(status.metadata_mut()));
     status
 }
 

@@ -4,8 +4,9 @@ use crate::node_state::access::Access;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use hstream_pgwire::{Error, Result};
-use hstreamdb_proto::sql_error::{Fault, SqlState};
+use hstreamdb_proto::sql_error::{SqlState, Violation};
 use hstreamdb_proto::sql_value::Value;
+use hstreamdb_proto::sql_value::declared::DeclaredColumn;
 
 /// The size of a part, unless the input is short enough to be stored whole.
 pub(super) const PART_BYTES: usize = 4 << 20;
@@ -36,7 +37,10 @@ pub(super) struct FailedPart {
     pub scattered: u64,
 }
 
-/// Converts the message for a value that does not fit its column.
-pub(super) fn misfit(why: Fault) -> Error {
-    Error::new(why.state.unwrap_or(SqlState::InvalidStatement).code(), why)
+/// Returns NULL, unless the column refuses it.
+pub(super) fn null_for(relation: &str, column: &DeclaredColumn) -> Result<Value<'static>> {
+    column.fit(Value::Null).map_err(|why| {
+        Error::new(SqlState::NotNullViolation.code(), why)
+            .with_violation(Violation::not_null(relation, &column.name))
+    })
 }

@@ -8,7 +8,7 @@ use crate::query::definitions::shortage::Full;
 use crate::query::definitions::statement::invalid_sql;
 use crate::stream::holds::{Reader, ReaderId};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::{Applied, Cause, MAKE_SPACE, Rejection, StatementRequest, Verb};
+use hstream_query::internal::{Applied, Cause, ChangeError, MAKE_SPACE, Rejection, StatementRequest, Verb};
 use hstream_store::condition::Priority;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl Queries {
             match outcome {
                 Ok(applied) => return Ok(Some(applied)),
                 Err(Rejection::Outdated) => return Ok(None),
-                Err(Rejection::Failed(error))
+                Err(Rejection::Failed(ChangeError { error, .. }))
                     if Cause::of(&error) == Some(Cause::Space)
                         && matches!(request.statement.verb, Verb::Delete | Verb::Truncate) =>
                 {
@@ -87,7 +87,9 @@ impl Queries {
                     return Err(invalid_sql(&Cause::Space.error(text)));
                 }
                 Err(Rejection::TimedOut) if until < deadline => {}
-                Err(Rejection::Failed(error)) => return Err(invalid_sql(&error)),
+                Err(Rejection::Failed(ChangeError { error, violation })) => {
+                    return Err(invalid_sql(&error).with_violation(violation.map(|boxed| *boxed)));
+                }
                 Err(Rejection::Interrupted) => return Err(interrupted(name)),
                 Err(Rejection::Store(error)) => return Err(not_ready(&error.to_string())),
                 Err(Rejection::QueueFull) => return Err(not_ready("too many statements are waiting")),

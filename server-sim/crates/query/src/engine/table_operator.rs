@@ -6,6 +6,22 @@ use super::store_room::StoreRoom;
 use super::table_statement::{Applied, TableStatement};
 use crate::change_log::{ChangeBuffer, RowChange};
 use bytes::Bytes;
+use hstreamdb_proto::sql_error::Violation;
+
+/// The error of a statement that has reached the rows of its table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangeError {
+    /// The cause and the message.
+    pub error: SqlError,
+    /// The constraint that the statement would violate.
+    pub violation: Option<Box<Violation>>,
+}
+
+impl From<SqlError> for ChangeError {
+    fn from(error: SqlError) -> ChangeError {
+        ChangeError { error, violation: None }
+    }
+}
 
 /// The further methods of an [`Operator`](super::Operator) that maintains a table.
 ///
@@ -24,8 +40,11 @@ pub trait TableOperator {
     ///
     /// # Errors
     /// The statement has failed and has changed nothing. The table continues.
-    fn execute(&mut self, statement: &TableStatement, execution: &Execution<'_>)
-    -> Result<Applied, SqlError>;
+    fn execute(
+        &mut self,
+        statement: &TableStatement,
+        execution: &Execution<'_>,
+    ) -> Result<Applied, ChangeError>;
 
     /// Returns whether further steps must complete a truncation or a change of the columns.
     fn has_unfinished_change(&self) -> bool {

@@ -4,8 +4,8 @@
 //! call. The latter shows a later run, so an owner that was deposed before the call cannot answer it.
 
 use crate::capture::{AwaitedInput, Uncommitted};
-use crate::engine::SqlError;
 use crate::engine::row_snapshot::RowSnapshot;
+use crate::engine::table_operator::ChangeError;
 use crate::engine::table_statement::{Applied, TableStatement};
 use crate::hold::InputHold;
 use crate::notice::Notice;
@@ -72,7 +72,7 @@ pub struct StatementRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rejection {
     /// It has failed on the table's rows.
-    Failed(SqlError),
+    Failed(ChangeError),
     /// No run is active.
     NotRunning,
     /// It was bound with another definition of the table.

@@ -1,10 +1,10 @@
 //! Executes the waiting statements of a table as one group, which shares a commit.
 
 use super::link::{Answer, Queued, Rejection, StatementQueue};
+use crate::engine::Operator;
 use crate::engine::store_room::StoreRoom;
-use crate::engine::table_operator::Execution;
+use crate::engine::table_operator::{ChangeError, Execution};
 use crate::engine::table_statement::Applied;
-use crate::engine::{Operator, SqlError};
 use crate::memory::step_limit;
 use bytes::Bytes;
 use hstream_store::memory::scaled;
@@ -27,7 +27,7 @@ const MAX_RETURNED_BYTES: usize = 30 << 20;
 #[derive(Debug)]
 pub(crate) struct Executed {
     answer: Answer,
-    outcome: Result<Applied, SqlError>,
+    outcome: Result<Applied, ChangeError>,
 }
 
 impl Executed {

@@ -2,7 +2,7 @@
 //! exists, a truncation is unfinished, and each step removes one row.
 
 use crate::engine::{Context, Operator, Output, Query, RowSet, Rows, SqlError, Step};
-use crate::internal::{Applied, Effects, Execution, KeyedRow, RowChange, RowSnapshot};
+use crate::internal::{Applied, ChangeError, Effects, Execution, KeyedRow, RowChange, RowSnapshot};
 use crate::internal::{TableOperator, TableStatement};
 use crate::part_of;
 use bytes::Bytes;
@@ -126,7 +126,7 @@ impl TableOperator for CounterTable {
         &mut self,
         statement: &TableStatement,
         execution: &Execution<'_>,
-    ) -> Result<Applied, SqlError> {
+    ) -> Result<Applied, ChangeError> {
         let text: &String = statement.bound.downcast_ref().unwrap();
         let echo = self.apply(text, execution.time_ms);
         self.effects.echoes.extend(echo);

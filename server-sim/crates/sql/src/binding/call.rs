@@ -50,7 +50,7 @@ pub(super) fn name_of(function: &ast::Function) -> String {
     function.name.to_string().to_ascii_uppercase()
 }
 
-fn argument_list(function: &ast::Function) -> &[FunctionArg] {
+pub(super) fn argument_list(function: &ast::Function) -> &[FunctionArg] {
     match &function.args {
         FunctionArguments::List(list) => &list.args,
         FunctionArguments::None | FunctionArguments::Subquery(_) => &[],
@@ -78,12 +78,15 @@ struct Modifiers<'f> {
 impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Function) -> Result<Bound, SqlError> {
         let (at, name) = (self.at, name_of(function));
+        let name = if self.rules.session.syntax { name.replace('"', "") } else { name };
         self.note_call(&name);
         if name == "GROUPING" && self.rules.standard_syntax {
             return self.grouping_call(function);
         }
-        if self.rules.session.set_functions && SetFunction::named(&name).is_some() {
-            return self.selected_element(at);
+        if self.rules.session.set_functions
+            && let Some(function) = SetFunction::named(&name)
+        {
+            return self.selected_element(at, function);
         }
         if name == "GENERATE_SERIES" && self.rules.strict {
             return self.selected_series(at);
@@ -113,6 +116,9 @@ impl Binder<'_> {
         // Flink's earlier spelling of the window bounds.
         if let Some(("TUMBLE" | "HOP" | "SESSION", bound @ ("START" | "END"))) = name.split_once('_') {
             return Ok(self.numbered(Column::Field(WINDOW[usize::from(bound == "END")].to_owned())));
+        }
+        if !is_modified && let Some(call) = self.row_call(&name, argument_list(function))? {
+            return Ok(call);
         }
         let Some(exprs) = plain_arguments(function) else {
             return self.with_named_arguments(&name, function);
@@ -145,7 +151,7 @@ impl Binder<'_> {
         {
             *digits = self.scalar(at, "FROM_HEX", vec![digits.clone()])?;
         }
-        self.scalar(at, &name, arguments)
+        self.zoned_result(at, &name, self.scalar(at, &name, arguments)?)
     }
 
     /// Keeps track of the newest function that the statement calls.
@@ -216,7 +222,7 @@ impl Binder<'_> {
     /// Binds the call of a scalar function by its name.
     pub(super) fn scalar(&self, at: usize, name: &str, arguments: Vec<Bound>) -> Result<Bound, SqlError> {
         if self.rules.session.jsonb {
-            self.session_scalar(at, name, arguments)
+            self.session_scalar(at, if name == "ARRAY_TO_JSON" { "TO_JSONB" } else { name }, arguments)
         } else if self.rules.strict {
             self.strict_scalar(at, name, arguments)
         } else {
@@ -340,7 +346,9 @@ impl Binder<'_> {
         let modifiers = self.modifiers(function)?;
         let counts_rows = name == "COUNT" && !modifiers.is_distinct;
         let every_row = || vec![Bound::constant(Value::Boolean(true))];
+        let rows = self.row_arguments(&name, argument_list(function))?;
         let arguments = match (plain_arguments(function), argument_list(function)) {
+            _ if rows.is_some() => rows.unwrap_or_default(),
             (Some(exprs), _) => match &exprs[..] {
                 [Expr::Tuple(row)]
                     if name == "COUNT" && modifiers.is_distinct && self.rules.standard_syntax =>

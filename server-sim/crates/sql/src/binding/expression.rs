@@ -518,6 +518,12 @@ impl Binder<'_> {
             // `sqlparser` reads `^` as XOR unless the dialect is its own for PostgreSQL.
             Op::BitwiseXor => return self.lowered("POWER", [left, right]),
             Op::ArrowAt => return self.operator(&functions::JSON_CONTAINS, [right, left]),
+            Op::Custom(symbol) if symbol == "?|" => {
+                return self.key_test(&functions::jsonb::HAS_ANY_KEY, left, right);
+            }
+            Op::Custom(symbol) if symbol == "?&" => {
+                return self.key_test(&functions::jsonb::HAS_ALL_KEYS, left, right);
+            }
             Op::Custom(symbol) if symbol == "&&" => return self.lowered("ARRAYS_OVERLAP", [left, right]),
             Op::Custom(symbol) if postgres_operators::is_like(symbol) => {
                 let function = if symbol.ends_with('*') { &functions::ILIKE } else { &functions::LIKE };

@@ -2,6 +2,7 @@
 
 use super::purpose::Purpose;
 use super::scope::Binder;
+use super::tuple_functions::gives_tuples;
 use super::visible::{Resolved, Scope, Visible};
 use crate::logical::operator_plans::JoinKind;
 use crate::logical::query::{Rows, Table};
@@ -45,6 +46,7 @@ impl Binder<'_> {
             let lateral =
                 if table.is_lateral { self.lateral_condition(table.at, &resolved.0)? } else { Vec::new() };
             self.add_table(table, resolved, written)?;
+            self.note_scalar_function(table);
             if index > 0 && self.source.token(table.at - 1) == "," {
                 after_comma = index;
             }
@@ -121,7 +123,14 @@ impl Binder<'_> {
         let (known, (rows, columns)) = (self.known_columns(self.at, &resolved)?, resolved);
         let is_declared = !known.is_empty() && known.iter().all(|column| column.is_declared);
         let table = Table { alias, rows, columns, join: None };
-        self.scope.tables.push(Visible { table, known, is_declared, qualifiers, is_listed });
+        self.scope.tables.push(Visible {
+            table,
+            known,
+            is_declared,
+            qualifiers,
+            is_listed,
+            is_scalar: false,
+        });
         Ok(self.scope.tables.len() - 1)
     }
 
@@ -164,6 +173,12 @@ impl Binder<'_> {
         };
         if !table.join.as_ref().is_none_or(is_allowed) {
             return Err(self.error(table.at, "UNNEST takes only CROSS JOIN or LEFT JOIN … ON TRUE"));
+        }
+        if *is_call && gives_tuples(&array.expr) {
+            let tuples = self.tuples(array.tokens.start, &array.expr)?;
+            resolved.0 = Rows::Unnest(tuples.rows, self.source.text(&array.tokens).to_owned());
+            let index = self.push_table(name, qualifiers, resolved, true)?;
+            return self.name_tuple_columns(table, index, &tuples.columns);
         }
         let bound = match (is_series, is_call) {
             (true, _) => self.series(array)?,

@@ -123,9 +123,12 @@ impl Binder<'_> {
             label: None,
         });
         let mut items: Vec<Selected> = all.into_iter().collect();
-        for (_, name, Bound { expression, types }) in
+        for (_, name, Bound { mut expression, types }) in
             self.starred_columns(at, &tables, qualifier.is_none())?
         {
+            if self.parameters.is_written {
+                refuse_null(&mut expression);
+            }
             if (self.rules.session.column_labels && self.is_postgres) || !is_replaced(&name) {
                 let label = self.rules.session.column_labels.then(|| self.inherited_label(&name));
                 let mut item = Item::Field(name, expression);

@@ -5,6 +5,7 @@ use super::coercion::common_types;
 use super::items::{number_repeats, without_repeats};
 use super::purpose::Purpose;
 use super::scope::Binder;
+use super::tuple_functions::{TUPLE_COLUMNS, gives_tuples};
 use super::visible::{Known, Named, Resolved};
 use crate::expressions::Expression;
 use crate::logical::query::{Block, Blocks, Rows, names};
@@ -102,6 +103,11 @@ impl Binder<'_> {
             ast::Rows::Named(name) => self.named_table(table.at, name, purpose),
             ast::Rows::Selects(selects) => self.subquery_table(selects, &table.columns, purpose),
             ast::Rows::Values(rows) => self.values(table, rows),
+            // These columns get their names once the call is bound.
+            ast::Rows::Unnest { has_ordinal, array, is_call: true, .. } if gives_tuples(&array.expr) => {
+                let columns = TUPLE_COLUMNS.map(str::to_owned)[..=usize::from(*has_ordinal)].to_vec();
+                Ok((Rows::Values(Vec::new(), Vec::new()), Some(columns)))
+            }
             ast::Rows::Unnest { has_ordinal, is_series, .. } => {
                 let function = if *is_series { "generate_series" } else { "unnest" };
                 let defaults = [table.alias.as_deref().unwrap_or(function), "ordinality"].map(str::to_owned);

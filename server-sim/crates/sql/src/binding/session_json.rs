@@ -11,6 +11,7 @@ use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
 use hstreamdb_proto::sql_value::pg_input;
+use hstreamdb_proto::sql_value::pg_type::Base;
 use sqlparser::ast::{BinaryOperator, DataType, Expr};
 use std::borrow::Cow;
 use std::ptr;
@@ -24,7 +25,13 @@ pub(super) fn gives_json(expr: &Expr) -> bool {
         Expr::BinaryOp { op: BinaryOperator::Arrow | BinaryOperator::HashArrow, .. } => true,
         Expr::Function(call) => matches!(
             name_of(call).replace("JSONB", "JSON").as_str(),
-            "TO_JSON" | "JSON_AGG" | "JSON_OBJECT_AGG" | "JSON_EXTRACT_PATH" | "JSON_STRIP_NULLS"
+            "ROW_TO_JSON"
+                | "ARRAY_TO_JSON"
+                | "TO_JSON"
+                | "JSON_AGG"
+                | "JSON_OBJECT_AGG"
+                | "JSON_EXTRACT_PATH"
+                | "JSON_STRIP_NULLS"
         ),
         _ => false,
     }
@@ -103,6 +110,26 @@ impl Binder<'_> {
         self.plain_call(at, Operation::Function(&jsonb::AS_TEXT), vec![value])
     }
 
+    /// Gives an operand the type `jsonb`, for a call that parses no strings and accepts [`jsonb::NULL`].
+    pub(super) fn jsonb_operand(&self, at: usize, value: Bound) -> Outcome {
+        let mut value = self.expecting(value, Base::Jsonb.into());
+        if value.types.only() == Some(Type::Text) {
+            value = self.jsonb_cast(at, value, Scalar::Json.into())?;
+        }
+        keep_null(&mut value.expression);
+        Ok(value)
+    }
+
+    /// Binds `?|` or `?&`.
+    pub(super) fn key_test(&mut self, test: &'static Function, whole: &Expr, keys: &Expr) -> Outcome {
+        let (at, texts) = (self.at, ColumnType::from(Scalar::Text).array());
+        self.refuse_in_definition(at, test.name, "combine tests with ? by OR or AND")?;
+        self.reads_json = Some(true);
+        let (whole, keys) = (self.bind(whole)?, self.bind(keys)?);
+        let keys = self.coerced(at, self.expecting(keys, texts.into()), texts.types())?;
+        self.plain_call(at, Operation::Function(test), vec![self.jsonb_operand(at, whole)?, keys])
+    }
+
     /// Binds a cast to JSON, or to an array of it.
     pub(super) fn jsonb_cast(&self, at: usize, value: Bound, to: ColumnType) -> Outcome {
         if value.types.declared() == Some(to) {
@@ -150,6 +177,10 @@ impl Binder<'_> {
             }
             ("COALESCE" | "{}", all) => all.iter_mut().for_each(|one| refuse_null(&mut one.expression)),
             ("IS NULL", [value]) => _ = keep_null(&mut value.expression),
+            ("?", [whole, _]) if self.may_be_document(whole) && !self.has_undeclared_sources => {
+                keep_null(&mut whole.expression);
+                *operation = Operation::Function(&jsonb::HAS_KEY);
+            }
             ("JSON_TYPEOF", [value]) => {
                 keep_null(&mut value.expression);
                 *operation = Operation::Function(&jsonb::TYPE_NAME);
@@ -191,7 +222,12 @@ impl Binder<'_> {
                     || [&JSON_CONCAT, &JSON_CONCAT_LITERAL, &LITERAL_CONCAT_JSON].into_iter().any(is) =>
             {
                 for one in both {
-                    keep_null(&mut one.expression);
+                    let is_part = keep_null(&mut one.expression);
+                    let is_constant = one.types.declared() == Some(Scalar::Json.into())
+                        && one.expression.columns().is_empty();
+                    if name == "@>" && (is_part || is_constant) {
+                        self.wrap(at, &jsonb::QUOTED, one)?;
+                    }
                     self.jsonb_input(at, one)?;
                 }
             }
@@ -203,6 +239,7 @@ impl Binder<'_> {
     /// Adapts the arguments of a function or an aggregate that builds an array or an object.
     pub(super) fn jsonb_members(&self, at: usize, name: &str, of: &mut [Bound]) -> Result<(), SqlError> {
         for (index, one) in of.iter_mut().enumerate() {
+            self.show_in_json(at, one)?;
             let kind = array_of(one.types).map(|array| array.scalar.kind()).or(one.types.only());
             let is_key = name.contains("OBJECT") && index % 2 == 0;
             if matches!(kind, Some(Type::Date | Type::Time | Type::Timestamp | Type::Interval | Type::Bytes))

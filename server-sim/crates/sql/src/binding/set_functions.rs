@@ -7,6 +7,9 @@ use super::bound::Bound;
 use super::call::{name_of, plain_arguments};
 use super::coercion::array_of;
 use super::scope::Binder;
+use super::tuple_functions::json_columns;
+use super::visible::Part;
+use crate::expressions::functions::tuples::ZIP;
 use crate::expressions::functions::{ARRAY, Function, ITEM, bounded_array};
 use crate::expressions::{Expression, Operation};
 use crate::logical::query::Block;
@@ -26,18 +29,6 @@ type Outcome = Result<Bound, SqlError>;
 const MISPLACED: &str = "a function that gives rows is supported only in FROM, or in a select list without OVER and outside of \
     aggregates, CASE, COALESCE and other such functions";
 const JSON: Types = Types::of(Type::Json);
-
-/// Pairs the elements of arrays by position. A shorter array continues with NULLs.
-static ZIP: Function = Function::new("UNNEST", &[JSON], JSON, |of| {
-    let arrays = of.iter().map(|array| if array.is_null() { Ok(Vec::new()) } else { array.elements() });
-    let arrays = arrays.collect::<Result<Vec<_>, _>>()?;
-    bounded_array((0..arrays.iter().map(Vec::len).max().unwrap_or(0)).map(|index| {
-        let row: Vec<&str> = arrays.iter().map(|array| array.get(index).copied().unwrap_or("null")).collect();
-        format!("[{}]", row.join(","))
-    }))
-})
-.variadic()
-.accepting_null();
 
 /// Lists the values that a result of [`BOUNDS`] describes.
 static SERIES_VALUES: Function =
@@ -95,6 +86,11 @@ impl Binder<'_> {
         if arrays.len() == 1 {
             return Ok(arrays.swap_remove(0));
         }
+        self.zipped(at, arrays)
+    }
+
+    /// Pairs the elements of arrays or series by position.
+    pub(super) fn zipped(&self, at: usize, arrays: Vec<Bound>) -> Outcome {
         let listed = arrays.into_iter().map(|array| Bound { types: JSON, ..array }).map(|array| {
             match is_series(&array.expression) {
                 true => self.plain_call(at, Operation::Function(&SERIES_VALUES), vec![array]),
@@ -104,17 +100,22 @@ impl Binder<'_> {
         self.plain_call(at, Operation::Function(&ZIP), listed.collect::<Result<_, _>>()?)
     }
 
-    /// Binds a set function as an array that has the types of its elements.
-    fn elements(&mut self, at: usize, call: &ast::Function) -> Outcome {
-        let name = name_of(call);
+    /// Binds the arguments of a set function. A call with further clauses has none, and so is refused.
+    pub(super) fn set_arguments(&mut self, at: usize, call: &ast::Function) -> Result<Vec<Bound>, SqlError> {
         let is_plain = call.over.is_none() && call.filter.is_none();
         self.at = at;
-        let of = self.bind_all(plain_arguments(call).filter(|_| is_plain).unwrap_or_default())?;
+        self.bind_all(plain_arguments(call).filter(|_| is_plain).unwrap_or_default())
+    }
+
+    /// Binds a set function as an array that has the types of its elements.
+    fn elements(&mut self, at: usize, call: &ast::Function) -> Outcome {
+        let (name, of) = (name_of(call), self.set_arguments(at, call)?);
         let of_array = |array: Bound| Bound { types: self.element_types(&array, false).0, ..array };
         match (SetFunction::named(&name), &of[..]) {
             (Some(SetFunction::Series), [_, _] | [_, _, _]) => self.series_of(at, of),
             (Some(SetFunction::Unnest), [array]) => self.flattened(at, array.clone()).map(of_array),
             (Some(SetFunction::ElementsOf(function)), _) => self.scalar(at, function, of).map(of_array),
+            (Some(SetFunction::Json(rows)), _) => self.json_rows(at, rows, &of),
             (Some(SetFunction::ExpandArray), [_]) => self.plain_call(at, Operation::Function(&EXPANDED), of),
             (Some(SetFunction::Subscripts), [_, _]) => {
                 let end = |name| self.scalar(at, name, of.clone()).map(|end| end.expression);
@@ -154,7 +155,7 @@ impl Binder<'_> {
 
     /// Binds a call in an expression as its value in the current row. `GROUP BY` and `ORDER BY` can repeat a selected
     /// call.
-    pub(super) fn selected_element(&mut self, at: usize) -> Outcome {
+    pub(super) fn selected_element(&mut self, at: usize, function: SetFunction) -> Outcome {
         let calls = &self.scope.set_calls;
         let text = |at: usize| self.source.compact(at..self.source.after_parentheses(at));
         let found = calls.iter().position(|(call, _)| *call == at);
@@ -164,12 +165,18 @@ impl Binder<'_> {
             return Err(self.error(at, SqlState::Unsupported.fault(MISPLACED)));
         };
         let (types, is_alone) = (calls[index].1, calls.len() == 1);
-        let row = self.qualified(SET_ROW, &Ident::with_quote('"', SET_ROW))?;
-        if is_alone {
-            return Ok(row);
+        let mut value = self.qualified(SET_ROW, &Ident::with_quote('"', SET_ROW))?;
+        if !is_alone {
+            value = self.part_of(at, value.expression, Part { index, reader: &ITEM, types })?;
         }
-        let operands = vec![row, Bound::constant(Value::Integer(index as i64))];
-        Ok(Bound { types, ..self.plain_call(at, Operation::Function(&ITEM), operands)? })
+        let SetFunction::Json(rows) = function else { return Ok(value) };
+        match json_columns(rows)[..] {
+            [(_, part)] => self.part_of(at, value.expression, part),
+            _ => Err(self.error(
+                at,
+                SqlState::Unsupported.fault("a function with several columns is supported only in FROM"),
+            )),
+        }
     }
 
     /// Refuses a selected set function beside `OVER`, which PostgreSQL computes before it adds the rows.

@@ -18,10 +18,13 @@ const MAX_LISTED_COLUMNS: usize = 40;
 impl Binder<'_> {
     /// Binds a column of one table. Its name must have the exact spelling.
     pub(super) fn column_of(&mut self, at: usize, table: usize, column: Column) -> Result<Bound, SqlError> {
-        let visible = &self.scope.tables[table];
+        let (visible, mut part) = (&self.scope.tables[table], None);
         let (column, types, spelling) = match (&column, &visible.table.columns) {
             (Column::Field(name), Some(_)) => match visible.known.iter().find(|known| known.name == *name) {
-                Some(known) => (known.column.clone(), known.types, known.is_declared.then(|| name.clone())),
+                Some(known) => {
+                    part = known.part;
+                    (known.column.clone(), known.types, known.is_declared.then(|| name.clone()))
+                }
                 None if self.scope.is_joined => {
                     return Err(self.no_column(at, name, &self.scope.tables[table..=table]));
                 }
@@ -37,7 +40,10 @@ impl Binder<'_> {
             self.scope.owners.extend(self.scope.is_joined.then_some((index, (table, column))));
             self.scope.declared.extend(spelling.map(|spelling| (index, spelling)));
         }
-        Ok(Bound { expression, types })
+        match part {
+            Some(part) => self.part_of(at, expression, part),
+            None => Ok(Bound { expression, types }),
+        }
     }
 
     /// Binds a column of this `SELECT` that was written as `name`, without a qualifier.

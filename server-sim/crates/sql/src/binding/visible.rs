@@ -1,6 +1,7 @@
 //! The tables and names that are visible in a `SELECT`.
 
 use super::bound::Bound;
+use crate::expressions::functions::Function;
 use crate::logical::query::{Rows, Table, WindowCall};
 use crate::logical::select::WINDOW;
 use crate::values::Types;
@@ -30,6 +31,19 @@ pub(super) struct Known {
     pub(super) is_declared: bool,
     /// The name that a PostgreSQL session shows for a result column.
     pub(super) label: Option<String>,
+    /// Set if `column` holds the whole row of a function.
+    pub(super) part: Option<Part>,
+    /// A second name: the alias of a function that has only this column.
+    pub(super) synonym: Option<String>,
+}
+
+/// One value in a row that is an array.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Part {
+    pub(super) index: usize,
+    /// Takes the row and the index.
+    pub(super) reader: &'static Function,
+    pub(super) types: Types,
 }
 
 impl Known {
@@ -40,6 +54,8 @@ impl Known {
             types,
             is_declared,
             label: None,
+            part: None,
+            synonym: None,
         }
     }
 }
@@ -68,13 +84,20 @@ pub(super) struct Visible {
     pub(super) qualifiers: Vec<String>,
     /// Whether `*` includes it. Unqualified names can refer to an `UNNEST` in any case.
     pub(super) is_listed: bool,
+    /// Whether it is a function with one column, so that its row is that value.
+    pub(super) is_scalar: bool,
 }
 
 impl Visible {
     /// Returns the column that a name means. An exact match wins.
     pub(super) fn find(&self, name: &Ident) -> Option<&Known> {
         let exact = self.known.iter().find(|column| column.name == name.value);
-        exact.or_else(|| self.known.iter().find(|column| column.is_declared && is_folded(name, &column.name)))
+        let has_synonym = |column: &&Known| {
+            column.synonym.as_ref().is_some_and(|own| *own == name.value || is_folded(name, own))
+        };
+        exact
+            .or_else(|| self.known.iter().find(|column| column.is_declared && is_folded(name, &column.name)))
+            .or_else(|| self.known.first().filter(has_synonym))
     }
 
     pub(super) fn may_have(&self, name: &Ident) -> bool {

@@ -109,7 +109,9 @@ impl ChangePlan {
         let gives_keys =
             |condition: &Expression| prefixes(condition, &table.typed_key()).0 == table.key.len();
         let mut expressions = condition.iter().chain(assignments.iter().map(|(_, value)| value));
-        !condition.as_ref().is_some_and(gives_keys) && expressions.any(|value| !value.columns().is_empty())
+        let compares_key = assignments.iter().any(|(column, _)| table.key.contains(column));
+        !condition.as_ref().is_some_and(gives_keys)
+            && (compares_key || expressions.any(|value| !value.columns().is_empty()))
     }
 
     pub(crate) fn selection(&self) -> Option<&Selection> {

@@ -2,11 +2,13 @@
 
 use super::builder::Builder;
 use super::implied::{add_conditions, is_stable};
-use super::join_tree::{is_padded, is_unnest, kind_of, sides_of, tables_of};
-use crate::expressions::Expression;
+use super::join_tree::{Owners, is_padded, is_unnest, kind_of, sides_of, tables_of};
+use crate::expressions::functions::tuples;
+use crate::expressions::{Expression, Operation};
 use crate::logical::operator_plans::JoinKind;
-use crate::logical::query::{Block, Rows};
+use crate::logical::query::{Block, Rows, Table};
 use crate::logical::select::Item;
+use crate::values::Value;
 use crate::values::record::Column;
 
 /// Distributes `WHERE` and `ON`. Returns the conditions that filter each table before its join.
@@ -38,6 +40,7 @@ pub(super) fn push_down(block: &mut Block) -> Vec<Vec<Expression>> {
             _ => rest.push(condition),
         }
     }
+    guard_json_functions(tables, owners, &rest);
     select.filter = Expression::all(rest).zip(text);
     for index in 1..tables.len() {
         let (kind, [left, right]) = (kind_of(&tables[index]), sides_of(tables, index));
@@ -67,6 +70,31 @@ pub(super) fn push_down(block: &mut Block) -> Vec<Vec<Expression>> {
         }
     }
     filters
+}
+
+/// Keeps a function that takes JSON apart from the rows that `WHERE` excludes, because it fails for a wrong shape.
+fn guard_json_functions(tables: &mut [Table], owners: &Owners, conditions: &[Expression]) {
+    let mut joins = tables.iter().flat_map(|table| &table.join);
+    if joins.any(|join| join.nested > 0 || matches!(join.kind, JoinKind::Right | JoinKind::Full)) {
+        return;
+    }
+    for (index, table) in tables.iter_mut().enumerate() {
+        let is_decided = |one: &&Expression| {
+            is_stable(one) && tables_of(one, owners).last().is_some_and(|last| *last < index)
+        };
+        if let Rows::Unnest(array, _) = &mut table.rows
+            && matches!(&*array, Expression::Call { operation: Operation::Function(function), .. }
+                if [&tuples::ELEMENTS, &tuples::FIELDS].contains(function))
+            && let Some(guard) =
+                Expression::all(Vec::from_iter(conditions.iter().filter(is_decided).cloned()))
+            && let Some(guarded) = Expression::call(
+                Operation::Case,
+                vec![guard, array.clone(), Expression::Constant(Value::Null)],
+            )
+        {
+            *array = guarded;
+        }
+    }
 }
 
 /// The column of a subquery's input that a result column copies, if filtering by it before the subquery keeps the other

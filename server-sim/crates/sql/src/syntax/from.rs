@@ -4,7 +4,7 @@ use super::ast::{From, Join, JoinKind, Located, Rows, Setting, Table, Window};
 use super::cursor::{Cursor, starts_clause};
 use super::keywords::{bare, is_any_word, is_word};
 use super::query::MAX_DEPTH;
-use super::sets::all_from;
+use super::set_functions::isolate;
 use super::unsupported::CLAUSES;
 use crate::syntax::suggest::nearest;
 use hstream_query::engine::SqlError;
@@ -21,13 +21,6 @@ const SERIES: &str = "generate_series";
 fn join_right_side(tables: &mut [Table], first: usize, join: Join) {
     let nested = tables.len() - first - 1;
     tables[first].join = Some(Join { nested, ..join });
-}
-
-/// Moves a series into a subquery, because a join with the elements of each row takes no condition.
-fn isolate_series(table: &mut Table) {
-    let (alias, columns) = (table.alias.clone(), std::mem::take(&mut table.columns));
-    let rows = std::mem::replace(&mut table.rows, Rows::Values(Vec::new()));
-    table.rows = Rows::Selects(vec![all_from(Table { alias, columns, ..Table::new(table.at, rows) })]);
 }
 
 impl Cursor<'_> {
@@ -91,7 +84,7 @@ impl Cursor<'_> {
                     || join.on.as_ref().is_some_and(is_tested)
                     || matches!(kind, JoinKind::Right | JoinKind::Full) =>
                 {
-                    isolate_series(table);
+                    isolate(table);
                 }
                 [_, _, ..] if has_names => {
                     let message = "USING and NATURAL need one table on their right side: write ON";
@@ -167,7 +160,7 @@ impl Cursor<'_> {
             || self.is_function_at(1)
             || (is_word(self.peek(1), SERIES) && *self.peek(2) == Token::LParen);
         let has_lateral = (is_function || *self.peek(1) == Token::LParen) && self.take_words(&["LATERAL"]);
-        let is_lateral = has_lateral && !is_function;
+        let mut is_lateral = has_lateral && !is_function;
         let is_call = *self.peek(1) == Token::LParen;
         let is_series = is_call && self.has_standard_syntax() && is_word(self.peek(0), SERIES);
         let catalog = self.catalog_relation()?;
@@ -176,6 +169,7 @@ impl Cursor<'_> {
         } else if self.has_standard_syntax() && *self.peek(0) == Token::LParen {
             (self.rows_in_parentheses()?, None)
         } else if let Some(rows) = self.zipped_arrays()? {
+            is_lateral = true;
             (rows, None)
         } else if is_series || (is_call && self.take_words(&["UNNEST"])) {
             let array = Box::new(if is_series { self.expression()? } else { self.unnest_argument()? });
@@ -208,9 +202,12 @@ impl Cursor<'_> {
         }
         let mut columns =
             if alias.is_some() && self.has_standard_syntax() { self.column_names()? } else { Vec::new() };
-        if (is_series || matches!(rows, Rows::Unnest { is_call: true, .. })) && columns.is_empty() {
+        if is_series || matches!(rows, Rows::Unnest { is_call: true, .. }) {
             let function = self.source.token(at + usize::from(has_lateral));
-            columns.push(alias.get_or_insert_with(|| function.to_ascii_lowercase()).clone());
+            let name = alias.get_or_insert_with(|| function.to_ascii_lowercase());
+            if is_series && columns.is_empty() {
+                columns.push(name.clone());
+            }
         }
         let has_schema = matches!(rows, Rows::Named(_)) && self.schemas > schemas;
         Ok((Table { alias, columns, is_lateral, has_schema, catalog, ..Table::new(at, rows) }, window))

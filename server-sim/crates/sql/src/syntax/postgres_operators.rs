@@ -1,5 +1,5 @@
-//! The operators that only a PostgreSQL session has: `OPERATOR(pg_catalog.+)`, `~~` for `LIKE`, and `?` before any
-//! operand.
+//! The operators that only a PostgreSQL session has: `OPERATOR(pg_catalog.+)`, `~~` for `LIKE`, `?|`, `?&`, and `?`
+//! before any operand.
 
 use super::keywords::is_word;
 use super::source::{Source, span};
@@ -54,6 +54,9 @@ pub(super) fn merge(tokens: &mut Vec<TokenWithSpan>, source: &mut Source<'_>) {
 fn operator_at(token: &Token, at: usize, source: &Source<'_>) -> Option<(Token, usize)> {
     let like = |at: usize| Some(source.text(&(at..at + 2))).filter(|symbol| is_like(symbol));
     let (symbol, end) = match token {
+        Token::Placeholder(_) if matches!(source.text(&(at..at + 2)), "?|" | "?&") => {
+            (source.text(&(at..at + 2)), at + 2)
+        }
         Token::Placeholder(_) if source.token(at) == "?" => return Some((Token::Question, at + 1)),
         Token::Tilde | Token::ExclamationMarkTilde => (like(at)?, at + 2),
         _ if is_word(token, "OPERATOR") && source.token(at + 1) == "(" => {

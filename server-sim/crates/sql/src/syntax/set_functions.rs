@@ -5,10 +5,9 @@ use super::ast::{Item, Join, JoinKind, Located, Rows, Select, Table};
 use super::cursor::Cursor;
 use super::keywords::is_word;
 use super::select::MAX_ITEMS;
-use super::source::span;
+use super::sets::all_from;
 use hstream_query::engine::SqlError;
-use hstreamdb_proto::sql_error::SqlState;
-use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName};
+use sqlparser::ast::Expr;
 
 /// The name of the table for the calls in a select list, and of its column.
 pub(crate) const SET_ROW: &str = "set function";
@@ -24,9 +23,18 @@ pub(crate) enum SetFunction {
     PartitionAncestors,
     /// The elements of the result of this scalar function.
     ElementsOf(&'static str),
+    Json(JsonRows),
 }
 
-const NAMES: [(&str, SetFunction); 8] = [
+/// The rows of a JSON document.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JsonRows {
+    Elements { as_text: bool },
+    Fields { as_text: bool },
+    Keys,
+}
+
+const NAMES: &[(&str, SetFunction)] = &[
     ("UNNEST", SetFunction::Unnest),
     ("EXPLODE", SetFunction::Unnest),
     ("GENERATE_SERIES", SetFunction::Series),
@@ -35,11 +43,25 @@ const NAMES: [(&str, SetFunction); 8] = [
     ("PG_PARTITION_ANCESTORS", SetFunction::PartitionAncestors),
     ("STRING_TO_TABLE", SetFunction::ElementsOf("STRING_TO_ARRAY")),
     ("REGEXP_SPLIT_TO_TABLE", SetFunction::ElementsOf("REGEXP_SPLIT_TO_ARRAY")),
+    ("JSON_ARRAY_ELEMENTS", SetFunction::Json(JsonRows::Elements { as_text: false })),
+    ("JSON_ARRAY_ELEMENTS_TEXT", SetFunction::Json(JsonRows::Elements { as_text: true })),
+    ("JSON_EACH", SetFunction::Json(JsonRows::Fields { as_text: false })),
+    ("JSON_EACH_TEXT", SetFunction::Json(JsonRows::Fields { as_text: true })),
+    ("JSON_OBJECT_KEYS", SetFunction::Json(JsonRows::Keys)),
+    ("JSONB_ARRAY_ELEMENTS", SetFunction::Json(JsonRows::Elements { as_text: false })),
+    ("JSONB_ARRAY_ELEMENTS_TEXT", SetFunction::Json(JsonRows::Elements { as_text: true })),
+    ("JSONB_EACH", SetFunction::Json(JsonRows::Fields { as_text: false })),
+    ("JSONB_EACH_TEXT", SetFunction::Json(JsonRows::Fields { as_text: true })),
+    ("JSONB_OBJECT_KEYS", SetFunction::Json(JsonRows::Keys)),
 ];
 
 impl SetFunction {
     pub(crate) fn named(name: &str) -> Option<SetFunction> {
-        NAMES.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, function)| function)
+        NAMES
+            .iter()
+            .copied()
+            .find(|(known, _)| known.eq_ignore_ascii_case(name))
+            .map(|(_, function)| function)
     }
 }
 
@@ -57,9 +79,27 @@ fn add_table(select: &mut Select, calls: Vec<Located>) {
     tables.push(Table { alias: Some(SET_ROW.to_owned()), join, ..table });
 }
 
+/// Moves a function into a subquery, because a join with the elements of each row takes no condition and has no key.
+pub(super) fn isolate(table: &mut Table) {
+    let (alias, columns) = (table.alias.clone(), std::mem::take(&mut table.columns));
+    let rows = std::mem::replace(&mut table.rows, Rows::Values(Vec::new()));
+    table.is_lateral = matches!(rows, Rows::Unnest { is_call: true, .. });
+    table.rows = Rows::Selects(vec![all_from(Table { alias, columns, ..Table::new(table.at, rows) })]);
+}
+
+/// The call or the array that gives the rows of a table, also after [`isolate`].
+pub(crate) fn function_of(table: &Table) -> Option<&Expr> {
+    match &table.rows {
+        Rows::Unnest { array, .. } => Some(&array.expr),
+        Rows::Selects(selects) => {
+            function_of(selects.first()?.from.as_ref()?.tables.first().filter(|inner| inner.at == table.at)?)
+        }
+        Rows::Named(_) | Rows::Values(_) => None,
+    }
+}
+
 impl Cursor<'_> {
-    /// Parses `UNNEST(a, b)` in `FROM` as `(SELECT UNNEST(a), UNNEST(b))`. Consumes nothing unless it has several
-    /// arrays.
+    /// Parses `UNNEST(a, b)` in `FROM` as a subquery. Consumes nothing unless it has several arrays.
     pub(super) fn zipped_arrays(&mut self) -> Result<Option<Rows>, SqlError> {
         let start = self.at();
         if !self.rules.session.set_functions
@@ -69,36 +109,15 @@ impl Cursor<'_> {
             return Ok(None);
         }
         self.skip(1);
-        let (arrays, end) = (self.parenthesised(Self::expression)?, self.at());
+        let arrays = self.parenthesised(Self::expression)?;
         self.seek(start);
         if arrays.len() == 1 {
             return Ok(None);
         } else if arrays.len() > MAX_ITEMS {
             return Err(self.refused(format!("UNNEST takes at most {MAX_ITEMS} arrays")));
         }
-        let Expr::Function(mut call) = self.call()?.expr else { return Err(self.refused("expected arrays")) };
-        self.seek(end);
-        if self.take_words(&["WITH", "ORDINALITY"]) {
-            return Err(self.refused_at(
-                end,
-                SqlState::Unsupported
-                    .fault("WITH ORDINALITY is not supported for several arrays: add an array of positions"),
-            ));
-        }
-        let calls = Vec::from_iter(arrays.into_iter().map(|Located { expr, tokens }| {
-            // The binder tells the calls apart by their positions.
-            call.name = ObjectName::from(vec![Ident::with_span(span(tokens.start), "unnest")]);
-            if let FunctionArguments::List(list) = &mut call.args {
-                list.args = vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(expr))];
-            }
-            Located { expr: Expr::Function(call.clone()), tokens }
-        }));
-        let items = calls.iter().map(|Located { expr, tokens }| Item::Named {
-            value: Located { expr: expr.clone(), tokens: tokens.clone() },
-            alias: None,
-        });
-        let mut select = Select { items: items.collect(), tokens: start..end, ..Select::default() };
-        add_table(&mut select, calls);
+        let table = Table::new(start, self.function_rows()?);
+        let mut select = Select { tokens: start..self.at(), ..all_from(table) };
         self.subqueries(start, &mut select)?;
         Ok(Some(Rows::Selects(vec![select])))
     }

@@ -210,13 +210,14 @@ impl Binder<'_> {
         let (scope, table, at) = (RowScope { is_qualified: true, ..scope }, scope.table, statement.target.at);
         let alias = quoted(statement.alias.as_ref().unwrap_or(&table.name));
         // Errors begin with these names.
-        let named =
-            |value: &str, name: &str| format!("{value} AS {}", quoted(&format!("column {name:.248}")));
+        let named = |value: &str, role: &str, name: &str| {
+            format!("{value} AS {}", quoted(&format!("{role} {name:.248}")))
+        };
         let mut items: Vec<String> = table
             .schema
             .primary_key
             .iter()
-            .map(|name| named(&format!("{alias}.{}", quoted(name)), name))
+            .map(|name| named(&format!("{alias}.{}", quoted(name)), "key", name))
             .collect();
         let (mut parameters, mut assignments, mut computed) = (Parameters::default(), Vec::new(), Vec::new());
         for ((_, written), column) in action.assignments.iter().zip(self.assigned_columns(table, action)?) {
@@ -227,6 +228,7 @@ impl Binder<'_> {
             computed.push((written.text.at, column));
             items.push(named(
                 &self.spelled(scope, &written.text, &mut parameters)?,
+                "column",
                 &table.columns[column].declared.name,
             ));
         }

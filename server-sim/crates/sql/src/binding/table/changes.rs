@@ -174,6 +174,11 @@ impl Binder<'_> {
         action: &Action,
         condition: Option<Stored>,
     ) -> Result<Option<Deferred>, SqlError> {
+        let columns = self.assigned_columns(scope.table, action)?;
+        // Only the owner can report that a key would change.
+        if columns.iter().any(|column| scope.table.key.contains(column)) {
+            return Ok(None);
+        }
         let (mut deferred, mut parameters) = (Deferred::default(), Parameters::default());
         let (mut uses_now, mut is_repeatable) = (false, true);
         let mut keep = |stored: Stored| {
@@ -184,9 +189,7 @@ impl Binder<'_> {
             if stored.needs.corrections { format!("{CORRECTED_MARK}{}", stored.text) } else { stored.text }
         };
         deferred.condition = condition.map(&mut keep);
-        for ((_, written), column) in
-            action.assignments.iter().zip(self.assigned_columns(scope.table, action)?)
-        {
+        for ((_, written), column) in action.assignments.iter().zip(columns) {
             if let Some(value) = self.assigned_literal(scope, column, written)? {
                 deferred.values.push((column, value));
                 continue;

@@ -151,16 +151,7 @@ impl Binder<'_> {
         table: &TablePlan,
         action: &Action,
     ) -> Result<Vec<usize>, SqlError> {
-        let names = || action.assignments.iter().map(|(name, _)| name);
-        let columns = self.distinct_columns(table, names())?;
-        let Some((name, _)) = names().zip(&columns).find(|(_, column)| table.key.contains(column)) else {
-            return Ok(columns);
-        };
-        let message = format!(
-            "{} is part of the primary key, which cannot change: DELETE the row and INSERT another",
-            name.name
-        );
-        Err(self.bind_error(name.at, message))
+        self.distinct_columns(table, action.assignments.iter().map(|(name, _)| name))
     }
 
     /// Converts a constant to the type of its column. Without one, and for the word `DEFAULT`, the column has its
@@ -226,6 +217,9 @@ impl Binder<'_> {
     ) -> Result<Stored, SqlError> {
         let (stored, declared) =
             (self.row_text(scope, Clause::Set, text)?, &scope.table.columns[column].declared);
+        let value = Bound { expression: stored.expression, types: stored.types };
+        let stored =
+            Stored { expression: self.zoned_for(text.at, value, declared.data_type)?.expression, ..stored };
         let read = stored.expression.columns();
         if declared.data_type == Some(Scalar::Json.into())
             && read.contains(&column)
@@ -268,6 +262,7 @@ impl Binder<'_> {
         result: Bound,
         column: &DeclaredColumn,
     ) -> Result<Expression, SqlError> {
+        let result = self.zoned_for(at, result, column.data_type)?;
         match assignment_cast(result.types, column, self.rules.strict) {
             Some(to) => self.declared_cast(at, result, to).map(|cast| cast.expression),
             None => column

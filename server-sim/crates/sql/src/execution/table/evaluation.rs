@@ -1,5 +1,6 @@
 //! Evaluates a statement over the rows that the table had before it.
 
+use super::constraints::{changed_key, check_not_null, duplicate_key, shown_key};
 use super::draft::{Draft, Limits};
 use super::selection;
 use crate::expressions::Expression;
@@ -12,7 +13,7 @@ use crate::state::ordered_key;
 use crate::state::row_store::{RowStore, StoredRow};
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::internal::{Cause, ChangeError};
 use hstreamdb_proto::sql_error::Fault;
 use smallvec::SmallVec;
 
@@ -31,7 +32,7 @@ pub(super) struct Evaluation<'a> {
 impl<'a> Evaluation<'a> {
     /// # Errors
     /// The statement fails for any row, or exceeds a limit.
-    pub(super) fn run(self, plan: &'a ChangePlan) -> Result<Draft<'a>, SqlError> {
+    pub(super) fn run(self, plan: &'a ChangePlan) -> Result<Draft<'a>, ChangeError> {
         let mut draft = Draft::new(self.table, &plan.returning, self.limits);
         match &plan.action {
             ChangeAction::Insert(NewRows::Values(rows), conflict) => {
@@ -54,17 +55,20 @@ impl<'a> Evaluation<'a> {
                     self.update(draft, row, values, assignments)
                 })?;
             }
-            ChangeAction::Delete(matches) => self.each_match(&mut draft, matches, Draft::delete)?,
+            ChangeAction::Delete(matches) => {
+                self.each_match(&mut draft, matches, |draft, row, values| Ok(draft.delete(row, values)?))?
+            }
         }
-        draft.check_growth().map(|()| draft)
+        draft.check_growth()?;
+        Ok(draft)
     }
 
     fn each_match(
         self,
         draft: &mut Draft<'a>,
         matches: &Matches,
-        each: impl Fn(&mut Draft<'a>, StoredRow<'_>, &[Value<'_>]) -> Result<(), SqlError>,
-    ) -> Result<(), SqlError> {
+        each: impl Fn(&mut Draft<'a>, StoredRow<'_>, &[Value<'_>]) -> Result<(), ChangeError>,
+    ) -> Result<(), ChangeError> {
         let condition = match matches {
             Matches::Where(condition) => condition.as_ref(),
             Matches::Selected(select) => {
@@ -124,12 +128,21 @@ impl<'a> Evaluation<'a> {
         row: StoredRow<'_>,
         values: &[Value<'_>],
         assignments: &Assignments,
-    ) -> Result<(), SqlError> {
+    ) -> Result<(), ChangeError> {
         let mut new: Values<'_> = values.iter().take(self.table.columns.len()).map(Value::borrowed).collect();
         for (column, value) in assignments {
             new[*column] = self.assigned(*column, value.evaluate(values))?;
         }
-        draft.set(row.key, Some(row), &new)
+        let assigned = || assignments.iter().map(|(column, _)| *column);
+        check_not_null(self.table, &new, assigned(), self.limits.execution.shows_values)?;
+        for column in assigned().filter(|column| self.table.key.contains(column)) {
+            if new[column].is(&values[column]) != Ok(true) {
+                return Err(changed_key(&self.table.columns[column].declared).into());
+            }
+            // Equal values can have different texts, and the text decides the shard of a row's records.
+            new[column] = values[column].borrowed();
+        }
+        Ok(draft.set(row.key, Some(row), &new)?)
     }
 
     fn insert<'v>(
@@ -137,22 +150,21 @@ impl<'a> Evaluation<'a> {
         draft: &mut Draft<'_>,
         values: impl Iterator<Item = Result<Value<'v>, Fault>>,
         conflict: &Conflict,
-    ) -> Result<(), SqlError> {
+    ) -> Result<(), ChangeError> {
         let new = values.enumerate().map(|(column, value)| self.assigned(column, value));
         let (new, mut key) = (new.collect::<Result<Values<'_>, _>>()?, Vec::new());
+        check_not_null(self.table, &new, 0..new.len(), self.limits.execution.shows_values)?;
         ordered_key::write(&mut key, self.table.key.iter().map(|column| &new[*column]));
         match (conflict, self.rows.get(&key), draft.rows.contains_key(&key)) {
-            (Conflict::Replace, old, _) | (_, old @ None, false) => draft.set(&key, old, &new),
+            (Conflict::Replace, old, _) | (_, old @ None, false) => Ok(draft.set(&key, old, &new)?),
             (Conflict::Keep, ..) => Ok(()),
-            (Conflict::Fail, ..) => {
-                let (name, key) = (&self.table.name, self.shown_key(&new));
-                Err(Cause::DuplicateKey
-                    .error(format!("duplicate key: table {name} already has a row with {key}")))
-            }
-            (Conflict::Update(..), _, true) => Err(Cause::Cardinality.error(format!(
-                "ON CONFLICT DO UPDATE cannot change a row a second time, and two new rows have {}",
-                self.shown_key(&new)
-            ))),
+            (Conflict::Fail, ..) => Err(duplicate_key(self.table, &new)),
+            (Conflict::Update(..), _, true) => Err(Cause::Cardinality
+                .error(format!(
+                    "ON CONFLICT DO UPDATE cannot change a row a second time, and two new rows have {}",
+                    shown_key(self.table, &new)
+                ))
+                .into()),
             (Conflict::Update(assignments, condition), Some(old), false) => {
                 let values = joined(old, &new);
                 if self.holds(condition.as_ref(), &values)? {
@@ -164,14 +176,6 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    /// The caller has given or selected these values, and so may see them.
-    fn shown_key(self, row: &[Value<'_>]) -> String {
-        let shown = |column: &usize| {
-            format!("{} = {:.100}", self.table.columns[*column].declared.name, row[*column].to_text())
-        };
-        self.table.key.iter().map(shown).collect::<Vec<_>>().join(", ")
-    }
-
     fn assigned<'v>(self, index: usize, value: Result<Value<'v>, Fault>) -> Result<Value<'v>, SqlError> {
         let column = &self.table.columns[index].declared;
         let takes_non_finite = || {
@@ -179,7 +183,6 @@ impl<'a> Evaluation<'a> {
                 && !self.table.key.contains(&index)
         };
         match value.map_err(|why| self.limits.failure(why.about(format_args!("column {}", column.name))))? {
-            Value::Null => column.fit(Value::Null).map_err(|why| Cause::NotNull.error(why)),
             // A copy of rows keeps the NaN that a record has given to one of them.
             Value::Json(label) if is_non_finite(&label) && takes_non_finite() => Ok(Value::Json(label)),
             value => assign(column, value).map_err(|why| self.limits.failure(why)),

@@ -1,5 +1,6 @@
 //! The operator of a table's owner, which also evaluates statements with an outcome.
 
+mod constraints;
 mod draft;
 mod echo;
 mod evaluation;

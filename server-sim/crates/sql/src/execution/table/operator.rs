@@ -13,7 +13,8 @@ use crate::operators::pipeline::add_prefix;
 use crate::state::row_store::RowStore;
 use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, SqlError, Step};
 use hstream_query::internal::{
-    Applied, Cause, Effects, Execution, IndexKey, RowChange, RowSnapshot, TableOperator, TableStatement,
+    Applied, Cause, ChangeError, Effects, Execution, IndexKey, RowChange, RowSnapshot, TableOperator,
+    TableStatement,
 };
 use hstream_query::{part_of, state_prefix};
 use std::sync::Arc;
@@ -63,7 +64,7 @@ impl OwnedTable {
     }
 
     /// Applies one statement completely or not at all, and deducts its size from the limits.
-    fn apply(&mut self, plan: &ChangePlan, remaining: &mut Execution<'_>) -> Result<Applied, SqlError> {
+    fn apply(&mut self, plan: &ChangePlan, remaining: &mut Execution<'_>) -> Result<Applied, ChangeError> {
         let (table, rows, execution) = (&self.table.plan, self.table.store(), *remaining);
         // Even an error would rest on rows that lack the waiting changes.
         execution.store.check_rows(0, true)?;
@@ -134,7 +135,7 @@ impl TableOperator for OwnedTable {
         &mut self,
         statement: &TableStatement,
         execution: &Execution<'_>,
-    ) -> Result<Applied, SqlError> {
+    ) -> Result<Applied, ChangeError> {
         let plan = statement
             .bound
             .downcast_ref::<ChangePlan>()

@@ -13,7 +13,7 @@ use crate::values::{Value, record};
 use bytes::Bytes;
 use hstream_query::engine::{Command, FiniteQuery, Rows, SqlError};
 use hstream_query::internal::state_of;
-use hstream_query::internal::{Cause, StatementRead, ViewFetch, ViewInput};
+use hstream_query::internal::{Cause, ChangeError, StatementRead, ViewFetch, ViewInput};
 use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ const PAGE_BYTES: usize = 256 << 10;
 /// Memory for the joins and groups of the query. The node's limit applies too.
 const MAX_STATE_BYTES: usize = 1 << 30;
 
-type EachResult<'e> = dyn FnMut(&[Value<'_>]) -> Result<(), SqlError> + 'e;
+type EachResult<'e> = dyn FnMut(&[Value<'_>]) -> Result<(), ChangeError> + 'e;
 
 /// Adds the reads that the server must run to a statement that changes a table.
 ///
@@ -46,7 +46,7 @@ fn reads(Selection { query, context, target, .. }: &Selection) -> Result<Vec<Sta
     let Some(target) = target else {
         return Ok(vec![StatementRead {
             sql: query.text.clone(),
-            typed_parameters: context.typed_parameters.clone(),
+            typed_parameters: context.typed_parameters.clone().map(|typed| (typed, context.session_rules)),
             is_strict,
             parameters: context.parameters.clone(),
         }]);
@@ -73,7 +73,7 @@ pub(super) fn each_result(
     rows: CurrentRows,
     limits: Limits<'_>,
     each: &mut EachResult<'_>,
-) -> Result<(), SqlError> {
+) -> Result<(), ChangeError> {
     let mut take = |result: &Bytes| {
         limits.check_time()?;
         each(&decoded(&selection.columns, result).map_err(|why| limits.failure(why))?)

@@ -56,6 +56,20 @@ pub(crate) static AMONG: Function = Function::new("JSONB IN", &[ANY; 2], BOOLEAN
 .variadic()
 .accepting_null();
 
+/// `?`, which also accepts scalars.
+pub(crate) static HAS_KEY: Function = Function::new("?", &[ANY, TEXT], BOOLEAN, |of| {
+    let parsed = document(&of[0]).ok().filter(|parsed| parsed.kind() == Type::Json);
+    Ok(Value::Boolean(has_key(parsed.as_ref().unwrap_or(&of[0]), &of[1])))
+});
+
+pub(crate) static HAS_ANY_KEY: Function = Function::new("?|", PATH, BOOLEAN, |of| {
+    Ok(Value::Boolean(values(&of[1])?.iter().any(|key| !key.is_null() && has_key(&of[0], key))))
+});
+
+pub(crate) static HAS_ALL_KEYS: Function = Function::new("?&", PATH, BOOLEAN, |of| {
+    Ok(Value::Boolean(values(&of[1])?.iter().all(|key| key.is_null() || has_key(&of[0], key))))
+});
+
 /// Parses a `TEXT` operand of [`PARTS`] or [`AT_KEYS`], so that malformed text fails.
 pub(crate) static OF_TEXT: Function = Function::new("JSON OF TEXT", &[TEXT], ANY, |of| document(&of[0]));
 
@@ -73,6 +87,14 @@ pub(crate) static PARSED: Function =
 /// Prepares a string for a function that parses it.
 pub(crate) static INPUT: Function = Function::new("JSONB INPUT", &[TEXT], TEXT, |of| {
     Ok(Value::text(pg_input::json_part(&of[0].to_text())?.into_owned()))
+});
+
+/// Prepares a JSON value for a function that parses strings. A string that holds no object or array stays a string.
+pub(crate) static QUOTED: Function = Function::new("JSONB STRING", &[ANY], ANY, |of| match &of[0] {
+    Value::Text(text) if !document(&of[0]).is_ok_and(|parsed| parsed.kind() == Type::Json) => {
+        Ok(Value::text(quoted(text)))
+    }
+    other => Ok(other.clone()),
 });
 
 /// Converts a SQL value. The second argument is whether a timestamp shows its zone.
@@ -97,6 +119,19 @@ pub(crate) static SHRINKING: Function = Function::new("JSONB FIELDS", &[ANY], AN
     }
     Ok(of[0].clone())
 });
+
+/// Whether a string is the name of a field, an element, or the value itself.
+fn has_key(whole: &Value<'_>, key: &Value<'_>) -> bool {
+    let key = key.to_text();
+    match whole {
+        Value::Json(json) if json.starts_with('{') => json::field(json, &key).is_some(),
+        Value::Json(json) if json.starts_with('[') => {
+            json::elements(json).filter_map(json::unquoted).any(|element| element == key)
+        }
+        Value::Text(text) => *text == key,
+        _ => false,
+    }
+}
 
 fn check_key(key: &str) -> Result<(), Fault> {
     if LABELS.contains(&key) { Err(label_error(key)) } else { Ok(()) }

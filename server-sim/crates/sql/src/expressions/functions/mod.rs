@@ -27,8 +27,10 @@ mod time_format;
 mod time_template;
 mod times;
 mod trigonometry;
+pub(crate) mod tuples;
 mod type_checks;
 mod urls;
+pub(crate) mod zoned;
 
 pub(crate) use crate::expressions::cast;
 pub(crate) use crate::expressions::function_entry::{Function, MAX_BYTES};

@@ -46,7 +46,7 @@ impl Owner {
                 .rows
                 .iter()
                 .fold(applied.row_count.to_string(), |all, row| all + ":" + &field_values(row)),
-            Err(error) => error.to_string(),
+            Err(failure) => failure.error.to_string(),
         }
     }
 
@@ -77,6 +77,7 @@ fn statements_return_the_counts_and_rows_of_postgresql() {
         ("INSERT INTO t VALUES (1, 1), (2, 104.5), (1, 100) RETURNING n", "3: 1: 105: 100"),
         ("UPDATE t SET n = n * 1.1 RETURNING t.*", "2: 1 110 NULL: 2 116 NULL"),
         ("UPDATE t SET n = n WHERE id >= 2", "1"),
+        ("UPDATE t SET id = 2 WHERE id = 2", "1"),
         ("UPDATE t SET (note, n) = (n + 1, t.n) WHERE id = 1 RETURNING *", "1: 1 110 111"),
         ("UPDATE t SET n = NULL WHERE id = 1 AND n < 0", "0"),
         ("INSERT INTO t VALUES (2), (3), (3) ON CONFLICT DO NOTHING", "1"),
@@ -111,6 +112,7 @@ fn a_statement_that_fails_for_one_row_changes_nothing() {
         ("UPDATE t SET n = 5 / (2 - id)", LIMITS, "division by zero"),
         ("UPDATE t SET note = n", LIMITS, "7777"),
         ("UPDATE t SET note = n", Execution { shows_values: false, ..LIMITS }, "need the right read"),
+        ("UPDATE t SET id = 1, n = 0", LIMITS, "primary key, which cannot change"),
         ("UPDATE t SET n = NULLIF(id, 2)", LIMITS, "NotNull"),
         ("UPDATE t SET n = (SELECT id FROM t)", LIMITS, "2 rows instead of one"),
         ("DELETE FROM t RETURNING 1 / (2 - id)", LIMITS, "division by zero"),

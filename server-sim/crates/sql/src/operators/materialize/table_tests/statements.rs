@@ -132,7 +132,6 @@ fn statements_that_a_table_cannot_run_are_refused_with_a_reason() {
         ("UPDATE t SET price = name WHERE id = 1", "column price is DECIMAL(6,2), but this value is STRING"),
         ("UPDATE t SET n = n > 1 WHERE id = 1", "column n is INTEGER, but this value is BOOLEAN"),
         ("UPDATE t SET name = NULL WHERE id = 1", "NOT NULL"),
-        ("UPDATE t SET id = 2 WHERE id = 1", "primary key, which cannot change"),
         ("UPDATE t SET n = 1, N = 2 WHERE id = 1", "given twice"),
         ("UPDATE t SET n = m + 1 WHERE id = 1", "no column m"),
         ("UPDATE t SET n = $1 + n WHERE id = 1", "no value was given"),
