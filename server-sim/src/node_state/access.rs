@@ -248,7 +248,7 @@ impl Access {
     /// # Errors
     /// As [`Access::query`].
     pub(crate) async fn view_rows(&self, id: &str) -> Result<&Arc<Queries>> {
-        self.query_for(id, query::Definition::check_read).await
+        self.query_for(id, query::Definition::check_select).await
     }
 
     /// Returns a query, without the details that the caller may not see.
@@ -275,6 +275,24 @@ impl Access {
         let queries = self.node.as_server().queries.list().await.into_iter();
         let seen = queries.filter(|shown| shown.definition.check_see(&self.caller).is_ok());
         seen.map(|shown| shown.for_caller(&self.caller)).collect()
+    }
+
+    /// Lists the views that the caller knows only through `read-view`, without their statements and sources.
+    pub(crate) async fn granted_views(&self) -> Vec<query::QueryDetails> {
+        let queries = &self.node.as_server().queries;
+        let is_only_granted = |view: &query::Definition| {
+            view.is_granted_to(&self.caller) && view.check_see(&self.caller).is_err()
+        };
+        if !queries.context().catalog.read().definitions().any(|view| is_only_granted(view)) {
+            return Vec::new();
+        }
+        let views = queries.list().await.into_iter().filter(|shown| is_only_granted(&shown.definition));
+        views.map(query::QueryDetails::without_sources).collect()
+    }
+
+    /// Returns one of [`Access::granted_views`], by the name of its query.
+    pub(crate) async fn granted_view(&self, id: &str) -> Option<query::QueryDetails> {
+        self.granted_views().await.into_iter().find(|shown| shown.definition.id == id)
     }
 
     /// Checks the right to inspect connector programs. Creating a connector needs further rights.
@@ -309,7 +327,7 @@ impl Access {
     /// # Errors
     /// [`Class::PermissionDenied`] if the caller has no rights at all.
     pub(crate) fn cluster(&self) -> Result<&NodeContext> {
-        if self.caller.rights().allow_somewhere(Right::Describe) {
+        if self.caller.rights().allow_anything() {
             return Ok(&self.node);
         }
         Err(self.caller.refused(Right::Describe, "this cluster"))

@@ -21,6 +21,7 @@ pub(crate) async fn visible(node: &Access) -> Result<Vec<QueryDetails>> {
     queries(node)?;
     let mut views = node.visible_queries().await;
     views.retain(|shown| shown.definition.is_view);
+    views.extend(node.granted_views().await);
     views.sort_by(|one, other| one.definition.result.name.cmp(&other.definition.result.name));
     Ok(views)
 }
@@ -28,7 +29,15 @@ pub(crate) async fn visible(node: &Access) -> Result<Vec<QueryDetails>> {
 pub(crate) async fn get(node: &Access, request: wire::GetViewRequest) -> Result<wire::View> {
     check_name(Class::InvalidViewId, &request.view_id)?;
     let id = queries(node)?.view(&request.view_id).await?.id.clone();
-    Ok(to_wire(&node.visible_query(&id).await?))
+    Ok(to_wire(&shown(node, &id).await?))
+}
+
+/// Returns the view of a query as the caller may see it.
+pub(crate) async fn shown(node: &Access, id: &str) -> Result<QueryDetails> {
+    match node.granted_view(id).await {
+        Some(view) => Ok(view),
+        None => node.visible_query(id).await,
+    }
 }
 
 /// Deletes a view. Clients may call any node, which forwards the call to the query's owner.

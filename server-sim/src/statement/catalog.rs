@@ -91,8 +91,10 @@ async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Reply> {
             description
         }
         Kind::View => {
-            let shown = node.visible_query(&queries(node)?.view(name).await?.id).await?;
-            let mut description = describe_query(node, &shown.definition, "view", name)?;
+            let definition = queries(node)?.view(name).await?;
+            let shown = view::shown(node, &definition.id).await?;
+            let definition = if shown.definition.sql.is_empty() { &definition } else { &shown.definition };
+            let mut description = describe_query(node, definition, "view", name)?;
             description["settings"] = view_json(&shown);
             description
         }
@@ -124,12 +126,13 @@ pub(super) fn describe_select(node: &Access, query: &Query, context: &Context) -
 
 fn describe_query(node: &Access, definition: &Definition, kind: &str, name: &str) -> Result<Value> {
     let queries = queries(node)?;
-    if definition.check_see_columns(node.caller()).is_err() {
+    let sees_plan = definition.check_see_columns(node.caller()).is_ok();
+    if !sees_plan && !definition.is_granted_to(node.caller()) {
         return Ok(json!({"kind": kind, "name": name, "columns": []}));
     }
     let columns = queries.columns_of(definition)?.into_iter();
     let columns: Value =
-        columns.map(|(name, expression)| json!({"name": name, "expression": expression})).collect();
+        columns.map(|(name, expression)| json!({"name": name, "expression": if sees_plan { &expression } else { &name }})).collect();
     let mut description = json!({"kind": kind, "name": name, "columns": columns});
     let schema = queries.schema_of(definition)?.filter(|schema| schema.is_declared());
     if schema.is_some() {

@@ -9,11 +9,12 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
 use crate::operations::query::queries;
-use crate::query::{NewStatement, Parsed, SqlText, in_place};
+use crate::query::{NewStatement, Parsed, SKIP_ERRORS_FEATURE, SqlText, in_place};
 use crate::routing::call::Call;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{CatalogCommand, SourceTables, TypedParameters};
+use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
@@ -31,6 +32,8 @@ pub(crate) struct Prepared {
     node: Access,
     pub(super) command: Command,
     pub(super) parsed: Parsed,
+    /// It is added to the reply of a checked definition.
+    pub(super) warning: Option<String>,
 }
 
 impl Prepared {
@@ -72,7 +75,7 @@ impl Prepared {
     }
 
     pub(super) fn of(node: &Access, (command, parsed): (Command, Parsed)) -> Prepared {
-        Prepared { node: node.clone(), command, parsed }
+        Prepared { node: node.clone(), command, parsed, warning: None }
     }
 
     /// Gives a statement that was bound earlier the current rights of its caller.
@@ -84,8 +87,9 @@ impl Prepared {
         &self.command
     }
 
+    /// Whether a failed or missing row is an error.
     pub(crate) fn is_strict(&self) -> bool {
-        self.parsed.context.is_strict
+        self.parsed.context.is_strict && !self.parsed.context.skips_errors()
     }
 
     /// Returns the statement of a query that its caller names itself.
@@ -171,11 +175,12 @@ impl Prepared {
             return self.run_checked(call).await.map(Outcome::Reply);
         }
         let has_reply = self.kind() == OutcomeKind::Reply;
-        let Prepared { node, command, parsed } = self;
+        let Prepared { node, command, parsed, .. } = self;
         let _running = has_reply.then(|| node.statements.track());
         let change = audit::change(&node, &command, &parsed);
         let (has_entry, mut entry) = (change.is_some(), Entry::begin(&node, change));
         let read = ReadOrigin::new(call, options.read_deadline);
+        let has_skip_option = parsed.options.skip_errors.is_some();
         let outcome = match command {
             Command::Statement(Statement::Select { query, emits: true, options }) => {
                 Box::pin(Changes::open(&node, &query, &parsed.context, &options))
@@ -226,13 +231,13 @@ impl Prepared {
             }
         };
         entry.finish(call, &outcome);
-        outcome
+        outcome.map_err(|error| if has_skip_option { explain_skip_refusal(&node, error) } else { error })
     }
 
     /// Runs a definition with its checks. The future is boxed, because it runs the statement again without them.
     fn run_checked(mut self, call: &Call) -> BoxFuture<'_, Result<Reply>> {
         Box::pin(async move {
-            let node = self.node.clone();
+            let (node, warning) = (self.node.clone(), self.warning.take());
             let readers =
                 definitions::check(&node, &mut self.command, &mut self.parsed).await.inspect_err(|_| {
                     let entry = Entry::begin(&node, audit::change(&node, &self.command, &self.parsed));
@@ -249,8 +254,19 @@ impl Prepared {
                 .await
                 .map_err(late)??
                 .into_reply()?;
-            definitions::refresh(&node, &readers, reply, run_step).await
+            definitions::refresh(&node, &readers, reply.with_warnings(warning), run_step).await
         })
+    }
+}
+
+/// This node has parsed the statement, so a syntax error comes from an owner that lacks `SKIP_ERRORS`.
+fn explain_skip_refusal(node: &Access, error: ServerError) -> ServerError {
+    match node.ownership.check_features(&[SKIP_ERRORS_FEATURE.to_owned()].into()) {
+        Err(shortfall) if error.diagnosis().state == SqlState::SyntaxError => {
+            let text = format!("the statement, or its setting hstream.skip_errors, needs {shortfall}");
+            ServerError::new(Class::QueryNeedsUpgrade, text)
+        }
+        _ => error,
     }
 }
 

@@ -102,8 +102,9 @@ fn of_query(node: &Access, query: &Definition) -> Result<Reply> {
     let option = queries.dialect_option(&context);
     let hold = if query.holds_records { " WITH (HOLD_RECORDS = TRUE)" } else { "" };
     let strict = if query.is_strict() { " WITH (STRICT = TRUE)" } else { "" };
+    let skips = if query.skips_errors() { " WITH (SKIP_ERRORS = TRUE)" } else { "" };
     let kept = if query.keeps_results() { " WITH (DURATION = UNLIMITED)" } else { "" };
-    let mut reply = statement(format!("{sql}{kept}{hold}{strict}{option};"));
+    let mut reply = statement(format!("{sql}{kept}{hold}{strict}{skips}{option};"));
     reply.values.extend(changed_settings(node, query).map(Value::from));
     for index in query.indexes.iter().filter(|_| query.check_see_columns(node.caller()).is_ok()) {
         let (name, view) = (quoted_name(&index.name), quoted_name(&query.result.name));

@@ -16,7 +16,7 @@ impl View {
     pub(super) async fn run(self, node: &Access) -> CommandOutput {
         match self {
             View::List => {
-                let queries = node.visible_queries().await;
+                let queries = [node.visible_queries().await, node.granted_views().await].concat();
                 let views = queries.iter().filter(|shown| shown.definition.is_view).map(to_wire);
                 let rows = views.map(|view| {
                     let status = TaskStatusPb::try_from(view.status).unwrap_or(TaskStatusPb::TaskUnknown);

@@ -85,7 +85,9 @@ pub(super) async fn list(
     view: View,
     Query(listing): Query<Listing<Sort>>,
 ) -> Result<Json<Page<Row>>, Problem> {
-    Ok(Json(page(&view, &listing, &all(&view.node).await?)))
+    let mut queries = all(&view.node).await?;
+    queries.extend(with_store_timeout(async { Ok(view.node.granted_views().await) }).await?);
+    Ok(Json(page(&view, &listing, &queries)))
 }
 
 pub(super) fn page(
@@ -153,7 +155,13 @@ struct Reason {
 }
 
 pub(super) async fn show(view: View, Path(name): Path<String>) -> Result<Json<Detail>, Problem> {
-    Ok(Json(Detail::of(&view, &with_store_timeout(live_query(&view.node, &name)).await?)))
+    let shown = async {
+        match view.node.granted_view(&name).await {
+            Some(granted) => Ok(granted),
+            None => live_query(&view.node, &name).await,
+        }
+    };
+    Ok(Json(Detail::of(&view, &with_store_timeout(shown).await?)))
 }
 
 impl Detail {
@@ -179,7 +187,7 @@ impl Detail {
             reasons: reasons.collect(),
             warnings: report.warning_messages(),
             can_read: match definition.is_view {
-                true => definition.check_read(node.caller()).is_ok(),
+                true => definition.check_select(node.caller()).is_ok(),
                 false => node.stream(Right::Read, &definition.result.name).is_ok(),
             },
             can_change: definition.check_change(node.caller()).is_ok(),

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub(super) const NODES: &str = "query/node/";
 /// The feature of the nodes that can parse this option.
 pub(crate) const ONLINE_FEATURE: &str = "the option ONLINE";
+/// Likewise. Earlier releases accept it only in `RESUME QUERY`.
+pub(crate) const SKIP_ERRORS_FEATURE: &str = "the option SKIP_ERRORS";
 
 /// The capabilities of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +61,7 @@ fn release_of(engine: Option<&dyn Engine>) -> Option<StoredRelease> {
 /// statement.
 pub(crate) fn sql_features(engine: Option<&dyn Engine>) -> FeatureNames {
     let mut features = engine.map_or_else(feature::supported, |engine| engine.planner().features());
-    features.insert(ONLINE_FEATURE.to_owned());
+    features.extend([ONLINE_FEATURE, SKIP_ERRORS_FEATURE].map(str::to_owned));
     // The nodes of the preceding release look for its functions.
     features
         .extend(release_of(engine).into_iter().chain([StoredRelease::PRECEDING]).map(StoredRelease::feature));

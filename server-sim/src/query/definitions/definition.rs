@@ -96,7 +96,8 @@ pub struct Definition {
     /// The numbers of dropped changes by reason, at the last `ALTER TABLE … CLEAR WARNINGS`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(in crate::query) cleared_rows: BTreeMap<String, u64>,
-    /// The time of the last `RESUME QUERY` with `SKIP_ERRORS`, in milliseconds since 1970.
+    /// The time of the last `RESUME QUERY` with `SKIP_ERRORS`, in milliseconds since 1970. It is the maximum if the
+    /// statement itself has that option.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) errors_skipped_ms: Option<u64>,
     /// The dead-letter stream for records that fail, if configured.

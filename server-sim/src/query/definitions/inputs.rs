@@ -7,6 +7,7 @@ use crate::store::{Lsn, ShardId};
 use hstream_query::engine::{Command, Context, Options, Query, Source, SqlError, Statement};
 use hstream_query::internal::{Cause, FeatureNames, Schema};
 use hstream_query::{Engine, Positions};
+use hstreamdb_proto::parse::sql::code;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -260,6 +261,13 @@ pub(crate) fn parse_stored(
 
 /// Whether two queries have the same text, apart from the final semicolon.
 pub(crate) fn is_same_select(one: &Query, other: &Query) -> bool {
-    let is_ending = |last: char| last == ';' || last.is_whitespace();
-    one.text.trim_end_matches(is_ending) == other.text.trim_end_matches(is_ending)
+    split_options(&one.text) == split_options(&other.text)
+}
+
+/// Returns the text before the last `WITH (`, and the tokens from there. An option for the server leaves spaces there.
+fn split_options(text: &str) -> (&str, Vec<&str>) {
+    let text = text.trim_end_matches(|last: char| last == ';' || last.is_whitespace());
+    let lists = code(text).zip(code(text).skip(1)).filter(|(word, next)| word.is("WITH") && next.text == "(");
+    let (select, options) = text.split_at(lists.last().map_or(text.len(), |(word, _)| word.start));
+    (select, code(options).map(|token| token.text).collect())
 }

@@ -16,6 +16,6 @@ pub(super) mod report;
 pub(super) mod rights;
 pub(super) mod shortage;
 pub(super) mod statement;
-mod strict;
+pub(super) mod strict;
 pub(super) mod table_statement;
 pub(super) mod versions;

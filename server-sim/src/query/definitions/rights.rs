@@ -4,7 +4,7 @@
 use super::definition::Definition;
 use super::table_statement::TableStatement;
 use crate::auth::{Principal, Right, Tokens};
-use crate::error::Result;
+use crate::error::{Class, Result, ServerError};
 
 /// Checks the right to the name that a statement changes, whether or not the name exists and the statement is valid.
 ///
@@ -50,10 +50,20 @@ impl Definition {
         if self.uses_declarations() { self.check_sources(caller, Right::Describe) } else { Ok(()) }
     }
 
-    /// Checks that a caller may see values that come from the sources: the rows of a view or a push query, or why a row
-    /// was dropped.
+    /// Checks that a caller may see values that come from the sources: the rows of a push query, the state of a view,
+    /// or why a row was dropped.
     pub fn check_read(&self, caller: &Principal) -> Result<()> {
         self.check_sources(caller, Right::Read)
+    }
+
+    /// Checks that a caller may read the current rows of this view or table.
+    pub fn check_select(&self, caller: &Principal) -> Result<()> {
+        if self.is_granted_to(caller) { Ok(()) } else { self.check_read(caller) }
+    }
+
+    /// Whether a caller has the right to the rows and the columns of this view, whatever its sources are.
+    pub fn is_granted_to(&self, caller: &Principal) -> bool {
+        self.is_view && !self.is_table && caller.rights().allow_view(&self.result.name)
     }
 
     /// Checks that a caller may read all fields of the records behind this query, including those that a table leaves
@@ -63,7 +73,16 @@ impl Definition {
     }
 
     fn check_sources(&self, caller: &Principal, right: Right) -> Result<()> {
-        self.protected_names().into_iter().try_for_each(|name| caller.check(right, name))
+        let checked = self.protected_names().into_iter().try_for_each(|name| caller.check(right, name));
+        if checked.is_err() && self.is_granted_to(caller) {
+            let text = format!(
+                "{} has the right read-view on {}, which allows SELECT without EMIT; this call needs a right to the view's sources",
+                caller.name(),
+                self.result.name
+            );
+            return Err(ServerError::new(Class::PermissionDenied, text));
+        }
+        checked
     }
 
     /// Checks that a caller may do what the running query does. A view needs no right for its name to keep running:

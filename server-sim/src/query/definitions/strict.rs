@@ -8,16 +8,31 @@ use hstream_query::internal::STOPPED;
 use hstream_query::internal::{Cause, feature, quoted_name};
 use hstreamdb_proto::sql_error::Fault;
 
+/// The advice for a read that a failed row has ended.
+pub(crate) const SKIP_ADVICE: &str =
+    "To get the other rows with a warning, SET hstream.skip_errors = on. This does not apply to writes.";
+
 impl Definition {
     /// Whether the statement had the option `STRICT`.
     pub fn is_strict(&self) -> bool {
         self.features.contains(feature::STRICT.0)
     }
 
+    /// Whether the statement had the option `SKIP_ERRORS`.
+    pub fn skips_errors(&self) -> bool {
+        self.errors_skipped_ms == Some(u64::MAX)
+    }
+
+    /// Removes that option. The rows before this time stay skipped.
+    pub(in crate::query) fn stop_skipping_errors(&mut self, time_ms: u64) {
+        self.errors_skipped_ms = self.errors_skipped_ms.min(Some(time_ms));
+    }
+
     /// Whether this is a strict view that keeps running, and refuses reads while one of its current rows fails.
     fn fails_reads(&self) -> bool {
         self.is_strict()
             && self.is_view
+            && !self.skips_errors()
             && self.dead_letters.is_none()
             && self.inputs().iter().all(Input::is_of_tables)
             && !self.copies_tables()
@@ -33,7 +48,7 @@ impl Definition {
         let Some((_, _, why)) = failures.first().filter(|_| self.fails_reads()) else { return Ok(()) };
         let text =
             format!("{} cannot be read, because {STOPPED}{why}; correct or delete the row", self.reader_id());
-        Err(invalid_sql(&Cause::Evaluation.error(why.reworded(text))))
+        Err(invalid_sql(&Cause::Evaluation.error(why.reworded(text))).with_hint(SKIP_ADVICE))
     }
 
     /// See [`Context::skips_errors_before_ms`](hstream_query::engine::Context::skips_errors_before_ms).
@@ -67,7 +82,12 @@ impl Definition {
             return (why, format!("RESUME QUERY {} continues it", self.id));
         };
         let remedy = self.failed_row_remedy();
-        (Some(why.strip_suffix(&format!("; {remedy}")).unwrap_or(why)), remedy)
+        let lasting = if self.is_view {
+            "; to skip later failures too, replace the view WITH (SKIP_ERRORS = TRUE)"
+        } else {
+            ""
+        };
+        (Some(why.strip_suffix(&format!("; {remedy}")).unwrap_or(why)), remedy + lasting)
     }
 
     /// Replaces the cause in a text of [`Definition::stopped_at`], because it can quote a row.

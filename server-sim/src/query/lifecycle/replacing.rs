@@ -16,6 +16,7 @@ use crate::query::planning::resolving::Resolved;
 use crate::query::running::handle::QueryHandle;
 use crate::query::running::manager::{FLUSH_TIMEOUT, Queries};
 use crate::query::running::run_loop::flush_results;
+use crate::store::now_ms;
 use crate::task::{DesiredState, TaskHandle as _, checkpoint, new_task};
 use hstream_query::ViewState;
 use hstream_query::internal::StatePolicy;
@@ -36,6 +37,9 @@ impl Queries {
         before.check_create(caller)?;
         let mut after = before.clone();
         after.set_statement(statement.sql.clone(), &statement.context);
+        if statement.server_options.skip_errors == Some(false) {
+            after.stop_skipping_errors(now_ms());
+        }
         let resolved =
             self.resolve_planned(caller, &statement.query, statement.context.rules(), planned).await?;
         resolved.store_in(&mut after);

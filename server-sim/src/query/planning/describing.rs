@@ -44,7 +44,7 @@ impl Queries {
                         self.check_stream_exists(caller, Right::Read, name).await?;
                         continue;
                     };
-                    view.check_read(caller)?;
+                    view.check_select(caller)?;
                     let mut columns =
                         context.schemas.get(name).into_iter().flat_map(|schema| &schema.columns);
                     if !view.is_table && columns.any(|column| column.data_type.is_empty()) {

@@ -93,6 +93,8 @@ impl Queries {
         }
         let mut options = outline.options;
         options.strict = options.strict.or(settings.strict.filter(|_| outline.accepts_strict));
+        options.skip_errors =
+            options.skip_errors.or((settings.skips_errors && outline.may_skip_errors).then_some(true));
         // `WAIT` would turn a continuous `INSERT … SELECT` into a single copy.
         options.wait =
             options.wait.or((settings.wait && outline.changes_rows && !outline.stores_query).then_some(true));
@@ -111,6 +113,12 @@ impl Queries {
         context.chose_first_dialect = wanted == Some(Dialect::FIRST);
         (context.is_strict, context.waits) =
             (is_strict, is_strict || settings.session.row_counts || options.wait == Some(true));
+        if options.skip_errors == Some(true) {
+            context.skips_errors_before_ms = u64::MAX;
+        }
+        if !settings.session.zone.is_utc() {
+            context.view_times = self.view_times(known);
+        }
         // A stream would ignore the options of a table.
         context.session_rules.keyless_tables &= outline.options == ServerOptions::default();
         // A definition must have the same spaces whether or not it is forwarded, because `OR REPLACE` compares texts.

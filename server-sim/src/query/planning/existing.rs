@@ -48,6 +48,7 @@ impl Queries {
         let given = parsed.outline.options;
         let options = [
             (given.strict, stored.is_strict()),
+            (given.skip_errors, stored.skips_errors()),
             (given.holds_records, stored.holds_records),
             (given.keeps_records, stored.keeps_results()),
             (parsed.outline.has_start.then_some(new.options.from_earliest), self.is_from_earliest(&stored)),

@@ -14,6 +14,8 @@ use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
 use crate::stream::Stream;
 use hstream_query::internal::{Conformer, Relation, Schema, SchemaKind, Words};
+use hstreamdb_proto::sql_value::Type;
+use hstreamdb_proto::sql_value::declared::ColumnType;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +64,9 @@ impl Queries {
                 views.get(word.as_str()).filter(|view| view.is_table || words.is_read || stream.is_none());
             let schema = match (view, stream) {
                 (Some(view), _) => {
-                    view.check_see_columns(caller).ok()?;
+                    if !view.is_granted_to(caller) {
+                        view.check_see_columns(caller).ok()?;
+                    }
                     streams.extend((!view.reads_only_tables()).then(|| word.clone()));
                     self.schema_of(view).ok()?
                 }
@@ -85,6 +89,21 @@ impl Queries {
                 .collect(),
             tables: tables.map(|(word, table)| ((*word).to_owned(), table.sql.clone())).collect(),
         }
+    }
+
+    /// See [`Context::view_times`](hstream_query::engine::Context::view_times).
+    pub(super) fn view_times(&self, known: &KnownNames) -> BTreeMap<String, BTreeMap<String, ColumnType>> {
+        let views = known.schemas.iter().filter(|(_, schema)| schema.kind == SchemaKind::View);
+        let times = views.filter_map(|(name, _)| {
+            let view = self.context.catalog.read().view(name)?.clone();
+            let relation = self.relation_of(&view)?;
+            let columns =
+                relation.columns.iter().map(|column| (column.name.clone(), column.pg_type.static_type()));
+            let times =
+                columns.filter(|(_, known)| matches!(known.scalar.kind(), Type::Date | Type::Timestamp));
+            Some((name.clone(), times.collect()))
+        });
+        times.collect()
     }
 
     /// Returns the declared columns of a stream. The mark on the stream of a table is no declaration.

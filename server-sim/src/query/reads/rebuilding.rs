@@ -51,7 +51,7 @@ impl Queries {
         let is_usable = |rows: &PreviousRows| {
             let before = &rows.view.definition;
             before.created_ms == view.created_ms
-                && before.check_read(caller).is_ok()
+                && before.check_select(caller).is_ok()
                 && self.fits(rows, select)
         };
         let previous = tokio::select! {
@@ -93,12 +93,19 @@ impl Queries {
         }
         let max_bytes = max_bytes.max(view.status().held_bytes.saturating_mul(2));
         let rows =
-            view.snapshot(select.clone(), context, max_bytes).await.map_err(|failure| match failure {
-                Failure::Engine(error) => self.sql_error(&error),
-                _ => ServerError::plain(Code::Internal, failure.to_string()),
-            })?;
+            view.snapshot(select.clone(), context.clone(), max_bytes).await.map_err(
+                |failure| match failure {
+                    Failure::Engine(error) => self.sql_error(&error),
+                    _ => ServerError::plain(Code::Internal, failure.to_string()),
+                },
+            )?;
         let (notices, dropped) = (rows.notices().to_vec(), dropped_rows(view.status()));
-        self.finish_read(definition, ViewRows { rows, dropped, state: None, trouble: None, notices }).await
+        self.finish_read(
+            definition,
+            &context,
+            ViewRows { rows, dropped, state: None, trouble: None, notices },
+        )
+        .await
     }
 }
 

@@ -11,13 +11,14 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::limits::Limits;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::GONE;
+use crate::query::definitions::strict::SKIP_ADVICE;
 use crate::query::running::manager::Queries;
 use crate::store::{LogStore, ShardId, StoreError, background, now_ms};
 use crate::stream::Stream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::Failure;
 use hstream_query::engine::{Context, FiniteQuery, Query, ScanRange, Source, SqlError};
-use hstream_query::internal::{Effect, Warning};
+use hstream_query::internal::{Cause, Effect, Warning};
 use hstream_query::scan::{KeyPlacement, ReadAhead, Scan, ScanInput, ShardSpan, StreamShard};
 use hstreamdb_proto::extension::ScanProgress;
 use std::collections::{BTreeMap, HashSet};
@@ -318,6 +319,11 @@ impl ScanTask {
 
     fn failed(&self, failure: Failure) -> ServerError {
         match failure {
+            Failure::Engine(error)
+                if Cause::of(&error) == Some(Cause::Evaluation) && !self.streams.is_empty() =>
+            {
+                self.queries.sql_error(&error).with_hint(SKIP_ADVICE)
+            }
             Failure::Engine(error) => self.queries.sql_error(&error),
             Failure::NoSource(shard) => store_error(&self.streams, StoreError::ShardNotFound(shard)),
             Failure::Store(error) => error.into(),

@@ -137,14 +137,21 @@ impl Queries {
         };
         let rows =
             timeout(VIEW_READ_TIMEOUT, attempts).await.map_err(|_| self.not_ready(view, &definition))??;
-        self.finish_read(&definition, rows).await
+        self.finish_read(&definition, context, rows).await
     }
 
     /// Counts a read, and applies the state of the view's sources and its failed rows.
-    pub(super) async fn finish_read(&self, definition: &Definition, mut rows: ViewRows) -> Result<ViewRows> {
+    pub(super) async fn finish_read(
+        &self,
+        definition: &Definition,
+        context: &Context,
+        mut rows: ViewRows,
+    ) -> Result<ViewRows> {
         self.add_source_states(definition, &mut rows.notices).await;
         self.count_read(definition);
-        definition.check_failures(rows.rows.view_failures().unwrap_or_default())?;
+        if !context.skips_errors() {
+            definition.check_failures(rows.rows.view_failures().unwrap_or_default())?;
+        }
         Ok(rows.with_current_failures(definition))
     }
 

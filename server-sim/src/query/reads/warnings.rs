@@ -20,7 +20,8 @@ use std::collections::BTreeMap;
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
-const LAST_ROWS: &str = "To read the rows as they are, add WITH (STRICT = FALSE)";
+const LAST_ROWS: &str =
+    "To read the rows as they are, add WITH (STRICT = FALSE), or for a SELECT, SET hstream.skip_errors = on";
 const REBUILD: &str = "; CREATE OR REPLACE with the same SELECT rebuilds it from its tables";
 
 /// Builds the warning for the rows that `subject`, such as `view v`, has dropped for one reason.

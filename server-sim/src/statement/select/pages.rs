@@ -1,5 +1,6 @@
 //! The pages of an open result.
 
+use super::redaction::Redaction;
 use super::snapshot::Snapshot;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
@@ -27,6 +28,7 @@ pub(crate) struct Pages {
     source: Source,
     /// Resolves when the caller loses its right to a source, its snapshots keep too much memory, or this node stops.
     ended: BoxFuture<'static, ServerError>,
+    redaction: Option<Redaction>,
 }
 
 impl Pages {
@@ -48,10 +50,20 @@ impl Pages {
                 error = pins.exceeded() => error,
             }
         });
-        let mut pages = Pages { node: node.clone(), source, ended };
+        let mut pages = Pages { node: node.clone(), source, ended, redaction: None };
         let first = pages.next().await?;
         let rest = (!first.end).then_some(pages);
         Ok((first, rest))
+    }
+
+    /// Applies a redaction to a result that has just been opened, and to its later pages.
+    pub(super) fn redacted(
+        opened: Result<(ResultPage, Option<Pages>)>,
+        redaction: Option<Redaction>,
+    ) -> Result<(ResultPage, Option<Pages>)> {
+        let Some(redaction) = redaction else { return opened };
+        let (first, rest) = opened.map_err(|error| redaction.error(error))?;
+        Ok((redaction.page(Ok(first))?, rest.map(|pages| Pages { redaction: Some(redaction), ..pages })))
     }
 
     /// Returns the next page. A page of a scan may have no rows. Do not call this after the last page or an error.
@@ -69,7 +81,10 @@ impl Pages {
         tokio::select! {
             biased;
             error = &mut self.ended => Err(error),
-            page = page => page,
+            page = page => match &self.redaction {
+                Some(redaction) => redaction.page(page),
+                None => page,
+            },
         }
     }
 

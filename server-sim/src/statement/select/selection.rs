@@ -1,6 +1,7 @@
 //! Opens the result of a `SELECT` on the owner of its view, and waits if that view is failing over.
 
 use super::pages::{Pages, Source};
+use super::redaction::Redaction;
 use super::snapshot::Snapshot;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Code, Result, ServerError};
@@ -98,8 +99,9 @@ impl Selection {
                 sleep(RETRY_DELAY).await;
             }
         };
-        let Ok(outcome) = timeout_at(call.deadline, attempts).await else {
-            let trouble = readable.and_then(|view| queries.trouble_of(&view.id));
+        let outcome = timeout_at(call.deadline, attempts).await;
+        let outcome = outcome.unwrap_or_else(|_| {
+            let trouble = readable.as_ref().and_then(|view| queries.trouble_of(&view.id));
             let reason = trouble
                 .or(reason)
                 .unwrap_or_else(|| "it has not caught up with earlier appends yet".to_owned());
@@ -107,9 +109,9 @@ impl Selection {
             let prefix = hstream_query::internal::not_ready(&name);
             let text =
                 if reason.starts_with(&prefix) { reason } else { format!("{prefix}: {reason}; try again") };
-            return Err(ServerError::new(Class::ServerNotAvailable, text));
-        };
-        outcome
+            Err(ServerError::new(Class::ServerNotAvailable, text))
+        });
+        Pages::redacted(outcome, Redaction::of(node, readable.as_deref()))
     }
 
     /// Reads from the current owner. `reason` receives the cause of a long wait.
@@ -122,7 +124,7 @@ impl Selection {
     ) -> Result<Opened> {
         let owner = placement::owner(node, Kind::Query, &view.id).await?;
         let checked = view.clone();
-        let check = move |node: &Access| checked.check_read(node.caller());
+        let check = move |node: &Access| checked.check_select(node.caller());
         if owner == node.me() {
             let on_wait =
                 || *reason = Some("other large results are using this node's memory for views".to_owned());
@@ -149,7 +151,8 @@ impl Selection {
             let text = format!("its node {owner} is down, and no other node has taken it over yet");
             ServerError::new(Class::ServerNotAvailable, text)
         })?;
-        let (sql, parameters) = (self.parsed.rendered(), self.parsed.encoded_parameters());
+        let (sql, parameters) =
+            (self.parsed.rendered(), self.parsed.parameters_for(owner.id, &node.ownership)?);
         let remote =
             RemoteResult::open(&owner, SelectRequest { sql, parameters, ..Default::default() }).await?;
         Pages::open(node, check, Source::Remote(Box::new(remote))).await

@@ -1,6 +1,7 @@
 //! Resolves the sources of a finite `SELECT`, and opens it as a view read or as a scan.
 
 use super::pages::{Pages, Source};
+use super::redaction::Redaction;
 use super::selection::{Opened, ReadOrigin, Selection};
 use super::views::open_all;
 use crate::auth::Right;
@@ -25,7 +26,7 @@ pub(crate) enum Streams {
 fn check_source(node: &Access, source: &ScanSource) -> Result<()> {
     match source {
         ScanSource::Stream(stream) => node.stream(Right::Read, &stream.name).map(drop),
-        ScanSource::View(view) => view.check_read(node.caller()),
+        ScanSource::View(view) => view.check_select(node.caller()),
     }
 }
 
@@ -52,8 +53,13 @@ impl Selection {
             return self.read_view(node, call).await;
         }
         let scan = call.await_store(self.scan(node, call, &named)).await?;
+        let views = named.iter().filter_map(|source| match source {
+            ScanSource::View(view) => Some(&**view),
+            ScanSource::Stream(_) => None,
+        });
+        let redaction = Redaction::of(node, views);
         let check = move |node: &Access| named.iter().try_for_each(|source| check_source(node, source));
-        Pages::open(node, check, Source::Scan(Box::new(scan))).await
+        Pages::redacted(Pages::open(node, check, Source::Scan(Box::new(scan))).await, redaction)
     }
 
     async fn scan(&self, node: &Access, call: &ReadOrigin, sources: &[ScanSource]) -> Result<RunningScan> {
@@ -66,8 +72,10 @@ impl Selection {
             ScanSource::Stream(_) => None,
         });
         let (views, engine) = (views.collect(), queries.context().engine()?);
-        let views =
-            open_all(node, call, views, || engine.internals().view_fetches(&self.query, &context)).await?;
+        let views = open_all(node, call, views, context.skips_errors(), || {
+            engine.internals().view_fetches(&self.query, &context)
+        })
+        .await?;
         queries.scan(&node.scans, query, sources, views).await
     }
 

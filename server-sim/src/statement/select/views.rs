@@ -9,7 +9,7 @@ use super::snapshot::Snapshot;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Definition, HeldViews, ScanView, SharedSource, SqlText, Tails, ViewPages};
+use crate::query::{Definition, HeldViews, ScanView, Settings, SharedSource, SqlText, Tails, ViewPages};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::engine::{Command, Context, Statement};
@@ -29,12 +29,13 @@ const NO_COMMON_SNAPSHOT: &str = "the views of this SELECT were read at differen
                                   to be held together; try again";
 
 /// Prepares the read of a part of a view, with a statement that a client could send.
-fn selection(node: &Access, view: &Definition, fetch: ViewFetch) -> Result<Selection> {
+fn selection(node: &Access, view: &Definition, fetch: ViewFetch, skips_errors: bool) -> Result<Selection> {
     let (queries, name) = (queries(node)?, &view.result.name);
     let ViewFetch { items, filter, parameters } = fetch;
     let option = queries.dialect_option(&Context::latest());
     let sql = format!("SELECT {items} FROM \"{}\"{filter}{option};", name.replace('"', "\"\""));
-    let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, queries.settings()) };
+    let settings = Settings { skips_errors, ..queries.settings() };
+    let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, settings) };
     let (Command::Statement(Statement::Select { query, .. }), parsed) =
         queries.parse_cached(node.caller(), text)?
     else {
@@ -48,6 +49,7 @@ pub(super) async fn open_all(
     node: &Access,
     call: &ReadOrigin,
     views: BTreeMap<usize, Arc<Definition>>,
+    skips_errors: bool,
     fetches: impl FnOnce() -> Vec<ViewFetch>,
 ) -> Result<BTreeMap<usize, ScanView>> {
     let (queries, deadline) = (queries(node)?, Instant::now() + MAX_HOLD);
@@ -66,7 +68,10 @@ pub(super) async fn open_all(
     } else if local.len() > 1 {
         let (fetches, mut reads) = (fetches(), Vec::new());
         for (source, view) in sources.iter().zip(&local) {
-            reads.push((view, selection(node, view, fetches.get(*source).cloned().unwrap_or_default())?));
+            reads.push((
+                view,
+                selection(node, view, fetches.get(*source).cloned().unwrap_or_default(), skips_errors)?,
+            ));
         }
         let deadline = Instant::now() + MAX_HOLD;
         held = timeout_at(deadline, queries.hold_views(&local)).await.ok().transpose()?;
@@ -86,7 +91,9 @@ pub(super) async fn open_all(
             let read = move |fetch| {
                 // Only the read that begins last gets the sources and the hold.
                 let shared = Arc::into_inner(shared).unwrap_or_default();
-                let pages = stream::once(read_alone(node, call, view, fetch, shared)).try_flatten().boxed();
+                let pages = stream::once(read_alone(node, call, view, fetch, shared, skips_errors))
+                    .try_flatten()
+                    .boxed();
                 match held.and_then(Arc::into_inner) {
                     Some(held) => with_warning(pages, held),
                     None => pages,
@@ -105,9 +112,10 @@ async fn read_alone(
     view: Arc<Definition>,
     fetch: ViewFetch,
     shared: Vec<SharedSource>,
+    skips_errors: bool,
 ) -> Result<ViewPages> {
     let (call, whole) = (call.renewed(), (fetch.items == "*").then(|| fetch.clone()));
-    let mut opened = selection(&node, &view, fetch)?.read_view(&node, &call).await?;
+    let mut opened = selection(&node, &view, fetch, skips_errors)?.read_view(&node, &call).await?;
     // The scan would take a column that previous rows lack for NULL. A read that names it waits for the new rows.
     if let Some(fetch) = whole.filter(|_| opened.0.has_previous_rows()) {
         let names = Vec::from_iter(queries(&node)?.columns_of(&view)?.into_iter().map(|(name, _)| name));
@@ -118,7 +126,9 @@ async fn read_alone(
             };
             let items = Vec::from_iter(names.iter().map(item)).join(", ");
             drop(opened);
-            opened = selection(&node, &view, ViewFetch { items, ..fetch })?.read_view(&node, &call).await?;
+            opened = selection(&node, &view, ViewFetch { items, ..fetch }, skips_errors)?
+                .read_view(&node, &call)
+                .await?;
         }
     }
     let warnings = queries(&node)?.changed_sources(&shared).await;
@@ -152,7 +162,7 @@ async fn read_held(
             return ScanView::Pinned(pinned);
         }
         let (node, view, bytes) = (node.clone(), Arc::clone(view), rows.held_bytes());
-        let check = move |node: &Access| view.check_read(node.caller());
+        let check = move |node: &Access| view.check_select(node.caller());
         let pages = pages(async move { Pages::open(&node, check, Source::Local(rows)).await });
         ScanView::Fetched { bytes, read: Box::new(|_| pages) }
     });

@@ -9,6 +9,7 @@ use super::table::CapturedInput;
 use super::typed_parameters::TypedParameters;
 use hstream_records::internal::Schema;
 use hstream_store::{Lsn, ShardId};
+use hstreamdb_proto::sql_value::declared::ColumnType;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -80,6 +81,10 @@ pub struct Context {
     /// Internal. Read them through [`Context::rules`].
     #[doc(hidden)]
     pub session_rules: SessionRules,
+    /// Internal. For a session outside UTC, the dates and timestamps among the columns of undeclared views, by the
+    /// names of the view and of the column.
+    #[doc(hidden)]
+    pub view_times: BTreeMap<String, BTreeMap<String, ColumnType>>,
     /// Internal. A PostgreSQL session has these in place of [`Context::parameters`].
     #[doc(hidden)]
     pub typed_parameters: Option<TypedParameters>,
@@ -134,6 +139,12 @@ pub enum Source {
 }
 
 impl Context {
+    /// Internal. Whether every failed row is only a warning, as with the option `SKIP_ERRORS`.
+    #[doc(hidden)]
+    pub fn skips_errors(&self) -> bool {
+        self.skips_errors_before_ms == u64::MAX
+    }
+
     /// Creates a context without parameters.
     pub fn new(dialect: Dialect) -> Context {
         Context {
@@ -154,6 +165,7 @@ impl Context {
             attachment: Attachment::default(),
             session: None,
             session_rules: SessionRules::NONE,
+            view_times: BTreeMap::new(),
             typed_parameters: None,
         }
     }

@@ -19,6 +19,8 @@ pub struct Outline {
     pub tokens: usize,
     /// Whether it accepts the option `STRICT`.
     pub accepts_strict: bool,
+    /// Whether it is a `SELECT` or creates a view, so that `SKIP_ERRORS` applies to all its rows.
+    pub may_skip_errors: bool,
     /// Whether it is `INSERT`, `UPDATE`, `DELETE` or `TRUNCATE`.
     pub changes_rows: bool,
     /// Whether it can create a table, a view or a query.

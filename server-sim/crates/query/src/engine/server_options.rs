@@ -15,7 +15,7 @@ pub struct ServerOptions {
     pub cascade: Option<bool>,
     /// `ONLINE`: whether the readers are checked first, and reads get the previous rows during a rebuild.
     pub online: Option<bool>,
-    /// `SKIP_ERRORS` of `RESUME QUERY`.
+    /// `SKIP_ERRORS`.
     pub skip_errors: Option<bool>,
     /// `IF_NOT_EXISTS`.
     pub if_not_exists: Option<bool>,

@@ -1,10 +1,12 @@
 //! The interface through which a `SELECT` reads the rows of a view.
 
 use super::current_rows::CurrentRows;
+use super::failures::Failures;
 use crate::logical::access_path::AccessPath;
 use crate::state::index::Index;
 use crate::values::{Types, Value};
 use hstream_query::engine::{Context, Query, RowSet, SqlError};
+use std::cell::RefCell;
 use std::ops::ControlFlow;
 
 /// Runs a `SELECT` over the rows of a view, within a memory limit in bytes. The execution stage supplies it.
@@ -37,6 +39,11 @@ pub(crate) trait Source {
 
     /// The same rows, if a read can keep them while the view changes.
     fn current_rows(&self) -> Option<&CurrentRows> {
+        None
+    }
+
+    /// For a source whose scan fails at a failed row: the same source, which counts such rows instead.
+    fn skipping_failures<'s>(&'s self, _skipped: &'s RefCell<Failures>) -> Option<Box<dyn Source + 's>> {
         None
     }
 

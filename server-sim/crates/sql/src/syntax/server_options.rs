@@ -52,8 +52,8 @@ const CASCADE: ServerOption = ServerOption { name: "CASCADE", ..STATE };
 const ONLINE: ServerOption = ServerOption { name: "ONLINE", ..STATE };
 const SKIP_ERRORS: ServerOption = ServerOption {
     name: "SKIP_ERRORS",
-    accepts: |source| begins(source, &["RESUME", "QUERY"]),
-    statements: "RESUME QUERY",
+    accepts: |source| may_skip_errors(source) || begins(source, &["RESUME", "QUERY"]),
+    statements: "the whole of a SELECT or a view, and for RESUME QUERY",
 };
 const IF_NOT_EXISTS: ServerOption = ServerOption {
     name: "IF_NOT_EXISTS",
@@ -118,14 +118,14 @@ fn take_options(text: &str) -> Result<Option<(ServerOptions, String)>, SqlError>
     }
     let mut rest = Cow::Borrowed(text);
     let options = ServerOptions {
-        // It is rendered last, and must leave no spaces in the stored text.
+        // These two are rendered last, and must leave no spaces in the stored text.
         online: ONLINE.take(&mut rest, BOOLEANS)?,
+        skip_errors: SKIP_ERRORS.take(&mut rest, BOOLEANS)?,
         holds_records: HOLD.take(&mut rest, BOOLEANS)?,
         strict: STRICT.take(&mut rest, BOOLEANS)?,
         wait: WAIT.take(&mut rest, BOOLEANS)?,
         state: STATE.take(&mut rest, POLICIES)?,
         cascade: CASCADE.take(&mut rest, BOOLEANS)?,
-        skip_errors: SKIP_ERRORS.take(&mut rest, BOOLEANS)?,
         if_not_exists: IF_NOT_EXISTS.take(&mut rest, BOOLEANS)?,
         keeps_records: take_unlimited_duration(&mut rest),
     };
@@ -156,6 +156,7 @@ pub(crate) fn outline(text: &str) -> Result<Outline, SqlError> {
         plain_text: without_options.or(without_dialect),
         tokens: source.ranges.len(),
         accepts_strict: (STRICT.accepts)(source),
+        may_skip_errors: may_skip_errors(source),
         changes_rows: changes_rows(source),
         stores_query: stores_query(source),
         replaces: begins(source, &["CREATE", "OR"]),
@@ -187,6 +188,16 @@ fn has_select(source: &Source<'_>) -> bool {
 fn selects(source: &Source<'_>) -> bool {
     ["SELECT", "WITH", "(", "DESCRIBE", "DESC"].iter().any(|word| begins(source, &[word]))
         && has_select(source)
+}
+
+fn may_skip_errors(source: &Source<'_>) -> bool {
+    let views = [
+        &["CREATE", "VIEW"][..],
+        &["CREATE", "MATERIALIZED", "VIEW"],
+        &["CREATE", "OR", "REPLACE", "VIEW"],
+        &["CREATE", "OR", "REPLACE", "MATERIALIZED", "VIEW"],
+    ];
+    selects(source) || views.iter().any(|words| begins(source, words))
 }
 
 fn stores_query(source: &Source<'_>) -> bool {

@@ -3,6 +3,7 @@
 //! Rights are written as words: `read`, `write:clicks`, `manage:orders-*,returns-*`, or `all` for everything. The word
 //! `connectors` allows the included connectors, and concerns no stream. `read-only` is `read` without subscriptions and
 //! polled readers, whose positions other clients share. `read-ack` adds consuming from existing subscriptions.
+//! `read-view` names views instead of streams, and allows only their rows.
 
 use hstreamdb_proto::parse::name;
 use std::fmt;
@@ -57,11 +58,13 @@ enum Grant {
     ReadOnly,
     /// Also receiving and settling the records of existing subscriptions.
     ReadAck,
+    /// The rows of the views with these names. It includes no right to a stream or a table.
+    ReadView,
 }
 
 impl Grant {
     fn all() -> impl Iterator<Item = Grant> {
-        Right::ALL.into_iter().map(Grant::Whole).chain([Grant::ReadOnly, Grant::ReadAck])
+        Right::ALL.into_iter().map(Grant::Whole).chain([Grant::ReadOnly, Grant::ReadAck, Grant::ReadView])
     }
 
     fn word(self) -> &'static str {
@@ -71,6 +74,7 @@ impl Grant {
             // token.
             Grant::ReadOnly => "read-only",
             Grant::ReadAck => "read-ack",
+            Grant::ReadView => "read-view",
         }
     }
 
@@ -78,6 +82,7 @@ impl Grant {
         match self {
             Grant::Whole(right) => right.includes(other),
             Grant::ReadOnly | Grant::ReadAck => Right::Read.includes(other),
+            Grant::ReadView => false,
         }
     }
 }
@@ -139,7 +144,7 @@ impl fmt::Display for StreamPattern {
 pub enum ParseRightError {
     /// The word does not start with a known right.
     #[error(
-        "rights are all, describe, read, read-ack, read-only, write and manage, as in read:orders-*, and connectors"
+        "rights are all, describe, read, read-ack, read-only, read-view, write and manage, as in read:orders-*, and connectors"
     )]
     Word,
     /// The text after the colon is not a list of stream names or prefixes.
@@ -221,6 +226,18 @@ impl Rights {
         })
     }
 
+    /// Returns whether the rows of a view may be read without a right to its sources.
+    #[doc(hidden)]
+    pub fn allow_view(&self, name: &str) -> bool {
+        self.any(|granted, of| granted == Grant::ReadView && of.hold(&StreamPattern::One(name.to_owned())))
+    }
+
+    /// Returns whether there is a right to any stream or view.
+    #[doc(hidden)]
+    pub fn allow_anything(&self) -> bool {
+        self.any(|_, _| true)
+    }
+
     fn any(&self, holds: impl Fn(Grant, &StreamPattern) -> bool) -> bool {
         self.streams.as_ref().is_none_or(|granted| granted.iter().any(|(right, names)| holds(*right, names)))
     }
@@ -244,10 +261,12 @@ impl Rights {
         known.any(|known| known.eq_ignore_ascii_case(right))
     }
 
-    /// Whether a line starts with `read-only` or `read-ack`, as tokens and user names of earlier releases can.
+    /// Whether a line starts with a word such as `read-only`, as tokens and user names of earlier releases can.
     pub(super) fn starts_with_limited_read(line: &str) -> bool {
         line.split([':', ' ', '\t']).next().is_some_and(|word| {
-            [Grant::ReadOnly, Grant::ReadAck].iter().any(|grant| word.eq_ignore_ascii_case(grant.word()))
+            [Grant::ReadOnly, Grant::ReadAck, Grant::ReadView]
+                .iter()
+                .any(|grant| word.eq_ignore_ascii_case(grant.word()))
         })
     }
 
@@ -380,7 +399,7 @@ mod tests {
 
         #[test]
         fn rights_are_read_as_they_are_written(
-            words in proptest::collection::vec("(describe|read|read-ack|read-only|write|manage)(:[a-c]{1,3}\\*?(,[a-c]{1,3}\\*?){0,2})?", 1..4),
+            words in proptest::collection::vec("(describe|read|read-ack|read-only|read-view|write|manage)(:[a-c]{1,3}\\*?(,[a-c]{1,3}\\*?){0,2})?", 1..4),
             name in "[a-c]{1,4}",
         ) {
             let held = rights(&words.join(" ")).unwrap();

@@ -133,6 +133,18 @@ function detail(container, seen, flow) {
     container,
     heading(element('a', { href: link(['queries']) }, 'Queries'), stored(seen.name), actions(seen)),
     health(seen),
+    seen.sql === ''
+      ? element('p', { class: 'note' }, 'This token may read the rows of the view, but not its statement or sources.')
+      : workings(seen, flow),
+  )
+}
+
+/**
+ * @param {QueryDetail} seen
+ * @param {Element} flow
+ */
+function workings(seen, flow) {
+  return [
     facts([
       ['Source streams', seen.sources.map((name, index) => [index > 0 ? ', ' : '', streamLink(name)])],
       ['Output', [output(seen), seen.is_view ? null : `, ${rate(seen.results)} records/s`]],
@@ -145,7 +157,7 @@ function detail(container, seen, flow) {
     ]),
     slot(flow),
     statementAndDrops(seen),
-  )
+  ]
 }
 
 /** @param {QueryDetail} seen */

@@ -116,13 +116,18 @@ async fn append(
 ) -> Result<Json<Stored>, AppendFailure> {
     check_encoding(request.headers())?;
     let defaults = Defaults::of(params, request.headers())?;
-    append_body(&context, &calls, &stream, &defaults, request).await.map(Json).map_err(|mut failure| {
-        if defaults.counts_positions() && (failure.stored > 0 || failure.line > Some(1)) {
-            failure.problem.message +=
-                "; with this Idempotency-Key, repeat the whole body and not only its rest";
-        }
-        failure
-    })
+    let mut stored =
+        append_body(&context, &calls, &stream, &defaults, request).await.map_err(|mut failure| {
+            if defaults.counts_positions() && (failure.stored > 0 || failure.line > Some(1)) {
+                failure.problem.message +=
+                    "; with this Idempotency-Key, repeat the whole body and not only its rest";
+            }
+            failure
+        })?;
+    if defaults.counts_positions() {
+        stored.warn_of_partial_repeat();
+    }
+    Ok(Json(stored))
 }
 
 async fn append_body(

@@ -24,9 +24,23 @@ pub(super) struct Stored {
     pub(super) ids: Vec<String>,
     /// The first and last record id of each shard.
     pub(super) shards: BTreeMap<String, Span>,
-    /// Present if the stream forgets an idempotency key before its record is due.
+    /// Present if the stream forgets an idempotency key before its record is due, or if a request with an
+    /// `Idempotency-Key` has both duplicates and new records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) warning: Option<String>,
+}
+
+impl Stored {
+    /// A repeat of a successful request stores nothing, so a mixed outcome can mean that its key was reused.
+    pub(super) fn warn_of_partial_repeat(&mut self) {
+        let Some(skipped) = self.duplicates.filter(|_| self.stored > 0) else { return };
+        let earlier = self.warning.take().map(|text| text + "; ").unwrap_or_default();
+        self.warning = Some(format!(
+            "{earlier}skipped {skipped} of {} records as duplicates, without comparing their contents; if this \
+             Idempotency-Key was used for another body, append the skipped records with a new key",
+            skipped + self.stored
+        ));
+    }
 }
 
 #[derive(Debug, Serialize, ToSchema)]

@@ -83,9 +83,10 @@ async fn run_sql(
     calls: Calls,
     request: Request,
 ) -> Result<Response, Problem> {
+    let has_key = request.headers().contains_key("idempotency-key");
     let sql = statement(request, &context).await?;
     let timeout = sql.timeout_ms.map(|ms| Duration::from_millis(ms.get().into()));
-    let response = run(&calls, sql, timeout, context.memory);
+    let response = run(&calls, sql, has_key, timeout, context.memory);
     match timeout {
         Some(limit) => response::within(limit, false, response).await.map_err(status_to_problem)?,
         None => response.await,
@@ -95,6 +96,7 @@ async fn run_sql(
 async fn run(
     calls: &Calls,
     Sql { sql, params, warnings, wait, strict, .. }: Sql,
+    has_key: bool,
     timeout: Option<Duration>,
     memory: ResponseMemory,
 ) -> Result<Response, Problem> {
@@ -121,6 +123,7 @@ async fn run(
         return rows::reply(
             calls.statement(method, statement, timeout).await?,
             unknown_outcome,
+            has_key,
             warnings,
             &memory,
         )
@@ -132,7 +135,7 @@ async fn run(
                 Ok(([(CONTENT_TYPE, NDJSON)], changes::follow(*changes, warnings, memory)).into_response())
             }
             Outcome::Rows(rows) => rows::respond(*rows, warnings).await,
-            Outcome::Reply(reply) => rows::reply(reply, unknown_outcome, warnings, &memory).await,
+            Outcome::Reply(reply) => rows::reply(reply, unknown_outcome, has_key, warnings, &memory).await,
         }
     };
     if is_read { as_read(&node, respond).await } else { respond.await }

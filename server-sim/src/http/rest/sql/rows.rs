@@ -22,6 +22,9 @@ const MAX_WARNINGS_BYTES: usize = 3072;
 /// The response begins when the rows have this size, or have ended.
 const MAX_BUFFERED_BYTES: usize = 128 * 1024;
 
+const IGNORED_KEY: &str = "POST /v1/sql ignores Idempotency-Key, so a repeated request runs the statement again; make \
+                           the statement safe to repeat, or append with POST /v1/streams/NAME/records";
+
 /// Sends the rows. A failure after the first [`MAX_BUFFERED_BYTES`] aborts the response, so the array stays unclosed.
 ///
 /// With `with_warnings`, a result that has warnings ends with an element that lists them.
@@ -52,17 +55,20 @@ pub(super) async fn respond((mut first, mut rest): Opened, with_warnings: bool) 
 }
 
 /// Sends the result of another statement. The rows of `RETURNING` have their warnings like those of a `SELECT`.
-/// `unknown_outcome` is the warning for a result with record ids.
+/// `unknown_outcome` is the warning for a result with record ids. `has_key` says that the request has an
+/// `Idempotency-Key`.
 ///
 /// # Errors
 /// A row cannot be written as JSON.
 pub(super) async fn reply(
     mut reply: Reply,
     unknown_outcome: Option<&'static str>,
+    has_key: bool,
     with_warnings: bool,
     memory: &ResponseMemory,
 ) -> Result<Response, Problem> {
     let mut page = ResultPage { end: true, ..ResultPage::default() };
+    page.warnings.extend(has_key.then(|| Warning::new("idempotency key", IGNORED_KEY.to_owned())));
     let warning = |message| Warning::new("statement", message);
     let Some(returned) = reply.returned.take() else {
         // Only the header has these warnings, because programs count the rows.
@@ -73,7 +79,8 @@ pub(super) async fn reply(
         page.rows = reply.into_rows();
         return respond((page, None), false).await;
     };
-    (page.rows, page.warnings) = (returned.rows, reply.warnings.into_iter().map(warning).collect());
+    page.rows = returned.rows;
+    page.warnings.extend(reply.warnings.into_iter().map(warning));
     let bytes: usize = page.rows.iter().map(|row| row.len()).sum();
     // The change is applied, so a lack of memory can delay its response but must not refuse it.
     let _charge = if bytes > MAX_BUFFERED_BYTES { memory.answer(bytes).await.ok() } else { None };

@@ -56,6 +56,9 @@ impl Definition {
         (self.sql, self.parameters) = (sql, context.parameters.clone());
         self.features.remove(feature::STRICT.0);
         self.features.extend(context.is_strict.then(|| feature::STRICT.0.to_owned()));
+        if context.skips_errors() {
+            self.errors_skipped_ms = Some(u64::MAX);
+        }
         self.chose_first_dialect |= context.chose_first_dialect;
         if context.dialect > Dialect::FIRST {
             self.chose_first_dialect = false;

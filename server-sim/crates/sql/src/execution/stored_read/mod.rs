@@ -65,7 +65,8 @@ pub(crate) fn query(
         header: Header::new(columns, has_all.then_some(before_star)),
         results: RowQueue::default(),
         failures: Failures::default(),
-        is_strict: context.rules().strict,
+        // Without a source, no record is to blame for a failure.
+        is_strict: context.rules().strict && (!context.skips_errors() || select.sources.is_empty()),
         watch: FieldWatch::new(select, context, binding::Purpose::Read),
     }))
 }

@@ -26,6 +26,7 @@ use hstream_query::engine::{Context, Query, RowSet, SqlError};
 use hstream_query::internal::{Cause, Schema};
 use lookups::Lookups;
 use reading::{Reading, Unread};
+use std::cell::RefCell;
 use std::ops::ControlFlow;
 
 /// The source of a `SELECT` without `FROM`.
@@ -59,7 +60,13 @@ pub(crate) fn read(
         Some(_) => Err(refused("a view read cannot use TUMBLE, HOP or SESSION: use GROUP BY DATE_TRUNC(…)")),
         None => {
             let schema = query.sources.first().and_then(|name| context.schemas.get(name));
-            let result = run_over(select, Some(rows), schema.map(|schema| &**schema), max_bytes)?;
+            let result = run_over(
+                select,
+                Some(rows),
+                schema.map(|schema| &**schema),
+                max_bytes,
+                context.skips_errors(),
+            )?;
             let result = if context.streams_rows { result } else { completed(result)? };
             Ok(with_surprises(result, &surprises))
         }
@@ -76,7 +83,7 @@ pub(crate) fn run(
     source: Option<&dyn Source>,
     max_bytes: usize,
 ) -> Result<Box<dyn RowSet>, SqlError> {
-    completed(run_over(select, source, None, max_bytes)?)
+    completed(run_over(select, source, None, max_bytes, false)?)
 }
 
 fn run_over(
@@ -84,14 +91,18 @@ fn run_over(
     source: Option<&dyn Source>,
     schema: Option<&Schema>,
     max_bytes: usize,
+    skips_errors: bool,
 ) -> Result<Box<dyn RowSet>, SqlError> {
-    let rows = source.unwrap_or(&OneRow);
+    let skipped = RefCell::default();
+    let skipping = source.filter(|_| skips_errors).and_then(|rows| rows.skipping_failures(&skipped));
+    let rows = skipping.as_deref().or(source).unwrap_or(&OneRow);
     let named = if rows.has_any_column() { select.columns.clone() } else { Vec::new() };
     let mut columns = rows.columns();
     if let Some((condition, _)) = &mut select.filter {
         resolve_aliases(condition, &select.columns, &columns);
     }
-    let (query, listed, is_strict) = (select.query.clone(), columns.len(), select.rules.strict);
+    let (query, listed, is_strict) =
+        (select.query.clone(), columns.len(), select.rules.strict && !skips_errors);
     for column in &named {
         if matches!(column, Column::Field(name) if !columns.contains(&name.as_str())) {
             columns.push(column.name());
@@ -107,7 +118,10 @@ fn run_over(
     evaluation.failures.counts.extend(missing);
     if unread.is_none() {
         if request.limit != Some(0) {
+            // The search for missing columns has visited rows too.
+            skipped.take();
             scan(&request, rows, lookups.filter(|_| path.is_none()), path.as_ref(), &mut evaluation)?;
+            evaluation.failures.counts.extend(skipped.take().counts);
         }
         evaluation.finish(&request)?;
     }

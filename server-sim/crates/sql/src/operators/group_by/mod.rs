@@ -381,7 +381,7 @@ impl GroupBy {
     fn view_rows(&self) -> Option<ViewRows<'_>> {
         let GroupBy { table, schema, windows, .. } = self;
         let (view, closed_windows) = (self.view.as_ref()?, self.closed_windows.as_ref());
-        Some(ViewRows { view, table, evicted: &windows.evicted, closed_windows, schema })
+        Some(ViewRows { view, table, evicted: &windows.evicted, closed_windows, schema, skipped: None })
     }
 }
 

@@ -11,6 +11,7 @@ use crate::expressions::evaluator::MAX_CHUNK_ROWS;
 use crate::expressions::window::Span;
 use crate::logical::access_path::AccessPath;
 use crate::logical::select::{Grouping, Item};
+use crate::operators::failures::Failures;
 use crate::operators::view_rows::{Key, RowVisitor, Source};
 use crate::state::index::Index;
 use crate::state::state_codec;
@@ -20,6 +21,7 @@ use hstream_query::engine::SqlError;
 use hstream_query::internal::{Cause, IndexKey};
 use hstream_query::part_of;
 use hstreamdb_proto::sql_error::Fault;
+use std::cell::RefCell;
 use std::ops::ControlFlow;
 
 /// Each lookup passes over the keys of all closed windows.
@@ -107,6 +109,8 @@ pub(super) struct ViewRows<'a> {
     pub(super) evicted: &'a Evicted,
     pub(super) closed_windows: Option<&'a ClosedWindows>,
     pub(super) schema: &'a StateSchema,
+    /// See [`Source::skipping_failures`].
+    pub(super) skipped: Option<&'a RefCell<Failures>>,
 }
 
 impl<'a> ViewRows<'a> {
@@ -160,6 +164,10 @@ impl Source for ViewRows<'_> {
         self.view.key_columns(if has_closed { MAX_WINDOW_LOOKUPS } else { usize::MAX })
     }
 
+    fn skipping_failures<'s>(&'s self, skipped: &'s RefCell<Failures>) -> Option<Box<dyn Source + 's>> {
+        Some(Box::new(ViewRows { skipped: Some(skipped), ..*self }))
+    }
+
     fn indexes(&self) -> &[Index] {
         &self.view.indexes.indexes
     }
@@ -170,8 +178,7 @@ impl Source for ViewRows<'_> {
         path: &AccessPath,
         each: &mut RowVisitor<'_>,
     ) -> Result<(), SqlError> {
-        let (reader, index) =
-            (RowReader::new(self.view, needed), path.index.map(|index| &self.indexes()[index]));
+        let (reader, index) = (RowReader::new(self, needed), path.index.map(|index| &self.indexes()[index]));
         let mut ids =
             index.into_iter().flat_map(|index| path.ranges.iter().flat_map(|range| index.ids(range)));
         while let Some(id) = if path.is_descending { ids.next_back() } else { ids.next() } {
@@ -200,7 +207,7 @@ impl Source for ViewRows<'_> {
         each: &mut RowVisitor<'_>,
     ) -> Result<(), SqlError> {
         let (view, table) = (self.view, self.table);
-        let (reader, key) = (RowReader::new(view, needed), view.key(equal));
+        let (reader, key) = (RowReader::new(self, needed), view.key(equal));
         // An aggregate without GROUP BY has one row, also over no input.
         if view.group_columns.first_aggregate == 0 && table.len() == 0 {
             let mut empty = table.another();
@@ -225,7 +232,7 @@ impl Source for ViewRows<'_> {
 }
 
 /// Evaluates the columns of a view that one read needs.
-struct RowReader {
+struct RowReader<'a> {
     group_columns: GroupColumns,
     /// The columns of a group that the expressions use.
     wanted: Vec<bool>,
@@ -233,10 +240,11 @@ struct RowReader {
     /// `None` for a column that the read does not need.
     expressions: Vec<Option<Expression>>,
     is_strict: bool,
+    skipped: Option<&'a RefCell<Failures>>,
 }
 
-impl RowReader {
-    fn new(view: &View, needed: &[bool]) -> RowReader {
+impl<'a> RowReader<'a> {
+    fn new(&ViewRows { view, skipped, .. }: &ViewRows<'a>, needed: &[bool]) -> RowReader<'a> {
         let now = Utc::now();
         let having = view.having.clone().map(|condition| condition.at(now));
         let columns = view.columns.iter().zip(needed);
@@ -253,6 +261,7 @@ impl RowReader {
             having,
             expressions,
             is_strict: view.is_strict,
+            skipped,
         }
     }
 
@@ -265,15 +274,16 @@ impl RowReader {
         let mut values = Vec::new();
         for group in groups {
             self.group_columns.read(table, group, &self.wanted, &mut values);
+            let mut is_counted = false;
             let holds = self.having.as_ref().map_or(Ok(true), |condition| condition.holds(&values));
-            if !holds.or_else(|why| self.failed(why, false))? {
+            if !holds.or_else(|why| self.failed(why, false, &mut is_counted))? {
                 continue;
             }
             let mut row = smallvec::SmallVec::<[_; 8]>::with_capacity(self.expressions.len());
             for expression in &self.expressions {
                 let value =
                     expression.as_ref().map_or(Ok(Value::Null), |expression| expression.evaluate(&values));
-                row.push(value.or_else(|why| self.failed(why, Value::Null))?);
+                row.push(value.or_else(|why| self.failed(why, Value::Null, &mut is_counted))?);
             }
             if each(&row).is_break() {
                 return Ok(ControlFlow::Break(()));
@@ -283,10 +293,15 @@ impl RowReader {
     }
 
     /// Returns the value of a failed expression in the default mode.
-    fn failed<T>(&self, why: Fault, default: T) -> Result<T, SqlError> {
-        match self.is_strict {
-            true => Err(Cause::Evaluation.error(why.about("a group of this strict view fails"))),
-            false => Ok(default),
+    fn failed<T>(&self, why: Fault, default: T, is_counted: &mut bool) -> Result<T, SqlError> {
+        if self.is_strict && !std::mem::replace(is_counted, true) {
+            let why = why.about("a group of this strict view fails");
+            let Some(mut skipped) = self.skipped.map(RefCell::borrow_mut) else {
+                return Err(Cause::Evaluation.error(why));
+            };
+            skipped.next_row();
+            skipped.add("failed group", why);
         }
+        Ok(default)
     }
 }

@@ -186,7 +186,14 @@ impl Node for RetractingGroups {
 
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
         let RetractingGroups { groups: Groups { table, .. }, evicted, schema, .. } = self;
-        Some(Box::new(ViewRows { view: self.view.as_ref()?, table, evicted, closed_windows: None, schema }))
+        Some(Box::new(ViewRows {
+            view: self.view.as_ref()?,
+            table,
+            evicted,
+            closed_windows: None,
+            schema,
+            skipped: None,
+        }))
     }
 
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {

@@ -25,6 +25,7 @@ use crate::expressions::window::Span;
 use crate::logical::access_path::AccessPath;
 use crate::logical::operator_plans::Role;
 use crate::logical::select::Select;
+use crate::operators::failures::Failures;
 use crate::operators::flow::{END, Input};
 use crate::operators::node::{Node, Outcome};
 use crate::operators::results::{NO_ROW, unreadable_state};
@@ -324,7 +325,7 @@ impl Node for UpdatingGroups {
     }
 
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
-        Some(Box::new(CurrentRows { view: self.view.as_ref()?, groups: self }))
+        Some(Box::new(CurrentRows { view: self.view.as_ref()?, groups: self, skipped: None }))
     }
 
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
@@ -340,12 +341,20 @@ impl Node for UpdatingGroups {
 struct CurrentRows<'a> {
     view: &'a View,
     groups: &'a UpdatingGroups,
+    skipped: Option<&'a RefCell<Failures>>,
 }
 
 impl CurrentRows<'_> {
     fn over<'t>(&'t self, table: &'t Table) -> ViewRows<'t> {
         let UpdatingGroups { windows, schema, .. } = self.groups;
-        ViewRows { view: self.view, table, evicted: &windows.evicted, closed_windows: None, schema }
+        ViewRows {
+            view: self.view,
+            table,
+            evicted: &windows.evicted,
+            closed_windows: None,
+            schema,
+            skipped: self.skipped,
+        }
     }
 }
 
@@ -365,6 +374,10 @@ impl Source for CurrentRows<'_> {
         each: &mut RowVisitor<'_>,
     ) -> Result<(), SqlError> {
         self.over(&self.groups.current().table).scan(needed, equal, each)
+    }
+
+    fn skipping_failures<'s>(&'s self, skipped: &'s RefCell<Failures>) -> Option<Box<dyn Source + 's>> {
+        Some(Box::new(CurrentRows { skipped: Some(skipped), ..*self }))
     }
 
     fn indexes(&self) -> &[Index] {
