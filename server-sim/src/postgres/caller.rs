@@ -18,6 +18,7 @@ pub(super) struct Caller {
     pub user: String,
     pub database: String,
     pub process_id: i32,
+    pub uses_tls: bool,
     /// Cancelled if the client leaves a page unread while other reads need its memory.
     pub stalled: CancellationToken,
 }

@@ -5,6 +5,7 @@
 //! | `port` | accepts connections, and ends them when the node stops |
 //! | `login` | TLS, the token, and the reasons to refuse a client |
 //! | `session` | its memory, and the events that end it |
+//! | `settings` | passes its settings to a statement |
 //! | `caller` | the token and the call limits, for each statement |
 //! | `statement` | describes a statement, and runs it |
 //! | `results` | the pages of `SELECT`, with and without `EMIT CHANGES` |
@@ -23,6 +24,7 @@ mod port;
 mod reply;
 mod results;
 mod session;
+mod settings;
 mod statement;
 mod writes;
 

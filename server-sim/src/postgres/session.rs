@@ -1,6 +1,7 @@
 //! The session of a client that has logged in.
 
 use super::caller::Caller;
+use super::settings::{for_statement, outside_search_path};
 use super::statement::SessionStatement;
 use super::writes;
 use crate::auth::Principal;
@@ -8,6 +9,7 @@ use crate::node_state::context::NodeContext;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use hstream_pgwire::{Backend, CopyIn, Error, Kind, Login, Memory, Result, Settings, Statement, code};
+use hstreamdb_proto::parse::sql;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -29,6 +31,7 @@ impl Session {
             user: login.user.to_owned(),
             database: login.database.to_owned(),
             process_id: login.process_id,
+            uses_tls: login.uses_tls,
             stalled: CancellationToken::new(),
         }))
     }
@@ -42,13 +45,26 @@ impl Drop for Session {
 
 #[async_trait]
 impl Backend for Session {
-    async fn prepare(&self, sql: &str, given: &[Option<PgType>], _: &Settings) -> Result<Arc<dyn Statement>> {
-        Ok(Arc::new(SessionStatement::prepare(self.0.clone(), sql, given).await?))
+    async fn prepare(
+        &self,
+        sql: &str,
+        given: &[Option<PgType>],
+        settings: &Settings,
+    ) -> Result<Arc<dyn Statement>> {
+        Ok(Arc::new(SessionStatement::prepare(self.0.clone(), sql, given, settings).await?))
     }
 
-    async fn copy_in(&self, relation: &str, columns: &[String], _: &Settings) -> Result<Box<dyn CopyIn>> {
+    async fn copy_in(
+        &self,
+        relation: &str,
+        columns: &[String],
+        settings: &Settings,
+    ) -> Result<Box<dyn CopyIn>> {
         let (node, _permit) = self.0.begin(Kind::Write)?;
-        writes::copy_in(&node, relation, columns).await
+        if settings.hides_public() && sql::code(relation).count() == 1 {
+            return Err(outside_search_path(relation));
+        }
+        writes::copy_in(&node, relation, columns, for_statement(settings)).await
     }
 
     async fn reserve(&self, bytes: usize) -> Result<Memory> {
@@ -99,6 +115,26 @@ impl Backend for Session {
 
     fn note_error(&self, error: &Error) {
         *self.0.node.postgres.errors.lock().entry(error.code).or_default() += 1;
+    }
+
+    fn note_kept_writes(&self, statements: u64, application: &str) {
+        if let Some(times) = self.0.node.postgres.kept_writes.due() {
+            tracing::warn!(
+                user = ?self.0.user,
+                ?application,
+                statements,
+                "a PostgreSQL client rolled back or abandoned a transaction, but its writes stay; use autocommit, and \
+                 set hstream.transaction_writes = off to refuse such writes{times}"
+            );
+        }
+    }
+
+    fn applies_client_zone(&self) -> bool {
+        self.0.node.postgres.applies_client_zone
+    }
+
+    fn note_ignored_zone(&self, zone: &str) -> Option<String> {
+        Some(self.0.node.postgres.ignored_zones.note(zone))
     }
 }
 

@@ -5,22 +5,25 @@ use super::errors::{pg_error, write_error};
 use super::failover::Failover;
 use super::reply::{self, Listing};
 use super::results::Read;
+use super::settings::{CatalogSettings, for_statement, outside_search_path};
 use super::writes;
 use crate::node_state::access::Access;
-use crate::query;
+use crate::operations::query::queries;
+use crate::query::in_place;
 use crate::routing::call::Call;
 use crate::statement::{self, Described, Options, Prepared};
 use async_trait::async_trait;
 use hstream_pgwire::{
-    self as pgwire, Column, Description, Error, Kind, Outcome, Parameters, Result, Settings,
+    self as pgwire, Column, Description, Error, Handle, Kind, Outcome, Parameters, Result, Settings,
 };
 use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{
     ParameterSet, ResultColumn, Session, SessionFacts, SessionUse, TypedParameters,
 };
 use hstreamdb_proto::sql_value::pg_type::PgType;
-use std::sync::Arc;
+use parking_lot::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 
 pub(super) struct SessionStatement {
     caller: Arc<Caller>,
@@ -29,6 +32,10 @@ pub(super) struct SessionStatement {
     described: Described,
     description: Description,
     listing: Option<Listing>,
+    /// The offset of the first name without a schema. Few sessions need it.
+    unqualified_name: OnceLock<Option<usize>>,
+    /// For the next run.
+    handles: Mutex<Vec<Handle>>,
 }
 
 impl SessionStatement {
@@ -36,9 +43,11 @@ impl SessionStatement {
         caller: Arc<Caller>,
         sql: &str,
         given: &[Option<PgType>],
+        settings: &Settings,
     ) -> Result<SessionStatement> {
-        let (node, sql) = (caller.access()?, Arc::<str>::from(statement::supported_form(sql)));
-        let described = Described::new(&node, &sql, given, query::Settings::POSTGRESQL)
+        let node = caller.access()?;
+        let sql = Arc::<str>::from(statement::supported_form(&node, sql));
+        let described = Described::new(&node, &sql, given, for_statement(settings))
             .await
             .map_err(|error| pg_error(&error, &sql))?;
         let listing = Listing::of(&described.command);
@@ -57,22 +66,58 @@ impl SessionStatement {
         let columns =
             listing.map_or_else(|| described.columns.iter().cloned().map(column).collect(), Listing::columns);
         let description = Description { kind, tag, parameters: described.parameters.clone(), columns };
-        Ok(SessionStatement { caller, sql, described, description, listing })
+        Ok(SessionStatement {
+            caller,
+            sql,
+            described,
+            description,
+            listing,
+            unqualified_name: OnceLock::new(),
+            handles: Mutex::default(),
+        })
     }
 
-    async fn bind(&self, node: &Access, parameters: &TypedParameters) -> Result<Prepared> {
-        let bound =
-            self.described.bind(node, parameters).await.map_err(|error| pg_error(&error, &self.sql))?;
+    /// Refuses a name that the session's path does not resolve.
+    fn check_search_path(&self, settings: &Settings) -> Result<()> {
+        if !settings.hides_public() {
+            return Ok(());
+        }
+        let (node, sql) = (self.caller.access()?, &*self.described.sql);
+        let engine = queries(&node)
+            .and_then(|queries| queries.context().engine())
+            .map_err(|error| pg_error(&error, ""))?;
+        let offset = self
+            .unqualified_name
+            .get_or_init(|| in_place(sql.len(), || engine.internals().unqualified_name(sql)));
+        offset.and_then(|offset| sql.get(offset..)).map_or(Ok(()), |rest| Err(outside_search_path(rest)))
+    }
+
+    async fn bind(
+        &self,
+        node: &Access,
+        parameters: &TypedParameters,
+        settings: &Settings,
+    ) -> Result<Prepared> {
+        self.check_search_path(settings)?;
+        let bound = self
+            .described
+            .bind(node, parameters, for_statement(settings))
+            .await
+            .map_err(|error| pg_error(&error, &self.sql))?;
         bound.ok_or_else(Error::result_type_changed)
     }
 
     /// Collects the catalog and the settings for a statement that reads them.
     async fn session(&self, node: &Access, settings: &Settings) -> Result<Arc<Session>> {
+        let handles = std::mem::take(&mut *self.handles.lock());
         let facts = SessionFacts {
+            handles,
             user: self.caller.user.clone(),
             database: self.caller.database.clone(),
             process_id: self.caller.process_id,
-            settings: settings.iter().map(|(name, value, _)| (name.to_owned(), value.to_owned())).collect(),
+            uses_tls: self.caller.uses_tls,
+            statement: self.sql.clone(),
+            settings: Some(Arc::new(CatalogSettings::new(settings))),
         };
         statement::session(node, self.described.session_use, facts)
             .await
@@ -81,7 +126,7 @@ impl SessionStatement {
 
     async fn read(&self, parameters: &TypedParameters, settings: &Settings) -> Result<Outcome> {
         let (node, _permit) = self.caller.begin(Kind::Read)?;
-        let (mut prepared, mut session) = (self.bind(&node, parameters).await?, None);
+        let (mut prepared, mut session) = (self.bind(&node, parameters, settings).await?, None);
         if self.described.session_use != SessionUse::None {
             prepared =
                 prepared.with_session(session.insert(Box::pin(self.session(&node, settings)).await?).clone());
@@ -113,7 +158,8 @@ impl SessionStatement {
         let (node, _permit) = self.caller.begin(Kind::Write)?;
         let failover = Failover::begin();
         loop {
-            let prepared = self.bind(&node, parameters).await?.with_online(settings.replaces_online());
+            let prepared =
+                self.bind(&node, parameters, settings).await?.with_online(settings.replaces_online());
             let outcome = prepared.run(&Call::default(), Options::default()).await;
             match outcome.and_then(statement::Outcome::into_reply) {
                 Ok(reply) => return Ok(Outcome { page: reply::page(reply), ..Outcome::default() }),
@@ -130,14 +176,30 @@ impl pgwire::Statement for SessionStatement {
         &self.description
     }
 
+    fn offer_handles(&self, list: &dyn Fn() -> Vec<Handle>) {
+        if self.described.session_use == SessionUse::Handles {
+            *self.handles.lock() = list();
+        }
+    }
+
     async fn run(&self, parameters: Parameters, settings: &Settings) -> Result<Outcome> {
         let typed =
             |values| TypedParameters::one(ParameterSet { types: self.described.types.clone(), values });
         match self.description.kind {
             Kind::Read | Kind::Changes => self.read(&typed(parameters), settings).await,
-            Kind::Insert => self.run_many(&[parameters], &[self.known_types()]).await.swap_remove(0),
+            Kind::Insert => {
+                self.run_many(&[parameters], &[self.known_types()], settings).await.swap_remove(0)
+            }
             Kind::Write => Box::pin(self.change_definition(&typed(parameters), settings)).await,
         }
+    }
+
+    fn reads_rows(&self) -> bool {
+        matches!(&self.described.command, Command::Statement(Statement::Select { query, .. }) if !query.sources.is_empty())
+    }
+
+    fn reads_local_time(&self) -> bool {
+        self.described.reads_local_time
     }
 
     fn text(&self) -> Option<&str> {
@@ -148,12 +210,18 @@ impl pgwire::Statement for SessionStatement {
         &self.described.types
     }
 
-    async fn run_many(&self, sets: &[Parameters], types: &[&[Option<PgType>]]) -> Vec<Result<Outcome>> {
-        let (node, _permit) = match self.caller.begin(Kind::Insert) {
-            Ok(admitted) => admitted,
-            Err(error) => return vec![Err(error)],
-        };
-        let outcomes = writes::run_many(&node, &self.described, sets, types).await;
+    async fn run_many(
+        &self,
+        sets: &[Parameters],
+        types: &[&[Option<PgType>]],
+        settings: &Settings,
+    ) -> Vec<Result<Outcome>> {
+        let (node, _permit) =
+            match self.check_search_path(settings).and_then(|()| self.caller.begin(Kind::Insert)) {
+                Ok(admitted) => admitted,
+                Err(error) => return vec![Err(error)],
+            };
+        let outcomes = writes::run_many(&node, &self.described, sets, types, for_statement(settings)).await;
         // The first run is already counted.
         node.postgres.writes.fetch_add(outcomes.len().saturating_sub(1) as u64, Relaxed);
         outcomes

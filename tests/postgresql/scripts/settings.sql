@@ -12,6 +12,19 @@ SET search_path = "$user", 'My Schema', PUBLIC; SHOW search_path; SET SCHEMA 'pu
 SET datestyle = iso, dmy; SET datestyle = 'ISO'; SHOW datestyle;
 SET NAMES 'utf-8'; SHOW client_encoding; SET TIME ZONE 'utc'; SET TIME ZONE LOCAL; SET extra_float_digits = 3;
 SET standard_conforming_strings = true; SET ROLE NONE; RESET ROLE;
+SET datestyle = ymd; SET datestyle = German; SHOW datestyle; SET datestyle = sql, us; SHOW datestyle; SET datestyle = sql, iso;
+SET work_mem = '0.5GB'; SHOW work_mem; SET effective_cache_size = 128; SHOW effective_cache_size; SET temp_buffers = '1s';
+SET XML OPTION DOCUMENT; SHOW xmloption; BEGIN; SET CONSTRAINTS ALL IMMEDIATE; COMMIT;
+SELECT set_config('lock_timeout', '60000', false); SELECT set_config('lock_timeout', NULL, false);
+
+-- Time zones
+SET TIME ZONE 'america/new_york'; SHOW timezone; SET TIME ZONE "Asia/Tokyo"; SHOW timezone; SET TIME ZONE cet; SHOW timezone;
+SET TIME ZONE -8; SHOW timezone; SET TIME ZONE .5; SHOW timezone; SET timezone = '+2'; SHOW timezone;
+SET TIME ZONE '+02:00'; SHOW timezone; SET TIME ZONE 'gmt-05:00'; SHOW timezone; SET TIME ZONE 'AAA3BBB,M3.2.0,M11.1.0'; SHOW timezone;
+SET TIME ZONE INTERVAL '-03:30' HOUR TO MINUTE; SHOW timezone; SET TIME ZONE INTERVAL '+05:30' HOUR TO MINUTE; SHOW timezone;
+SET TIME ZONE INTERVAL '2' HOUR; SHOW timezone; SET TIME ZONE INTERVAL(0) '90 minutes'; SHOW timezone;
+SET timezone = 'interval ''1 hour'''; SHOW timezone; SET TIME ZONE INTERVAL '1 day'; SET TIME ZONE 'Mars/Olympus'; SET TIME ZONE 200;
+BEGIN; SET LOCAL TIME ZONE 4; SET timezone FROM CURRENT; COMMIT; SHOW timezone; SET TIME ZONE DEFAULT; SHOW timezone;
 
 -- Scope
 SET app.scope = session; SET LOCAL app.scope = outside; SHOW app.scope;

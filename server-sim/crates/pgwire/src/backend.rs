@@ -37,6 +37,7 @@ pub struct Login<'a> {
     pub user: &'a str,
     pub database: &'a str,
     pub password: Option<&'a str>,
+    pub uses_tls: bool,
     /// The result of `pg_backend_pid()`.
     pub process_id: i32,
 }
@@ -79,6 +80,19 @@ pub trait Backend: Send + Sync {
 
     /// Observes each error that the client is sent.
     fn note_error(&self, _error: &Error) {}
+
+    /// Observes a transaction that PostgreSQL would have rolled back, in which so many statements have written.
+    fn note_kept_writes(&self, _statements: u64, _application: &str) {}
+
+    /// Whether the parameter `TimeZone` of the startup message applies.
+    fn applies_client_zone(&self) -> bool {
+        true
+    }
+
+    /// Observes that a local time was read as UTC, although the client has named this zone. Returns the warning.
+    fn note_ignored_zone(&self, _zone: &str) -> Option<String> {
+        None
+    }
 }
 
 /// A reservation, which is released on drop.
@@ -86,6 +100,9 @@ pub type Memory = Box<dyn Send + Sync>;
 
 /// The values of a statement's parameters, in the order and with the types of its description.
 pub type Parameters = Vec<Value<'static>>;
+
+/// A prepared statement or a cursor: the relation of the catalog that lists it, and its values by column.
+pub type Handle = (&'static str, Vec<(&'static str, Value<'static>)>);
 
 /// A prepared statement.
 #[async_trait]
@@ -100,7 +117,25 @@ pub trait Statement: Send + Sync {
     /// Returns a result for each set up to the first error, which comes last. Later sets must have had no effect,
     /// unless that error says so. If there are fewer results and no error, the connection calls again with the other
     /// sets. `types` has the [`Statement::known_types`] of the statement to which each set was bound.
-    async fn run_many(&self, sets: &[Parameters], types: &[&[Option<PgType>]]) -> Vec<Result<Outcome>>;
+    async fn run_many(
+        &self,
+        sets: &[Parameters],
+        types: &[&[Option<PgType>]],
+        settings: &Settings,
+    ) -> Vec<Result<Outcome>>;
+
+    /// Precedes each [`Statement::run`]. Only a statement that reads the handles of its session calls `list`.
+    fn offer_handles(&self, _list: &dyn Fn() -> Vec<Handle>) {}
+
+    /// Whether it reads a stream, a table or a view. The catalog does not count.
+    fn reads_rows(&self) -> bool {
+        true
+    }
+
+    /// Whether it converts a time without an offset to an instant.
+    fn reads_local_time(&self) -> bool {
+        false
+    }
 
     /// Statements with the same text can run together. Drivers prepare one for each combination of parameter types.
     fn text(&self) -> Option<&str> {

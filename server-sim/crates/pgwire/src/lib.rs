@@ -9,6 +9,7 @@
 //! | `wire`, `output` | receiving and sending messages |
 //! | `commands` | transactions, settings, and the syntax of other session statements |
 //! | `types`, `copy` | the text and binary forms of values, and the formats of `COPY` |
+//! | `encoding` | the client's character encoding |
 //! | `backend`, `error` | the interface to the server |
 
 mod backend;
@@ -16,6 +17,7 @@ mod commands;
 mod connection;
 #[doc(hidden)]
 pub mod copy;
+mod encoding;
 mod error;
 mod output;
 mod service;
@@ -26,8 +28,8 @@ mod wire;
 
 #[doc(hidden)]
 pub use backend::{
-    Acceptor, Backend, CancelKey, Column, CopyIn, Description, Kind, Login, Memory, Outcome, Page, Pages,
-    Parameters, Socket, Statement,
+    Acceptor, Backend, CancelKey, Column, CopyIn, Description, Handle, Kind, Login, Memory, Outcome, Page,
+    Pages, Parameters, Socket, Statement,
 };
 #[doc(hidden)]
 pub use commands::Settings;

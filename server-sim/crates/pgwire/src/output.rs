@@ -1,12 +1,14 @@
 //! Collects the messages of a response, so that one write sends them.
 
 use crate::backend::Column;
-use crate::error::Error;
+use crate::encoding::Encoding;
+use crate::error::{Error, Result};
 use crate::types::Format;
+use crate::types::buffer::message;
 use crate::wire::CHUNK_BYTES;
 use bytes::{BufMut, BytesMut};
 use pgwire::messages::Message;
-use pgwire::messages::data::{FieldDescription, NoData, RowDescription};
+use pgwire::messages::data::NoData;
 use pgwire::messages::response::{CommandComplete, ErrorResponse, NoticeResponse};
 
 /// The limit on each text of an error, which may quote the client's input.
@@ -33,24 +35,43 @@ impl Output {
         let _ = message.encode_body(&mut self.bytes);
     }
 
-    /// Sends RowDescription, or NoData if there are no columns.
-    pub(crate) fn columns(&mut self, columns: &[Column], formats: &[Format]) {
-        if columns.is_empty() {
-            return self.send(NoData::new());
-        }
-        let fields = columns.iter().enumerate().map(|(index, Column { name, pg_type, .. })| {
-            let format = Format::at(formats, index).code();
-            FieldDescription::new(
-                without_nul(name),
-                0,
-                0,
-                pg_type.oid(),
-                pg_type.length(),
-                pg_type.modifier,
-                format,
-            )
+    /// Sends a message that consists of strings.
+    pub(crate) fn send_text<M: Message>(&mut self, text: M, encoding: Option<Encoding>) {
+        let (Some(encoding), Some(tag)) = (encoding, M::message_type()) else { return self.send(text) };
+        let mut body = BytesMut::new();
+        let _ = text.encode_body(&mut body);
+        let _ = message(&mut self.bytes, tag, |out| {
+            encoding.encode_lossy(&String::from_utf8_lossy(&body), out);
+            Ok(())
         });
-        self.send(RowDescription::new(fields.collect()));
+    }
+
+    /// Sends RowDescription, or NoData if there are no columns.
+    pub(crate) fn columns(
+        &mut self,
+        columns: &[Column],
+        formats: &[Format],
+        encoding: Option<Encoding>,
+    ) -> Result<()> {
+        if columns.is_empty() {
+            self.send(NoData::new());
+            return Ok(());
+        }
+        message(&mut self.bytes, b'T', |out| {
+            out.put_u16(columns.len() as u16);
+            for (index, Column { name, pg_type, .. }) in columns.iter().enumerate() {
+                let start = out.len();
+                out.put_slice(without_nul(name).as_bytes());
+                encoding.map_or(Ok(()), |encoding| encoding.encode(out, start))?;
+                // The end of the name, no table, and no column number.
+                out.put_bytes(0, 1 + 4 + 2);
+                out.put_u32(pg_type.oid());
+                out.put_i16(pg_type.length());
+                out.put_i32(pg_type.modifier);
+                out.put_i16(Format::at(formats, index).code());
+            }
+            Ok(())
+        })
     }
 
     pub(crate) fn complete(&mut self, tag: &str, count: Option<u64>) {
@@ -60,13 +81,13 @@ impl Output {
     }
 
     /// Sends an error whose offset is [in characters](Error::in_characters).
-    pub(crate) fn error(&mut self, error: &Error) {
+    pub(crate) fn error(&mut self, error: &Error, encoding: Option<Encoding>) {
         let mut fields = fields(if error.is_fatal { "FATAL" } else { "ERROR" }, error);
         // JDBC and asyncpg recognize this error by the function that raises it in PostgreSQL.
         if error.is_stale_plan {
             fields.push((b'R', "RevalidateCachedQuery".into()));
         }
-        self.send(ErrorResponse::new(fields));
+        self.send_text(ErrorResponse::new(fields), encoding);
     }
 
     /// Takes back the last `bytes`, which answer a Bind, if PostgreSQL raises this error there. postgres.js retries
@@ -77,13 +98,14 @@ impl Output {
         }
     }
 
-    pub(crate) fn warning(&mut self, warning: &Error) {
-        self.send(NoticeResponse::new(fields("WARNING", warning)));
+    pub(crate) fn warning(&mut self, warning: &Error, encoding: Option<Encoding>) {
+        self.send_text(NoticeResponse::new(fields("WARNING", warning)), encoding);
     }
 }
 
 fn fields(severity: &str, error: &Error) -> Vec<(u8, String)> {
     let position = error.offset.map(|offset| (offset + 1).to_string());
+    let violation = error.violation.as_deref();
     let fields = [
         (b'S', Some(severity)),
         (b'V', Some(severity)),
@@ -93,6 +115,10 @@ fn fields(severity: &str, error: &Error) -> Vec<(u8, String)> {
         (b'H', error.hint.as_deref()),
         (b'P', position.as_deref()),
         (b'W', error.context.as_deref()),
+        (b's', violation.map(|_| "public")),
+        (b't', violation.map(|one| one.table.as_str())),
+        (b'c', violation.and_then(|one| one.column.as_deref())),
+        (b'n', violation.and_then(|one| one.constraint.as_deref())),
     ];
     fields.into_iter().filter_map(|(key, text)| Some((key, shortened(text?)))).collect()
 }

@@ -57,7 +57,7 @@ impl Service {
             Ok(Ok(Opening::Cancel(_))) => {}
             Ok(Err(error)) => {
                 tracing::debug!(code = error.code, "a PostgreSQL connection ended before its login");
-                wire.output.error(&error.fatal());
+                wire.output.error(&error.fatal(), None);
             }
             Err(_) => tracing::debug!("a PostgreSQL client did not log in within {LOGIN_TIMEOUT:?}"),
         }

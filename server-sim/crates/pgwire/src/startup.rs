@@ -23,16 +23,16 @@ pub(crate) enum Opening {
 }
 
 pub(crate) async fn open(wire: &mut Wire, acceptor: &mut dyn Acceptor, key: CancelKey) -> Result<Opening> {
-    let (mut may_ask_tls, mut may_ask_gss) = (true, true);
+    let (mut may_ask_tls, mut may_ask_gss, mut uses_tls) = (true, true, false);
     loop {
         let packet = wire.receive_startup().await?;
         let mut fields = &packet[..];
         match fields.get_i32() {
             SslRequest::BODY_MAGIC_NUMBER if mem::take(&mut may_ask_tls) => {
-                let has_tls = acceptor.offers_tls();
-                wire.output.raw(if has_tls { b"S" } else { b"N" });
+                uses_tls = acceptor.offers_tls();
+                wire.output.raw(if uses_tls { b"S" } else { b"N" });
                 wire.flush().await?;
-                if has_tls {
+                if uses_tls {
                     wire.start_tls(acceptor).await?;
                 }
             }
@@ -47,7 +47,7 @@ pub(crate) async fn open(wire: &mut Wire, acceptor: &mut dyn Acceptor, key: Canc
                 }));
             }
             version if version >> 16 == 3 => {
-                return log_in(wire, acceptor, wire::decode(packet, 0)?, key).await;
+                return log_in(wire, acceptor, wire::decode(packet, 0)?, key, uses_tls).await;
             }
             version => {
                 let (major, minor) = (version >> 16, version & 0xffff);
@@ -63,6 +63,7 @@ async fn log_in(
     acceptor: &mut dyn Acceptor,
     startup: Startup,
     key: CancelKey,
+    uses_tls: bool,
 ) -> Result<Opening> {
     let all = startup.parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let (extensions, parameters): (Vec<_>, Vec<_>) = all.partition(|(name, _)| name.starts_with(EXTENSION));
@@ -80,10 +81,10 @@ async fn log_in(
     })?;
     let password = if acceptor.needs_password()? { Some(ask_password(wire).await?) } else { None };
     let database = given("database").unwrap_or(user);
-    let login = Login { user, database, password: password.as_deref(), process_id: key.process_id };
+    let login = Login { user, database, password: password.as_deref(), uses_tls, process_id: key.process_id };
     let backend = acceptor.log_in(login).await?;
     wire.output.send(Authentication::Ok);
-    let state = SessionState::new(&parameters)?;
+    let state = SessionState::new(&parameters, backend.applies_client_zone())?;
     wire.output.send(BackendKeyData::new(key.process_id, SecretKey::I32(key.secret)));
     Ok(Opening::Session(backend, Box::new(state)))
 }

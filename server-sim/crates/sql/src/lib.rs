@@ -213,8 +213,16 @@ impl Internals for Sql {
         binding::describe(text, context, views)
     }
 
+    fn catalog_yields(&self, name: &str) -> bool {
+        catalog::objects::yields(name)
+    }
+
     fn plain_spelling(&self, text: &str) -> Option<String> {
         syntax::spelling::plain_spelling(text)
+    }
+
+    fn unqualified_name(&self, text: &str) -> Option<usize> {
+        syntax::spelling::unqualified_name(text)
     }
 
     fn write_selected(

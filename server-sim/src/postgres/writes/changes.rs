@@ -5,6 +5,7 @@ use crate::node_state::access::Access;
 use crate::postgres::errors::{pg_error, write_error};
 use crate::postgres::failover::Failover;
 use crate::postgres::reply::page;
+use crate::query::Settings;
 use crate::routing::call::Call;
 use crate::statement::{Described, Options, Prepared, Reply};
 use hstream_pgwire::{Error, Outcome, Page, Parameters, Result, code};
@@ -41,6 +42,7 @@ pub(in crate::postgres) async fn run_many(
     statement: &Described,
     sets: &[Parameters],
     types: &[&[Option<PgType>]],
+    settings: Settings,
 ) -> Vec<Result<Outcome>> {
     let mut limit = if statement.sql.len() > MAX_GATHERED_SQL_BYTES { 1 } else { MAX_SETS };
     loop {
@@ -52,7 +54,7 @@ pub(in crate::postgres) async fn run_many(
             Ok(memory) => memory,
             Err(error) => return vec![Err(error)],
         };
-        match Box::pin(apply(node, statement, &parameters, None)).await {
+        match Box::pin(apply(node, statement, &parameters, settings, None)).await {
             Ok(reply) => return outcomes(statement, reply),
             // Nothing was stored, and the record may be that of a later set.
             Err(Failure::Run(error)) if count > 1 && error.class() == Some(Class::InvalidRecordSize) => {
@@ -137,6 +139,7 @@ pub(super) async fn apply(
     node: &Access,
     statement: &Described,
     parameters: &TypedParameters,
+    settings: Settings,
     mut bound: Option<Prepared>,
 ) -> Result<Reply, Failure> {
     let failover = Failover::begin();
@@ -144,7 +147,7 @@ pub(super) async fn apply(
         let prepared = match bound.take() {
             Some(prepared) => prepared.for_caller(node),
             None => statement
-                .bind(node, parameters)
+                .bind(node, parameters, settings)
                 .await
                 .map_err(Failure::Bind)?
                 .ok_or(Failure::ResultChanged)?,

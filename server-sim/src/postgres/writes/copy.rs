@@ -6,6 +6,7 @@ use super::table_target::TableTarget;
 use super::target::{FailedPart, PART_BYTES, Target};
 use crate::node_state::access::Access;
 use crate::postgres::errors::pg_error;
+use crate::query::Settings;
 use crate::statement::InsertTarget;
 use async_trait::async_trait;
 use hstream_pgwire::{Column, CopyIn, Error, Outcome, Page, Result, code};
@@ -31,6 +32,7 @@ pub(in crate::postgres) async fn copy_in(
     node: &Access,
     relation: &str,
     listed: &[String],
+    settings: Settings,
 ) -> Result<Box<dyn CopyIn>> {
     let InsertTarget { stream, schema } =
         InsertTarget::find(node, relation).await.map_err(|error| pg_error(&error, ""))?;
@@ -44,7 +46,9 @@ pub(in crate::postgres) async fn copy_in(
     let fields = fields.map_err(|why| Error::new(code::FEATURE_NOT_SUPPORTED, why))?;
     let columns = columns(&stream.name, &schema, &fields, listed)?;
     let target: Box<dyn Target> = match schema.kind {
-        SchemaKind::Table => Box::new(TableTarget::new(node, &stream.name, fields, &columns).await?),
+        SchemaKind::Table => {
+            Box::new(TableTarget::new(node, &stream.name, fields, &columns, settings).await?)
+        }
         _ => Box::new(StreamTarget::new(node, stream, fields, &columns)),
     };
     Ok(Box::new(Load {
@@ -124,7 +128,8 @@ impl Progress {
     fn explain(&self, mut error: Error) -> Error {
         let Progress { sent, stored, scattered, is_uncertain, .. } = *self;
         if stored + scattered == 0 && !is_uncertain {
-            error.detail.get_or_insert_with(|| "COPY has stored no rows.".into());
+            let field = if error.detail.is_none() { &mut error.detail } else { &mut error.hint };
+            field.get_or_insert_with(|| "COPY has stored no rows.".into());
             return error;
         }
         let rest = match (is_uncertain, scattered) {

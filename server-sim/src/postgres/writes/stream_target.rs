@@ -1,6 +1,6 @@
 //! Encodes the rows of `COPY … FROM` as the records that `INSERT` would append to a stream.
 
-use super::target::{FailedPart, Target, misfit};
+use super::target::{FailedPart, Target, null_for};
 use crate::node_state::access::Access;
 use crate::postgres::errors::{pg_error, write_error};
 use crate::statement::RowBatches;
@@ -62,7 +62,7 @@ impl Target for StreamTarget {
         for (field, position) in &self.fields {
             let value = match given(*position) {
                 Some(value) => value,
-                None => &field.fit(Value::Null).map_err(misfit)?,
+                None => &null_for(&self.stream.name, field)?,
             };
             struct_codec::write_field(&mut self.encoded, &field.name, value).map_err(too_deep)?;
         }

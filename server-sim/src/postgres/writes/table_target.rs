@@ -2,7 +2,7 @@
 //! keys.
 
 use super::changes::{Failure, apply};
-use super::target::{FailedPart, PART_BYTES, Target, misfit};
+use super::target::{FailedPart, PART_BYTES, Target, null_for};
 use crate::error::Class;
 use crate::node_state::access::Access;
 use crate::postgres::errors::pg_error;
@@ -20,7 +20,9 @@ use std::sync::Arc;
 const FIELD_OVERHEAD_BYTES: usize = 32;
 
 pub(super) struct TableTarget {
+    table: String,
     insert: Arc<Described>,
+    settings: Settings,
     /// The `NOT NULL` columns, with their positions in a row. They are checked here, so that the error has a line.
     required: Vec<(usize, DeclaredColumn)>,
     rows: Vec<ParameterSet>,
@@ -41,12 +43,13 @@ impl TableTarget {
         table: &str,
         fields: Vec<DeclaredColumn>,
         columns: &[Column],
+        settings: Settings,
     ) -> Result<TableTarget> {
         let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
         let names = Vec::from_iter(columns.iter().map(|column| quoted(&column.name))).join(",");
         let values = Vec::from_iter((1..=columns.len()).map(|number| format!("${number}"))).join(",");
         let sql = format!("INSERT INTO {} ({names}) VALUES ({values})", quoted(table));
-        let insert = Box::pin(Described::new(node, &sql, &[], Settings::POSTGRESQL))
+        let insert = Box::pin(Described::new(node, &sql, &[], settings))
             .await
             .map_err(|error| without_position(pg_error(&error, "")))?;
         let row_overhead_bytes = fields.iter().map(|field| field.name.len() + FIELD_OVERHEAD_BYTES).sum();
@@ -54,7 +57,9 @@ impl TableTarget {
         let required = required
             .filter_map(|field| Some((columns.iter().position(|column| column.name == field.name)?, field)));
         Ok(TableTarget {
+            table: table.to_owned(),
             insert: Arc::new(insert),
+            settings,
             required: required.collect(),
             rows: Vec::new(),
             prepared: None,
@@ -84,7 +89,7 @@ impl Target for TableTarget {
         if let Some((_, column)) =
             self.required.iter().find(|(at, _)| row.get(*at).is_none_or(Value::is_null))
         {
-            column.fit(Value::Null).map_err(misfit)?;
+            null_for(&self.table, column)?;
         }
         if self.last_part.1 >= self.part_bytes {
             self.parts.push(std::mem::take(&mut self.last_part).0);
@@ -104,14 +109,14 @@ impl Target for TableTarget {
         if self.row_counts().len() == 1 {
             let part = TypedParameters::new(Repetition::Rows, std::mem::take(&mut self.rows));
             // An error is reported in its turn, after those of earlier rows.
-            let bound = self.insert.bind(node, &part).await.ok().flatten();
+            let bound = self.insert.bind(node, &part, self.settings).await.ok().flatten();
             self.prepared = Some((part, bound));
         }
     }
 
     fn take(&mut self, node: Access, is_whole: bool) -> BoxFuture<'static, Result<Vec<String>, FailedPart>> {
         let (insert, parts, prepared) = (self.insert.clone(), self.row_counts(), self.prepared.take());
-        let mut rows = std::mem::take(&mut self.rows);
+        let (mut rows, settings) = (std::mem::take(&mut self.rows), self.settings);
         (self.parts, self.last_part, self.bytes) = Default::default();
         Box::pin(async move {
             let failed = |failure: Failure, leading| FailedPart {
@@ -120,12 +125,12 @@ impl Target for TableTarget {
                 scattered: 0,
             };
             if let Some((part, bound)) = prepared {
-                let outcome = apply(&node, &insert, &part, bound).await;
+                let outcome = apply(&node, &insert, &part, settings, bound).await;
                 return outcome.map(|reply| reply.warnings).map_err(|failure| failed(failure, 0));
             }
             if is_whole && parts.len() > 1 {
                 let all = TypedParameters::new(Repetition::Rows, rows);
-                match apply(&node, &insert, &all, None).await {
+                match apply(&node, &insert, &all, settings, None).await {
                     // The owner has less memory, or runs release 0.8. Nothing was stored.
                     Err(Failure::Bind(error) | Failure::Run(error))
                         if matches!(
@@ -144,7 +149,7 @@ impl Target for TableTarget {
             for count in parts {
                 let part = TypedParameters::new(Repetition::Rows, Arc::from_iter(rows.by_ref().take(count)));
                 warnings.extend(
-                    apply(&node, &insert, &part, None)
+                    apply(&node, &insert, &part, settings, None)
                         .await
                         .map_err(|failure| failed(failure, stored))?
                         .warnings,

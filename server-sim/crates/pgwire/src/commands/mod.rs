@@ -6,10 +6,10 @@
 //! | `parser` | the elements of the grammar |
 //! | `syntax`, `state_syntax`, `copy_syntax` | the grammar of each command |
 //! | `state` | transaction blocks and savepoints |
-//! | `settings`, `definitions` | the values of a session's settings, and the table of all settings |
+//! | `settings` | the values of a session's settings, and the table of all settings |
+//! | `tools` | the errors for unsupported tools |
 
 mod copy_syntax;
-mod definitions;
 mod lexer;
 mod parser;
 mod settings;
@@ -18,6 +18,7 @@ mod state_syntax;
 mod syntax;
 #[cfg(test)]
 mod tests;
+mod tools;
 
 pub(crate) use lexer::split;
 pub use settings::Settings;
@@ -26,6 +27,7 @@ pub(crate) use syntax::parse;
 
 use crate::copy::Options;
 use hstreamdb_proto::sql_value::pg_type::PgType;
+use settings::definitions;
 
 /// A statement that the connection runs itself. A name of `None` stands for `ALL`.
 #[derive(Debug, Clone, PartialEq)]
@@ -104,10 +106,15 @@ pub(crate) enum StateCommand {
         assignments: Vec<Assignment>,
         is_local: bool,
     },
+    /// `SET name FROM CURRENT`.
+    Keep {
+        name: String,
+        is_local: bool,
+    },
     SetTransaction(Vec<Assignment>),
     Reset(Option<String>),
     Show(Option<String>),
-    /// Removes objects that no session can have, as `UNLISTEN` does. It has this tag.
+    /// Concerns objects that no session can have, as `UNLISTEN` does. It has this tag.
     Vacuous(&'static str),
 }
 

@@ -95,7 +95,7 @@ impl<'a> Parser<'a> {
     /// Reads a string, a name or a signed number.
     pub(super) fn value(&mut self) -> Result<String> {
         let sign = self.take_any(&["-", "+"]);
-        if sign.is_none() && !self.next.is_number() {
+        if sign.is_none() && !self.next.is_number() && !self.next.is(".") {
             return self.consume(self.next.name().or_else(|| self.next.string()));
         }
         let first = self.next;

@@ -3,9 +3,9 @@
 //! Settings are transactional, as in PostgreSQL. Writes are not: wherever PostgreSQL would undo one, an error says that
 //! it stays.
 
-use super::definitions::DEFINITIONS;
+use super::settings::definitions::{DEFINITIONS, TRANSACTION_WRITES};
 use super::settings::{self, Settings};
-use super::{Assignment, Command, Done, StateCommand};
+use super::{Assignment, Command, Done, StateCommand, tools};
 use crate::error::{Error, Result, code};
 use std::mem;
 
@@ -53,14 +53,16 @@ pub(crate) struct SessionState {
     block: Block,
     current: Snapshot,
     savepoints: Vec<Savepoint>,
-    /// The settings to which `RESET` returns.
-    initial: Settings,
     /// The settings to which `ROLLBACK` returns.
     committed: Settings,
     /// The settings that the client knows.
     reported: Option<Settings>,
     notices: Vec<Error>,
     has_warned_of_write: bool,
+    /// Whether a statement of the transaction has read or written rows. No savepoint restores this.
+    has_used_rows: bool,
+    /// The writing statements of a refused rollback, until they are logged.
+    kept_writes: u64,
     /// The writes since a refused rollback, until the next `BEGIN`, `COMMIT` or `ROLLBACK`. psycopg2 takes its block
     /// for open then.
     writes_since_refusal: Option<u64>,
@@ -87,18 +89,19 @@ impl Ended {
 
 impl SessionState {
     /// Starts a session with all parameters of its startup message.
-    pub(crate) fn new(parameters: &[(&str, &str)]) -> Result<SessionState> {
+    pub(crate) fn new(parameters: &[(&str, &str)], applies_zone: bool) -> Result<SessionState> {
         let mut notices = Vec::new();
-        let initial = Settings::at_startup(parameters, &mut notices)?;
+        let initial = Settings::at_startup(parameters, applies_zone, &mut notices)?;
         Ok(SessionState {
             block: Block::None,
             current: Snapshot::new(&initial),
             savepoints: Vec::new(),
-            committed: initial.clone(),
-            initial,
+            committed: initial,
             reported: None,
             notices,
             has_warned_of_write: false,
+            has_used_rows: false,
+            kept_writes: 0,
             writes_since_refusal: None,
             epoch: 0,
             first_epoch: 0,
@@ -130,6 +133,18 @@ impl SessionState {
 
     pub(crate) fn take_ended(&mut self) -> Option<Ended> {
         Some(mem::take(&mut self.ended)).filter(|ended| *ended != Ended::default())
+    }
+
+    /// Returns the number of statements whose writes a rollback has left since the last call.
+    pub(crate) fn take_kept_writes(&mut self) -> u64 {
+        mem::take(&mut self.kept_writes)
+    }
+
+    /// Ends the session. PostgreSQL would roll back an open block.
+    pub(crate) fn close(&mut self) {
+        if self.is_explicit() {
+            self.kept_writes = self.current.writes;
+        }
     }
 
     /// Returns the warnings since the last call.
@@ -164,10 +179,21 @@ impl SessionState {
         Err(Error::new(code::IN_FAILED_SQL_TRANSACTION, message))
     }
 
-    /// Refuses a write with this command tag in a read-only transaction, and `DROP` in a block.
-    pub(crate) fn admit_write(&self, tag: &str) -> Result<()> {
+    /// Admits a statement that uses stored rows. `REPEATABLE READ` allows one, which needs no snapshot.
+    pub(crate) fn admit_read(&mut self) -> Result<()> {
+        let (is_repeated, settings) = (mem::replace(&mut self.has_used_rows, true), self.settings());
+        // These tools would otherwise work or fail depending on their plan.
+        if settings.is_repeatable_read() && (is_repeated || tools::is_unsupported(settings.application())) {
+            return Err(no_snapshot());
+        }
+        Ok(())
+    }
+
+    /// Admits a write with this command tag.
+    pub(crate) fn admit_write(&mut self, tag: &str) -> Result<()> {
+        let tag = tag.trim_end_matches(" 0");
         if self.settings().is_read_only() {
-            let message = format!("cannot execute {} in a read-only transaction", tag.trim_end_matches(" 0"));
+            let message = format!("cannot execute {tag} in a read-only transaction");
             return Err(Error::new(code::READ_ONLY_SQL_TRANSACTION, message));
         }
         // Tools replace a table with DROP and CREATE, and rely on a rollback if CREATE fails.
@@ -177,7 +203,18 @@ impl SessionState {
             return Err(Error::new(code::ACTIVE_SQL_TRANSACTION, message)
                 .with_hint("To replace only the rows of a table, use TRUNCATE or DELETE. To drop it, run DROP outside the block."));
         }
-        Ok(())
+        if self.is_explicit() && !self.settings().allows_transaction_writes() {
+            let message = format!(
+                "{tag} cannot run inside a transaction block, because ROLLBACK cannot undo it and \
+                 {TRANSACTION_WRITES} is off"
+            );
+            return Err(Error::new(code::ACTIVE_SQL_TRANSACTION, message)
+                .with_hint("Nothing was written. Use the driver's autocommit mode."));
+        }
+        if self.is_explicit() && self.settings().is_repeatable_read() {
+            return Err(no_snapshot());
+        }
+        self.admit_read()
     }
 
     /// Refuses a cursor that would close with the statement that declares it.
@@ -200,6 +237,7 @@ impl SessionState {
 
     /// Fails the transaction, and adds to the error that its earlier writes stay.
     pub(crate) fn fail(&mut self, error: &mut Error) {
+        tools::explain(self.settings().application(), error);
         // Drivers hide the error of their own ROLLBACK in favour of this one, and some show only its message.
         if self.block != Block::Failed && self.current.writes > 0 {
             error.message = format!("{} ({})", error.message, staying(self.current.writes));
@@ -226,10 +264,12 @@ impl SessionState {
         }
     }
 
-    pub(crate) fn set_config(&mut self, name: &str, value: &str, is_local: bool) -> Result<()> {
+    /// Changes a setting, or resets it for `None`.
+    pub(crate) fn set_config(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
         let Snapshot { settings, lasting, .. } = &mut self.current;
-        settings.set(name, value)?;
-        if is_local { Ok(()) } else { lasting.set(name, value) }
+        settings.assign(name, value)?;
+        self.notices.extend(settings::misspelled(name));
+        if is_local { Ok(()) } else { lasting.assign(name, value.and(settings.get(name))) }
     }
 
     /// Resets the settings for `DISCARD ALL`.
@@ -260,10 +300,12 @@ impl SessionState {
                 self.assign(assignments, false).map(|()| "SET")?
             }
             StateCommand::Set { assignments, is_local: true } => self.set_local("SET LOCAL", assignments)?,
-            StateCommand::SetTransaction(modes) => self.set_local("SET TRANSACTION", modes)?,
-            StateCommand::Reset(Some(name)) => {
-                self.assign(&[(name.clone(), None)], false).map(|()| "RESET")?
+            StateCommand::Keep { name, is_local } => {
+                let value = self.settings().get(name).ok_or_else(|| settings::unknown(name))?.to_owned();
+                self.set_config(name, Some(&value), *is_local).map(|()| "SET")?
             }
+            StateCommand::SetTransaction(modes) => self.set_local("SET TRANSACTION", modes)?,
+            StateCommand::Reset(Some(name)) => self.set_config(name, None, false).map(|()| "RESET")?,
             StateCommand::Reset(None) => {
                 self.reset_all();
                 "RESET"
@@ -286,10 +328,7 @@ impl SessionState {
     }
 
     fn assign(&mut self, assignments: &[Assignment], is_local: bool) -> Result<()> {
-        let initial = self.initial.clone();
-        assignments.iter().try_for_each(|(name, value)| {
-            self.set_config(name, value.as_deref().or(initial.get(name)).unwrap_or_default(), is_local)
-        })
+        assignments.iter().try_for_each(|(name, value)| self.set_config(name, value.as_deref(), is_local))
     }
 
     fn set_local(&mut self, command: &str, assignments: &[Assignment]) -> Result<&'static str> {
@@ -300,8 +339,8 @@ impl SessionState {
     }
 
     fn reset_all(&mut self) {
-        self.current.settings.reset_to(&self.initial);
-        self.current.lasting.reset_to(&self.initial);
+        self.current.settings.reset_all();
+        self.current.lasting.reset_all();
     }
 
     fn is_explicit(&self) -> bool {
@@ -335,7 +374,7 @@ impl SessionState {
         let last = self.end(commits);
         let writes = self.writes_since_refusal.take().unwrap_or(last.writes);
         if !commits && writes > 0 {
-            self.writes_since_refusal = Some(0);
+            (self.writes_since_refusal, self.kept_writes) = (Some(0), writes);
             let subject = if command == "COMMIT" { "the failed transaction" } else { "the transaction" };
             return Err(cannot_undo(subject, writes).with_detail("The transaction has ended."));
         }
@@ -355,7 +394,7 @@ impl SessionState {
             self.committed.reset_transaction_modes();
         }
         self.writes_since_refusal = self.writes_since_refusal.map(|writes| writes + self.current.writes);
-        self.ended.transaction = true;
+        (self.ended.transaction, self.has_used_rows) = (true, false);
         self.epoch += 1;
         (self.block, self.first_epoch, self.savepoints) = (Block::None, self.epoch, Vec::new());
         mem::replace(&mut self.current, Snapshot::new(&self.committed))
@@ -400,11 +439,8 @@ impl SessionState {
         self.savepoints.truncate(index + 1);
         let Savepoint { snapshot, epoch, .. } = &self.savepoints[index];
         if self.current.writes > snapshot.writes {
-            self.block = Block::Failed;
-            return Err(cannot_undo(
-                &format!("to savepoint \"{name}\""),
-                self.current.writes - snapshot.writes,
-            ));
+            (self.block, self.kept_writes) = (Block::Failed, self.current.writes - snapshot.writes);
+            return Err(cannot_undo(&format!("to savepoint \"{name}\""), self.kept_writes));
         }
         self.ended.undone_from = Some(*epoch);
         (self.block, self.current) = (Block::Open, snapshot.clone());
@@ -416,6 +452,13 @@ fn needs_block(command: &str) -> Error {
     Error::new(code::NO_ACTIVE_SQL_TRANSACTION, format!("{command} can only be used in transaction blocks"))
 }
 
+fn no_snapshot() -> Error {
+    let message =
+        "the server keeps no snapshot, so a REPEATABLE READ transaction is limited to a single read";
+    Error::new(code::FEATURE_NOT_SUPPORTED, message)
+        .with_hint("Use READ COMMITTED, or commit after each read.")
+}
+
 fn staying(writes: u64) -> String {
     let plural = if writes == 1 { "" } else { "s" };
     format!("the writes of {writes} earlier statement{plural} are not undone")
@@ -424,6 +467,7 @@ fn staying(writes: u64) -> String {
 /// Its SQLSTATE is not of class 40, after which programs repeat the transaction.
 fn cannot_undo(subject: &str, writes: u64) -> Error {
     let message = format!("cannot roll back {subject}: each statement commits alone, so {}", staying(writes));
-    Error::new(code::FEATURE_NOT_SUPPORTED, message)
-        .with_hint("Reverse them with further statements, if necessary.")
+    Error::new(code::FEATURE_NOT_SUPPORTED, message).with_hint(format!(
+        "Reverse them with further statements, if necessary. {TRANSACTION_WRITES} = off refuses such writes."
+    ))
 }

@@ -1,8 +1,11 @@
 //! Parses the commands for transactions and settings.
 
-use super::definitions::{DEFERRABLE, ISOLATION, ISOLATION_LEVELS, READ_ONLY, SEARCH_PATH, TIME_ZONE, USER};
 use super::lexer::{Token, quoted};
 use super::parser::Parser;
+use super::settings::definitions::{
+    DEFERRABLE, ENCODING, ISOLATION, ISOLATION_LEVELS, READ_ONLY, SEARCH_PATH, TIME_ZONE, USER,
+};
+use super::settings::time_zone;
 use super::{Assignment, StateCommand};
 use crate::error::{Error, Result, code};
 
@@ -11,11 +14,12 @@ const SHOWN_BY_ENGINE: [&str; 8] =
     ["streams", "views", "tables", "queries", "connectors", "functions", "materialized", "create"];
 
 /// The SQL standard's names for settings. `SET` has no `TO` after them.
-const PHRASES: [(&str, &str); 6] = [
+const PHRASES: [(&str, &str); 7] = [
     ("time zone", TIME_ZONE),
     ("transaction isolation level", ISOLATION),
     ("session authorization", USER),
-    ("names", "client_encoding"),
+    ("names", ENCODING),
+    ("xml option", "xmloption"),
     ("schema", SEARCH_PATH),
     ("role", "role"),
 ];
@@ -88,7 +92,7 @@ impl Parser<'_> {
     fn setting(&mut self) -> Result<(String, bool)> {
         let before = *self;
         match PHRASES.into_iter().find(|(phrase, _)| self.take(phrase)) {
-            Some((_, name)) if !self.next.is(".") => Ok((name.to_owned(), true)),
+            Some((phrase, name)) if phrase.contains(' ') || !self.next.is(".") => Ok((name.to_owned(), true)),
             _ => {
                 *self = before;
                 Ok((self.dotted_name()?, false))
@@ -105,6 +109,10 @@ impl Parser<'_> {
         if self.take("session characteristics as transaction") {
             return Ok(StateCommand::Set { assignments: self.modes("default_")?, is_local });
         }
+        // No constraint is deferrable.
+        if self.take_any(&["constraints all deferred", "constraints all immediate"]).is_some() {
+            return Ok(StateCommand::Vacuous("SET CONSTRAINTS"));
+        }
         if let Some(phrase) = self.take_any(&["TRANSACTION SNAPSHOT", "CONSTRAINTS"]) {
             return Err(
                 self.unsupported(&format!("SET {phrase} is not supported"), "Each statement commits alone.")
@@ -114,6 +122,9 @@ impl Parser<'_> {
             return self.modes("").map(StateCommand::SetTransaction);
         }
         let (name, is_phrase) = self.setting()?;
+        if self.take("from current") {
+            return Ok(StateCommand::Keep { name, is_local });
+        }
         if self.take_any(&["to", "="]).is_none() && !is_phrase {
             return Err(self.next.unexpected());
         }
@@ -121,14 +132,25 @@ impl Parser<'_> {
         Ok(StateCommand::Set { assignments: vec![(name, value)], is_local })
     }
 
+    /// Parses the rest of `SET TIME ZONE INTERVAL`, and returns the name of that zone.
+    fn zone_interval(&mut self) -> Result<String> {
+        self.parenthesized(Parser::value)?;
+        let text = self.string()?;
+        let field_seconds = match self.take_any(&["hour to minute", "hour", "minute"]) {
+            Some("hour") => 3600,
+            Some(_) => 60,
+            None => 1,
+        };
+        // An invalid one is refused when the command runs.
+        Ok(time_zone::of_interval(&text, field_seconds).unwrap_or_else(|| format!("INTERVAL {text}")))
+    }
+
     fn setting_value(&mut self, name: &str) -> Result<Option<String>> {
         if self.take("default") || (name == TIME_ZONE && self.take("local")) {
             return Ok(None);
         }
         if name == TIME_ZONE && self.take("interval") {
-            let offset = self.string()?;
-            self.take_any(&["hour to minute", "hour"]);
-            return Ok(Some(offset));
+            return self.zone_interval().map(Some);
         }
         let mut values = self.list(",", Parser::value)?;
         if name.eq_ignore_ascii_case(SEARCH_PATH) {

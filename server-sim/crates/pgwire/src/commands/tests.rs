@@ -5,7 +5,7 @@ use crate::error::{Error, Result, code};
 use proptest::prelude::*;
 
 fn session() -> SessionState {
-    SessionState::new(&[("user", "ann")]).unwrap()
+    SessionState::new(&[("user", "ann")], false).unwrap()
 }
 
 /// Runs a message. The engine's statements are `write`, `fail`, and `partial`, which fails after a write.
@@ -61,9 +61,8 @@ fn writes_that_postgresql_would_keep_cause_one_warning() {
 
 #[test]
 fn requests_that_cannot_be_honoured_are_refused() {
-    let statements = "BEGIN ISOLATION LEVEL SERIALIZABLE; SET default_transaction_isolation = 'repeatable read';
-        SET TIME ZONE 'Europe/London'; SET TIME ZONE -1; SET timezone = 'GMT+10'; SET datestyle = German;
-        SET NAMES 'LATIN1'; SET search_path = 'PUBLIC'; SET extra_float_digits = 0; SET intervalstyle = iso_8601;
+    let statements = "BEGIN ISOLATION LEVEL SERIALIZABLE; SET default_transaction_isolation = serializable;
+        SET NAMES 'SJIS'; SET search_path = information_schema; SET lc_time = 'de_DE'; SET seed = 0.5;
         SET standard_conforming_strings = off; SET ROLE bob; SET SESSION AUTHORIZATION bob; LISTEN a; LOCK t;
         PREPARE TRANSACTION 'a'; DECLARE c SCROLL CURSOR FOR SELECT 1; FETCH LAST c; COPY t TO 'file';
         COPY t FROM STDIN CSV WHERE a";
@@ -76,10 +75,13 @@ fn requests_that_cannot_be_honoured_are_refused() {
 
 #[test]
 fn a_client_in_another_zone_connects_and_is_told_of_utc() {
-    let mut state = SessionState::new(&[("TimeZone", "Asia/Tokyo")]).unwrap();
+    let mut state = SessionState::new(&[("TimeZone", "Asia/Tokyo")], false).unwrap();
     assert!(state.take_notices()[0].message.ends_with("uses UTC"));
     assert!(state.take_reports().contains(&("TimeZone", "UTC".to_owned())));
-    SessionState::new(&[("options", "-c timezone=Asia/Tokyo")]).unwrap_err();
+    for (sql, ignored) in [("SET TIME ZONE 'UTC'", None), ("RESET TIME ZONE", Some("Asia/Tokyo"))] {
+        run(&mut state, sql).unwrap();
+        assert_eq!(state.settings().ignored_zone(), ignored);
+    }
 }
 
 #[test]
@@ -105,11 +107,11 @@ fn the_state_of_a_session_is_bounded() {
 proptest! {
     #[test]
     fn errors_in_arbitrary_text_point_into_it(
-        text in r#"(SET a\.b = |SET lock_timeout = |COPY |FETCH |EXECUTE p|-c)(E'|/\*|\*/|\$é\$|[-'"$\\xu07é(),;=. ]){0,12}"#
+        text in r#"(SET a\.b = |SET lock_timeout = |SET TIME ZONE |SET search_path = |COPY |FETCH |EXECUTE p|-c)(E'|/\*|\*/|\$é\$|[-'"$\\xu07é(),;=. ]){0,12}"#
     ) {
         for error in [split(&text).err(), parse(&text).err()].into_iter().flatten() {
             prop_assert!(text.is_char_boundary(error.offset.unwrap_or(0)));
         }
-        let _ = (run(&mut session(), &text), SessionState::new(&[("options", &text)]));
+        let _ = (run(&mut session(), &text), SessionState::new(&[("options", &text)], false));
     }
 }

@@ -152,7 +152,10 @@ impl Connection<'_> {
         let mut done = 0;
         while let sets @ [_, ..] = &batch.sets[done..] {
             self.interrupts.begin_statement(self.state.settings());
-            let results = self.interrupts.write(batch.statement.run_many(sets, &types[done..])).await;
+            let results = self
+                .interrupts
+                .write(batch.statement.run_many(sets, &types[done..], self.state.settings()))
+                .await;
             let results = results.map_err(|mut error| {
                 if error.has_written && sets.len() > 1 {
                     error.message += &format!(", and so may the next {} of the pipeline", sets.len() - 1);
@@ -169,6 +172,9 @@ impl Connection<'_> {
                 let result =
                     result.inspect_err(|error| self.wire.output.retract_bind(batch.bind_bytes[done], error));
                 let outcome = result.map_err(Error::without_offset)?;
+                if batch.origins[done].reads_local_time() {
+                    self.note_local_time();
+                }
                 portal.progress = Progress::Started(self.open_rows(batch.statement.description(), outcome)?);
                 self.advance("", &mut portal, ALL).await?;
                 let next = batch.places.get(done + 1).copied().unwrap_or(held.len());

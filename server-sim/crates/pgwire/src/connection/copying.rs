@@ -22,7 +22,8 @@ impl Connection<'_> {
         if columns.is_empty() {
             return Err(Error::new(code::FEATURE_NOT_SUPPORTED, "COPY query must have a RETURNING clause"));
         }
-        let mut writer = Writer::new(options, columns)?;
+        let options = &options.for_client(self.state.settings().encoding(), columns)?;
+        let mut writer = Writer::new(options, columns, self.state.settings().style())?;
         let mut rows = self.run(&*statement, Vec::new()).await?;
         self.wire.output.send(response(CopyOutResponse::new, options, columns));
         writer.begin(&mut self.wire.output.bytes);
@@ -61,7 +62,14 @@ impl Connection<'_> {
         relation: &str,
         options: &Options,
     ) -> Result<()> {
-        let mut reader = Reader::new(options, relation, target.columns(), self.wire.max_message_bytes)?;
+        let options = &options.for_client(self.state.settings().encoding(), target.columns())?;
+        let mut reader = Reader::new(
+            options,
+            relation,
+            target.columns(),
+            self.wire.max_message_bytes,
+            self.state.settings().style(),
+        )?;
         self.wire.output.send(response(CopyInResponse::new, options, target.columns()));
         self.flush().await?;
         let (mut input_bytes, mut undrained) = (0, 0);
@@ -95,7 +103,13 @@ impl Connection<'_> {
                         row_memory.push(self.backend.retain(CHUNK_BYTES)?);
                     }
                 }
-                tag::COPY_DONE => return reader.finish(&mut |row| target.push(row)),
+                tag::COPY_DONE => {
+                    reader.finish(&mut |row| target.push(row))?;
+                    if reader.has_used_zone() {
+                        self.note_local_time();
+                    }
+                    return Ok(());
+                }
                 tag::COPY_FAIL => {
                     let CopyFail { message, .. } = decode(frame.body?, 0)?;
                     return Err(Error::new(

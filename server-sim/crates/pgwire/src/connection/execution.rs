@@ -7,7 +7,7 @@ use super::rows::{ALL, Rows};
 use crate::backend::{Column, Parameters, Statement};
 use crate::commands::{Command, Fragment};
 use crate::error::{Error, Result, code};
-use crate::types::{self, Format, PgType, RowEncoder};
+use crate::types::{Decoder, Format, PgType, RowEncoder, Style};
 use bytes::{Buf, Bytes, BytesMut};
 use hstreamdb_proto::sql_value::{Value, struct_codec};
 use std::mem;
@@ -29,15 +29,23 @@ impl Connection<'_> {
 
     pub(super) async fn run(&mut self, statement: &dyn Statement, parameters: Parameters) -> Result<Rows> {
         let description = statement.description();
+        if description.kind.writes() {
+            self.state.admit_write(description.tag)?;
+        } else if statement.reads_rows() {
+            self.state.admit_read()?;
+        }
+        statement.offer_handles(&|| self.handles());
         let running = statement.run(parameters, self.state.settings());
         let outcome = if description.kind.writes() {
-            self.state.admit_write(description.tag)?;
             let outcome = self.interrupts.write(running).await??;
             self.state.note_write(outcome.count);
             outcome
         } else {
             self.interrupts.read(self.wire, false, running).await?
         };
+        if statement.reads_local_time() {
+            self.note_local_time();
+        }
         self.open_rows(description, outcome)
     }
 
@@ -60,7 +68,9 @@ impl Connection<'_> {
                 let given = Vec::from_iter(types.iter().copied().map(Some));
                 let statement =
                     self.prepare_in_engine(&query.sql, &given).await.map_err(|error| query.locate(error))?;
-                self.keep_statement(name.clone(), Prepared::of(statement), &query.sql)?;
+                let mut prepared = Prepared::of(statement);
+                prepared.is_from_sql = true;
+                self.keep_statement(name.clone(), prepared, &query.sql)?;
                 done("PREPARE")
             }
             Command::Execute { name, arguments } => {
@@ -162,7 +172,7 @@ impl Connection<'_> {
         refuse_parameters(&query.description().parameters)?;
         let mut rows = self.run(&*query, Vec::new()).await?;
         let (mut encoder, mut message) =
-            (RowEncoder::new(&query.description().columns, &[]), BytesMut::new());
+            (RowEncoder::new(&query.description().columns, &[], Style::default()), BytesMut::new());
         let count = self.stream(&mut rows, 2, &mut |row, _| encoder.data_row(row, &mut message)).await?;
         if count != 1 || query.description().columns.len() != types.len() {
             return Err(Error::new(
@@ -172,9 +182,10 @@ impl Connection<'_> {
         }
         // The tag, the length and the number of columns.
         message.advance(1 + 4 + 2);
+        let mut decoder = Decoder::new(Style::default());
         let value = |pg_type: &PgType| match usize::try_from(message.get_i32()) {
             Ok(length) => {
-                types::decode(*pg_type, Format::Text, &message.split_to(length)).map(Value::into_owned)
+                decoder.parameter(*pg_type, Format::Text, &message.split_to(length)).map(Value::into_owned)
             }
             Err(_) => Ok(Value::Null),
         };

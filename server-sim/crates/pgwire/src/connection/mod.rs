@@ -5,6 +5,7 @@
 //! | `requests` | Query, and the messages of extended queries |
 //! | `prepared` | prepared statements |
 //! | `portal` | portals and cursors |
+//! | `handles` | lists both for the catalog |
 //! | `execution` | starts each kind of statement |
 //! | `rows` | streams a result |
 //! | `batch` | gathers the pipelined runs of a write |
@@ -14,6 +15,7 @@
 mod batch;
 mod copying;
 mod execution;
+mod handles;
 mod interrupts;
 mod portal;
 mod prepared;
@@ -30,6 +32,7 @@ use crate::error::{Error, Result, code};
 use crate::wire::{Frame, Wire, decode, tag};
 use batch::Batch;
 use bytes::BytesMut;
+use pgwire::messages::Message;
 use pgwire::messages::response::{ReadyForQuery, TransactionStatus};
 use pgwire::messages::startup::ParameterStatus;
 use portal::Portal;
@@ -53,6 +56,8 @@ pub(crate) struct Connection<'w> {
     is_skipping: bool,
     /// The unsent bytes at the end of the output that answer the Bind of the unnamed portal, and its Describe.
     bind_bytes: usize,
+    /// Whether the client was told since the last ReadyForQuery that its zone is ignored.
+    has_warned_of_zone: bool,
 }
 
 impl<'w> Connection<'w> {
@@ -73,6 +78,7 @@ impl<'w> Connection<'w> {
             batch: None,
             is_skipping: false,
             bind_bytes: 0,
+            has_warned_of_zone: false,
         }
     }
 
@@ -84,6 +90,8 @@ impl<'w> Connection<'w> {
                 self.report(error);
             }
         }
+        self.state.close();
+        self.log_kept_writes();
     }
 
     async fn answer_messages(&mut self) -> Result<()> {
@@ -140,16 +148,16 @@ impl<'w> Connection<'w> {
     async fn answer(&mut self, kind: u8, body: Result<BytesMut>) -> Result<()> {
         let (bind_bytes, start) = (std::mem::take(&mut self.bind_bytes), self.wire.output.bytes.len());
         match kind {
-            tag::QUERY => self.query(decode(body?, 1)?).await,
+            tag::QUERY => self.query(self.decode(body?, 1)?).await,
             tag::PARSE => self.parse(body?).await,
-            tag::BIND => self.bind(decode(body?, 2)?),
-            tag::DESCRIBE => self.describe(decode(body?, 1)?).map(|()| {
+            tag::BIND => self.bind(self.decode(body?, 2)?),
+            tag::DESCRIBE => self.describe(self.decode(body?, 1)?).map(|()| {
                 if bind_bytes > 0 {
                     self.bind_bytes = bind_bytes + self.wire.output.bytes.len() - start;
                 }
             }),
-            tag::EXECUTE => self.execute(decode(body?, 1)?, bind_bytes).await,
-            tag::CLOSE => self.close(decode(body?, 1)?),
+            tag::EXECUTE => self.execute(self.decode(body?, 1)?, bind_bytes).await,
+            tag::CLOSE => self.close(self.decode(body?, 1)?),
             tag::FUNCTION_CALL => Err(Error::new(
                 code::FEATURE_NOT_SUPPORTED,
                 "fast-path function calls and large objects are not supported",
@@ -158,13 +166,23 @@ impl<'w> Connection<'w> {
         }
     }
 
+    /// Decodes a message that begins with so many strings in the client's encoding.
+    fn decode<M: Message>(&self, mut body: BytesMut, strings: usize) -> Result<M> {
+        if let Some(encoding) = self.state.settings().encoding() {
+            body = encoding.decode_strings(&body, strings)?;
+        }
+        decode(body, strings)
+    }
+
     /// Ends a Query or a pipeline.
     async fn ready(&mut self) -> Result<()> {
-        self.is_skipping = false;
+        (self.is_skipping, self.has_warned_of_zone) = (false, false);
         self.state.end_implicit();
         self.settle();
         for (name, value) in self.state.take_reports() {
-            self.wire.output.send(ParameterStatus::new(name.to_owned(), value));
+            self.wire
+                .output
+                .send_text(ParameterStatus::new(name.to_owned(), value), self.state.settings().encoding());
         }
         let status = TransactionStatus::try_from(self.state.status()).unwrap_or(TransactionStatus::Error);
         self.wire.output.send(ReadyForQuery::new(status));
@@ -175,8 +193,8 @@ impl<'w> Connection<'w> {
 
     /// Reports the first error since the last ReadyForQuery. Returns an error that ends the session.
     fn fail(&mut self, error: Error) -> Result<()> {
-        if error.is_fatal {
-            return Err(error);
+        if error.is_fatal || self.state.settings().exits_on_error() {
+            return Err(error.fatal());
         }
         if !std::mem::replace(&mut self.is_skipping, true) {
             self.report(error);
@@ -188,7 +206,25 @@ impl<'w> Connection<'w> {
         self.state.fail(&mut error);
         self.settle();
         self.backend.note_error(&error);
-        self.wire.output.error(&error);
+        self.log_kept_writes();
+        self.wire.output.error(&error, self.state.settings().encoding());
+    }
+
+    /// Frameworks discard the error of their `ROLLBACK`, so the server's log may be its only trace.
+    fn log_kept_writes(&mut self) {
+        if let statements @ 1.. = self.state.take_kept_writes() {
+            self.backend.note_kept_writes(statements, self.state.settings().application());
+        }
+    }
+
+    /// Warns that a time without an offset was read as UTC, if the client has named another zone.
+    fn note_local_time(&mut self) {
+        if let Some(zone) = self.state.settings().ignored_zone()
+            && !std::mem::replace(&mut self.has_warned_of_zone, true)
+            && let Some(warning) = self.backend.note_ignored_zone(zone)
+        {
+            self.warn(&Error::new(code::WARNING, warning));
+        }
     }
 
     /// Sends the warnings of the session's state, and closes the portals whose transaction has ended.
@@ -205,7 +241,7 @@ impl<'w> Connection<'w> {
 
     fn warn(&mut self, warning: &Error) {
         if self.state.settings().shows_warnings() {
-            self.wire.output.warning(warning);
+            self.wire.output.warning(warning, self.state.settings().encoding());
         }
     }
 

@@ -7,6 +7,7 @@ use super::rows::{ALL, Rows};
 use crate::backend::{Memory, Parameters};
 use crate::error::{Error, Result, code};
 use crate::types::{Format, RowEncoder};
+use bytes::BytesMut;
 use hstreamdb_proto::sql_value::Value;
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::EmptyQueryResponse;
@@ -114,8 +115,17 @@ impl Connection<'_> {
         source: &Prepared,
         formats: &[Format],
     ) -> Result<u64> {
-        let mut encoder = RowEncoder::new(source.columns(), formats);
-        self.stream(rows, limit, &mut |row, out| encoder.data_row(row, out)).await
+        let mut encoder = RowEncoder::new(source.columns(), formats, self.state.settings().style());
+        let Some(encoding) = self.state.settings().encoding() else {
+            return self.stream(rows, limit, &mut |row, out| encoder.data_row(row, out)).await;
+        };
+        let mut message = BytesMut::new();
+        let mut write = |row: &[u8], out: &mut BytesMut| {
+            message.clear();
+            encoder.data_row(row, &mut message)?;
+            encoding.encode_row(&message, source.columns(), formats, out)
+        };
+        self.stream(rows, limit, &mut write).await
     }
 
     /// Starts `FETCH`, or runs `MOVE`.

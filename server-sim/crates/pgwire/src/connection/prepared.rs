@@ -23,6 +23,8 @@ pub(super) struct Prepared {
     pub query: Option<Arc<dyn Statement>>,
     /// The message that has created the unnamed statement.
     pub unnamed_parse: Option<Box<[u8]>>,
+    /// Whether `PREPARE` has created it.
+    pub is_from_sql: bool,
     /// The columns of `SHOW`.
     shown: Vec<Column>,
     _memory: Option<Memory>,

@@ -6,9 +6,9 @@ use super::prepared::{Prepared, refuse_parameters};
 use super::rows::ALL;
 use crate::backend::Parameters;
 use crate::commands;
+use crate::encoding::Encoding;
 use crate::error::{Error, Result, code};
-use crate::types::{self, Base, Format, PgType};
-use crate::wire::decode;
+use crate::types::{Base, Decoder, Format, PgType};
 use bytes::BytesMut;
 use hstreamdb_proto::sql_value::Value;
 use pgwire::messages::data::ParameterDescription;
@@ -54,7 +54,7 @@ impl Connection<'_> {
         }
         let source = self.row_source(&portal.prepared);
         if !source.columns().is_empty() {
-            self.wire.output.columns(source.columns(), &portal.formats);
+            self.wire.output.columns(source.columns(), &portal.formats, self.state.settings().encoding())?;
         }
         self.advance("", &mut portal, ALL).await
     }
@@ -63,7 +63,7 @@ impl Connection<'_> {
         // A batch lets only the repetition of its own Parse pass.
         if self.batch.is_none() {
             let message = body.starts_with(&[0]).then(|| body[..].into());
-            let Parse { name, query: text, type_oids, .. } = decode(body, 2)?;
+            let Parse { name, query: text, type_oids, .. } = self.decode(body, 2)?;
             if name.is_none() {
                 self.statements.remove("");
             }
@@ -91,7 +91,12 @@ impl Connection<'_> {
     pub(super) fn bind(&mut self, bind: Bind) -> Result<()> {
         let prepared = self.statement(bind.statement_name.as_deref().unwrap_or_default())?;
         self.admit(&prepared)?;
-        let parameters = parameters(&bind, prepared.parameters())?;
+        let mut decoder = Decoder::new(self.state.settings().style());
+        let parameters =
+            parameters(&bind, prepared.parameters(), &mut decoder, self.state.settings().encoding())?;
+        if decoder.has_used_zone() {
+            self.note_local_time();
+        }
         let columns = self.row_source(&prepared).columns().len();
         let codes = if columns == 0 { &[][..] } else { &bind.result_column_format_codes };
         let formats = formats(codes, columns, "columns")?;
@@ -118,8 +123,7 @@ impl Connection<'_> {
             self.wire.output.send(ParameterDescription::new(types.collect()));
             (self.row_source(&prepared), &[][..])
         };
-        self.wire.output.columns(source.columns(), formats);
-        Ok(())
+        self.wire.output.columns(source.columns(), formats, self.state.settings().encoding())
     }
 
     pub(super) async fn execute(
@@ -189,7 +193,12 @@ fn formats(codes: &[i16], count: usize, noun: &str) -> Result<Vec<Format>> {
     codes.iter().map(|code| Format::of_code(*code)).collect()
 }
 
-fn parameters(bind: &Bind, types: &[PgType]) -> Result<Parameters> {
+fn parameters(
+    bind: &Bind,
+    types: &[PgType],
+    decoder: &mut Decoder,
+    encoding: Option<Encoding>,
+) -> Result<Parameters> {
     let (given, required) = (bind.parameters.len(), types.len());
     let formats = formats(&bind.parameter_format_codes, given, "parameters")?;
     if given != required {
@@ -200,12 +209,16 @@ fn parameters(bind: &Bind, types: &[PgType]) -> Result<Parameters> {
     }
     let mut values = Vec::with_capacity(given);
     for (index, (bytes, pg_type)) in bind.parameters.iter().zip(types).enumerate() {
-        let value = bytes
-            .as_ref()
-            .map_or(Ok(Value::Null), |bytes| types::decode(*pg_type, Format::at(&formats, index), bytes));
-        values.push(
-            value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?.into_owned(),
-        );
+        let format = Format::at(&formats, index);
+        let mut read = |bytes: &[u8]| decoder.parameter(*pg_type, format, bytes).map(Value::into_owned);
+        let value = match (bytes, encoding) {
+            (None, _) => Ok(Value::Null),
+            (Some(bytes), None) => read(bytes),
+            (Some(bytes), Some(encoding)) => {
+                encoding.decode_parameter(*pg_type, format, bytes).and_then(|bytes| read(&bytes))
+            }
+        };
+        values.push(value.map_err(|error| error.with_context(format!("parameter ${}", index + 1)))?);
     }
     Ok(values)
 }

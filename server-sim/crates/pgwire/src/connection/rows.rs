@@ -50,7 +50,7 @@ impl Connection<'_> {
             self.warn(&Error::new(code::WARNING, warning));
         }
         for (name, value, is_local) in page.settings {
-            self.state.set_config(&name, &value, is_local)?;
+            self.state.set_config(&name, Some(&value), is_local)?;
         }
         Ok(page.rows)
     }

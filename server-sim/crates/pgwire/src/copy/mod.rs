@@ -1,7 +1,6 @@
 //! The data of `COPY` as text, CSV and binary, in both directions.
 
 mod binary;
-mod encoding;
 mod lines;
 mod options;
 mod reader;

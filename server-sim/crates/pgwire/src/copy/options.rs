@@ -1,7 +1,7 @@
 //! The options of `COPY`, with the checks and error codes of PostgreSQL 15.
 
-use super::encoding::Encoding;
 use crate::backend::Column;
+use crate::encoding::{self, Encoding};
 use crate::error::{Error, Result, code};
 use crate::types::Format;
 
@@ -49,6 +49,7 @@ pub struct Options {
     pub(super) force_not_null: Argument,
     pub(super) force_null: Argument,
     pub(super) encoding: Option<Encoding>,
+    names_encoding: bool,
 }
 
 impl Options {
@@ -73,6 +74,7 @@ impl Options {
             force_not_null: Argument::None,
             force_null: Argument::None,
             encoding: None,
+            names_encoding: false,
         };
         for (index, (name, argument)) in given.iter().enumerate() {
             if given[..index].iter().any(|(earlier, _)| earlier == name) {
@@ -84,6 +86,22 @@ impl Options {
             options.escape = options.quote;
         }
         options.check(direction).map(|()| options)
+    }
+
+    /// Applies the client's encoding, unless the statement names one.
+    pub(crate) fn for_client(&self, client: Option<Encoding>, columns: &[Column]) -> Result<Options> {
+        match self.layout {
+            Layout::Binary
+                if client.is_some() && columns.iter().any(|column| encoding::has_text(column.pg_type)) =>
+            {
+                Err(unsupported("binary COPY of text columns needs the client encoding UTF8")
+                    .with_hint("Run SET client_encoding = 'UTF8', or use FORMAT csv."))
+            }
+            Layout::Text | Layout::Csv if !self.names_encoding => {
+                Ok(Options { encoding: client, ..self.clone() })
+            }
+            _ => Ok(self.clone()),
+        }
     }
 
     /// The format of all columns.
@@ -119,8 +137,13 @@ impl Options {
             "force_not_null" => self.force_not_null = argument.columns(name)?,
             "force_null" => self.force_null = argument.columns(name)?,
             "encoding" => {
-                self.encoding =
-                    Encoding::named(argument.text(name)?)?.filter(|_| self.layout != Layout::Binary)
+                let given = argument.text(name)?;
+                let (_, named) = Encoding::named(given).ok_or_else(|| {
+                    invalid(format!("COPY does not support the encoding \"{given}\""))
+                        .with_hint(encoding::SUPPORTED)
+                })?;
+                (self.encoding, self.names_encoding) =
+                    (named.filter(|_| self.layout != Layout::Binary), true);
             }
             _ => return Err(syntax(format!("option \"{name}\" not recognized"))),
         }

@@ -63,7 +63,15 @@ impl Internals for Basic {
         Err(Cause::Plan.error("this engine cannot describe statements"))
     }
 
+    fn catalog_yields(&self, _: &str) -> bool {
+        false
+    }
+
     fn plain_spelling(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn unqualified_name(&self, _: &str) -> Option<usize> {
         None
     }
 

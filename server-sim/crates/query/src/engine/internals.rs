@@ -81,8 +81,15 @@ pub trait Internals: Send + Sync {
     /// As `Engine::parse`.
     fn describe(&self, text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError>;
 
+    /// Whether `pg_catalog` has a relation of this name that gives way to a user's. In backticks, the name means the
+    /// user's.
+    fn catalog_yields(&self, name: &str) -> bool;
+
     /// Rewrites a PostgreSQL client's spellings of names, strings and comments. Returns `None` if there are none.
     fn plain_spelling(&self, text: &str) -> Option<String>;
+
+    /// Returns the byte offset of the first name of a resource in a session's statement that lacks `public.`.
+    fn unqualified_name(&self, text: &str) -> Option<usize>;
 
     /// Writes the fields of the record for one result of [`Command::AppendSelected`], and returns its key.
     ///

@@ -11,7 +11,11 @@ use sqlparser::dialect::{Dialect as _, Precedence};
 use sqlparser::tokenizer::Token;
 use std::ops::Range;
 
-const GENERATED: &str = "generated columns are not supported: compute the value in a query or a view";
+const GENERATED: &str =
+    "generated columns are not supported: compute the value in a query or a view, and a key in the client";
+const SERIAL_TYPES: [&str; 6] = ["SERIAL", "SMALLSERIAL", "BIGSERIAL", "SERIAL2", "SERIAL4", "SERIAL8"];
+const SEQUENCES: &str =
+    "SERIAL is not supported, because there are no sequences: let the client supply the key, such as a UUID";
 const CHECK_WORDS: [&str; 4] = ["CHECK", "UNIQUE", "REFERENCES", "FOREIGN"];
 const CHECKS: &str =
     "CHECK, UNIQUE and foreign keys are not enforced, so they are not accepted: remove the constraint";
@@ -179,6 +183,9 @@ impl Cursor<'_> {
         if self.at() == start {
             self.expecting("a type such as BIGINT or TEXT");
             return Err(self.unexpected());
+        }
+        if SERIAL_TYPES.iter().any(|name| name.eq_ignore_ascii_case(self.source.token(start))) {
+            return Err(self.refused_at(start, SqlState::Unsupported.fault(SEQUENCES)));
         }
         if self.rules.session.precision && reduced_precision(&self.source.compact(start..self.at())).is_some()
         {

@@ -186,8 +186,13 @@ impl<'a> Cursor<'a> {
         Ok(name)
     }
 
-    /// Parses the name of a relation, a query, a connector or a token.
+    /// Parses the name of a relation, a query or a connector.
     pub(super) fn resource(&mut self, what: &'static str) -> Result<String, SqlError> {
+        self.folded_name(what).inspect(|name| self.note_resource(name))
+    }
+
+    /// Like [`Cursor::resource`], for a name to which the search path does not apply.
+    pub(super) fn folded_name(&mut self, what: &'static str) -> Result<String, SqlError> {
         self.checked_name(what).inspect(|_| self.note_relation())
     }
 

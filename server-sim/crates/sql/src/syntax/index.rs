@@ -30,7 +30,7 @@ impl Cursor<'_> {
         self.take_words(&["CONCURRENTLY"]);
         let if_not_exists = self.take_words(&["IF", "NOT", "EXISTS"]);
         let has_name = if_not_exists || !is_word(self.peek(0), "ON") || is_word(self.peek(1), "ON");
-        let name = has_name.then(|| self.resource("an index")).transpose()?;
+        let name = has_name.then(|| self.folded_name("an index")).transpose()?;
         self.expect("ON")?;
         let relation = self.resource("a table or a view")?;
         if self.take("USING") && !self.take("BTREE") && !self.take("HASH") {

@@ -57,7 +57,9 @@ impl Cursor<'_> {
         let columns = self.column_names()?;
         self.expect("AS")?;
         let _ = self.take_words(&["MATERIALIZED"]) || self.take_words(&["NOT", "MATERIALIZED"]);
-        Ok(Table { alias, columns, ..Table::new(at, self.rows_in_parentheses()?) })
+        let rows = self.rows_in_parentheses()?;
+        self.note_named_query(alias.as_deref());
+        Ok(Table { alias, columns, ..Table::new(at, rows) })
     }
 
     pub(super) fn member(&mut self) -> Result<Select, SqlError> {

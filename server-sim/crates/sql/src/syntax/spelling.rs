@@ -235,17 +235,31 @@ fn short_forms(text: &str) -> Edits {
 /// Puts the unquoted names of relations and of new columns in lower case. Other names stay, because the fields of
 /// records are case-sensitive.
 fn unquoted_names(text: &str) -> Edits {
-    // Only `INSERT … VALUES` may exceed the limit, and it names its target before the first parenthesis.
-    let cut = portions(text).and_then(|_| code(text).find(|token| token.is("(")));
-    let text = &text[..cut.map_or(text.len(), |token| token.start)];
+    let text = without_long_rows(text);
     // Most statements have capitals only in these words, and need no parsing.
     let keywords = ["SELECT", "FROM", "WHERE", "AND", "AS", "INSERT", "INTO", "VALUES"];
     if !code(text).any(|token| has_capitals(token.text) && !keywords.iter().any(|word| token.is(word))) {
         return Edits::new();
     }
+    with_names(text, folded)
+}
+
+/// Returns the byte offset of the first name of a resource that lacks its schema.
+pub(crate) fn unqualified_name(text: &str) -> Option<usize> {
+    with_names(without_long_rows(text), |names, source| {
+        names.unqualified.map(|token| source.range(token).start)
+    })
+}
+
+fn without_long_rows(text: &str) -> &str {
+    // Only `INSERT … VALUES` may exceed the limit, and it names its target before the first parenthesis.
+    let cut = portions(text).and_then(|_| code(text).find(|token| token.is("(")));
+    &text[..cut.map_or(text.len(), |token| token.start)]
+}
+
+fn with_names<T: Default>(text: &str, read: fn(&FoldedNames, &Source<'_>) -> T) -> T {
     let rules = Rules { session: SessionRules::POSTGRESQL, signed_quantifiers: true, ..Rules::LATEST };
-    let edits = with_cursor(text, rules, |cursor, source| Ok(folded(&cursor.find_names(), source)));
-    edits.unwrap_or_default()
+    with_cursor(text, rules, |cursor, source| Ok(read(&cursor.find_names(), source))).unwrap_or_default()
 }
 
 /// Whether a token is an unquoted name that is not in lower case.
@@ -277,6 +291,10 @@ pub(super) struct FoldedNames {
     columns: BTreeSet<usize>,
     /// Whether aliases count as columns. Those of a query that writes a stream are fields.
     has_aliases: bool,
+    /// The first resource without a schema.
+    unqualified: Option<usize>,
+    /// The names from `WITH` in lower case. They have no schema.
+    named_queries: BTreeSet<String>,
 }
 
 impl Cursor<'_> {
@@ -285,6 +303,24 @@ impl Cursor<'_> {
         let token = self.at() - 1;
         if let Some(names) = &mut self.folded {
             names.relations.insert(token);
+        }
+    }
+
+    /// Notes that the previous token is this name of a resource.
+    pub(super) fn note_resource(&mut self, name: &str) {
+        let token = self.at() - 1;
+        if let Some(names) = &mut self.folded
+            && self.source.token(token.saturating_sub(1)) != "."
+            && !names.named_queries.contains(&name.to_ascii_lowercase())
+        {
+            names.unqualified.get_or_insert(token);
+        }
+    }
+
+    /// Notes the end of a query of `WITH`.
+    pub(super) fn note_named_query(&mut self, name: Option<&str>) {
+        if let Some(names) = &mut self.folded {
+            names.named_queries.extend(name.map(str::to_ascii_lowercase));
         }
     }
 

@@ -136,7 +136,7 @@ impl Cursor<'_> {
         let (kind, name) = (self.kind()?, self.resource("a name")?);
         ["OWNER", "TO"].into_iter().try_for_each(|token| self.expect(token))?;
         let owner =
-            if self.take("CURRENT_USER") { None } else { Some(self.resource("the name of a token")?) };
+            if self.take("CURRENT_USER") { None } else { Some(self.folded_name("the name of a token")?) };
         catalog(CatalogCommand::SetOwner { kind, name, owner })
     }
 
@@ -255,7 +255,7 @@ impl Cursor<'_> {
         let before = self.existence(true)?;
         let name = self.resource("a connector")?;
         self.expect(if is_source { "FROM" } else { "TO" })?;
-        let target = self.resource("a connector type")?;
+        let target = self.folded_name("a connector type")?;
         let if_not_exists = before || self.existence(true)?;
         self.expect("WITH")?;
         Ok(Statement::CreateConnector { name, is_source, target, if_not_exists, config: self.settings()? })

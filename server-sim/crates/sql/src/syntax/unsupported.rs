@@ -70,7 +70,9 @@ pub(super) const CLAUSES: [(&str, &str); 11] = [
     ),
     (
         "FOR",
-        "FOR UPDATE and FOR SYSTEM_TIME are not supported; a plain JOIN with a view reads its current rows",
+        "FOR UPDATE, FOR SHARE and FOR SYSTEM_TIME are not supported: instead of locking a row, use \
+         INSERT … ON CONFLICT, or an UPDATE with the expected values in its WHERE; a plain JOIN with a view reads its \
+         current rows",
     ),
 ];
 

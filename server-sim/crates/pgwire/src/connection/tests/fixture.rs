@@ -116,7 +116,12 @@ impl Statement for Scripted {
         })
     }
 
-    async fn run_many(&self, sets: &[Parameters], _: &[&[Option<PgType>]]) -> Vec<Result<Outcome>> {
+    async fn run_many(
+        &self,
+        sets: &[Parameters],
+        _: &[&[Option<PgType>]],
+        _: &Settings,
+    ) -> Vec<Result<Outcome>> {
         self.server.batches.lock().push(sets.len());
         let valid = sets.iter().take_while(|set| !matches!(set[0], Value::Integer(0)));
         let refusal = Err(Error::new(code::UNIQUE_VIOLATION, "duplicate"));

@@ -1,0 +1,80 @@
+//! Applies the settings in a startup message.
+
+use super::definitions::{TIME_ZONE, USER};
+use super::time_zone::{self, UTC};
+use super::values::{Settings, misspelled};
+use crate::error::{Error, Result, code};
+
+impl Settings {
+    /// JDBC always sends the zone of its machine. Unless `applies_zone` is set, only a zone in `options` counts.
+    pub(in crate::commands) fn at_startup(
+        parameters: &[(&str, &str)],
+        applies_zone: bool,
+        warnings: &mut Vec<Error>,
+    ) -> Result<Settings> {
+        let mut settings = Settings::default();
+        for (_, options) in parameters.iter().filter(|(name, _)| *name == "options") {
+            settings.set_options(options)?;
+        }
+        for &(name, value) in parameters {
+            match name {
+                "user" => settings.store(USER, value),
+                "database" | "options" => {}
+                "replication" if matches!(value, "false" | "off" | "no" | "0") => {}
+                "replication" => {
+                    return Err(Error::new(
+                        code::FEATURE_NOT_SUPPORTED,
+                        "replication connections are not supported",
+                    ));
+                }
+                _ if name.starts_with("_pq_.") => {}
+                _ if !applies_zone
+                    && name.eq_ignore_ascii_case(TIME_ZONE)
+                    && time_zone::normalize(value).is_none_or(|zone| zone != UTC) =>
+                {
+                    settings.ignore_zone(value)
+                }
+                _ => settings.set(name, value)?,
+            }
+        }
+        settings.reset_transaction_modes();
+        warnings.extend(settings.ignored_zone().map(zone_is_ignored));
+        warnings.extend(settings.custom().filter_map(|(name, _)| misspelled(name)));
+        Ok(settings.into_initial())
+    }
+
+    /// Applies arguments such as `-c name=value --name=value`, in which a backslash escapes a space.
+    fn set_options(&mut self, options: &str) -> Result<()> {
+        let mut letters = options.chars().peekable();
+        let mut words = std::iter::from_fn(|| {
+            while letters.next_if(char::is_ascii_whitespace).is_some() {}
+            let mut word = String::new();
+            while let Some(letter) = letters.next_if(|letter| !letter.is_ascii_whitespace()) {
+                word.extend(if letter == '\\' { letters.next() } else { Some(letter) });
+            }
+            (!word.is_empty()).then_some(word)
+        });
+        while let Some(mut word) = words.next() {
+            if word == "-c" {
+                word.extend(words.next());
+            }
+            let assignment = word.strip_prefix("-c").or_else(|| word.strip_prefix("--"));
+            let (name, value) = assignment.and_then(|text| text.split_once('=')).ok_or_else(|| {
+                Error::new(
+                    code::SYNTAX_ERROR,
+                    format!("invalid argument \"{word}\" in options: write -c name=value"),
+                )
+            })?;
+            self.set(&name.replace('-', "_"), value)?;
+        }
+        Ok(())
+    }
+}
+
+fn zone_is_ignored(zone: &str) -> Error {
+    Error::new(
+        code::WARNING,
+        format!("the client's time zone \"{zone}\" is ignored, so this session uses UTC"),
+    )
+    .with_hint("Run SET TIME ZONE, or start the server with --postgres-client-time-zone.")
+}
