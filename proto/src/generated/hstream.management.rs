@@ -838,7 +838,7 @@ pub struct GetStorageUsageRequest {
 /// All sizes include the replicas.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StorageUsage {
-    /// The size of the log; on NATS, that of the whole account.
+    /// The size of the log and the other files on its volume; on NATS, that of the whole account.
     #[prost(uint64, tag = "1")]
     pub used_bytes: u64,
     /// The space that is left for records. Not set if the store has no known limit.
@@ -856,7 +856,7 @@ pub struct StorageUsage {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StorageOwner {
-    /// stream, queue, subscription, table, view, query or connector. Later releases may add others.
+    /// stream, queue, subscription, table, view, query, connector, directory or volume. Later releases may add others.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
@@ -870,7 +870,7 @@ pub struct StorageOwner {
 /// A stream or a hidden log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoragePart {
-    /// records, deleted_records, dead_letters, redriven, keys, journal, change_log, commit_log or results.
+    /// records, deleted_records, dead_letters, redriven, keys, journal, change_log, commit_log, results, exports or files.
     #[prost(string, tag = "1")]
     pub role: ::prost::alloc::string::String,
     /// Not set for a hidden log.
