@@ -57,7 +57,10 @@ await show('sum', Line.sum('count'))
 await show('destroy', Line.destroy({ where: { code: lines.slice(3).map((line) => line.code) } }))
 await show('include', Item.findAll({ include: Line, order: ['id', [Line, 'code']], limit: 2 }))
 await show('days', Item.findAll({ attributes: [[fn('date_trunc', 'day', col('at')), 'day']], order }))
-await show('describeTable', Item.describe().then((columns) => Object.entries(columns).sort()))
+await show(
+  'describeTable',
+  Item.describe().then((columns) => Object.entries(columns).sort()),
+)
 await show('showIndex', database.getQueryInterface().showIndex('sq_lines'))
 await database.close()
 

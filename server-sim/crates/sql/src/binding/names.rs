@@ -188,6 +188,9 @@ impl Binder<'_> {
     /// Binds `qualifier.name`.
     pub(super) fn qualified(&mut self, qualifier: &str, name: &Ident) -> Result<Bound, SqlError> {
         let (at, column) = (self.position_of(name), self.column_named(name)?);
+        if let Some(oid) = self.table_oid(at, qualifier, name) {
+            return oid;
+        }
         match (self.scope.table_named(qualifier), self.level_of_table(qualifier)) {
             (Some(table), _) => self.column_of(at, table, self.scope.tables[table].respelled(name, column)),
             (None, Some(level)) => self.outer_column(level, |binder| binder.qualified(qualifier, name)),
