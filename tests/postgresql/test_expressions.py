@@ -35,6 +35,11 @@ OF_ROWS = r"""
     encode(repeat('z', 54 + id)::bytea, 'base64')
     jsonb_typeof('{}') || jsonb_typeof('2.5') || jsonb_typeof('"a"')
     array_position(ARRAY['a', NULL, 'b'], word)
+    array_remove(ARRAY[id, 2], '1')
+    array_prepend('0', array_append(ARRAY[id], '3'))
+    array_position('{2,1}', id) + cardinality(array_remove('{1,2}', id))
+    array_position(ARRAY['a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11'::uuid], 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11')
+    nullif(DATE '2024-07-01' + id, TIMESTAMP '2024-07-02 00:00')::text
     string_to_array('a,b', word)
     array_to_string(ARRAY['a', NULL], '-', word)
     CASE WHEN id % 2 = 1 THEN grid || ARRAY[8, 9] END

@@ -140,8 +140,8 @@ impl Sample {
     fn misfit_records(&self) -> Option<String> {
         let (count, why) = self.misfits.as_ref()?;
         Some(format!(
-            "{count} of the {} newest records do not fit the declaration, and statements that read such a value leave its row out; \
-             for example, {why}",
+            "{count} of the {} newest records do not fit the declaration, so a read of such a value fails in strict \
+             mode unless it skips errors, and otherwise leaves its row out; for example, {why}",
             self.records
         ))
     }

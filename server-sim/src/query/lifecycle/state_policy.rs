@@ -51,7 +51,8 @@ impl Queries {
             }
         };
         Err(refused(format!(
-            "{} was not replaced, because it cannot keep its state; {remedy}. Without STATE, the statement would warn: {loss}",
+            "{} was not replaced, because it cannot keep its state; {remedy}. Use WITH (STATE = DISCARD) to \
+             replace it with empty state. The refused change would have this effect: {loss}",
             before.reader_id()
         )))
     }

@@ -2,6 +2,7 @@
 //!
 //! A statement has the meaning that its [rules](hstream_query::internal::Rules) give it.
 
+mod array_arguments;
 mod array_literal;
 mod batch;
 mod bound;

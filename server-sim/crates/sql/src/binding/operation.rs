@@ -21,6 +21,9 @@ impl Binder<'_> {
         if !self.rules.coerces_operands {
             return self.plain_call(at, operation, arguments);
         }
+        if let Some(call) = self.nullif_of_times(at, &operation, &arguments)? {
+            return Ok(call);
+        }
         self.adapt_to_zone(at, &mut operation, &mut arguments)?;
         self.note_difference(&operation, &arguments);
         if let Some(equality) = self.jsonb_equality(at, &operation, &arguments) {

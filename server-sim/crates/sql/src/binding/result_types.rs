@@ -59,6 +59,7 @@ impl Binder<'_> {
     }
 
     fn declared_arguments(&self, at: usize, name: &str, mut of: Vec<Bound>) -> Result<Vec<Bound>, SqlError> {
+        self.read_array_arguments(at, name, &mut of)?;
         let first = of.first().map_or(Types::ANY, |first| first.types);
         let has = |kind| of.iter().any(|argument| argument.types.only() == Some(kind));
         match name {

@@ -5,7 +5,7 @@
 //! query with it.
 
 use super::bound::Bound;
-use super::coercion::{array_of, is_untyped};
+use super::coercion::{array_of, is_untyped, scalar_of};
 use super::scope::Binder;
 use super::session_json::{is_null_literal, keep_null};
 use super::visible::Scope;
@@ -27,7 +27,7 @@ pub(super) fn constant_text(value: &Bound) -> Option<&str> {
     if let Expression::Constant(Value::Text(text)) = &value.expression { Some(text) } else { None }
 }
 
-fn untyped_text(value: &Bound) -> Option<&str> {
+pub(super) fn untyped_text(value: &Bound) -> Option<&str> {
     constant_text(value).filter(|_| is_untyped(value))
 }
 
@@ -115,6 +115,8 @@ impl Binder<'_> {
                     ..self.plain_call(at, Operation::Function(&revised::AS_ROW), vec![row.clone()])?
                 };
             }
+            // Strict mode copies these arguments before it binds the call.
+            ("ARRAY_REMOVE", both) => self.read_array_arguments(at, name, both)?,
             ("CARDINALITY", [array]) if dimensions(array) > 1 && self.corrects() => {
                 for _ in 1..dimensions(array) {
                     *array = self.default_scalar(at, "FLATTEN", vec![array.clone()])?;
@@ -130,6 +132,33 @@ impl Binder<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Binds `NULLIF` of a time that is converted for the comparison, but not for the result. Returns `None` for other
+    /// calls.
+    pub(super) fn nullif_of_times(
+        &self,
+        at: usize,
+        operation: &Operation,
+        of: &[Bound],
+    ) -> Result<Option<Bound>, SqlError> {
+        let (Some("NULLIF"), [first, other]) = (operation.function().map(|function| function.name), of)
+        else {
+            return Ok(None);
+        };
+        let is_converted = match (scalar_of(first.types), scalar_of(other.types)) {
+            (Some(Scalar::Date), Some(Scalar::Timestamp | Scalar::TimestampTz)) => {
+                self.zone().is_some() || (self.has_declared(of) && self.corrects())
+            }
+            (Some(Scalar::Timestamp), Some(Scalar::TimestampTz)) => self.zone().is_some(),
+            _ => false,
+        };
+        if !is_converted {
+            return Ok(None);
+        }
+        let is_equal = self.call(at, Operation::Compare(Comparison::Equal), of.to_vec())?;
+        let branches = vec![is_equal, Bound::constant(Value::Null), self.copy(at, first)?];
+        self.call(at, Operation::Case, branches).map(Some)
     }
 
     /// Returns a declared document or a part of one, in a form that can give JSON's `null`.

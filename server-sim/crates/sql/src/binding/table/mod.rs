@@ -69,7 +69,8 @@ pub(super) fn statement(
         }
         TableStatement::FromSource(tables, options) => binder.source_tables(tables, &options)?,
         TableStatement::Alter(target, alterations) => {
-            let stored = stored_text(&target, source, context, "ALTER TABLE changes only tables")?;
+            let rule = "ALTER TABLE changes only tables; a table without a primary key is a stream, so use ALTER STREAM";
+            let stored = stored_text(&target, source, context, rule)?;
             binder.alter_table(&target, stored, &alterations)?
         }
         TableStatement::ClearWarnings(target) => {
