@@ -19,6 +19,8 @@ EXPRESSIONS = """
 at, at::timestamp, at::date, at::time, at::text, at::varchar(13), ARRAY[at]::text, ARRAY[at]::date[]
 wall::timestamptz, day::timestamptz, word::timestamptz, (word || '+02')::timestamptz, ARRAY[wall]::timestamptz[]
 wall, wall::date, wall::text, day::timestamp, word::timestamp, ('{"' || word || '"}')::timestamptz[]
+(word || '-04')::date, (word || 'Z')::timestamp, (to_jsonb(z) ->> 'at')::date, at::text::time
+at AT TIME ZONE INTERVAL '5:30', wall AT TIME ZONE INTERVAL '-8 hours', at AT TIME ZONE INTERVAL '0 hours'
 'x' || at, concat(at, wall), format('%s', at), quote_literal(at), array_to_string(ARRAY[at], ',')
 to_jsonb(at), to_jsonb(wall), to_jsonb(ARRAY[at]), jsonb_build_object('a', at, 'b', wall), to_jsonb(z) ->> 'at'
 timestamptz '2024-03-10 02:30', '2024-11-03 01:30'::timestamptz, '{2024-07-01,2024-07-01 09:00Z}'::timestamptz[]
@@ -112,6 +114,25 @@ class TimeZones(Comparison):
             ZONES[::2],
         )
 
+    def test_casts_of_text_follow_the_date_style(self) -> None:
+        rows = "(1, '03-04-24'), (2, '3/4/05 1:05 PM'), (3, 'March 10, 2024 02:30'), (4, '2024-03-04'), (5, NULL)"
+        items = "word::date, word::timestamp, word::timestamptz, ARRAY[word]::date[], ARRAY[word]::text::timestamptz[]"
+        statements = [f"INSERT INTO moved (id, word) VALUES {rows}"]
+        for order in ["MDY", "DMY", "YMD"]:
+            statements += [
+                f"SET DateStyle = {order}",
+                f"SELECT id, {items} FROM moved",
+                "UPDATE moved SET day = word::date RETURNING id, day",
+            ]
+        self.compare([*statements, "DELETE FROM moved"], ["UTC", NEW_YORK])
+        for endpoint in both():
+            with self.assertRaises(psycopg.DataError):
+                endpoint.execute("SELECT substr(word, 3, 8)::date FROM zoned")
+
+    def test_the_offset_in_a_text_column_counts_in_utc(self) -> None:
+        rows = ours().execute("SELECT (word || '+02')::date FROM zoned WHERE id = 0")
+        self.assertEqual(rows, [(date(2024, 3, 8),)])
+
     def test_formats_of_intervals(self) -> None:
         lengths = "(interval '1 year 14 mons 3 days 27:04:05.678'), ('-1 mon -2 days -03:04:05.06'), ('0 s')"
         items = "to_char(n, 'YYYY YY MM DDD DD HH24:MI:SS.MS US SSSS'), to_char(n, 'FMDDth \"days\" HH12 am')"
@@ -169,6 +190,7 @@ class TimeZones(Comparison):
 
     def test_a_definition_computes_in_utc_and_warns_where_that_differs(self) -> None:
         view = "CREATE VIEW {{}} AS SELECT {} AS k, count(*) AS n FROM zoned GROUP BY 1".format
+        alter = "CREATE STREAM {{0}} (a {}); ALTER STREAM {{0}} ALTER a TYPE {}".format
         for number, (zone, sql, warns) in enumerate(
             [
                 (NEW_YORK, view("at::date"), True),
@@ -177,6 +199,12 @@ class TimeZones(Comparison):
                 (NEW_YORK, "CREATE TABLE {} (k INT PRIMARY KEY, at TIMESTAMPTZ DEFAULT '2024-07-01')", True),
                 (NEW_YORK, view("date_trunc('hour', at + interval '1 hour') > '2024-07-01 00:00Z'"), False),
                 (NEW_YORK, view("(at AT TIME ZONE 'America/New_York')::date - wall::date"), False),
+                (NEW_YORK, view("word::date"), True),
+                (NEW_YORK, alter("TIMESTAMPTZ", "TIMESTAMP"), True),
+                (NEW_YORK, alter("DATE", "TIMESTAMPTZ"), True),
+                (NEW_YORK, alter("TEXT", "DATE"), True),
+                (NEW_YORK, alter("DATE", "TIMESTAMP"), False),
+                ("Etc/UTC", alter("TIMESTAMPTZ", "TIMESTAMP"), False),
                 ("Etc/UTC", view("at::date"), False),
             ]
         ):

@@ -1,6 +1,7 @@
 //! A statement of a PostgreSQL session, whose types are fixed before it has values.
 
 use super::audit;
+use super::definitions::converts_in_utc;
 use super::prepared::Prepared;
 use crate::auth::Right;
 use crate::error::{Class, Result};
@@ -174,7 +175,9 @@ impl Described {
             false => SqlText::new(&self.sql, settings.for_definition()),
         };
         let mut prepared = Box::pin(Prepared::new(node, text)).await?;
-        prepared.warning = (basis.uses_zone && !self.has_session).then(|| utc_warning(settings.session.zone));
+        let zone = settings.session.zone;
+        let uses_zone = basis.uses_zone || (!zone.is_utc() && converts_in_utc(node, &prepared.command));
+        prepared.warning = (uses_zone && !self.has_session).then(|| utc_warning(zone));
         let is_same =
             is_current(&prepared.command) && prepared.parsed.context.schemas == basis.parsed.context.schemas;
         if is_same || (self.columns.is_empty() && !matches!(self.command, Command::ChangeTable(_))) {

@@ -3,7 +3,7 @@
 mod refusal;
 mod stream_columns;
 
-pub(super) use stream_columns::refresh;
+pub(super) use stream_columns::{converts_in_utc, refresh};
 
 use crate::auth::Right;
 use crate::error::Result;

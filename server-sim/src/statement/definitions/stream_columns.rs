@@ -9,8 +9,11 @@ use crate::statement::cascade::RunStep;
 use crate::statement::outcome::Reply;
 use crate::statement::select::{ReadOrigin, Selection, Streams};
 use hstream_query::engine::{Command, Statement};
-use hstream_query::internal::{ColumnChange, Schema, SchemaColumn, SchemaKind, changed_schema, quoted_name};
+use hstream_query::internal::{
+    CatalogCommand, ColumnChange, Schema, SchemaColumn, SchemaKind, changed_schema, quoted_name,
+};
 use hstreamdb_proto::sql_error::SqlState;
+use hstreamdb_proto::sql_value::declared::{ColumnType, Scalar};
 use std::sync::Arc;
 
 /// Refuses changes that a stored record or a reader does not fit. Returns the readers to [`refresh`].
@@ -63,6 +66,21 @@ pub(super) async fn check(
         })?;
     }
     Ok(readers.into_iter().map(|reader| reader.query).collect())
+}
+
+/// Whether a statement changes the type of a stream's column so that another zone would give other values.
+pub(in crate::statement) fn converts_in_utc(node: &Access, command: &Command) -> bool {
+    let Command::Catalog(CatalogCommand::AlterColumns(name, changes)) = command else { return false };
+    let streams = &node.as_server().streams;
+    let Some(old) = streams.by_name(name).and_then(|stream| streams.schema(&stream)) else { return false };
+    let Ok((Some(new), _)) = changed_schema(Some(&old), changes) else { return false };
+    let scalar = |column: &SchemaColumn| ColumnType::parse(&column.data_type).ok().map(|known| known.scalar);
+    let is_local = |scalar: Scalar| matches!(scalar, Scalar::Date | Scalar::Time | Scalar::Timestamp);
+    new.columns.iter().filter_map(|column| scalar(old.clash(column)?).zip(scalar(column))).any(
+        |(from, to)| {
+            (from == Scalar::TimestampTz) != (to == Scalar::TimestampTz) || (is_local(to) && !is_local(from))
+        },
+    )
 }
 
 /// Converts every stored record to these columns.

@@ -219,7 +219,7 @@ impl Binder<'_> {
         }
         // `literal_text` gives a literal its zone.
         let is_literal = matches!(value.expression, Expression::Constant(Value::Text(_)));
-        let value = if is_literal { value } else { self.zoned_for(at, value, Some(to))? };
+        let value = if is_literal { value } else { self.cast_operand(at, value, to)? };
         let value = match (to.levels, to.scalar.kind()) {
             (0, Type::Text) if to.scalar != Scalar::Uuid => self.in_postgres_text(at, value)?,
             (0, Type::Integer) => self.whole_digits(at, value)?,

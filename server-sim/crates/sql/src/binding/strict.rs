@@ -9,6 +9,8 @@ use crate::expressions::functions::jsonb;
 use crate::expressions::functions::strict::{LITERAL_FOR, POSIX_ZONE, PRINTED, WHOLE_DIGITS, WITHOUT_NULLS};
 use crate::expressions::{Arithmetic, Expression, Operation, Width};
 use crate::values::declared::{ColumnType, Scalar};
+use crate::values::interval::SECOND;
+use crate::values::time::Zone;
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
 
@@ -148,6 +150,15 @@ impl Binder<'_> {
         match (name, &mut of[..]) {
             ("TRIM" | "BTRIM" | "LTRIM" | "RTRIM", [_]) => of.push(Bound::text(" ")),
             ("TIMEZONE", [zone, _]) => {
+                if let Expression::Constant(Value::Interval(east)) = zone.expression
+                    && self.rules.session.syntax
+                    && !self.is_definition
+                    && (east.months, east.days) == (0, 0)
+                    && let Some((fixed, _)) =
+                        i32::try_from(east.micros / SECOND).ok().and_then(Zone::of_seconds_east)
+                {
+                    *zone = Bound::text(fixed.to_string());
+                }
                 *zone = self.plain_call(at, Operation::Function(&POSIX_ZONE), vec![zone.clone()])?;
             }
             ("CONCAT" | "CONCAT_WS", values) => {

@@ -1,14 +1,12 @@
 //! Adapts the literals of dates and times that PostgreSQL reads differently than our casts do.
 
 use super::scope::Binder;
+use crate::expressions::functions::time_input::{TimeReader, order_error};
 use crate::values::declared::Scalar;
-use crate::values::time::Zone;
 use crate::values::{Type, Value};
-use chrono::{NaiveDate, NaiveTime, TimeDelta};
+use chrono::TimeDelta;
 use hstream_query::internal::ZoneUse;
-use hstreamdb_proto::sql_error::{Fault, SqlState};
-use hstreamdb_proto::sql_value::interval::DAY;
-use hstreamdb_proto::sql_value::pg_datetime::{self, EPOCH_DAY, Parts, Suffix};
+use hstreamdb_proto::sql_error::Fault;
 use std::borrow::Cow;
 
 impl Binder<'_> {
@@ -27,38 +25,21 @@ impl Binder<'_> {
             (true, true) => Ok(plain),
             (is_cast, _) => match self.time_in_any_form(to, text) {
                 Some(value) => Ok(value.to_text().into_owned().into()),
-                None if is_cast => Err(Value::text(text).input_error(
-                    SqlState::InvalidDatetime,
-                    "a DATE in the order of the session's DateStyle",
-                )),
+                None if is_cast => Err(order_error(text)),
                 // The cast reports the error.
                 None => Ok(plain),
             },
         }
     }
 
-    /// Reads all forms of PostgreSQL, such as `3/14/2024 1:05 PM EST`.
     fn time_in_any_form(&self, to: Scalar, text: &str) -> Option<Value<'static>> {
-        let read = if to == Scalar::Time { pg_datetime::read_time } else { pg_datetime::read };
-        let Parts { days, micros, zone: suffix } = read(text, self.rules.session.date_order).ok()?;
-        let zone = match suffix {
-            Some(Suffix::Offset(east)) => Zone::of_seconds_east(east)?.0,
-            Some(Suffix::Name(name)) => Zone::of_setting(name)?.0,
-            None => self.zone().unwrap_or_default(),
-        };
-        let date = NaiveDate::from_num_days_from_ce_opt(EPOCH_DAY.checked_add(days.try_into().ok()?)?)?;
-        let local = date.and_time(NaiveTime::MIN).checked_add_signed(TimeDelta::microseconds(micros))?;
-        match to {
-            Scalar::Date => Some(Value::Date(date)),
-            Scalar::Time => (micros < DAY).then(|| Value::Time(local.time())),
-            Scalar::Timestamp => Some(Value::Timestamp(local.and_utc())),
-            _ => {
-                if suffix.is_none() {
-                    self.note_zone(ZoneUse::LocalTime);
-                }
-                Some(Value::Timestamp(zone.to_later_utc(local)))
-            }
+        let reader =
+            TimeReader { to, order: self.rules.session.date_order, zone: self.zone().unwrap_or_default() };
+        let (value, is_local) = reader.read(text)?;
+        if is_local {
+            self.note_zone(ZoneUse::LocalTime);
         }
+        Some(value)
     }
 }
 

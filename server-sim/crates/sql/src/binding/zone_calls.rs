@@ -81,7 +81,9 @@ impl Binder<'_> {
             _ if !self.minds_zone() && !self.rules.session.syntax => {}
             (Operation::Compare(_), both) => self.align_times(at, both)?,
             (Operation::Cast(target), [value]) => {
-                *value = self.zoned_for(at, value.clone(), ColumnType::of_types(Types::of(target.to)))?;
+                if let Some(to) = ColumnType::of_types(Types::of(target.to)) {
+                    *value = self.cast_operand(at, value.clone(), to)?;
+                }
             }
             (&Operation::Function(function), arguments) => {
                 // Only the form with a zone has these fields.

@@ -1,7 +1,7 @@
 //! Converts between instants and wall-clock times in the time zone of a session.
 //!
-//! In UTC and in a definition, every method leaves its expression as it is. While a statement is described, it still
-//! notes that a zone would matter.
+//! In UTC and in a definition, no zone is applied. While a statement is described, the methods still note that a zone
+//! would matter.
 
 use super::bound::Bound;
 use super::coercion::{array_of, is_untyped};
@@ -10,6 +10,7 @@ use super::revisions::constant_text;
 use super::scope::Binder;
 use crate::expressions::Operation;
 use crate::expressions::cast::Target;
+use crate::expressions::functions::time_input::READ_TIME;
 use crate::expressions::functions::zoned::{
     FROM_WALL_CLOCK, SHOWN, SHOWN_IN_JSON, TO_WALL_CLOCK, WITH_OFFSET,
 };
@@ -159,6 +160,35 @@ impl Binder<'_> {
             _ => {}
         }
         Ok(value)
+    }
+
+    /// Like [`Binder::zoned_for`], for a cast. It also reads the text of a time as the session does.
+    pub(super) fn cast_operand(&self, at: usize, value: Bound, to: ColumnType) -> Result<Bound, SqlError> {
+        let kind = TimeKind::of(&value);
+        match (kind, to.scalar) {
+            (Text | Unknown, Scalar::TimestampTz) => {
+                self.zoned_for(at, self.read_times(at, value, to)?, Some(to))
+            }
+            (Text | Unknown, Scalar::Timestamp | Scalar::Date | Scalar::Time) => {
+                // Only in UTC does an offset in the text count.
+                if kind == Text && constant_text(&value).is_none() {
+                    self.note_zone(ZoneUse::Calendar);
+                }
+                self.read_times(at, self.zoned_for(at, value, Some(to))?, to)
+            }
+            _ => self.zoned_for(at, value, Some(to)),
+        }
+    }
+
+    /// The result keeps the static type, which the cast still has to check.
+    fn read_times(&self, at: usize, value: Bound, to: ColumnType) -> Result<Bound, SqlError> {
+        if !self.rules.session.literals || self.is_definition {
+            return Ok(value);
+        }
+        let order = Bound::constant(Value::Integer(self.rules.session.date_order as i64));
+        let zone = self.zone_argument().unwrap_or_else(|| Bound::text("UTC"));
+        let (types, arguments) = (value.types, vec![value, Bound::text(to.to_string()), order, zone]);
+        Ok(Bound { types, ..self.plain_call(at, Operation::Function(&READ_TIME), arguments)? })
     }
 
     /// Like [`Binder::zoned_for`], for a value and its declared type.

@@ -24,6 +24,7 @@ mod strings;
 mod tests;
 mod time_conversions;
 mod time_format;
+pub(crate) mod time_input;
 mod time_template;
 mod times;
 mod trigonometry;
