@@ -28,6 +28,9 @@ timestamptz '2024-03-10 02:30', '2024-11-03 01:30'::timestamptz, '{2024-07-01,20
 '2024-10-05 23:15:00.0000015'::timestamptz, '2024-01-01 10:00 GMT+3'::timestamptz, '2024-01-01 23:00-05'::date
 at > wall, day <= at, at >= '2024-03-10', at BETWEEN day AND '2024-11-03 01:30', wall < '2024-03-10 06:00Z'::timestamptz
 at IN ('2024-03-10 00:30', wall), wall::timestamptz = ANY (ARRAY[wall]), wall IS DISTINCT FROM at, nullif(at, wall)
+nullif(wall, at), nullif(day, at), nullif(day, day::timestamptz), nullif(wall, wall::timestamptz), nullif(day, wall)
+array_position(ARRAY[wall::timestamptz], '2024-03-09 00:30'), array_append(ARRAY[at], '2024-07-01')
+array_remove(ARRAY[day], '2024-03-10'), array_prepend('2024-07-01', ARRAY[wall])
 greatest(at, wall), least(day, at, '2024-06-01'), coalesce(wall, at), ARRAY[at, wall, day]
 CASE WHEN id % 2 = 0 THEN at ELSE day END, CASE at WHEN wall THEN 1 WHEN '2024-03-10 00:30' THEN 2 END
 at + interval '1 day', at - interval '1 mon 1 day 1 hour', interval '24 hours' + at, at + '1 day', at + (at - day)
