@@ -261,6 +261,7 @@ async fn p07_every_unary_call_ends_by_its_deadline_when_the_peer_is_silent() {
                     "lower_replicas",
                     "list_producer_names",
                     "delete_producer_name",
+                    "list_findings",
                 ]
                 .contains(&name);
             check(name, &error, if patient { " within " } else { " within 300ms" });
