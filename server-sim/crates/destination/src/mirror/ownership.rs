@@ -37,6 +37,8 @@ pub struct Owner {
     connector: String,
     connector_id: String,
     table_name: String,
+    /// The columns of its source's table.
+    columns: Vec<String>,
     /// Release 0.8 stores none.
     pub claim: Option<Claim>,
 }
@@ -53,7 +55,7 @@ impl Owner {
                 let Ok([connector, connector_id, table_name, details]) = <[String; 4]>::try_from(row) else {
                     continue;
                 };
-                let Entry { claim, table_id, upstream, dropped, .. } =
+                let Entry { claim, table_id, upstream, dropped, declaration, .. } =
                     serde_json::from_str(&details).unwrap_or_default();
                 let is_written =
                     table_id.is_some() && upstream.is_none_or(|one| one.state != TableState::Failed);
@@ -66,6 +68,7 @@ impl Owner {
                         connector,
                         connector_id,
                         table_name,
+                        columns: declaration.columns.into_iter().map(|column| column.name).collect(),
                         claim,
                     });
                 }
@@ -113,6 +116,20 @@ impl Owner {
             "INFO",
             &format!("taking over {} from the dropped mirror {}", self.table_name, self.connector),
         )
+    }
+
+    /// Warns of the columns that no mirror writes after `stream` has taken over the table.
+    pub fn warn_of_left_columns(&self, stream: &Stream) -> Result<()> {
+        let is_left = |name: &&String| stream.declaration.columns.iter().all(|column| column.name != **name);
+        let left = Vec::from_iter(self.columns.iter().filter(is_left));
+        if left.is_empty() {
+            return Ok(());
+        }
+        let Owner { table_name, connector, .. } = self;
+        let text = format!(
+            "the source lacks the columns {left:?} of {table_name}, which keep the values of the dropped mirror {connector}; drop them"
+        );
+        output::log("WARN", &text)
     }
 
     pub fn refusal(&self, target: &str) -> String {

@@ -195,6 +195,7 @@ impl<E: Engine> Session<E> {
         for owner in self.owners.iter().flatten().filter(|owner| owner.has(stream, target)) {
             if owner.is_gone(&self.peers) {
                 owner.remove(self.engine.bookkeeping())?;
+                owner.warn_of_left_columns(stream)?;
                 continue;
             }
             // Otherwise both have written the table under release 0.8, and the other must fail too.
