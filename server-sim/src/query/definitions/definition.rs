@@ -235,6 +235,15 @@ impl Definition {
         definition
     }
 
+    /// Keeps only the name, the result and the desired state.
+    pub(in crate::query) fn without_statement(&self) -> Definition {
+        let context = Context::new(self.context().dialect);
+        let mut bare = Definition::new(self.id.clone(), String::new(), &context, self.created_ms);
+        (bare.result, bare.is_view) = (self.result.clone(), self.is_view);
+        (bare.intent, bare.terminated) = (self.intent, self.terminated);
+        bare
+    }
+
     /// Whether the query maintains a table.
     pub fn is_table(&self) -> bool {
         self.is_table

@@ -24,7 +24,6 @@ use crate::task::{Activity, DesiredState, ManagedTask, Manager, Status, TaskHand
 use async_trait::async_trait;
 use futures::FutureExt as _;
 use futures::future::join_all;
-use hstream_query::engine::Context;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -127,22 +126,13 @@ impl QueryDetails {
 
     /// Keeps only the name, the status and the lag of a view, for a caller that may not see its sources.
     pub fn without_sources(self) -> QueryDetails {
-        let view = &self.definition;
-        let mut bare = Definition::new(
-            view.id.clone(),
-            String::new(),
-            &Context::new(view.context().dialect),
-            view.created_ms,
-        );
-        (bare.result, bare.is_view) = (view.result.clone(), view.is_view);
-        (bare.intent, bare.terminated) = (view.intent, view.terminated);
         let mut task = self.report.task;
         task.why = task.why.map(|_| HIDDEN_REASON.to_owned());
         task.notes.clear();
         let mut dropped = self.report.dropped;
         dropped.values_mut().for_each(|one| (one.why, one.last) = (HIDDEN_REASON.to_owned(), None));
         QueryDetails {
-            definition: Arc::new(bare),
+            definition: Arc::new(self.definition.without_statement()),
             report: Report { task, dropped, ..Report::default() },
             is_estimate: true,
             ..self

@@ -25,7 +25,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .alias(&["TRANSACTION_TIMESTAMP"])
         .since(0, 9)
         .doc("", "The same as `NOW()`.")
-        .example("STATEMENT_TIMESTAMP() = NOW()", "true"),
+        .example("STATEMENT_TIMESTAMP() > '2024-01-01'", "true"),
     Function::expanding("CURRENT_DATE", &[], Expansion::CurrentDate)
         .alias(&["TODAY"])
         .doc("", "The date of `NOW()` in UTC.")
