@@ -180,12 +180,12 @@ class TimeZones(Comparison):
                 self.assertEqual(rows, [[b"2024-03-09", b"22", b"t", b"2024-03-09 00:00:00-05"]] * 4)
 
     def test_a_view_over_undeclared_fields_keeps_its_kinds_of_times(self) -> None:
-        ours().execute("CREATE STREAM loose")
-        both()[1].execute("CREATE TABLE loose (t TEXT)")
+        ours().execute("CREATE STREAM moments")
+        both()[1].execute("CREATE TABLE moments (t TEXT)")
         for endpoint in both():
             endpoint.execute(
                 "CREATE VIEW loose_times AS SELECT t::timestamptz AS at, t::timestamp AS wall, t::date AS day,"
-                " count(*) AS n FROM loose GROUP BY 1, 2, 3; INSERT INTO loose (t) VALUES ('2024-03-10T03:00Z')"
+                " count(*) AS n FROM moments GROUP BY 1, 2, 3; INSERT INTO moments (t) VALUES ('2024-03-10T03:00Z')"
             )
         items = "at::text AS a, to_jsonb(at), wall::time, wall = '2024-03-10 03:00' AS b, day + interval '1 day'"
         sources = ["loose_times", "(SELECT * FROM loose_times) v JOIN (VALUES (1)) w(k) ON k = n"]
