@@ -14,6 +14,9 @@ print("cpython-%d.%d-%dbit" % (sys.version_info[:2] + (8 * struct.calcsize("P"),
     export PYO3_PYTHON PYO3_ENVIRONMENT_SIGNATURE PYO3_BUILD_EXTENSION_MODULE=1 PYTHON_SYS_EXECUTABLE=$PYO3_PYTHON
 fi
 
+# With huge pages in its allocator, the compiler is faster.
+[ "$(uname -s)" != Linux ] || export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always}
+
 # Enables the same features of the core and of all dependencies as `cargo test`: see dev/workspace-hack.
 shared=(-p workspace-hack -p hstreamdb --features hstreamdb/opentelemetry)
 for argument in "$@"; do
