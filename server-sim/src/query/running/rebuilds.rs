@@ -9,6 +9,10 @@ use crate::query::definitions::shortage::Rebuild;
 use hstream_query::Positions;
 use hstream_query::internal::{FeatureNames, ViewTraits, feature, quoted_name};
 
+/// The least size that a first failure assumes for the sources. Their reports can be older than a quick load, and a
+/// size near zero could never halve.
+const MIN_SOURCE_BYTES: u64 = 64 * 1024;
+
 fn rebuild_in(report: &Report, view: &Definition) -> Option<Rebuild> {
     report.rebuild.filter(|rebuild| rebuild.journal == view.journal)
 }
@@ -55,7 +59,9 @@ impl QueryContext {
             journal: query.journal,
             is_from_tables: self.is_recomputable(query),
             // The sources may have shrunk further during the failed rebuild.
-            source_bytes: self.source_bytes(query).max(failed.map_or(0, |failed| failed.source_bytes / 2)),
+            source_bytes: self
+                .source_bytes(query)
+                .max(failed.map_or(MIN_SOURCE_BYTES, |failed| failed.source_bytes / 2)),
         })
     }
 
