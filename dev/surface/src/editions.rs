@@ -13,6 +13,8 @@ const HEAD: &str = r#"# Editions
 
 An edition is a fixed set of defaults. Choose 2027 for every new program. A program without an edition keeps the defaults of release 0.8.
 
+Edition 2027 is frozen: no later release adds, removes or changes an entry.
+
 | Interface | Choose it with |
 | --- | --- |
 | Python | `hstreamdb.connect(url, edition=2027)` |
