@@ -43,7 +43,7 @@ class Settings(Comparison):
                 if name.startswith(("transaction_", "tcp_")) or name in ("TimeZone", "client_encoding"):
                     continue
                 for value in ["tr", "0"] if kind == "bool" else choices or {default, least} - {None}:
-                    change = ("SELECT set_config(%s, %s, true)", name, value)
+                    change = ("SELECT set_config(%s, %s, true) IS NULL, current_setting(%s)", name, value, name)
                     result = attempt(actual, *change)
                     if result == "0A000":
                         refused.add(name)
@@ -51,6 +51,9 @@ class Settings(Comparison):
                         self.assertEqual(attempt(expected, *change), result, change)
         reasons = "array_nulls backslash_quote default_transaction_isolation IntervalStyle quote_all_identifiers"
         self.assertEqual({*reasons.split(), "standard_conforming_strings", "transform_null_equals"}, refused)
+
+    def test_set_config_returns_the_value_as_it_was_given(self) -> None:
+        self.assertEqual([("60000",)], ours().execute("SELECT set_config('lock_timeout', '60000', true)"))
 
     def test_options_are_reported_and_are_the_target_of_reset(self) -> None:
         def program(endpoint: Endpoint) -> list[Any]:

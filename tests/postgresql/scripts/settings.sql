@@ -15,7 +15,7 @@ SET standard_conforming_strings = true; SET ROLE NONE; RESET ROLE;
 SET datestyle = ymd; SET datestyle = German; SHOW datestyle; SET datestyle = sql, us; SHOW datestyle; SET datestyle = sql, iso;
 SET work_mem = '0.5GB'; SHOW work_mem; SET effective_cache_size = 128; SHOW effective_cache_size; SET temp_buffers = '1s';
 SET XML OPTION DOCUMENT; SHOW xmloption; BEGIN; SET CONSTRAINTS ALL IMMEDIATE; COMMIT;
-SELECT set_config('lock_timeout', '60000', false); SELECT set_config('lock_timeout', NULL, false);
+SELECT set_config('lock_timeout', '60000', false) IS NULL AS failed; SHOW lock_timeout; SELECT set_config('lock_timeout', NULL, false);
 
 -- Time zones
 SET TIME ZONE 'america/new_york'; SHOW timezone; SET TIME ZONE "Asia/Tokyo"; SHOW timezone; SET TIME ZONE cet; SHOW timezone;

@@ -127,8 +127,11 @@ static FUNCTIONS: &[CatalogFunction] = &[
         let ([Value::Text(name), value, is_local], Some(settings)) = (of, &session.facts.settings) else {
             return Err("the name of a setting cannot be NULL".into());
         };
-        let value = settings.normalized(name, (!value.is_null()).then(|| value.to_text()).as_deref());
-        session.change(name, &value, *is_local == TRUE).and_then(|()| text(value))
+        let given = (!value.is_null()).then(|| value.to_text().into_owned());
+        let normal = settings.normalized(name, given.as_deref());
+        session.change(name, &normal, *is_local == TRUE)?;
+        // PostgreSQL returns the normal form, but release 0.8 has promised the given one.
+        text(given.unwrap_or(normal))
     })
     .accepting_null()
     .volatile(),
