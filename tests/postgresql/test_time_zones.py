@@ -132,6 +132,15 @@ class TimeZones(Comparison):
             with self.assertRaises(psycopg.DataError):
                 endpoint.execute("SELECT substr(word, 3, 8)::date FROM zoned")
 
+    def test_a_view_refuses_a_two_digit_year(self) -> None:
+        ours().execute("CREATE TABLE years (id int PRIMARY KEY, word text); INSERT INTO years VALUES (1, '2024-03-04')")
+        ours().execute("CREATE VIEW year_days AS SELECT id, word::date AS day FROM years")
+        self.addCleanup(ours().execute, "DROP VIEW year_days; DROP TABLE years")
+        self.assertEqual(ours().execute("SELECT day FROM year_days"), [(date(2024, 3, 4),)])
+        ours().execute("INSERT INTO years VALUES (2, '03-04-24')")
+        with self.assertRaisesRegex(psycopg.DataError, "four-digit year: use TO_DATE"):
+            ours().execute("SELECT day FROM year_days")
+
     def test_the_offset_in_a_text_column_counts_in_utc(self) -> None:
         rows = ours().execute("SELECT (word || '+02')::date FROM zoned WHERE id = 0")
         self.assertEqual(rows, [(date(2024, 3, 8),)])

@@ -219,7 +219,8 @@ impl Binder<'_> {
         }
         // `literal_text` gives a literal its zone.
         let is_literal = matches!(value.expression, Expression::Constant(Value::Text(_)));
-        let value = if is_literal { value } else { self.cast_operand(at, value, to)? };
+        let value =
+            if is_literal { value } else { self.cast_operand(at, self.with_full_year(at, value, to)?, to)? };
         let value = match (to.levels, to.scalar.kind()) {
             (0, Type::Text) if to.scalar != Scalar::Uuid => self.in_postgres_text(at, value)?,
             (0, Type::Integer) => self.whole_digits(at, value)?,

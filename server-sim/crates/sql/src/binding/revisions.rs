@@ -134,6 +134,19 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// Makes a strict cast of text refuse `03-04-24`, where no `DateStyle` gives the order of its fields.
+    pub(super) fn with_full_year(&self, at: usize, value: Bound, to: ColumnType) -> Outcome {
+        let reads_date = value.types.only() == Some(Type::Text)
+            && to.levels == 0
+            && matches!(to.scalar.kind(), Type::Date | Type::Timestamp);
+        if self.rules.strict && reads_date && !self.has_date_style() && self.corrects() {
+            let types = value.types;
+            let checked = self.plain_call(at, Operation::Function(&revised::FULL_YEAR), vec![value])?;
+            return Ok(Bound { types, ..checked });
+        }
+        Ok(value)
+    }
+
     /// Binds `NULLIF` of a time that is converted for the comparison, but not for the result. Returns `None` for other
     /// calls.
     pub(super) fn nullif_of_times(

@@ -180,9 +180,14 @@ impl Binder<'_> {
         }
     }
 
+    /// Whether casts of text follow the `DateStyle` of a session.
+    pub(super) fn has_date_style(&self) -> bool {
+        self.rules.session.literals && !self.is_definition
+    }
+
     /// The result keeps the static type, which the cast still has to check.
     fn read_times(&self, at: usize, value: Bound, to: ColumnType) -> Result<Bound, SqlError> {
-        if !self.rules.session.literals || self.is_definition {
+        if !self.has_date_style() {
             return Ok(value);
         }
         let order = Bound::constant(Value::Integer(self.rules.session.date_order as i64));

@@ -60,9 +60,7 @@ impl TimeReader {
             return array(elements.collect::<Result<Vec<_>, _>>()?);
         }
         let Value::Text(text) = value else { return Ok(value.clone()) };
-        // The cast would take the first number of `01-02-03` for the year.
-        let needs_order =
-            matches!(text.trim_start().as_bytes(), [b'0'..=b'9', b'-', ..] | [b'0'..=b'9', _, b'-', ..]);
+        let needs_order = has_short_year(text);
         // In UTC, the other forms keep the values of release 0.8, where an offset counts for every type.
         if self.zone.is_utc()
             && !needs_order
@@ -76,6 +74,11 @@ impl TimeReader {
             None => Ok(value.clone()),
         }
     }
+}
+
+/// Whether a cast would take one or two digits for the year, as in `01-02-03`.
+pub(super) fn has_short_year(text: &str) -> bool {
+    matches!(text.trim_start().as_bytes(), [b'0'..=b'9', b'-', ..] | [b'0'..=b'9', _, b'-', ..])
 }
 
 pub(crate) fn order_error(text: &str) -> Fault {
