@@ -65,6 +65,7 @@ fn message(label: &str, value: &Json, statement: &Statement) -> String {
             format!("Dropped {}.", resources.iter().filter_map(name).collect::<Vec<_>>().join(", "))
         }
         ("altered_query", Json::String(name)) => format!("Query {name} changed."),
+        ("refreshed_query", Json::String(name)) => format!("Query {name} refreshed."),
         ("created_index", Json::String(name)) => format!("Index {name} created."),
         ("altered_table", Json::String(name)) => format!("Table {name} changed."),
         ("view_query_id", Json::String(id)) => match target() {
@@ -110,6 +111,7 @@ mod tests {
                 "Query q1 writes into stream late.",
             ),
             ("CREATE VIEW v AS SELECT a", json!([{"view_query_id": "q2"}]), "Query q2 fills view v."),
+            ("REFRESH VIEW v", json!([{"refreshed_query": "v"}]), "Query v refreshed."),
             ("TERMINATE QUERY q1", json!([{"terminated": ["q1"]}]), "Query q1 terminated."),
             ("TERMINATE ALL", json!([{"terminated": ["q1", "q2"]}]), "Queries q1, q2 terminated."),
             ("INSERT INTO s VALUES 1", json!([{"record_id": "1-2-3"}]), "Record 1-2-3 stored."),

@@ -81,8 +81,7 @@ async fn consequences(
     });
     warnings.extend(listed(readers).filter(|_| !refreshes_readers).map(|readers| {
         format!(
-            "the stream is read as before by {readers}; to apply the change, run the statement from SHOW CREATE as CREATE OR \
-             REPLACE, or drop and create it"
+            "the stream is read as before by {readers}; to apply the change, run REFRESH VIEW or REFRESH QUERY"
         )
     }));
     // A sink that began with declared columns follows their changes.

@@ -72,7 +72,8 @@ async fn the_edition_and_its_options_store_equal_definitions() {
         assert_eq!(new.status(&format!("{create} WITH (IF_NOT_EXISTS = FALSE)")).await, 409, "{create}");
     }
     assert_eq!(new.run("SELECT c FROM new2").await, json!([{"c": 1}]));
-    new.run("CREATE VIEW late AS SELECT COUNT(*) AS c FROM s WITH (START = LATEST)").await;
+    let late = new.text("CREATE VIEW late AS SELECT COUNT(*) AS c FROM s WITH (START = LATEST)").await;
+    assert!(!late.contains("EARLIEST"), "{late}");
     assert_eq!(new.run("SELECT c FROM late").await, json!([{"c": 0}]));
 
     let skipping = ask(old.0, Method::POST, "/v1/sql", old.1, "CREATE STREAM f AS SELECT n FROM s").await;

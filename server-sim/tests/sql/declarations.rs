@@ -106,8 +106,8 @@ async fn alter_warns_about_misfits_and_readers_and_its_advice_works() {
     assert!(readers.contains("by view v;") && sinks.contains("by connector export "), "{altered}");
     let read = "SELECT half FROM v WHERE k = 1;";
     assert_eq!(rows(&client, &[read]).await, json!([{"half": 3.5}]));
-    let replace = shown(&client, "VIEW v").await.replace("CREATE", "CREATE OR REPLACE");
-    assert_eq!(rows(&client, &[&replace, read]).await, json!([{"half": 3}]));
+    assert!(readers.contains("run REFRESH VIEW"), "{readers}");
+    assert_eq!(rows(&client, &["REFRESH VIEW v;", read]).await, json!([{"half": 3}]));
 
     let kept =
         rows(&client, &["ALTER STREAM s ADD COLUMN IF NOT EXISTS K TEXT, DROP COLUMN IF EXISTS x;"]).await;

@@ -25,7 +25,7 @@ impl Queries {
         if !query.rules().warns_of_surprises {
             return warnings;
         }
-        if query.is_view && query.notice.is_none() {
+        if query.is_view && query.notice.is_none() && !self.chose_latest(query) {
             warnings.extend(self.skipped_records(&query.inputs()));
         }
         warnings.extend(self.binding(query).unwrap_or_default().warnings);
@@ -40,6 +40,13 @@ impl Queries {
         warnings.extend(self.source_warnings(query).await.unwrap_or_default());
         warnings.extend(self.sampled_warnings(query).await);
         warnings
+    }
+
+    /// Whether the statement has `START = LATEST`.
+    fn chose_latest(&self, query: &Definition) -> bool {
+        let outline =
+            self.context.engine().ok().and_then(|engine| engine.internals().outline(&query.sql).ok());
+        outline.is_some_and(|outline| outline.has_start && !outline.words.has("EARLIEST"))
     }
 
     /// Returns the warning for a new query that writes to a stream, and starts after stored records.

@@ -275,8 +275,8 @@ impl Queries {
         } else {
             Vec::new()
         };
-        let from_earliest = words.has("EARLIEST") || (settings.from_earliest && !outline.has_start);
-        if query.is_view && context.rules().warns_of_surprises && !from_earliest {
+        let chose_start = outline.has_start || settings.from_earliest;
+        if query.is_view && context.rules().warns_of_surprises && !chose_start {
             let mut streams = Resolved::default();
             let names = resolved.inputs.iter().filter_map(Input::as_stream).map(|stream| &stream.name);
             let visible = names.filter(|name| caller.check(Right::Describe, name).is_ok());

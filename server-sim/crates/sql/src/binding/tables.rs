@@ -5,7 +5,7 @@ use super::scope::Binder;
 use super::subqueries::blocks::qualified;
 use super::visible::{Scope, Visible, window_bound};
 use crate::expressions::{Expression, Operation};
-use crate::syntax::suggest::nearest;
+use crate::syntax::suggest::{as_string, nearest};
 use crate::values::record::Column;
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
@@ -161,6 +161,7 @@ impl Binder<'_> {
             "ROWKEY" => "; did you mean @key?".to_owned(),
             _ => nearest(name, outer.map(|known| known.name.as_str()).chain(known.iter().copied())),
         };
+        let near = if near.is_empty() { as_string(name, self.source.text).unwrap_or_default() } else { near };
         let listed = match known.len() {
             ..=MAX_LISTED_COLUMNS => format!(": it has {}", known.join(", ")),
             _ => String::new(),

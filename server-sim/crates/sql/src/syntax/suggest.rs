@@ -22,6 +22,16 @@ pub(crate) fn nearest<'n>(word: &str, names: impl IntoIterator<Item = &'n str>) 
     }
 }
 
+/// Suggests a string for an unknown name that the statement compares with, as in `item = "tea"`.
+pub(crate) fn as_string(name: &str, statement: &str) -> Option<String> {
+    let quoted = format!("\"{name}\"");
+    let is_compared = statement.match_indices(quoted.as_str()).any(|(at, _)| {
+        let before = statement[..at].trim_end();
+        before.ends_with('=') || before.ends_with("<>")
+    });
+    is_compared.then(|| "; put strings in single quotes".to_owned())
+}
+
 /// Formats alternatives as `A, B or ","`.
 pub(crate) fn listed(names: &[&str]) -> String {
     let shown = |name: &&str| match name.chars().all(|c| c.is_alphanumeric() || c == ' ' || c == '_') {

@@ -38,6 +38,10 @@ fn errors_give_the_position_the_cause_and_a_suggestion() {
         ("SELECT @kye FROM rides;", "at <line 1, column 8>: there is no column @kye; did you mean @key?"),
         ("SELECT a FROM TUMBLE(s, INTERVAL 1 DAY);", "at <line 1, column 15>: TUMBLE needs a GROUP BY"),
         ("SELECT a FROM (SELECT b FROM s);", "at <line 1, column 8>: subquery has no column a: it has b"),
+        (
+            r#"SELECT b = "tea" FROM (SELECT b FROM s);"#,
+            "at <line 1, column 12>: subquery has no column tea: it has b; put strings in single quotes",
+        ),
         ("SELECT a, b AS a FROM s;", "at <line 1, column 11>: two columns are called a: rename one with AS"),
         (
             "SELECT a FROM s WHERE SUM(a) > 1;",

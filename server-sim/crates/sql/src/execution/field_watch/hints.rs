@@ -1,6 +1,6 @@
 //! Guesses what a statement meant by a field that no record has.
 
-use crate::syntax::suggest::nearest;
+use crate::syntax::suggest::{as_string, nearest};
 
 /// The pseudo-columns of ksqlDB, and their spellings here.
 const PSEUDO_COLUMNS: [(&str, &str); 6] = [
@@ -59,6 +59,9 @@ impl Candidates<'_> {
                 ),
                 false => format!("; it is not a table either: FROM names {}", self.qualifiers.join(", ")),
             };
+        }
+        if let Some(hint) = as_string(field, self.text) {
+            return hint;
         }
         // One letter too many or too few makes a short name dissimilar.
         let is_near =

@@ -9,7 +9,7 @@ mod operator;
 mod set_types;
 #[cfg(test)]
 mod tests;
-mod time_texts;
+mod text_order;
 mod view;
 
 pub(crate) use operator::watched;
@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use set_types::SetTypes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use time_texts::TimeTexts;
+use text_order::TextOrder;
 
 const MISSING_FIELD: &str = "missing field";
 /// Maximum warnings about missing fields.
@@ -96,7 +96,7 @@ pub(crate) struct FieldWatch {
     qualifiers: BTreeMap<usize, String>,
     awaited: Vec<Awaited>,
     seen: Vec<Need>,
-    orders: Vec<TimeTexts>,
+    orders: Vec<TextOrder>,
     sets: Vec<SetTypes>,
     /// Only a finite `SELECT` reports it here. `CREATE` reports that of a continuous query.
     surprise: Option<Warning>,
@@ -133,7 +133,7 @@ impl FieldWatch {
             orders: orders
                 .into_iter()
                 .filter(|order| order.iter().all(is_watched))
-                .map(TimeTexts::new)
+                .map(TextOrder::new)
                 .collect(),
             sets: matches
                 .into_iter()
@@ -180,7 +180,7 @@ impl FieldWatch {
             let message = format!("{} had the field {}{hint}", subject(need, hint)?, need.field);
             Some(Warning::new(MISSING_FIELD, message))
         });
-        let orders = self.orders.iter().filter_map(TimeTexts::warning);
+        let orders = self.orders.iter().filter_map(TextOrder::warning);
         missing
             .take(MAX_WARNINGS)
             .chain(orders)
@@ -322,7 +322,7 @@ impl FieldWatch {
 impl Watcher for FieldWatch {
     fn observe(&mut self, batches: &[Rows<'_>]) {
         let has_open_set = self.sets.iter().any(|set| set.open_fields().next().is_some());
-        if self.awaited.is_empty() && !self.orders.iter().any(TimeTexts::is_open) && !has_open_set {
+        if self.awaited.is_empty() && !self.orders.iter().any(TextOrder::is_open) && !has_open_set {
             return;
         }
         let mut has_named = false;

@@ -14,6 +14,7 @@ fn records(stream: &str) -> Vec<Bytes> {
         "csv" => vec![r#"{"ID":null,"Amount":"5"}"#.into(), r#"{"ID":"2"}"#.into()],
         "u" => vec![r#"{"id":1}"#.into(), r#"{"id":2}"#.into()],
         "long" => (0..2000).map(|n| if n == 1998 { r#"{"r\u0061re":1}"#.into() } else { format!(r#"{{"n":{n}}}"#) }).collect(),
+        "digits" => (1..=10).map(|n| format!(r#"{{"n":"{n}","padded":"{n:02}"}}"#)).collect(),
         "times" => vec![
             r#"{"same":"2024-01-15T10:00:00Z","at":"2024-01-15T10:00:00Z","local":"2024-01-15 10:00:00"}"#.into(),
             r#"{"same":"2024-01-15T11:00:00Z","at":"2024-01-15T10:00:00.500Z","local":"2024-01-15 10:00:00.5"}"#.into(),
@@ -76,6 +77,10 @@ fn a_field_that_no_record_had_is_named_with_a_hint() {
         ("SELECT COUNT(*) FROM t WHERE prise > 0", "no record of t had the field prise; did you mean price?"),
         ("SELECT COUNT(*) FROM t WHERE vv > 0", "no record of t had the field vv; did you mean v?"),
         ("SELECT k FROM t GROUP BY k, colour", "no record of t had the field colour"),
+        (
+            r#"SELECT k FROM t WHERE v = "tea""#,
+            "no record of t had the field tea; put strings in single quotes",
+        ),
         ("SELECT ROWTIME FROM t", "no record of t had the field ROWTIME; did you mean @time?"),
         (
             "SELECT c->id FROM t",
@@ -154,6 +159,14 @@ fn times_that_are_ordered_as_text_cause_a_warning_if_their_formats_differ() {
     for order in ["same", "local", "CAST(at AS TIMESTAMP)"] {
         assert_eq!(warnings(&format!("SELECT at FROM times ORDER BY {order}")), [""; 0], "{order}");
     }
+}
+
+#[test]
+fn numbers_that_are_ordered_as_text_cause_a_warning_if_their_order_differs() {
+    let expected = "the numbers in n are strings, such as 9 and 10, and are ordered as text; write \
+                    CAST(n AS DOUBLE), or declare the column";
+    assert_eq!(warnings("SELECT MAX(n) FROM digits"), [expected]);
+    assert_eq!(warnings("SELECT MAX(padded), MAX(CAST(n AS DOUBLE)) FROM digits"), [""; 0]);
 }
 
 #[test]

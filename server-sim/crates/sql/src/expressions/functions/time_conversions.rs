@@ -184,6 +184,10 @@ fn formatter(of: &[Value<'_>], syntax: Syntax) -> Result<Kernel, Fault> {
 pub(super) fn formatted_time(value: &Value<'_>, zone: Zone) -> Result<DateTime<Utc>, Fault> {
     match value {
         Value::Time(time) => Ok(zone.to_utc(NaiveDate::default().and_time(*time))),
+        number if number.is_number() => instant(number).map_err(|why| {
+            let rule = "TO_CHAR's template for a number has only FM, 9, 0, commas and a point";
+            why.reworded(format!("the format is read as that of a time ({rule}), and {why}"))
+        }),
         other => instant(other),
     }
 }

@@ -118,6 +118,11 @@ fn times_are_taken_apart_and_formatted() {
         ("TO_TIMESTAMP(1710080736.5)", "TIMESTAMP 2024-03-10T14:25:36.500Z"),
         ("TO_CHAR(-1234.5, '99,999.99')", "STRING  -1,234.50"),
         ("TO_CHAR(7, 'FM000')", "STRING 007"),
+        (
+            "TO_CHAR(5, 'S99')",
+            "error: TO_CHAR: the format is read as that of a time (TO_CHAR's template for a number has only FM, 9, 0, \
+             commas and a point), and 5 is too small for a time in milliseconds: convert seconds with TO_TIMESTAMP",
+        ),
     ]);
 }
 
