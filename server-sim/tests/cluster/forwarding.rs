@@ -69,7 +69,9 @@ async fn admin_commands_work_through_every_node() {
     let mut wires = clients(&cluster).await;
     create(&mut wires[0], "s", 1).await;
     for wire in &mut wires {
-        for id in ["a", "b", "c", "d"] {
+        // These names are placed on three different nodes. A node with more would hand one over, and refuse a call
+        // that has just been forwarded to it.
+        for id in ["a", "c", "g"] {
             subscribe(wire, id, "s").await;
             // A seek makes the owner claim the subscription.
             assert_eq!(command(wire, &format!("server sub seek {id} --to latest")).await["type"], "table");
