@@ -37,6 +37,7 @@ COMPARISONS = {
     "stored": "stored",
     "structured": "structured",
     "workers": "workers",
+    "idempotency": "idempotency",
     "network": "network",
     "capture": "capture",
     "tables": "tables",
@@ -293,6 +294,7 @@ def main() -> None:
     parser.add_argument("--idle", type=int, metavar="NUMBER", help="also the memory of so many idle consumers")
     parser.add_argument("--structured", action="store_true", help="objects beside JSON text and Kafka's clients")
     parser.add_argument("--workers", action="store_true", help="handlers beside pull consumers of NATS JetStream")
+    parser.add_argument("--idempotency", action="store_true", help="idempotency keys beside NATS's Nats-Msg-Id")
     parser.add_argument("--network", action="store_true", help="slow and distant links beside Kafka")
     parser.add_argument("--baseline-server", metavar="PATH", help="with --workers: the server of an earlier build")
     parser.add_argument("--baseline-yardstick", metavar="PATH", help="with --workers: the yardstick of that build")

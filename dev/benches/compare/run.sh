@@ -44,11 +44,18 @@ if [[ " $* " = *" --tables "* ]]; then
         --statements "$(program_of_core statements)" "$@"
 fi
 
+# Builds the clients of the other languages, and sets `python` to an interpreter that has ours.
+build_bindings() {
+    build_node_package
+    build_erlang_package
+    python=$(python_package)
+    export ERL_LIBS=$PWD/bindings-erlang/_build/default/lib
+}
+
 if [[ " $* " = *" --workers "* ]]; then
     build_server
     cargo build -q --release --locked --manifest-path dev/benches/compare/peers/Cargo.toml --target-dir target/peers --no-default-features
-    build_node_package
-    python=$(python_package)
+    build_bindings
     "$python" -m pip install -q --disable-pip-version-check -r dev/benches/python/requirements.txt
     mkdir -p .setup/bench/nats
     cp dev/benches/node/package.json .setup/bench/nats
@@ -58,14 +65,6 @@ if [[ " $* " = *" --workers "* ]]; then
         --link "$(program_of_core link)" --nats-workers target/peers/release/nats-workers --python "$python" --nats-node .setup/bench/nats "${programs[@]}" "$@"
 fi
 
-# Builds the clients of the other languages, and sets `python` to an interpreter that has ours.
-build_bindings() {
-    build_node_package
-    build_erlang_package
-    python=$(python_package)
-    export ERL_LIBS=$PWD/bindings-erlang/_build/default/lib
-}
-
 # Installs Kafka's clients for Node.js.
 kafka_node=$PWD/.setup/bench/kafka-node
 install_kafka_node() {
@@ -74,7 +73,7 @@ install_kafka_node() {
     npm install --silent --prefix "$kafka_node" >&2
 }
 
-fetch kafka
+[[ " $* " = *" --idempotency "* ]] || fetch kafka
 build_server
 if [[ " $* " = *" --network "* ]]; then
     python3 -m venv .setup/bench/kafka-python
@@ -94,7 +93,7 @@ fi
 cargo build -q --release --locked --manifest-path dev/benches/compare/peers/Cargo.toml --target-dir target/peers
 programs+=(--server target/release/hstream-server --yardstick "$(yardstick)" --pacer "$(program_of_core latency)"
 --peers target/peers/release/peers --kafka .setup/bench/kafka)
-if [[ " $* " = *" --cluster "* ]]; then
+if [[ " $* " =~ \ --(cluster|idempotency)\  ]]; then
     exec python3 dev/benches/compare/compare.py "${programs[@]}" "$@"
 fi
 build_bindings

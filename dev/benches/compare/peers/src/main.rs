@@ -2,7 +2,8 @@
 //!
 //! `peers SYSTEM ADDRESS RECORDS SIZE` appends, consumes and acknowledges RECORDS records of SIZE bytes. SYSTEM is
 //! `kafka`, `nats` or `redis`. For both phases it prints records per second and this process's CPU microseconds per
-//! record, as JSON. It fails unless every record comes back unchanged.
+//! record, as JSON. It fails unless every record comes back unchanged. `nats-keys` gives each message its own
+//! `Nats-Msg-Id` of 36 bytes.
 //!
 //! `peers limits FOLDER RECORDS SIZE` prints the machine's upper limits for the same bytes.
 //!
@@ -46,12 +47,17 @@ fn main() -> Result<()> {
     let payloads = work::payloads(count, size);
     let measurements = match system.as_str() {
         "kafka" => kafka::run(address, &payloads)?,
-        "nats" => nats::run(address, &payloads)?,
+        "nats" => nats::run(address, &payloads, &[])?,
+        "nats-keys" => {
+            let ids: Vec<String> = (0..count).map(|number| format!("{number:036}")).collect();
+            nats::run(address, &payloads, &ids)?
+        }
         "redis" => redis::run(address, &payloads)?,
         _ => {
-            return Err(
-                format!("peers: there is no {system}; kafka, nats, redis and limits are known").into()
-            );
+            return Err(format!(
+                "peers: there is no {system}; kafka, nats, nats-keys, redis and limits are known"
+            )
+            .into());
         }
     };
     println!("{{\"append\": {}, \"consume\": {}}}", measurements.append, measurements.consume);

@@ -1,6 +1,6 @@
 //! Benchmarks NATS JetStream: a file store, up to 10,000 messages in flight, and an ack for each message.
 
-use async_nats::jetstream::{self, consumer, stream};
+use async_nats::jetstream::{self, consumer, message::PublishMessage, stream};
 use futures::{StreamExt, TryStreamExt};
 
 use crate::work::{Clock, Received};
@@ -8,8 +8,9 @@ use crate::{Measurements, Result};
 
 const IN_FLIGHT: usize = 10_000;
 
+/// `ids` is empty, or has the `Nats-Msg-Id` of each payload. Like HStreamDB, a stream remembers them for two minutes.
 #[tokio::main]
-pub async fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Measurements> {
+pub async fn run(address: &str, payloads: &[Vec<u8>], ids: &[String]) -> Result<Measurements> {
     let client = async_nats::connect(address).await?;
     let context = jetstream::ContextBuilder::new().max_ack_inflight(IN_FLIGHT).build(client.clone());
     let name = format!("peers-{}", std::process::id());
@@ -23,11 +24,18 @@ pub async fn run(address: &str, payloads: &[Vec<u8>]) -> Result<Measurements> {
 
     let clock = Clock::start();
     futures::stream::iter(payloads)
-        .map(|payload| {
-            let (context, name, payload) = (&context, name.clone(), payload.clone().into());
+        .enumerate()
+        .map(|(number, payload)| {
+            let (context, name) = (&context, name.clone());
+            let mut message = PublishMessage::build().payload(payload.clone().into());
+            if let Some(id) = ids.get(number) {
+                message = message.message_id(id);
+            }
             // The first future sends the message, and the second waits for its ack.
             async move {
-                Ok::<_, jetstream::context::PublishError>(context.publish(name, payload).await?.into_future())
+                Ok::<_, jetstream::context::PublishError>(
+                    context.send_publish(name, message).await?.into_future(),
+                )
             }
         })
         .buffered(1)
