@@ -133,10 +133,6 @@ impl Acker {
         self.call("extend", ids, |shared| shared.extend(ids, self.delivery))
     }
 
-    pub(super) fn subscription(&self) -> &str {
-        &self.subscription
-    }
-
     fn call(
         &self,
         operation: &'static str,

@@ -7,6 +7,8 @@ use crate::record::BatchLimits;
 use crate::telemetry::Tracing;
 use std::time::Duration;
 
+pub(super) const DEFAULT_ACK_MAX_RECORDS: u64 = 100;
+
 /// The number of batches that a consumer without `prefetch_batches` prefetches, however slow its application is.
 const MIN_PREFETCH_BATCHES: usize = 100;
 
@@ -49,7 +51,7 @@ impl Default for Settings {
         Settings {
             name: None,
             name_must_be_free: false,
-            ack_max_records: 100,
+            ack_max_records: DEFAULT_ACK_MAX_RECORDS,
             ack_max_age: Duration::ZERO,
             batch_limits: BatchLimits::default(),
             prefetch_bytes: 16 << 20,

@@ -138,6 +138,9 @@ impl Buffer {
 
     /// Adds the batches that were held for `job`. Returns whether there were any.
     pub fn resume(&mut self, job: JobKey) -> bool {
+        if self.held.is_empty() {
+            return false;
+        }
         let held: Vec<_> = self.held.extract_if(.., |(of, ..)| *of == job).collect();
         let has_any = !held.is_empty();
         held.into_iter().for_each(|(_, batch, since)| self.push(batch, since));

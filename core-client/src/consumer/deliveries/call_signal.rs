@@ -87,6 +87,7 @@ impl Default for CallLimits {
 /// The limits and signals that the calls of one run share.
 #[derive(Debug, Default)]
 pub(in crate::consumer) struct RunSignals {
+    pub subscription: Box<str>,
     pub limits: CallLimits,
     /// Cancelled when the running calls should give up.
     pub stopping: CancelToken,
@@ -98,9 +99,21 @@ pub(in crate::consumer) struct RunSignals {
 }
 
 impl RunSignals {
-    pub fn new(limits: CallLimits, stopping: CancelToken, end_request: Option<CancelToken>) -> Arc<Self> {
+    pub fn new(
+        subscription: &str,
+        limits: CallLimits,
+        stopping: CancelToken,
+        end_request: Option<CancelToken>,
+    ) -> Arc<Self> {
         let ending = end_request.as_ref().map(CancelToken::child).unwrap_or_default();
-        Arc::new(RunSignals { limits, stopping, ending, is_ending: false.into(), end_request })
+        Arc::new(RunSignals {
+            subscription: subscription.into(),
+            limits,
+            stopping,
+            ending,
+            is_ending: false.into(),
+            end_request,
+        })
     }
 
     pub fn end(&self) {
@@ -166,6 +179,16 @@ impl CallSignal {
     pub fn new(run: &Arc<RunSignals>) -> Arc<Self> {
         let (state, token, is_interrupted, worker) = Default::default();
         Arc::new(CallSignal { run: Arc::clone(run), state, token, is_interrupted, worker })
+    }
+
+    /// Makes `signal` that of a new call. It allocates only if the earlier call is still referenced.
+    pub fn renew(signal: &mut Arc<Self>) {
+        match Arc::get_mut(signal) {
+            Some(CallSignal { run: _, state, token, is_interrupted, worker }) => {
+                (*state, *token, *is_interrupted, *worker) = Default::default();
+            }
+            None => *signal = CallSignal::new(&signal.run),
+        }
     }
 
     fn has(&self, flags: u16) -> bool {

@@ -83,9 +83,9 @@ impl Deliveries {
         Ok(())
     }
 
-    fn settle(&mut self, runs: impl Iterator<Item = Run> + Clone, count: usize) -> Result<(), Refusal> {
-        self.pending_acks.ack_runs(runs.clone(), count).map_err(|PendingAcksFull| Refusal::Full)?;
-        runs.for_each(|run| self.released.remove(run));
+    fn settle(&mut self, runs: impl Iterator<Item = Run>, count: usize) -> Result<(), Refusal> {
+        let runs = runs.inspect(|run| self.released.remove(*run));
+        self.pending_acks.ack_runs(runs, count).map_err(|PendingAcksFull| Refusal::Full)?;
         self.notices.has_outcome = true;
         Ok(())
     }
@@ -240,14 +240,12 @@ impl Deliveries {
         match ending {
             Ending::Acknowledge if self.refuses_outcomes => {}
             Ending::Acknowledge => {
-                let (before, max) = (self.pending_acks.unsent(), self.settings.ack_max_records);
+                let before = self.pending_acks.unsent();
                 if let Err(refusal) = self.settle(job.open.runs(), job.open.count()) {
                     self.started.insert(key, job);
                     return Err(refusal);
                 }
-                // By default, the session sends again within a moment anyway.
-                let is_full = !self.settings.ack_max_age.is_zero() && self.pending_acks.unsent() >= max;
-                self.wakes.session |= before == 0 || is_full || job.open.total() >= max;
+                self.wakes.session |= before == 0 || self.has_enough_acks();
             }
             Ending::Leave if !job.is_reported => {
                 self.report(Kind::Plain(Directive::Started), job.open.runs(), None)

@@ -110,25 +110,32 @@ impl PendingAcks {
                 return Err(PendingAcksFull);
             }
         }
-        for Run { shard_id: shard, batch_id: batch, first: start, last: end } in runs {
-            let entry = self.shards.entry(shard).or_default().entry(batch).or_default();
-            let before = entry.ranges();
-            if entry.sent.is_empty() {
-                self.unsent += entry.unsent.insert(start, end);
-            } else {
-                for index in start..=end {
-                    if !entry.sent.contains(index) {
-                        self.unsent += entry.unsent.insert(index, index);
-                    }
-                }
-            }
-            self.ranges = self.ranges + entry.ranges() - before;
-            if !entry.unsent.is_empty() {
-                self.dirty.insert((shard, batch));
-            }
-        }
+        runs.for_each(|run| self.ack_run(run));
         self.generation += 1;
         Ok(())
+    }
+
+    fn ack_run(&mut self, Run { shard_id, batch_id, first, last }: Run) {
+        let batches = self.shards.entry(shard_id).or_default();
+        // Records are mostly acknowledged in order.
+        let entry = match batches.last_entry() {
+            Some(newest) if *newest.key() == batch_id => newest.into_mut(),
+            _ => batches.entry(batch_id).or_default(),
+        };
+        let (before, was_dirty) = (entry.ranges(), !entry.unsent.is_empty());
+        if entry.sent.is_empty() {
+            self.unsent += entry.unsent.insert(first, last);
+        } else {
+            for index in first..=last {
+                if !entry.sent.contains(index) {
+                    self.unsent += entry.unsent.insert(index, index);
+                }
+            }
+        }
+        self.ranges = self.ranges + entry.ranges() - before;
+        if !was_dirty && !entry.unsent.is_empty() {
+            self.dirty.insert((shard_id, batch_id));
+        }
     }
 
     /// Takes up to `limit` unsent acknowledgements, oldest batches of the lowest shard first, and counts them as sent.

@@ -127,6 +127,9 @@ impl ReleasedRecords {
 
     /// Forgets acknowledged records.
     pub fn remove(&mut self, Run { shard_id, batch_id, first, last }: Run) {
+        if self.records.is_empty() {
+            return;
+        }
         let id = |batch_index| RecordId { shard_id, batch_id, batch_index };
         self.records.extract_if(id(first)..=id(last), |_, _| true).for_each(drop);
     }

@@ -6,6 +6,7 @@ use super::redelivery::RedeliveryTracker;
 use super::reports::Bundle;
 use super::transit::Transit;
 use super::{Deliveries, SessionTerms};
+use crate::consumer::settings::DEFAULT_ACK_MAX_RECORDS;
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::id_runs::{self, Run};
 use hstreamdb_proto::leases::{LEASE_MS, LeaseDirective};
@@ -225,13 +226,24 @@ impl Deliveries {
         })
     }
 
+    /// Returns whether the pending acknowledgements are due because of their number.
+    pub(super) fn has_enough_acks(&self) -> bool {
+        let (unsent, max) = (self.pending_acks.unsent(), self.settings.ack_max_records);
+        // By default, the next message follows within a moment anyway. Quick record handlers would otherwise spend much
+        // of their time on messages. While they have a backlog, the server's ack window does not hold them up.
+        let is_default = self.settings.ack_max_age.is_zero() && max == DEFAULT_ACK_MAX_RECORDS;
+        let has_backlog = self.waits.call_records == 1 && self.buffer.records() > unsent;
+        unsent >= max && !(is_default && has_backlog)
+    }
+
     /// Returns when the pending acknowledgements are due. `is_urgent` skips their batching.
     fn acks_due(&mut self, is_urgent: bool, now: Instant) -> Option<Instant> {
+        let is_urgent = is_urgent || self.has_enough_acks();
         let (unsent, age, call) =
             (self.pending_acks.unsent(), self.settings.ack_max_age, self.call.as_mut()?);
         let apart = call.acked_at.filter(|_| age.is_zero()).map(|before| before + MIN_ACK_MESSAGE_INTERVAL);
         call.acks_due = (unsent > 0).then(|| call.acks_due.unwrap_or(apart.unwrap_or(now + age)));
-        call.acks_due.map(|due| if is_urgent || unsent >= self.settings.ack_max_records { now } else { due })
+        call.acks_due.map(|due| if is_urgent { now } else { due })
     }
 
     /// Returns when the next reports, or a heartbeat, are due.

@@ -6,7 +6,6 @@ use super::failure::{Failure, FailureAction, FailureReason};
 use super::options::RunOptions;
 use super::scope::HandlerScope;
 use super::warnings::{self, Usage};
-use crate::consumer::acker::Acker;
 use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Limit, Taken, Verdict};
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
@@ -16,8 +15,8 @@ use std::error::Error as StdError;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -206,7 +205,7 @@ impl Job<'_> {
             (self.shared, self.taken.ids(), &self.signal, &self.options.limits);
         let scope = HandlerScope { consumer: Arc::downgrade(shared), signal: Arc::clone(signal) };
         let context = HandlerContext {
-            acker: Acker::new(shared).for_delivery(self.taken.batch.delivery_number(), ids),
+            acker: OnceLock::new(),
             job: self.taken.key,
             tries,
             has_retry: tries <= self.options.retries && self.failed_append.is_none(),
@@ -219,8 +218,8 @@ impl Job<'_> {
         let mut awaited = AwaitedCall::new(self);
         let result = {
             // Call inside the future: the handler may panic before it returns one.
-            let mut call =
-                pin!(AssertUnwindSafe(scope.run(async { handler(work, context).await })).catch_unwind());
+            let call = pin!(async { handler(work, context).await });
+            let mut call = pin!(AssertUnwindSafe(scope.run(call)).catch_unwind());
             poll_fn(|task| {
                 let seen = signal.fired();
                 if !limits.is_end_reported && signal.is_timed_out() {

@@ -4,12 +4,12 @@ use super::failure::FailureReason;
 use super::options::{FailureRule, RunOptions};
 use super::scope::HandlerScope;
 use crate::consumer::acker::Acker;
-use crate::consumer::deliveries::{CallSignal, JobKey};
+use crate::consumer::deliveries::{CallLimits, CallSignal, JobKey, RunSignals};
 use crate::consumer::shared::ConsumerShared;
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CancelToken;
 use std::ops::Range;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// The context of one handler call: stop signal, outcomes and attempt number. Cheap to clone.
 ///
@@ -49,7 +49,8 @@ use std::sync::{Arc, Weak};
 /// ```
 #[derive(Debug, Clone)]
 pub struct HandlerContext {
-    pub(super) acker: Acker,
+    /// Created on first use.
+    pub(super) acker: OnceLock<Box<Acker>>,
     pub(super) job: JobKey,
     pub(super) tries: u32,
     /// Whether `retries` allows another call.
@@ -76,15 +77,16 @@ impl HandlerContext {
     pub fn for_test(delivery_count: u32) -> Self {
         let consumer = Weak::<ConsumerShared>::new();
         let batch = ReceivedBatch::without_content(Vec::new());
+        let run = RunSignals::new("test", CallLimits::default(), CancelToken::new(), None);
         HandlerContext {
-            acker: Acker::detached("test"),
+            acker: OnceLock::new(),
             job: JobKey::default(),
             tries: 1,
             has_retry: false,
             on_error: RunOptions::new().rule(FailureReason::Error),
             batch: batch.delivered(delivery_count > 1, Some(delivery_count), None, consumer.clone()),
             positions: 0..0,
-            scope: HandlerScope { consumer, signal: CallSignal::new(&Arc::default()) },
+            scope: HandlerScope { consumer, signal: CallSignal::new(&run) },
             failed_append: None,
         }
     }
@@ -148,7 +150,14 @@ impl HandlerContext {
     /// Records that the handler nacks or rejects are not acknowledged when the handler returns. The handle
     /// refers to this delivery of the handler's records; see [`Acker::for_batch`].
     pub fn acker(&self) -> &Acker {
-        &self.acker
+        self.acker.get_or_init(|| {
+            let acker = self
+                .scope
+                .consumer
+                .upgrade()
+                .map_or_else(|| Acker::detached(self.subscription()), |shared| Acker::new(&shared));
+            Box::new(acker.for_delivery(self.batch.delivery_number(), self.ids()))
+        })
     }
 
     /// Returns the number of this call within its delivery, starting at 1. Only `retries` raise it.
@@ -176,7 +185,7 @@ impl HandlerContext {
 
     /// Returns the id of the consumer's subscription.
     pub fn subscription(&self) -> &str {
-        self.acker.subscription()
+        &self.signal().run.subscription
     }
 
     /// See [`decide_interruption`](crate::bindings::decide_interruption).

@@ -27,6 +27,8 @@ use tokio::time::Instant;
 
 /// Delay before retrying acknowledgements when the pending-ack store is full.
 const ACKS_FULL_DELAY: Duration = Duration::from_millis(50);
+/// A worker yields before it decodes a larger batch. A binding can then move it off a thread that must not block.
+const MAX_INLINE_DECODE_BYTES: usize = 16 << 10;
 
 /// The tasks of a run. `None` once they are aborted.
 pub(super) struct Tasks(Mutex<Option<Vec<AbortHandle>>>);
@@ -139,6 +141,7 @@ impl<H> Dispatcher<H> {
                 let worker = Worker {
                     run: Arc::clone(&run),
                     job: None,
+                    last_signal: None,
                     has_failed: false.into(),
                     deferred: DeferredJobs::new(&run.shared),
                 };
@@ -273,6 +276,8 @@ struct Worker<H> {
     run: Arc<Dispatcher<H>>,
     /// The job that has not been finished, and its ending once that is known.
     job: Option<(JobKey, Option<Ending>)>,
+    /// The signal of the last call, for reuse.
+    last_signal: Option<Arc<CallSignal>>,
     /// See [`Job::has_failed`].
     has_failed: AtomicBool,
     deferred: DeferredJobs,
@@ -325,7 +330,10 @@ impl<H> Worker<H> {
     /// Notes the outcome of a job. It takes the batch, which an idle worker must not keep in memory.
     fn conclude(&mut self, taken: Taken, signal: Arc<CallSignal>, outcome: Outcome) {
         self.job = match outcome {
-            Outcome::End(ending) => Some((taken.key, Some(ending))),
+            Outcome::End(ending) => {
+                self.last_signal = Some(signal);
+                Some((taken.key, Some(ending)))
+            }
             Outcome::Stop(error) => {
                 self.run.signals.end();
                 let _ = self.run.endings.send(Ok(Some(error)));
@@ -373,8 +381,8 @@ impl<H> Worker<H> {
 
     /// Finishes the last job, and takes the next one if there is one now.
     async fn next(&mut self) -> Option<Assignment> {
-        let Worker { run, job, .. } = self;
-        let signal = CallSignal::new(&run.signals);
+        let Worker { run, job, last_signal, .. } = self;
+        let mut signal = last_signal.take().unwrap_or_else(|| CallSignal::new(&run.signals));
         loop {
             let mut queued = None;
             let take = run.shared.with(|deliveries| {
@@ -386,6 +394,7 @@ impl<H> Worker<H> {
                 Some(if queued.is_some() {
                     Take::Wait
                 } else {
+                    CallSignal::renew(&mut signal);
                     run.take(deliveries, &signal, Instant::now())
                 })
             });
@@ -395,7 +404,12 @@ impl<H> Worker<H> {
                 Some(Take::Ready(taken)) => {
                     return Some(Assignment { is_queued: taken.receipt.is_some(), taken, signal });
                 }
-                Some(Take::Decode(batches)) => batches.decode(),
+                Some(Take::Decode(batches)) => {
+                    if batches.first.encoded_bytes() > MAX_INLINE_DECODE_BYTES {
+                        tokio::task::yield_now().await;
+                    }
+                    batches.decode();
+                }
                 Some(Take::End(Some(error))) => _ = run.endings.send(Err(error)),
                 Some(Take::End(None) | Take::Wait) => return queued,
             }

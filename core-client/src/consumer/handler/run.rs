@@ -58,7 +58,8 @@ where
     options.usages(W::IS_SINGLE).for_each(|usage| warnings::check(shared, usage));
     let stopping =
         if options.stop_grace.is_zero() { shared.handlers.stopping.child() } else { CancelToken::new() };
-    let signals = RunSignals::new(options.limits, stopping, options.end_request.clone());
+    let signals =
+        RunSignals::new(&shared.subscription, options.limits, stopping, options.end_request.clone());
     let (endings, mut inbox) = mpsc::unbounded_channel();
     let tasks = Dispatcher::start(shared, options.clone(), handler, &signals, endings);
     let guard = RunGuard { shared, signals, tasks };

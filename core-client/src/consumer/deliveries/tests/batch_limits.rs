@@ -49,7 +49,7 @@ impl Session {
     }
 
     fn call_all(&mut self, order: Order, concurrency: usize) -> Vec<Taken> {
-        let run = RunSignals::new(CallLimits::default(), CancelToken::new(), None);
+        let run = RunSignals::new("sub", CallLimits::default(), CancelToken::new(), None);
         let demand = HandlerDemand { is_single: false, order, concurrency, limits: BatchLimits::default() };
         self.take_all(|deliveries, now| deliveries.take(demand, &CallSignal::new(&run), now))
     }

@@ -105,8 +105,12 @@ impl Session {
     /// Starts handlers until no record is eligible, or `max` have started.
     fn start(&mut self, order: Order, max: usize) -> Vec<Running> {
         let max_extension = Duration::from_secs(100);
-        let run =
-            RunSignals::new(CallLimits { max_extension, ..CallLimits::default() }, CancelToken::new(), None);
+        let run = RunSignals::new(
+            "sub",
+            CallLimits { max_extension, ..CallLimits::default() },
+            CancelToken::new(),
+            None,
+        );
         let demand = HandlerDemand { is_single: true, order, concurrency: 8, limits: Default::default() };
         let mut running = Vec::new();
         while running.len() < max {
@@ -162,6 +166,22 @@ fn the_next_record_of_a_key_starts_when_its_handler_ends() {
     assert_eq!(records(&session.start(Order::Key, 8)), []);
     session.finish(&first[0], Ending::Acknowledge);
     assert_eq!(records(&session.start(Order::Key, 8)), [(1, 1)]);
+}
+
+#[test]
+fn quick_handlers_combine_their_acks_until_these_outnumber_the_backlog() {
+    let mut session = Session::new(false);
+    session.receive(1, &"a".repeat(401));
+    let mut handled_per_message = vec![0];
+    while let Some(running) = session.start(Order::Shard, 1).pop() {
+        session.finish(&running, Ending::Acknowledge);
+        *handled_per_message.last_mut().unwrap() += 1;
+        if session.deliveries.next_message_at(false, session.now).is_some_and(|due| due <= session.now) {
+            session.exchange();
+            handled_per_message.push(0);
+        }
+    }
+    assert_eq!(handled_per_message, [1, 200, 100, 100, 0]);
 }
 
 #[test]
