@@ -6,7 +6,7 @@
 //! | `opening` | opens and closes the store |
 //! | `connection`, `credentials` | the connections to the servers; login with a credentials file |
 //! | `checks`, `metadata_check`, `attempt`, `open_error` | start-up checks and their errors |
-//! | `backoff`, `failure` | retry delays and request failures |
+//! | `backoff`, `hedging`, `failure` | retry delays, hedged requests and request failures |
 //! | `account`, `inventory` | the limits of the NATS account; the NATS streams of the store |
 //! | `space` | checks that a restore or additional replicas fit |
 //! | `lowering` | removes added replicas without a node |
@@ -24,6 +24,7 @@ mod checks;
 pub(crate) mod connection;
 mod credentials;
 mod failure;
+mod hedging;
 mod inventory;
 pub mod log;
 mod lowering;

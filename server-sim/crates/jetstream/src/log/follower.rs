@@ -8,6 +8,7 @@ use super::frame_header::HEADER;
 use super::lane::Lane;
 use super::totals;
 use crate::backoff::FIRST_DELAY;
+use crate::hedging::hedged;
 use async_nats::jetstream::Message as JetStreamMessage;
 use async_nats::{Message, StatusCode, Subscriber};
 use bytes::Bytes;
@@ -99,15 +100,14 @@ pub async fn follow(demux: Arc<Demux>, end: CancellationToken) {
 /// Runs one consumer and returns why it ended. Resets `backoff` once the consumer is created.
 async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
     let lane = &*demux.lane;
-    let client = lane.jetstream.client();
-    let statistics = client.statistics();
-    let connects = statistics.connects.load(Ordering::Relaxed);
     let (mut messages, consumer, mut progress) = match timeout(lane.jetstream.timeout(), begin(lane)).await {
         Ok(Ok(begun)) => begun,
         Ok(Err(reason)) => return reason,
         Err(_) => return "the servers do not answer in time".to_owned(),
     };
     backoff.reset();
+    let statistics = lane.jetstream.client().statistics();
+    let connects = statistics.connects.load(Ordering::Relaxed);
     let mut expected = 1;
     let mut last_sign = tokio::time::Instant::now();
     let reason = loop {
@@ -121,6 +121,7 @@ async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
                     break "the client has reconnected".to_owned();
                 }
                 if last_sign.elapsed() > HEARTBEAT_TIMEOUT {
+                    lane.jetstream.reads.suspect_frozen_replica();
                     break "the server is silent".to_owned();
                 }
                 continue;
@@ -156,25 +157,32 @@ async fn begin(lane: &Lane) -> Result<(Subscriber, String, Progress), String> {
     if !lane.jetstream.is_connected() {
         return Err("there is no connection to the servers".into());
     }
-    let client = lane.jetstream.client();
     let position = *lane.position.borrow();
     let start = match position {
         0 => json!({ "deliver_policy": "last_per_subject" }),
         _ => json!({ "deliver_policy": "by_start_sequence", "opt_start_seq": position + 1 }),
     };
-    let inbox = client.new_inbox();
-    let messages = client.subscribe(inbox.clone()).await.map_err(|error| error.to_string())?;
-    let (name, waiting) = lane.jetstream.create_consumer(&lane.stream, &config(lane, &inbox, start)).await?;
+    let (messages, name, waiting) = subscribe(lane, &start).await?;
     if position == 0 || waiting <= MAX_REPLAYED_MESSAGES {
         return Ok((messages, name, Progress::begin(waiting, position == 0)));
     }
     lane.jetstream.delete_consumer(&lane.stream, &name).await;
     drop(messages);
-    let inbox = client.new_inbox();
-    let messages = client.subscribe(inbox.clone()).await.map_err(|error| error.to_string())?;
-    let start = json!({ "deliver_policy": "last_per_subject" });
-    let (name, waiting) = lane.jetstream.create_consumer(&lane.stream, &config(lane, &inbox, start)).await?;
+    let (messages, name, waiting) = subscribe(lane, &json!({ "deliver_policy": "last_per_subject" })).await?;
     Ok((messages, name, Progress::begin(waiting, true)))
+}
+
+/// Creates a consumer at `start`. Returns its subscription, its name and its number of pending messages.
+async fn subscribe(lane: &Lane, start: &Value) -> Result<(Subscriber, String, u64), String> {
+    let create = || async move {
+        let client = lane.jetstream.client();
+        let inbox = client.new_inbox();
+        let config = config(lane, &inbox, start.clone());
+        let messages = client.subscribe(inbox).await.map_err(|error| error.to_string())?;
+        let created = lane.jetstream.create_consumer(&lane.stream, &config).await;
+        created.map(|(name, waiting)| (messages, name, waiting))
+    };
+    if lane.replicas() > 1 { hedged(create).await } else { create().await }
 }
 
 fn config(lane: &Lane, inbox: &str, start: Value) -> Value {

@@ -1,8 +1,8 @@
 //! Chooses how long a direct read waits for its first response. It performs no I/O.
 //!
-//! NATS sends each direct read to a random replica, including a frozen one. The sign of such a replica is a request
-//! that gets no response while its retry gets one at once. Slow servers do not show this sign, so they get no extra
-//! requests.
+//! NATS sends each direct read to a random replica, including a frozen one. The first sign of such a replica is
+//! usually a consumer without heartbeats. Another is a request that gets no response while its retry gets one at once.
+//! If no short attempt of a read succeeds, the servers are slow instead, and get no more extra requests.
 
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -39,11 +39,25 @@ pub struct ReadTimeout {
 }
 
 impl ReadTimeout {
-    /// Returns the timeout for an attempt, counted from 0.
-    pub fn of_attempt(&self, attempt: usize, now: Instant) -> Duration {
+    /// Returns the timeout for the next attempt of a read that has lost this many requests.
+    pub fn of_attempt(&self, losses: usize, now: Instant) -> Duration {
         let is_short =
-            attempt < MAX_SHORT_ATTEMPTS && self.suspicion.lock().is_some_and(|one| one.is_current(now));
+            losses < MAX_SHORT_ATTEMPTS && self.suspicion.lock().is_some_and(|one| one.is_current(now));
         if is_short { SHORT_TIMEOUT } else { RESPONSE_TIMEOUT }
+    }
+
+    /// Records that the heartbeats of a consumer have stopped.
+    pub fn observe_silence(&self, now: Instant) {
+        let mut suspicion = self.suspicion.lock();
+        *suspicion =
+            suspicion.filter(|one| one.is_current(now)).or(Some(Suspicion { first: now, last: now }));
+    }
+
+    /// Records that one read has lost this many requests.
+    pub fn observe_losses(&self, losses: usize) {
+        if losses == MAX_SHORT_ATTEMPTS {
+            *self.suspicion.lock() = None;
+        }
     }
 
     /// Records that the retry of a lost request, sent at `sent`, has succeeded. Returns true, once per suspicion, if
@@ -73,6 +87,16 @@ mod tests {
         assert_eq!(timeout.of_attempt(MAX_SHORT_ATTEMPTS - 1, now), SHORT_TIMEOUT);
         assert_eq!(timeout.of_attempt(MAX_SHORT_ATTEMPTS, now), RESPONSE_TIMEOUT);
         assert_eq!(timeout.of_attempt(0, now + SUSPICION_DURATION), RESPONSE_TIMEOUT);
+    }
+
+    #[test]
+    fn a_silent_consumer_shortens_the_attempts_until_the_servers_prove_slow() {
+        let (timeout, now) = (ReadTimeout::default(), Instant::now());
+        timeout.observe_silence(now);
+        timeout.observe_losses(MAX_SHORT_ATTEMPTS - 1);
+        assert_eq!(timeout.of_attempt(0, now), SHORT_TIMEOUT);
+        timeout.observe_losses(MAX_SHORT_ATTEMPTS);
+        assert_eq!(timeout.of_attempt(0, now), RESPONSE_TIMEOUT);
     }
 
     #[test]

@@ -93,6 +93,11 @@ impl Reads {
         &self.client
     }
 
+    /// Records that a server has fallen silent, so that reads are repeated sooner.
+    pub fn suspect_frozen_replica(&self) {
+        self.read_timeout.observe_silence(Instant::now());
+    }
+
     /// Fetches messages of `subject` from any replica. The replica may lag, so missing messages may still exist.
     pub async fn batch(&self, stream: &str, subject: &str, wanted: ReadRequest) -> Result<Vec<Stored>> {
         let ReadRequest { from, max_messages, bytes, known } = wanted;
@@ -196,10 +201,10 @@ impl Reads {
         let subject = format!("$JS.API.DIRECT.GET.{stream}");
         let deadline = Instant::now() + self.timeout;
         let mut backoff = REQUEST_BACKOFF;
-        let (mut attempt, mut was_lost) = (0, false);
+        let (mut losses, mut was_lost) = (0, false);
         loop {
             let sent = Instant::now();
-            let first_timeout = self.read_timeout.of_attempt(attempt, sent);
+            let first_timeout = self.read_timeout.of_attempt(losses, sent);
             let failed = match self.messages_once(&subject, request, first_timeout).await {
                 Ok(found) => {
                     if was_lost && self.read_timeout.observe_retry(sent, Instant::now()) {
@@ -214,7 +219,11 @@ impl Reads {
                 }
                 Err(reason) => reason,
             };
-            (attempt, was_lost) = (attempt + 1, failed == NO_ANSWER);
+            was_lost = failed == NO_ANSWER;
+            if was_lost {
+                losses += 1;
+                self.read_timeout.observe_losses(losses);
+            }
             // A lost request has waited already, and the next one probably reaches another replica.
             if was_lost && Instant::now() < deadline {
                 continue;

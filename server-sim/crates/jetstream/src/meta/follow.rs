@@ -8,6 +8,7 @@ use super::bucket::{STREAM_NOT_FOUND, nanos};
 use super::message;
 use super::state::MetaState;
 use crate::failure::{ApiFailure, NoResponse};
+use crate::hedging::hedged;
 use async_nats::{Message, Subscriber, jetstream};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -62,7 +63,7 @@ pub(super) async fn follow(meta: Arc<MetaState>, stop: CancellationToken) {
 
 /// Runs one consumer and returns why it ended.
 async fn follow_once(meta: &MetaState) -> NoResponse {
-    let mut following = match BucketConsumer::begin(meta).await {
+    let mut following = match hedged(|| BucketConsumer::begin(meta)).await {
         Ok(following) => following,
         Err(lost) => return lost,
     };
