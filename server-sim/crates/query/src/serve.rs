@@ -55,10 +55,10 @@ pub async fn serve_snapshots(
     stop: BoxFuture<'_, ()>,
     deleted_source: BoxFuture<'_, Vec<ShardId>>,
 ) -> Result<(), Failure> {
-    serve_with_hold(
+    main_loop(
         start,
         operator,
-        view_reads,
+        ViewReads::new(view_reads),
         stop,
         deleted_source,
         InputHold::default(),
@@ -69,12 +69,14 @@ pub async fn serve_snapshots(
 
 /// Like [`serve_snapshots`], for a query whose input can be held, and with hooks.
 ///
+/// The reads are boxed, because even an empty channel allocates room for 32 of them.
+///
 /// # Errors
 /// As [`serve_snapshots`].
 pub async fn serve_with_hold(
     start: RunStart,
     operator: Box<dyn Operator>,
-    view_reads: &mut mpsc::Receiver<SnapshotRead>,
+    view_reads: &mut mpsc::Receiver<Box<SnapshotRead>>,
     stop: BoxFuture<'_, ()>,
     deleted_source: BoxFuture<'_, Vec<ShardId>>,
     hold: InputHold,
@@ -83,6 +85,7 @@ pub async fn serve_with_hold(
     main_loop(start, operator, ViewReads::new(view_reads), stop, deleted_source, hold, hooks).await
 }
 
+/// An idle query holds this future, so the large futures that begin and end a run are boxed.
 async fn main_loop<R: Read>(
     start: RunStart,
     operator: Box<dyn Operator>,
@@ -99,7 +102,7 @@ async fn main_loop<R: Read>(
     // A run never waits for memory while it has a permit, because those with memory may wait for a backup.
     let replay = STEP_POOL.clone().reserve(REPLAY_BYTES).await;
     let mut permit = quiesce.step().await;
-    let mut run = Run::begin_with(start, operator, hooks).await?;
+    let mut run = Box::pin(Run::begin_with(start, operator, hooks)).await?;
     drop(replay);
     let (mut feed, link) = (run.feed()?, run.table_link().unwrap_or_default());
     feed.obey(hold.clone());
@@ -153,7 +156,7 @@ async fn main_loop<R: Read>(
             };
             permit = quiesce.step().await;
             if is_stopped {
-                return finish(run, &mut feed).await;
+                return Box::pin(finish(run, &mut feed)).await;
             }
             view_reads.answer(&mut run).await?;
         }
@@ -171,7 +174,7 @@ async fn main_loop<R: Read>(
         if let Some(failure) =
             deleted.as_deref().filter(|_| !is_busy).and_then(|shards| run.input().end_of(shards))
         {
-            return run.end().await.and(Err(failure));
+            return Box::pin(run.end()).await.and(Err(failure));
         }
         let is_busy = is_busy || commits_again || run.has_table_work();
         let next = rest.into_iter().chain(run.due()).chain(run.next_shrink()).min();
@@ -192,10 +195,10 @@ async fn main_loop<R: Read>(
         };
         permit = quiesce.step().await;
         if is_stopped {
-            return finish(run, &mut feed).await;
+            return Box::pin(finish(run, &mut feed)).await;
         }
     }
-    run.end().await?;
+    Box::pin(run.end()).await?;
     stats.set_finished();
     Ok(())
 }

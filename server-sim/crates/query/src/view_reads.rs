@@ -76,6 +76,20 @@ impl Read for SnapshotRead {
     }
 }
 
+impl<R: Read> Read for Box<R> {
+    fn waits_for(&self) -> &[(ShardId, Lsn)] {
+        R::waits_for(self)
+    }
+
+    fn is_abandoned(&self) -> bool {
+        R::is_abandoned(self)
+    }
+
+    fn answer(self, operator: &dyn Operator, notices: Vec<Notice>) {
+        R::answer(*self, operator, notices);
+    }
+}
+
 /// Reads that are waiting for a response.
 #[derive(Debug)]
 pub(crate) struct ViewReads<'a, R> {

@@ -53,7 +53,8 @@ impl Runner {
     ) -> Runner {
         let stop_signal = StopSignal { stop: claim.lost().child_token(), cut: CancellationToken::new() };
         let ended = CancellationToken::new();
-        let (runs, when_dropped) = (runs(stop_signal.clone()), ended.clone().drop_guard());
+        // Without the box, the task would have room for this large future twice: as a capture, and while awaiting it.
+        let (runs, when_dropped) = (Box::pin(runs(stop_signal.clone())), ended.clone().drop_guard());
         background::spawn(async move {
             let _ended = when_dropped;
             runs.await;

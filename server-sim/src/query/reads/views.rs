@@ -206,7 +206,7 @@ impl Queries {
         let request =
             SnapshotRead { select, context, max_bytes, read: batches.into_iter().collect(), answer };
         // A request that cannot be sent is dropped, which closes `answered`.
-        let _ = queue.send(request).await;
+        let _ = queue.send(Box::new(request)).await;
         let Ok(rows) = answered.await else { return Ok(None) };
         // The table has resumed, so no warning would say that the rows are out of date.
         if is_stale && self.stopped_tables(definition).is_empty() {

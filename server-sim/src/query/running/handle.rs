@@ -41,7 +41,7 @@ struct Running {
     stats: QueryStats,
     abort: Arc<OnceLock<Abort>>,
     started: Instant,
-    view_reads: mpsc::Sender<SnapshotRead>,
+    view_reads: mpsc::Sender<Box<SnapshotRead>>,
 }
 
 /// Maximum queued reads of a view.
@@ -133,13 +133,12 @@ impl QueryHandle {
                 progress,
                 stats,
                 stop_signal,
-                view_reads: asked,
                 abort: abort.clone(),
                 hold: self.hold.clone(),
                 table: self.table.clone(),
                 last_state: self.last_state.clone(),
             }
-            .run_all(pause, origin)
+            .run_all(asked, pause, origin)
         };
         let runner = Runner::start(claim.clone(), progress.clone(), runs);
         let running = Running { runner: Arc::new(runner), stats, abort, started: Instant::now(), view_reads };
@@ -147,7 +146,7 @@ impl QueryHandle {
     }
 
     /// Returns the queue for reads of the query's view, while the query runs on this node.
-    pub fn view_reads(&self) -> Option<mpsc::Sender<SnapshotRead>> {
+    pub fn view_reads(&self) -> Option<mpsc::Sender<Box<SnapshotRead>>> {
         self.active_runs().map(|runs| runs.view_reads)
     }
 

@@ -44,8 +44,6 @@ pub(crate) struct RunLoop {
     /// Set when the runs end for lack of memory, or at a size limit.
     pub abort: Arc<OnceLock<Abort>>,
     pub stop_signal: StopSignal,
-    /// Queued reads of the query's view.
-    pub view_reads: mpsc::Receiver<SnapshotRead>,
     pub hold: InputHold,
     pub table: TableLink,
     pub last_state: LastState,
@@ -112,7 +110,12 @@ impl From<SqlError> for RunError {
 }
 
 impl RunLoop {
-    pub(super) async fn run_all(mut self, mut pause: Duration, origin: Origin) {
+    pub(super) async fn run_all(
+        self,
+        mut view_reads: mpsc::Receiver<Box<SnapshotRead>>,
+        mut pause: Duration,
+        origin: Origin,
+    ) {
         let mut failures = self.progress.status().failures;
         // Whether the query's token lacked a right after the last run.
         let mut is_denied = false;
@@ -126,8 +129,6 @@ impl RunLoop {
             let definition = self.context.catalog.read().definition(&self.id).cloned();
             let Some(definition) = definition else { break };
             let health = self.stats.health();
-            // Lend the queue to this run, and take it back for the next one.
-            let mut view_reads = std::mem::replace(&mut self.view_reads, mpsc::channel(1).1);
             let mut was_evicted = false;
             let ended = tokio::select! {
                 biased;
@@ -143,7 +144,6 @@ impl RunLoop {
                 never = self.keep_writing(health.clone()) => match never {},
                 () = self.stop_signal.cut.cancelled() => break,
             };
-            self.view_reads = view_reads;
             if self.stats.is_finished() {
                 self.progress.begin(Activity::Completed, |status| status.why = None);
                 return self.stop_signal.retry_write(|| self.write()).await;
@@ -191,7 +191,7 @@ impl RunLoop {
     async fn run_once(
         &self,
         definition: &Definition,
-        view_reads: &mut mpsc::Receiver<SnapshotRead>,
+        view_reads: &mut mpsc::Receiver<Box<SnapshotRead>>,
     ) -> Result<(), RunError> {
         let engine = self.context.engine().map_err(RunError::transient)?;
         // The query continues without the user once a node that supports it takes it over.
@@ -334,7 +334,7 @@ impl RunLoop {
     }
 
     async fn write(&self) -> bool {
-        match self.context.write_report(&self.claim, &self.id, &self.report()).await {
+        match Box::pin(self.context.write_report(&self.claim, &self.id, &self.report())).await {
             Ok(()) | Err(StoreError::Conflict { .. }) => true,
             Err(error) => {
                 tracing::debug!(query = self.id, %error, "cannot write the status of a query");
