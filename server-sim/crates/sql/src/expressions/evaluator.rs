@@ -118,10 +118,16 @@ impl Evaluated<'_> {
     #[inline(always)]
     pub(crate) fn stored(&self, expression: usize, index: usize) -> &Value<'_> {
         match self.sources[expression] {
-            Source::Column(column) => self.columns[index].get(column).unwrap_or(&Value::Null),
+            Source::Column(column) => self.column(column, index),
             Source::Constant(value) => value,
             Source::Computed(number) => &self.computed[index * self.computed_per_row + number],
         }
+    }
+
+    /// The value of a column that the condition or an expression reads.
+    #[inline(always)]
+    pub(crate) fn column(&self, column: usize, index: usize) -> &Value<'_> {
+        self.columns[index].get(column).unwrap_or(&Value::Null)
     }
 
     /// Calls `each` with the values of an expression for a range of rows, which it numbers from 0.

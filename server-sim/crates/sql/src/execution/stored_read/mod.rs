@@ -36,8 +36,9 @@ use views::{ViewRead, Views};
 const MAX_STEP_ROWS: usize = if cfg!(test) { 64 } else { 2048 };
 /// The same for operators that divide a step into chunks for several threads.
 const MAX_PARALLEL_STEP_ROWS: usize = 64 << 10;
-/// Once the results have this size, further records wait until the caller has taken them.
-const MAX_QUEUED_BYTES: usize = 4 << 20;
+/// Once the results have this size, further records wait until the caller has taken them. It is about one page, so
+/// that the caller sends a page while the next is computed.
+const MAX_QUEUED_BYTES: usize = 256 << 10;
 
 /// Plans a `SELECT` that reads the current contents of its sources. It fails once its state exceeds `max_bytes`, or the
 /// memory that the node has left.

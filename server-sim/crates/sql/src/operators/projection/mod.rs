@@ -32,8 +32,8 @@ impl Projection {
     pub(crate) fn new(
         ProjectionPlan { columns, filter, items, star, encoding }: ProjectionPlan,
     ) -> Projection {
-        let (shape, expressions) = Shape::new(&columns, items, star, encoding);
         let (filter, condition) = filter.unzip();
+        let (shape, expressions) = Shape::new(&columns, filter.as_ref(), items, star, encoding);
         Projection { scan: Scan::new(&columns, filter, expressions), shape, condition }
     }
 

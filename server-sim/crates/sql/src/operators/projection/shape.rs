@@ -15,7 +15,9 @@ use hashbrown::{HashMap, HashSet};
 #[derive(Debug)]
 pub(super) struct Shape {
     fields: SelectList,
-    /// The selected columns whose values are decoded.
+    /// Marks the declared columns that the scan has converted for the condition. In a strict query, these are all.
+    is_scanned: Vec<bool>,
+    /// The other selected columns whose values are decoded.
     decoded: Columns,
     /// The selected columns whose bytes are copied, by the names of their fields. Results with type labels have none.
     encoded: FieldIndex,
@@ -42,6 +44,7 @@ impl Shape {
     /// Compiles a select list, and returns the expressions that must be evaluated.
     pub(super) fn new(
         columns: &[Column],
+        filter: Option<&Expression>,
         mut items: Vec<Item>,
         star: Star,
         encoding: Encoding,
@@ -64,10 +67,16 @@ impl Shape {
             (decoded[column], encoded_indexes[column]) = (fields.is_key(column), Some(encoded.len()));
             encoded.push((field, encoded.len()));
         }
+        let mut is_scanned = vec![false; columns.len()];
+        filter.into_iter().for_each(|filter| filter.mark(&mut is_scanned));
+        for (index, column) in columns.iter().enumerate() {
+            is_scanned[index] &= matches!(column, Column::Declared(_));
+            decoded[index] &= !is_scanned[index];
+        }
         let named = || FieldIndex::new(fields.iter().map(|(name, _)| (name.to_owned(), 0)));
         let star = fields.has_all.then(|| (star, named()));
         let (decoded, encoded) = (Columns::new(columns, &decoded), FieldIndex::new(encoded));
-        (Shape { fields, decoded, encoded, encoded_indexes, star, encoding }, expressions)
+        (Shape { fields, is_scanned, decoded, encoded, encoded_indexes, star, encoding }, expressions)
     }
 
     pub(super) fn has_star(&self) -> bool {
@@ -109,7 +118,7 @@ impl Shape {
     /// The key of the result, if the select list has one.
     #[inline]
     pub(super) fn key(&self, computed: Computed<'_>, scratch: &Scratch<'_>) -> Option<String> {
-        self.fields.key(|source| value(source, computed, scratch))
+        self.fields.key(|source| self.value(source, computed, scratch).borrowed())
     }
 
     /// Writes the fields of the result. `fields` are those of the row.
@@ -128,8 +137,9 @@ impl Shape {
             self.write_star(out, fields, (star, named), scratch)?;
         }
         if self.encoded.is_empty() {
-            return (self.fields.iter())
-                .try_for_each(|(name, source)| write_field(out, name, &value(source, computed, scratch)));
+            return (self.fields.iter()).try_for_each(|(name, source)| {
+                write_field(out, name, self.value(source, computed, scratch))
+            });
         }
         for (name, source) in self.fields.iter() {
             let encoded = match source {
@@ -140,10 +150,24 @@ impl Shape {
                 Some(Some(bytes)) => struct_codec::copy_member(out, name, bytes),
                 Some(None) if self.encoding == Encoding::Sparse => {}
                 Some(None) => write_field(out, name, &Value::Null)?,
-                None => write_field(out, name, &value(source, computed, scratch))?,
+                None => write_field(out, name, self.value(source, computed, scratch))?,
             }
         }
         Ok(())
+    }
+
+    #[inline(always)]
+    fn value<'v>(
+        &self,
+        source: Source,
+        (evaluated, index): Computed<'v>,
+        scratch: &'v Scratch<'_>,
+    ) -> &'v Value<'v> {
+        match source {
+            Source::Column(column) if self.is_scanned[column] => evaluated.column(column, index),
+            Source::Column(column) => &scratch.decoded[column],
+            Source::Expression(expression) => evaluated.stored(expression, index),
+        }
     }
 
     fn write_star<'r>(
@@ -216,12 +240,4 @@ fn copy_fields_except(out: &mut Vec<u8>, fields: &[u8], named: &FieldIndex) -> R
 
 fn damaged() -> Refusal {
     (NO_ROW, "the record is damaged".into())
-}
-
-#[inline(always)]
-fn value<'v>(source: Source, (evaluated, index): Computed<'v>, scratch: &'v Scratch<'_>) -> Value<'v> {
-    match source {
-        Source::Column(column) => scratch.decoded[column].borrowed(),
-        Source::Expression(expression) => evaluated.result(expression, index),
-    }
 }
