@@ -53,8 +53,9 @@
     }
     | [{atom(), term()}].
 %% Acts like {@link hstreamdb:ack/2}, {@link hstreamdb:nack/3}, {@link hstreamdb:postpone/3} or {@link
-%% hstreamdb:reject/3}. A delay is at most 24 hours. If the subscription has no back-off, `nack' waits 100 ms, and twice as
-%% long after each further attempt, up to 30 s. A `postpone' or `reject' that is refused becomes a nack with a delay.
+%% hstreamdb:reject/3}. A delay is at most 24 hours. If the subscription has no back-off, `nack' uses the consumer's
+%% `nack_backoff_ms'. If that is 0, it waits 100 ms, and twice as long after each further attempt, up to 30 s. A
+%% `postpone' or `reject' that is refused becomes a nack with a delay.
 -type action() :: ack | nack | {nack, DelayMs :: non_neg_integer()} | {postpone, DelayMs :: non_neg_integer()} | reject.
 %% A `%Broadway.Message{}'.
 -type message() :: #{atom() => term()}.
@@ -213,10 +214,10 @@ warn(Batch, #state{warned = Warned} = State) ->
 
 warning(protobuf, #{records := [#{kind := hrecord} = Record | _]}, _State) when not is_map_key(codec, Record), not is_map_key(native, Record) ->
     ["without a codec, the data of a structured record is its protobuf encoding; for a map, set options: [codec: :structured]"];
-warning(attempts, #{redelivered := true}, #state{options = #{on_failure := nack}, settings = #{max_deliveries := Limit} = Settings}) when
+warning(attempts, #{redelivered := true}, #state{options = #{on_failure := nack}, settings = #{max_deliveries := Limit} = Settings} = State) when
     Limit > 1, map_get(backoff_base_ms, Settings) =:= 0
 ->
-    TotalMs = lists:sum([retry_ms(Count, Settings) || Count <- lists:seq(1, min(Limit - 1, 16))]),
+    TotalMs = lists:sum([retry_ms(Count, State) || Count <- lists:seq(1, min(Limit - 1, 16))]),
     Text = "an outage of ~b ms uses up all ~b attempts of a record; set backoff_base_ms on the subscription",
     [io_lib:format(Text, [TotalMs, Limit]) || TotalMs < ?SHORT_OUTAGE_MS];
 warning(_Subject, _Batch, _State) ->
@@ -347,13 +348,19 @@ handle_failed(Message, #state{options = #{on_invalid := {Module, Context}}}) ->
             [Message]
     end.
 
-ack_data(#{id := Id, delivery_count := Count}, #state{options = #{on_failure := Action}, settings = Settings, pipeline = Pipeline}) ->
+ack_data(#{id := Id, delivery_count := Count}, #state{options = #{on_failure := Action}, pipeline = Pipeline} = State) ->
     Ticket = hstreamdb_pipeline:ticket(Pipeline),
-    #{id => Id, on_failure => Action, retry_ms => retry_ms(Count, Settings), producer => self(), ticket => Ticket}.
+    #{id => Id, on_failure => Action, retry_ms => retry_ms(Count, State), producer => self(), ticket => Ticket}.
 
-retry_ms(_Count, #{backoff_base_ms := BaseMs}) when BaseMs > 0 -> undefined;
-retry_ms(Count, _Settings) when is_integer(Count) -> min(?RETRY_BASE_MS bsl min(Count - 1, 16), ?RETRY_MAX_MS);
-retry_ms(_Count, _Settings) -> ?RETRY_BASE_MS.
+retry_ms(_Count, #state{settings = #{backoff_base_ms := BaseMs}}) when BaseMs > 0 ->
+    undefined;
+retry_ms(undefined, State) ->
+    retry_ms(1, State);
+retry_ms(Count, #state{consumer = {Consumer, _}}) ->
+    case hstreamdb_nif:nack_delay_ms(Consumer, Count) of
+        nil -> min(?RETRY_BASE_MS bsl min(Count - 1, 16), ?RETRY_MAX_MS);
+        DelayMs -> DelayMs
+    end.
 
 %% @private
 -spec prepare_for_draining(#state{}) -> result().

@@ -9,8 +9,6 @@
 
 %% A native call with more ids than this runs on a dirty scheduler.
 -define(MAX_SHORT_LIST, 100).
-%% The ids of a batch are consecutive, so acknowledging this many takes only tens of microseconds.
--define(MAX_SHORT_BATCH, 1000).
 %% The process dictionary key of a {@type role()}.
 -define(ROLE, '$hstreamdb_consumer').
 
@@ -142,10 +140,10 @@ ack({Consumer, _}, Ids) when length(Ids) > ?MAX_SHORT_LIST -> hstreamdb_nif:ack_
 ack({Consumer, _}, Ids) -> hstreamdb_nif:ack(Consumer, Ids).
 
 -spec ack_batch(hstreamdb:batch()) -> ok | {error, hstreamdb:error()}.
-ack_batch(#{consumer := {Consumer, _}, handle := Handle, records := Records}) ->
-    case is_list(Records) andalso length(Records) =< ?MAX_SHORT_BATCH of
-        true -> hstreamdb_nif:ack_batch(Consumer, Handle);
-        false -> hstreamdb_nif:ack_large_batch(Consumer, Handle)
+ack_batch(#{consumer := {Consumer, _}, handle := Handle}) ->
+    case hstreamdb_nif:ack_batch(Consumer, Handle) of
+        busy -> hstreamdb_nif:ack_large_batch(Consumer, Handle);
+        Result -> Result
     end.
 
 %% `Records' is a list of ids, or the handle of a batch.

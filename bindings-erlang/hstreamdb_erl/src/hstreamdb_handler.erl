@@ -314,8 +314,9 @@ ids(#{handle := Batch}) -> Batch;
 ids(#{id := Id}) -> [Id].
 
 complete(_Handler, Task, _Input, _Tries, {Tag, State}) ->
-    ok = hstreamdb_nif:handled(Task),
+    %% This copies the mailbox, so it comes before `handled/1' puts the next call there.
     _ = hstreamdb_links:end_call(Tag =/= ok),
+    ok = hstreamdb_nif:handled(Task),
     {ok, State};
 complete(Handler, Task, Input, Tries, {error, Reason, State}) ->
     ok = fail(Handler, Task, end_failed_call(Reason), hstreamdb_failure:new(Input, Tries, {returned, Reason})),

@@ -56,6 +56,7 @@
     is_paused/1,
     is_job_queue/1,
     nacks_by_default/1,
+    nack_delay_ms/2,
     ack/2,
     ack_many/2,
     ack_batch/2,
@@ -157,6 +158,7 @@
     is_paused/1,
     is_job_queue/1,
     nacks_by_default/1,
+    nack_delay_ms/2,
     ack/2,
     ack_many/2,
     ack_batch/2,
@@ -379,6 +381,9 @@ is_paused(_Consumer) -> erlang:nif_error(not_loaded).
 -spec is_job_queue(reference()) -> boolean().
 is_job_queue(_Consumer) -> erlang:nif_error(not_loaded).
 
+-spec nack_delay_ms(reference(), non_neg_integer()) -> pos_integer() | nil.
+nack_delay_ms(_Consumer, _DeliveryCount) -> erlang:nif_error(not_loaded).
+
 -spec nacks_by_default(reference()) -> boolean().
 nacks_by_default(_Consumer) -> erlang:nif_error(not_loaded).
 
@@ -388,7 +393,7 @@ ack(_Consumer, _Ids) -> erlang:nif_error(not_loaded).
 -spec ack_many(reference(), [#record_id{}]) -> ok | failed().
 ack_many(_Consumer, _Ids) -> erlang:nif_error(not_loaded).
 
--spec ack_batch(reference(), reference()) -> ok | failed().
+-spec ack_batch(reference(), reference()) -> ok | busy | failed().
 ack_batch(_Consumer, _Batch) -> erlang:nif_error(not_loaded).
 
 -spec ack_large_batch(reference(), reference()) -> ok | failed().

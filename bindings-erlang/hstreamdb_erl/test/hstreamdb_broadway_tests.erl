@@ -25,6 +25,7 @@ broadway_test_() ->
             {"the demand survives a restart of the client", fun restarted/1},
             {"a record is alone in the pipeline on its last attempt", fun isolated/1},
             {"a failure keeps its delay, and the default does not spin", fun delayed/1},
+            {"a nack follows nack_backoff_ms", fun backed_off/1},
             {"an invalid option ends the producer", fun refused/1}
         ])}.
 
@@ -208,6 +209,15 @@ isolated(Url) ->
     Last = lists:foldl(Alone, Running, First),
     ?assertEqual([{<<"b">>, <<"bad">>}], dead_letters(Queue, 1)),
     stop(Queue, Last).
+
+backed_off(Url) ->
+    Queue = new(Url, #{}),
+    append(Queue, [<<"a">>]),
+    {[First], Running} = take(1, start(Queue, [{options, [{nack_backoff_ms, 7}]}], 2)),
+    ack([First#{status := {failed, x}}]),
+    {[Second], State} = take(1, Running),
+    ?assertEqual([7, 14], [Ms || #{acknowledger := {_, _, #{retry_ms := Ms}}} <- [First, Second]]),
+    stop(Queue, State).
 
 delayed(Url) ->
     Queue = new(Url, #{max_deliveries => 0, dead_letter_stream => undefined}),

@@ -16,6 +16,7 @@ handle_records(Batch, Function) -> erlang:append_element(Function(Batch), Functi
 
 work_test_() ->
     hstreamdb_queue:suite([
+        {"a handler gets small and large records in order", fun sizes/1},
         {"an exception is retried, and then follows on_error", fun exception/1},
         {"a handler nacks and rejects by its result", fun results/1},
         {"a batch handler nacks and rejects by its result", fun batch_results/1},
@@ -42,6 +43,15 @@ reporting(Function) ->
 calls(Count) -> [await(call) || _ <- lists:seq(1, Count)].
 
 numbers(Count) -> [integer_to_binary(Number) || Number <- lists:seq(1, Count)].
+
+%% A scheduler converts the small ones, and the runtime the large ones.
+sizes(Url) ->
+    Queue = new(Url, #{}),
+    Payloads = [binary:copy(<<"x">>, Size) || Size <- [1, 2, 100000, 3, 100001, 100002, 4]],
+    [append(Queue, Payloads) || _ <- [1, 2]],
+    start(Queue, #{}, reporting(fun(_Payload, _Count) -> ok end)),
+    ?assertEqual([{Payload, 1} || Payload <- Payloads ++ Payloads], calls(2 * length(Payloads))),
+    finish(Queue).
 
 first_outcome(Url) ->
     #{client := Client, name := Name} = Queue = new(Url, #{}),

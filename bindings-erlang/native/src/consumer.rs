@@ -6,9 +6,10 @@ use crate::{
     ids::{id_from, ids_from},
     listener::ListenerSender,
     maps::map,
+    message::send,
     options::{options_from, set_all},
     received::part_terms,
-    reply::{Pending, Reply, ok, runtime, send, start},
+    reply::{Pending, Reply, ok, runtime, start},
     report::{consumer_event, consumer_stats, fields_term, stop},
 };
 use hstreamdb::{
@@ -29,12 +30,15 @@ use std::{
 mod atoms {
     rustler::atoms! {
         ok, normal, hstreamdb_records, hstreamdb_event, hstreamdb_closed, consumer, handle, records, shard_id,
-        redelivered, count, delivery_count, is_last_attempt, codec, undefined
+        redelivered, count, delivery_count, is_last_attempt, codec, undefined, busy
     }
 }
 
 /// Timeout for stopping a consumer whose owner has exited.
 const ORPHAN_STOP: Duration = Duration::from_secs(5);
+/// The number of ids that a normal scheduler acknowledges in one call, and that number if they are of one append.
+const MAX_SMALL_IDS: usize = 1000;
+const MAX_CONSECUTIVE_IDS: usize = 10_000;
 
 /// A consumer on the Erlang heap; empty until it has started.
 pub struct ConsumerResource(OnceLock<Consumer>);
@@ -85,6 +89,13 @@ pub struct BatchResource {
 }
 
 impl BatchResource {
+    /// Whether acknowledging it takes only tens of microseconds.
+    fn is_small(&self) -> bool {
+        let is_of_one_append =
+            || self.ids.chunk_by(|a, b| (a.shard_id, a.batch_id) == (b.shard_id, b.batch_id)).count() == 1;
+        self.ids.len() <= MAX_SMALL_IDS || (self.ids.len() <= MAX_CONSECUTIVE_IDS && is_of_one_append())
+    }
+
     fn acker(&self, consumer: &Consumer) -> Acker {
         bindings::acker_for_delivery(consumer.acker(), self.delivery, &self.ids)
     }
@@ -336,6 +347,12 @@ fn nacks_by_default(consumer: ResourceArc<ConsumerResource>) -> bool {
     consumer.get().is_ok_and(|consumer| handlers::nacks_by_default(&consumer))
 }
 
+/// Returns the delay from `nack_backoff_ms` after this many deliveries, or `nil` if the option is 0.
+#[rustler::nif]
+fn nack_delay_ms(consumer: ResourceArc<ConsumerResource>, delivery_count: u32) -> Option<u64> {
+    handlers::nack_delay(consumer.0.get()?, delivery_count).map(|delay| delay.as_millis() as u64)
+}
+
 /// Sets the demand to `batches`; -1 means unlimited.
 #[rustler::nif]
 fn set_granted<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, batches: i64) -> Term<'a> {
@@ -361,12 +378,16 @@ fn ack_all<'a>(env: Env<'a>, consumer: &ConsumerResource, ids: Term<'a>) -> NifR
     Ok(with_consumer(env, consumer, |consumer| consumer.ack(&ids)))
 }
 
+/// Returns `busy` if the batch needs `ack_large_batch/2`.
 #[rustler::nif]
 fn ack_batch<'a>(
     env: Env<'a>,
     consumer: ResourceArc<ConsumerResource>,
     batch: ResourceArc<BatchResource>,
 ) -> Term<'a> {
+    if !batch.is_small() {
+        return atoms::busy().encode(env);
+    }
     with_consumer(env, &consumer, |consumer| batch.acker(consumer).ack(&batch.ids))
 }
 

@@ -21,6 +21,7 @@ mod logs;
 mod map_decoder;
 mod map_encoder;
 mod maps;
+mod message;
 mod options;
 mod parameters;
 mod producer;
@@ -38,6 +39,7 @@ mod task;
 mod typed_encoder;
 mod unconfirmed;
 mod value;
+mod worker;
 
 /// The VM fixes the thresholds of the C allocator, which then returns every batch buffer to the system. The next batch
 /// would pay for new pages.

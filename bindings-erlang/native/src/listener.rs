@@ -1,6 +1,6 @@
 //! Sends events to listener processes, each of which runs one application callback. Their backlog is bounded.
 
-use crate::reply::{runtime, send};
+use crate::{message::send, reply::runtime};
 use rustler::{Encoder, Env, LocalPid, Resource, ResourceArc, Term};
 use std::sync::{
     Arc,

@@ -6,6 +6,7 @@ use crate::{
     errors::{error_map, error_term},
     ids::{Ids, id_list},
     listener::ListenerSender,
+    message::Transfer,
     options::{options_from, set_all},
     records::{batch_from, with_annotations, with_plain_records},
     reply::{Pending, Reply, ok, start, start_within},
@@ -218,7 +219,8 @@ fn answer(reply: Reply, waits: bool) -> Completion {
         } else if !outcome.errors.is_empty() {
             reply.tag().failures.note(&outcome.errors);
         }
-        reply.answer(|env| outcome_term(env, outcome));
+        let transfer = if outcome.ids.len() == 1 { Transfer::Copy } else { Transfer::Move };
+        reply.answer_by(transfer, |env| outcome_term(env, outcome));
     })
 }
 

@@ -70,7 +70,8 @@ pub fn part_terms<'a>(
             (last_time, template) = (time, with(template, atoms::publish_time_ms(), time.encode(env)));
         }
         let key = content.slice(record.key());
-        if key != last_key {
+        // `memcmp` is slow for the dangling pointer of an empty slice.
+        if key.len() != last_key.len() || (!key.is_empty() && key != last_key) {
             (last_key, template) = (key, with(template, atoms::key(), binary_term(env, key)));
         }
         if record.kind() != last_kind {

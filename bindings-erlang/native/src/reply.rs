@@ -1,14 +1,16 @@
 //! The core's runtime, and replies from its threads to Erlang processes.
 
-use crate::errors::error_term;
+use crate::{
+    errors::error_term,
+    message::{Transfer, send_by},
+};
 use hstreamdb::{
     Error, Posted, Result,
     bindings::{CallFailures, CancelToken, PendingDelivery, Runtime, RuntimeOptions},
 };
 use parking_lot::Mutex;
-use rustler::{Encoder, Env, LocalPid, OwnedEnv, Resource, ResourceArc, Term};
+use rustler::{Encoder, Env, LocalPid, Resource, ResourceArc, Term};
 use std::{
-    cell::Cell,
     future::Future,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -27,19 +29,6 @@ pub fn runtime() -> Result<Arc<Runtime>> {
     RUNTIME
         .get_or_init(|| Runtime::start(RuntimeOptions { name: "hstreamdb-nif".into(), ..Default::default() }))
         .clone()
-}
-
-/// Sends the message that `build` creates. Returns false if the process has exited. Must not be called on a VM thread.
-pub fn send(to: &LocalPid, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>) -> bool {
-    thread_local! {
-        /// Reused, because creating an environment costs more than a small message.
-        static ENV: Cell<Option<OwnedEnv>> = const { Cell::new(None) };
-    }
-    // A destructor may send while the thread exits.
-    let mut env = ENV.try_with(Cell::take).ok().flatten().unwrap_or_default();
-    let is_sent = env.send_and_clear(to, build).is_ok();
-    let _ = ENV.try_with(|slot| slot.set(Some(env)));
-    is_sent
 }
 
 type Build = Box<dyn for<'a> FnOnce(Env<'a>) -> Term<'a> + Send>;
@@ -109,6 +98,15 @@ impl Reply {
 
     /// Sends `{hstreamdb, Tag, Term}`, or keeps it while no process waits. Returns false if the caller has exited.
     pub fn answer(self, build: impl for<'a> FnOnce(Env<'a>) -> Term<'a> + Send + 'static) -> bool {
+        self.answer_by(Transfer::Move, build)
+    }
+
+    /// Like [`answer`](Self::answer), with a choice of the transfer.
+    pub fn answer_by(
+        self,
+        transfer: Transfer,
+        build: impl for<'a> FnOnce(Env<'a>) -> Term<'a> + Send + 'static,
+    ) -> bool {
         let to = {
             let mut state = self.0.state.lock();
             match &mut *state {
@@ -124,7 +122,7 @@ impl Reply {
                 ReplyState::Sent(_) | ReplyState::Delivered => return false,
             }
         };
-        deliver(&self.0, &to, build)
+        deliver(&self.0, &to, transfer, build)
     }
 }
 
@@ -142,16 +140,17 @@ impl Reply {
             *state = ReplyState::Sent(to);
             to
         };
-        handed.deliver(|handed| deliver(&self.0, &to, |env| encode(env, handed)));
+        handed.deliver(|handed| deliver(&self.0, &to, Transfer::Move, |env| encode(env, handed)));
     }
 }
 
 fn deliver(
     pending: &ResourceArc<Pending>,
     to: &LocalPid,
+    transfer: Transfer,
     build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>,
 ) -> bool {
-    let is_there = send(to, |env| (atoms::hstreamdb(), pending, build(env)).encode(env));
+    let is_there = send_by(transfer, to, |env| (atoms::hstreamdb(), pending, build(env)).encode(env));
     *pending.state.lock() = ReplyState::Delivered;
     is_there
 }
@@ -200,7 +199,7 @@ fn wait_again<'a>(env: Env<'a>, pending: ResourceArc<Pending>) -> Term<'a> {
     };
     let sent = runtime().and_then(|runtime| {
         runtime.spawn_detached(async move {
-            deliver(&pending, &to, kept);
+            deliver(&pending, &to, Transfer::Move, kept);
         })
     });
     match sent {

@@ -8,13 +8,15 @@ use crate::{
     options::{options_from, set_all},
     received::record_term,
     reply::runtime,
-    task::{AwaitedTask, Task, Watchdog},
+    task::{Task, Watchdog},
+    worker,
 };
 use hstreamdb::{
-    Consumer, HandlerContext, ReceivedBatch, RunOptions,
+    Consumer, HandlerContext, HandlerResult, ReceivedBatch, ReceivedRecord, RunOptions,
     bindings::{
         ConsumerSink as _,
         handlers::{with_lasting_calls, with_reported_calls},
+        with_worker_spawner,
     },
 };
 use rustler::{Binary, Encoder, Env, LocalPid, ResourceArc, Term};
@@ -23,6 +25,9 @@ use std::sync::Arc;
 mod atoms {
     rustler::atoms! { ok, hstreamdb_handle, consumer }
 }
+
+/// The size of a record that a normal scheduler may convert.
+const MAX_SMALL_BYTES: usize = 64 << 10;
 
 /// Starts a consumer that sends `{hstreamdb_handle, Consumer, Task, BatchOrRecord, Tries}`. The process completes each
 /// task with `handled/1` or `failed/5`. `options` are the consumer options and `handling` the handler options. See
@@ -59,7 +64,7 @@ fn run<'a>(
         let watchdog = watchdog.map(|(process, workers, has_on_failure)| {
             Arc::new(Watchdog { process, workers, has_on_failure, consumer: consumer.clone() })
         });
-        let caller = Caller { owner, rules, watchdog };
+        let caller = Arc::new(Caller { owner, rules, watchdog });
         runtime()?.spawn_detached(async move {
             let ended = if per_record {
                 run_records(&running, handling, caller).await
@@ -79,19 +84,21 @@ fn check_handling<'a>(env: Env<'a>, handling: Term<'a>) -> Term<'a> {
         .map_or_else(|error| error_term(env, &error), |_| atoms::ok().encode(env))
 }
 
-async fn run_batches(consumer: &Consumer, options: RunOptions, caller: Caller) -> hstreamdb::Result<()> {
+async fn run_batches(consumer: &Consumer, options: RunOptions, caller: Arc<Caller>) -> hstreamdb::Result<()> {
     let handler = move |batch: ReceivedBatch, context| {
         let all = 0..batch.len();
-        caller.hand_over(context, |env, consumer| caller.owner.batch_term(env, consumer, &batch, all))
+        Arc::clone(&caller)
+            .call(context, false, move |owner, env, consumer| owner.batch_term(env, consumer, &batch, all))
     };
     consumer.run_with(options, handler).await
 }
 
-async fn run_records(consumer: &Consumer, options: RunOptions, caller: Caller) -> hstreamdb::Result<()> {
-    let handler = move |record, context: HandlerContext| {
+async fn run_records(consumer: &Consumer, options: RunOptions, caller: Arc<Caller>) -> hstreamdb::Result<()> {
+    let handler = move |record: ReceivedRecord, context: HandlerContext| {
         let (count, is_last) = (context.delivery_count(), context.is_last_attempt());
-        caller.hand_over(context, |env, consumer| {
-            let native = caller.owner.native.pair(env);
+        let is_large = record.key.len() + record.payload.len() > MAX_SMALL_BYTES;
+        Arc::clone(&caller).call(context, is_large, move |owner, env, consumer| {
+            let native = owner.native.pair(env);
             record_term(
                 env,
                 &record,
@@ -104,7 +111,7 @@ async fn run_records(consumer: &Consumer, options: RunOptions, caller: Caller) -
             )
         })
     };
-    consumer.run_records_with(options, handler).await
+    consumer.run_records_with(with_worker_spawner(options, worker::spawn), handler).await
 }
 
 /// Sends the handler calls of a run to its owner.
@@ -115,17 +122,22 @@ struct Caller {
 }
 
 impl Caller {
-    /// Sends a task with the term that `input` builds from the consumer's term.
-    fn hand_over(
-        &self,
+    /// Sends a task with the term that `input` builds from the consumer's term, and waits for its end. If it `yields`,
+    /// the term is built on the runtime even if a scheduler polls the [`worker`].
+    async fn call(
+        self: Arc<Self>,
         context: HandlerContext,
-        input: impl for<'a> FnOnce(Env<'a>, Term<'a>) -> Term<'a>,
-    ) -> AwaitedTask {
+        yields: bool,
+        input: impl for<'a> FnOnce(&Owner, Env<'a>, Term<'a>) -> Term<'a>,
+    ) -> HandlerResult {
         let tries = context.tries();
         let (task, awaited) = Task::queue(context, self.rules, self.watchdog.clone());
+        if yields {
+            tokio::task::yield_now().await;
+        }
         self.owner.notify(|env, consumer| {
-            (atoms::hstreamdb_handle(), consumer, task, input(env, consumer), tries).encode(env)
+            (atoms::hstreamdb_handle(), consumer, task, input(&self.owner, env, consumer), tries).encode(env)
         });
-        awaited
+        awaited.await
     }
 }

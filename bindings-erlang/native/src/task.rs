@@ -2,7 +2,8 @@
 
 use crate::{
     failure::{Cause, Chosen, HandlerError, ProcessRules},
-    reply::send,
+    message::send,
+    worker::resume_after,
 };
 use hstreamdb::{
     Consumer, FailureAction, FailureReason, HandlerContext, HandlerResult,
@@ -227,8 +228,8 @@ fn begin_call(env: Env<'_>, task: ResourceArc<Task>) -> bool {
 
 /// Ends a call. The core acknowledges its records, unless the handler has nacked or rejected them.
 #[rustler::nif]
-fn handled(task: ResourceArc<Task>) -> Atom {
-    task.end(|_| Ok(()));
+fn handled(env: Env<'_>, task: ResourceArc<Task>) -> Atom {
+    resume_after(env, || task.end(|_| Ok(())));
     atoms::ok()
 }
 

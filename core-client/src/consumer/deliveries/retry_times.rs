@@ -1,6 +1,7 @@
 //! The times after which failed records return.
 
 use super::Deliveries;
+use crate::consumer::settings::Settings;
 use crate::record::RecordId;
 use hstreamdb_proto::id_runs::Run;
 use std::time::Duration;
@@ -32,11 +33,20 @@ pub(in crate::consumer) struct RetryTimes {
     pub after_skip: Option<Duration>,
 }
 
+impl Settings {
+    fn backoff(&self) -> Backoff {
+        Backoff { base: self.nack_backoff, max: MAX_NACK_BACKOFF }
+    }
+
+    pub(in crate::consumer) fn nack_delay(&self, delivery_count: u32) -> Option<Duration> {
+        self.backoff().after(Some(delivery_count))
+    }
+}
+
 impl Deliveries {
     /// Returns the consumer's own back-off, unless the subscription has one.
     fn own_backoff(&self) -> Option<Backoff> {
-        let backoff = Backoff { base: self.settings.nack_backoff, max: MAX_NACK_BACKOFF };
-        self.terms.filter(|terms| !terms.has_backoff).map(|_| backoff)
+        self.terms.filter(|terms| !terms.has_backoff).map(|_| self.settings.backoff())
     }
 
     /// Returns the delay for a nack of started records that names none. `None` leaves it to the server.

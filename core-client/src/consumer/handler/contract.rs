@@ -166,6 +166,11 @@ pub fn nacks_by_default(consumer: &Consumer) -> bool {
     is_job_queue(consumer) || defaults.is_ok_and(|options| options.on_error == FailureAction::Nack(None))
 }
 
+/// Returns the delay that the consumer's `nack_backoff_ms` gives after this many deliveries, unless the option is 0.
+pub fn nack_delay(consumer: &Consumer, delivery_count: u32) -> Option<Duration> {
+    consumer.0.shared.settings.nack_delay(delivery_count)
+}
+
 /// Says what happens next if this call fails, for a binding that logs the exception itself. `chosen` is the result of
 /// the application's `on_failure`, or `Default`. Returns `None` if no failure action applies.
 pub fn next_step(context: &HandlerContext, reason: FailureReason, chosen: FailureAction) -> Option<String> {
