@@ -19,7 +19,12 @@ import servers
 BENCHES = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 RECORDS, QUICK_RECORDS = 500_000, 100_000
 OURS, KAFKA = "HStreamDB", "Kafka"
-WORKS = {"append": "append in calls of 500", "append_single": "single appends, 1,000 keys", "read": "read with acks"}
+WORKS = {
+    "append": "append in calls of 500",
+    "append_single": "single appends, 1,000 keys",
+    "append_no_reply": "the same without receipts",
+    "read": "read with acks",
+}
 
 #: The library behind the workloads `codec_*` and `library_*`. Those of other libraries are `codec_NAME_*` and so on.
 USUAL_CODECS = {"Rust": "serde", "Python": "pydantic", "Node": "zod", "Erlang": "schema"}
@@ -75,11 +80,14 @@ def show(measurements: Measurements) -> None:
         return median(figures[1] for figures in measurements[name][work])
 
     for work, title in WORKS.items():
+        measured = {name: works for name, works in measurements.items() if work in works}
+        if not measured:
+            continue
         print("\n%-28s%12s%12s%22s%18s" % (title, "thousands/s", "CPU, µs", "CPU ÷ JSON as bytes", "rate ÷ Kafka"))
-        for name, works in measurements.items():
+        for name, works in measured.items():
             peer = name.replace(OURS, KAFKA)
             text = "%.2f" % (cpu(name, work) / cpu(name, "json_" + work)) if "json_" + work in works else ""
-            kafka = "%.1f" % (rate(name, work) / rate(peer, work)) if peer != name and peer in measurements else ""
+            kafka = "%.1f" % (rate(name, work) / rate(peer, work)) if peer != name and peer in measured else ""
             print("%-28s%12.0f%12.2f%22s%18s" % (name, rate(name, work) / 1000, cpu(name, work), text, kafka))
     show_codecs(measurements)
 

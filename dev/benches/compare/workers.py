@@ -93,10 +93,14 @@ def empty_cases(settings: argparse.Namespace, ours: Streams, nats: Streams, coun
         return Case("empty, " + client, nats.consume(command, "append", count))
 
     python = [settings.python, script("python/workers.py")]
+    erlang = ["escript", script("erlang/workers.escript")]
     package = os.path.abspath(settings.node_package or script("../../bindings-node/dist/index.js"))
     return [
         our_case("Rust", [ours.program, "empty"], "async-nats"),
         nats_case("async-nats", [nats.program, "empty"]),
+        # The benchmark has no NATS client for Erlang, so the fastest one is the reference.
+        our_case("Erlang", [*erlang, "one_process"], "async-nats"),
+        our_case("Erlang, own_process", [*erlang, "own_process"], "async-nats"),
         our_case("Python, sync", [*python, "sync"], "nats-py"),
         our_case("Python, asyncio", [*python, "asyncio"], "nats-py"),
         nats_case("nats-py", [settings.python, script("python/nats_workers.py")]),

@@ -12,11 +12,11 @@ main([Url, Rate, Size, Seconds]) ->
     load(Url, list_to_integer(Rate) div ?TICKS, list_to_integer(Size), list_to_integer(Seconds) * ?TICKS).
 
 load(Url, Each, Size, Ticks) ->
-    {ok, Client} = hstreamdb:connect(Url),
+    {ok, Client} = hstreamdb:connect(Url, #{edition => 2027}),
     Stream = "load-" ++ integer_to_list(erlang:system_time()),
     %% A retention of one minute limits disk use.
     ok = hstreamdb:create_stream(Client, Stream, #{backlog_duration_secs => 60}),
-    ok = hstreamdb:create_subscription(Client, Stream, Stream, #{offset => earliest}),
+    ok = hstreamdb:create_subscription(Client, Stream, Stream),
     Seen = counters:new(1, []),
     Self = self(),
     Consumer = spawn_link(fun() -> consume(Self, Client, Stream, Each * Ticks, Seen) end),

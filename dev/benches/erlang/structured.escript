@@ -6,6 +6,8 @@
 %% Scheduler busy-waiting is off, because it would count as the client's CPU use.
 -mode(compile).
 
+-include("measure.hrl").
+
 %% Records per call, or calls per group of single appends.
 -define(CALL, 500).
 %% Groups of receipts that may be outstanding.
@@ -18,20 +20,19 @@
 main([Url, Records]) ->
     Codecs = [{"", structured()}, {"json_", json()}, {"codec_", codec()}, {"library_", library()}],
     Count = list_to_integer(Records),
-    {ok, Client} = hstreamdb:connect(Url),
-    _ = works(Client, Codecs, min(Count, ?WARM_UP)),
-    Results = works(Client, Codecs, Count),
+    {ok, Client} = hstreamdb:connect(Url, #{edition => 2027}),
+    _ = works(Url, Client, Codecs, min(Count, ?WARM_UP)),
+    Results = works(Url, Client, Codecs, Count),
     ok = hstreamdb:close(Client, ?WAIT_MS),
     io:format("{~s}~n", [lists:join(", ", [["\"", Name, "\": ", Figures] || {Name, Figures} <- Results])]);
 main(_) ->
     fail("usage: escript structured.escript URL RECORDS").
 
-structured() ->
-    Decode = fun(#{payload := Payload}) ->
-        {ok, Fields} = hstreamdb:hrecord_decode(Payload),
-        Fields
-    end,
-    #{encode => fun(Fields) -> Fields end, decode => Decode, options => #{}, keys => binary}.
+structured() -> #{encode => fun(Fields) -> Fields end, decode => fun value/1, options => #{}, keys => binary}.
+
+value(Record) ->
+    {ok, Value} = hstreamdb:value(Record),
+    Value.
 
 json() ->
     {Encode, Decode} = json_library(),
@@ -39,11 +40,7 @@ json() ->
 
 codec() ->
     Schema = #{id => integer, user => string, item => string, price => float, quantity => integer, paid => boolean},
-    Decode = fun(Record) ->
-        {ok, Value} = hstreamdb:value(Record),
-        Value
-    end,
-    #{encode => fun(Value) -> Value end, decode => Decode, options => #{codec => Schema}, keys => atom}.
+    #{encode => fun(Value) -> Value end, decode => fun value/1, options => #{codec => Schema}, keys => atom}.
 
 %% The JSON libraries do not validate, so a clause does it, as in a hand-written decoder.
 library() ->
@@ -77,31 +74,32 @@ object(N) ->
         paid => N rem 2 =:= 0
     }.
 
-works(Client, Codecs, Count) ->
+works(Url, Client, Codecs, Count) ->
     %% A persistent term is outside the process heaps, so the benchmark's own data causes no garbage collection work.
     Calls = [[object(N) || N <- lists:seq(First, min(First + ?CALL, Count) - 1)] || First <- lists:seq(0, Count - 1, ?CALL)],
     persistent_term:put({calls, Count}, Calls),
-    [{Prefix ++ Name, Figures} || {Prefix, Codec} <- Codecs, {Name, Figures} <- work(Client, Codec, Count)].
+    Results = [{Prefix ++ Name, Figures} || {Prefix, Codec} <- Codecs, {Name, Figures} <- work(Client, Codec, Count)],
+    {NoReply, _Read} = round_trip(Client, without_replies(Url), structured(), Count),
+    [{"append_no_reply", NoReply} | Results].
 
 work(Client, #{encode := Encode} = Format, Count) ->
     Many = fun(Producer, Objects) -> [submit(Producer, [{<<>>, Encode(Object)} || Object <- Objects])] end,
     Singly = fun(Producer, Objects) ->
         [submit(Producer, [{User, Encode(Object)}]) || #{user := User} = Object <- Objects]
     end,
-    {Appended, Read} = round_trip(Client, Many, Format, Count),
+    {Appended, Read} = round_trip(Client, with_receipts(Client, Many, Format), Format, Count),
     %% The validating formats append only in calls.
-    Single = [{"append_single", element(1, round_trip(Client, Singly, Format, Count))} || #{keys := binary} <- [Format]],
+    Single = [
+        {"append_single", element(1, round_trip(Client, with_receipts(Client, Singly, Format), Format, Count))}
+     || #{keys := binary} <- [Format]
+    ],
     [{"append", Appended}, {"read", Read} | Single].
 
-round_trip(Client, Submit, #{options := Options} = Format, Count) ->
+round_trip(Client, Append, #{options := Options} = Format, Count) ->
     Stream = "erlang-structured-" ++ integer_to_list(erlang:system_time()),
     ok = hstreamdb:create_stream(Client, Stream),
-    ok = hstreamdb:create_subscription(Client, Stream, Stream, #{offset => earliest}),
-    Appended = measure(Count, fun() ->
-        {ok, Producer} = hstreamdb:producer(Client, Stream, Options),
-        append(fun(Objects) -> Submit(Producer, Objects) end, persistent_term:get({calls, Count}), []),
-        {ok, #{unresolved := 0, failed := 0}} = hstreamdb:close_producer(Producer, ?WAIT_MS)
-    end),
+    ok = hstreamdb:create_subscription(Client, Stream, Stream),
+    Appended = measure(Count, fun() -> Append(Stream, persistent_term:get({calls, Count})) end),
     Read = measure(Count, fun() ->
         {ok, Consumer} = hstreamdb:subscribe(Client, Stream, Options#{active => 2}),
         consume(Consumer, Format, 0, Count),
@@ -109,6 +107,29 @@ round_trip(Client, Submit, #{options := Options} = Format, Count) ->
     end),
     ok = hstreamdb:delete_stream(Client, Stream, #{force => true}),
     {Appended, Read}.
+
+with_receipts(Client, Submit, #{options := Options}) ->
+    fun(Stream, Calls) ->
+        {ok, Producer} = hstreamdb:producer(Client, Stream, Options),
+        append(fun(Objects) -> Submit(Producer, Objects) end, Calls, []),
+        {ok, #{unresolved := 0, failed := 0}} = hstreamdb:close_producer(Producer, ?WAIT_MS)
+    end.
+
+%% Only the upstream API appends without a reply. It never waits for capacity, so one record per window is awaited.
+without_replies(Url) ->
+    {ok, _} = application:ensure_all_started(hstreamdb_erl),
+    Append = fun
+        (#{id := Id, user := User} = Object) when Id rem (?WINDOW * ?CALL) =:= 0 ->
+            {ok, _} = hstreamdb:append_flush(orders, {User, Object});
+        (#{user := User} = Object) ->
+            ok = hstreamdb:append(orders, {User, Object})
+    end,
+    fun(Stream, Calls) ->
+        Options = #{stream => Stream, client_options => #{url => Url}, buffer_options => #{max_records => ?CALL}},
+        ok = hstreamdb:start_producer(orders, Options),
+        lists:foreach(fun(Objects) -> lists:foreach(Append, Objects) end, Calls),
+        ok = hstreamdb:stop_producer(orders)
+    end.
 
 submit(Producer, Records) ->
     {ok, Receipt} = hstreamdb:append_async(Producer, Records),
@@ -148,21 +169,3 @@ id(binary, #{<<"id">> := Id}) -> Id.
 
 with_keys(atom, Object) -> Object;
 with_keys(binary, Object) -> maps:from_list([{atom_to_binary(Name), Value} || {Name, Value} <- maps:to_list(Object)]).
-
-%% Runs the work in a new process. Returns records per second, and microseconds of CPU per record in all threads.
-measure(Count, Work) ->
-    Before = cpu(),
-    {Micros, normal} = timer:tc(fun() ->
-        {_, Monitor} = spawn_monitor(Work),
-        receive
-            {'DOWN', Monitor, process, _, Reason} -> Reason
-        end
-    end),
-    io_lib:format("[~b, ~.3f]", [Count * 1000000 div Micros, (cpu() - Before) * 1.0e6 / Count]).
-
-%% Seconds of CPU that this process has used, in steps of 10 ms.
-cpu() ->
-    {ok, Stat} = file:read_file("/proc/self/stat"),
-    [_, AfterName] = string:split(Stat, ") ", trailing),
-    Fields = string:lexemes(AfterName, " "),
-    lists:sum([binary_to_integer(lists:nth(Field, Fields)) || Field <- [12, 13]]) / 100.

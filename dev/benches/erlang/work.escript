@@ -5,6 +5,8 @@
 %% Scheduler busy-waiting is off, because it would count as the client's CPU use.
 -mode(compile).
 
+-include("measure.hrl").
+
 %% Records per `append_async', as in the yardstick.
 -define(CALL, 500).
 %% Receipts that may be outstanding. Without a limit, the garbage collector would copy the ids in the mailbox repeatedly.
@@ -19,10 +21,10 @@ work(Url, Count, Size) ->
     %% A persistent term is outside the process heaps. On a heap, a binary of this size would force full collections.
     persistent_term:put(payloads, <<<<(payload(Number, Size))/binary>> || Number <- lists:seq(0, Count - 1)>>),
     Payloads = persistent_term:get(payloads),
-    {ok, Client} = hstreamdb:connect(Url),
+    {ok, Client} = hstreamdb:connect(Url, #{edition => 2027}),
     Stream = "erlang-" ++ integer_to_list(erlang:system_time()),
     ok = hstreamdb:create_stream(Client, Stream),
-    ok = hstreamdb:create_subscription(Client, Stream, Stream, #{offset => earliest}),
+    ok = hstreamdb:create_subscription(Client, Stream, Stream),
     %% Collect the garbage from the setup before measuring.
     erlang:garbage_collect(),
     Appended = measure(Count, fun() ->
@@ -35,15 +37,7 @@ work(Url, Count, Size) ->
         append(Append, lists:seq(0, byte_size(Payloads) - 1, ?CALL * Size), queue:new(), 0),
         {ok, #{unresolved := 0}} = hstreamdb:close_producer(Producer, ?CLOSE_MS)
     end),
-    Self = self(),
-    %% Use a separate process, whose garbage collector does not copy the appended payloads.
-    Process = spawn_link(fun() -> consume(Self, Client, Stream, Payloads) end),
-    Consumed = measure(Count, fun() ->
-        Process ! start,
-        receive
-            {consumed, Process} -> ok
-        end
-    end),
+    Consumed = measure(Count, fun() -> consume(Client, Stream, Payloads) end),
     ok = hstreamdb:delete_stream(Client, Stream, #{force => true}),
     ok = hstreamdb:close(Client, ?CLOSE_MS),
     {Appended, Consumed}.
@@ -56,15 +50,12 @@ append(Append, Starts, Receipts, Outstanding) when Starts =:= []; Outstanding >=
 append(Append, [Start | Starts], Receipts, Outstanding) ->
     append(Append, Starts, queue:in(Append(Start), Receipts), Outstanding + 1).
 
-consume(Caller, Client, Stream, Payloads) ->
-    receive
-        start -> ok
-    end,
+consume(Client, Stream, Payloads) ->
     {ok, Consumer} = hstreamdb:subscribe(Client, Stream, #{active => 2}),
     receive_all(Consumer, Payloads),
     {ok, #{clean := true}} = hstreamdb:unsubscribe(Consumer, ?CLOSE_MS),
     receive
-        {hstreamdb_closed, Consumer, normal} -> Caller ! {consumed, self()}
+        {hstreamdb_closed, Consumer, normal} -> ok
     end.
 
 receive_all(_Consumer, <<>>) -> ok;
@@ -88,16 +79,3 @@ check(<<Left/binary>>, []) ->
 payload(Number, Size) ->
     <<"1", Digits:10/binary>> = integer_to_binary(10000000000 + Number),
     <<Digits/binary, ":", (binary:copy(<<"x">>, Size - 11))/binary>>.
-
-%% Records per second, and microseconds of CPU per record in all threads.
-measure(Count, Work) ->
-    Before = cpu(),
-    {Micros, _} = timer:tc(Work),
-    io_lib:format("[~b, ~.3f]", [Count * 1000000 div Micros, (cpu() - Before) * 1.0e6 / Count]).
-
-%% Seconds of CPU that this process has used, in steps of 10 ms.
-cpu() ->
-    {ok, Stat} = file:read_file("/proc/self/stat"),
-    [_, AfterName] = string:split(Stat, ") ", trailing),
-    Fields = string:lexemes(AfterName, " "),
-    lists:sum([binary_to_integer(lists:nth(Field, Fields)) || Field <- [12, 13]]) / 100.
