@@ -103,6 +103,7 @@ for (const limit of ['maxAckExtensionMs', 'callTimeoutMs']) {
     const { cause } = await consumer.runRecords(handler, { [limit]: 50, onError: 'stop' }).catch((error) => error)
     assert.deepEqual(reasons.map(String), [`TimeoutError: the handler has exceeded ${limit}`])
     assert.deepEqual([cause.kind, errors], ['timeout', [cause]])
+    assert.match(cause.message, new RegExp(`exceeded ${limit} `))
   })
 }
 

@@ -8,6 +8,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     retry::{self, Decision, Effect, Operation},
     runtime::SideEffects,
+    spelling::advice,
 };
 use hstreamdb_proto::{
     internal::call_unary,
@@ -495,9 +496,9 @@ impl Cluster {
                 .with_message(format!("{what} within {limit:?}{}", cause.unwrap_or_default()))
         };
         let advice = if operation.grows_with_data && self.end().is_none() {
-            "; for a long statement, set statement_timeout_ms, or --timeout in hstream sql"
+            advice("; for a long statement, set [{statement_timeout_ms}, or ]--timeout in hstream sql")
         } else {
-            ""
+            String::new()
         };
         let error = match stage {
             Stage::Sent | Stage::Silent => Error::new(ErrorKind::Timeout, operation.name)

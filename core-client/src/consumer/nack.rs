@@ -5,6 +5,7 @@ use super::deliveries::{DeliveryId, Release};
 use super::shared::ConsumerShared;
 use crate::error::{ErrorKind, Result};
 use crate::record::RecordId;
+use crate::spelling::advice;
 use hstreamdb_proto::directives::MAX_DELAY_MS;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -101,8 +102,9 @@ impl ConsumerShared {
     ) -> Result<()> {
         let delay_ms = self.delay_ms("postpone", delay)?;
         if self.with(|deliveries| deliveries.terms()).is_some_and(|terms| !terms.kind.can_postpone()) {
-            let problem =
-                "the server lacks the capability session-leases, or lease_ms is 0; use nack instead";
+            let problem = advice(
+                "the server lacks the capability session-leases, or {lease_ms} is 0; use nack instead",
+            );
             return Err(self.error(ErrorKind::FailedPrecondition, "postpone").with_message(problem));
         }
         self.release("postpone", Release::Postpone { delay_ms }, ids, delivery)

@@ -6,6 +6,7 @@ use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, ErrorKind};
 use crate::named_enum::named_enum;
 use crate::record::{InvalidRecord, PayloadKind, RecordId};
+use crate::spelling::typed;
 use std::any::Any;
 use std::error::Error as StdError;
 use std::fmt::{self, Write as _};
@@ -318,7 +319,7 @@ pub(super) fn timeout_text(ids: &[RecordId], limit: Limit, limits: &CallLimits) 
 
 fn exceeded(ids: &[RecordId], limit: Limit, limits: &CallLimits) -> String {
     let duration = if limit == Limit::Job { limits.max_extension } else { limits.call_timeout };
-    format!("the handler of {} exceeded {} ({})", name_of(ids), limit.option(), duration.as_millis())
+    format!("the handler of {} exceeded {} ({})", name_of(ids), typed(limit.option()), duration.as_millis())
 }
 
 /// Joins the texts of an error and of its causes, outermost first. It leaves out causes that are already quoted.
