@@ -46,6 +46,33 @@ test('a reader resumes at the position of another reader', async () => {
   assert.throws(() => new StreamPosition('nowhere'), { name: 'InvalidArgumentError' })
 })
 
+test('a reader resumes after the record at which a loop was left', async () => {
+  await client.createStream('left', { shardCount: 3 })
+  const payloads = [...'abcdefghijkl']
+  await client.appendMany('left', payloads, payloads)
+  for (let count = 1; count <= payloads.length; count += 1) {
+    const reader = await client.streamReader('left', { until: 'latest' })
+    const read = []
+    for await (const { key } of reader.records()) if (read.push(key) === count) break
+    const rest = await client.streamReader('left', { from: reader.position, until: 'latest' })
+    assert.deepEqual([...read, ...texts(await all(rest))].sort(), payloads)
+  }
+})
+
+test('loops and reads of batches share a reader without skipping a record', async () => {
+  await client.createStream('mixed')
+  const ids = []
+  for (const batch of ['abc', 'd', 'e']) ids.push(...(await client.appendMany('mixed', [...batch])))
+  const reader = await client.streamReader('mixed')
+  const next = async () => (await reader.records().next()).value.id
+  const lastRead = () => reader.position.lastRead(ids[0].shardId)
+  assert.deepEqual(await Promise.all([next(), next()]), ids.slice(0, 2))
+  assert.deepEqual([texts([await reader.nextBatch()]), lastRead()], [['d'], ids[1]])
+  assert.deepEqual(await next(), ids[2])
+  assert.deepEqual([texts([await reader.nextBatch()]), lastRead()], [['e'], ids[4]])
+  await reader.close()
+})
+
 async function all(reader) {
   const batches = []
   for await (const batch of reader) batches.push(batch)

@@ -51,3 +51,28 @@ export class StreamPosition {
     return this.toString()
   }
 }
+
+/** The position of a loop over single records. Its reader is ahead by the rest of a batch. @internal */
+export class LoopPosition {
+  /** The number of records that the loop has read and not yet returned. */
+  unread = 0
+  readonly #position: StreamPosition
+  /** Applied only when the shard changes, which saves a native call per record. */
+  #last: RecordId | undefined
+
+  constructor(start: StreamPosition) {
+    this.#position = start
+  }
+
+  /** Notes that the loop has returned a record. */
+  pass(id: RecordId): void {
+    if (this.#last !== undefined && this.#last.shardId !== id.shardId) this.#position.advance(this.#last)
+    this.#last = id
+    this.unread -= 1
+  }
+
+  get text(): string {
+    if (this.#last !== undefined) this.#position.advance(this.#last)
+    return String(this.#position)
+  }
+}

@@ -6,7 +6,7 @@ import type { CallOptions } from './calls.js'
 import { HandleSignal } from './handle-signal.js'
 import type { NativeBatch, NativeReader } from './native.js'
 import { ask, type KeepAlive } from './port.js'
-import { StreamPosition } from './position.js'
+import { LoopPosition, StreamPosition } from './position.js'
 import type { ReceivedRecord } from './record.js'
 import { readableOf, recordsIn, type ReadableOptions } from './streams.js'
 import { fromText, refuse } from './values.js'
@@ -30,6 +30,8 @@ abstract class Reading<T> implements AsyncDisposable {
   #keepAlive: KeepAlive
   #signal: HandleSignal
   #source: Source
+  #records: AsyncIterableIterator<ReceivedRecord<T>> | undefined
+  #loop: LoopPosition | undefined
 
   protected constructor()
   /** @internal */
@@ -52,9 +54,9 @@ abstract class Reading<T> implements AsyncDisposable {
     return new (Class as unknown as new (...parts: unknown[]) => R)(inner, keepAlive, source, signal)
   }
 
-  /** The position after the last batch read. Store its text and pass it as `from` to resume, in any process. */
+  /** The position after the last batch or record returned. Pass its text as `from` to resume, in any process. */
   get position(): StreamPosition {
-    return new StreamPosition(this.#native.position)
+    return new StreamPosition(this.#loop?.text ?? this.#native.position)
   }
 
   /** The last 100 gaps that the reader skipped, oldest first. */
@@ -73,7 +75,26 @@ abstract class Reading<T> implements AsyncDisposable {
   }
 
   /** Up to `maxBatches` batches. @internal */
-  protected async batches(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch<T>[]> {
+  protected batches(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch<T>[]> {
+    // The position must not pass records that a loop has yet to return.
+    if (this.#loop?.unread === 0) this.#loop = undefined
+    return this.#read(maxBatches, options)
+  }
+
+  /** The iterator that all loops over single records share. @internal */
+  protected singleRecords(): AsyncIterableIterator<ReceivedRecord<T>> {
+    const nextBatch = async () => {
+      const loop = (this.#loop ??= new LoopPosition(this.position))
+      const [batch] = await this.#read(1)
+      loop.unread += batch?.records.length ?? 0
+      // A concurrent read of batches may have dropped it.
+      this.#loop = loop
+      return batch ?? null
+    }
+    return (this.#records ??= recordsIn({ nextBatch, end: () => this.close() }, ({ id }) => this.#loop?.pass(id)))
+  }
+
+  async #read(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch<T>[]> {
     if (!Number.isInteger(maxBatches) || maxBatches < 1) throw refuse(`${maxBatches} batches cannot be read`)
     warnOfUnknown('a read', options)
     const received = await this.#signal.read(() =>
@@ -104,10 +125,10 @@ export abstract class Reader<T = unknown> extends Reading<T> implements AsyncIte
   /**
    * Iterates over the records. The loop waits for new ones, unless the reader has an end such as `until: 'latest'`.
    *
-   * `position` moves by whole batches. To resume later, loop over the batches and save it after each.
+   * `position` is after the last record returned, also if you leave the loop within a batch.
    */
   records(): AsyncIterableIterator<ReceivedRecord<T>> {
-    return recordsIn({ nextBatch: () => this.nextBatch(), end: () => this.close() })
+    return this.singleRecords()
   }
 
   /** Resolves with the next batch, or `null` once `until` or `maxBatches` is reached or the reader is closed. */

@@ -86,22 +86,38 @@ export function readableOf(source: BatchSource, options: ReadableOptions = {}): 
   return Readable.from(recordsIn(source), { objectMode: true, ...options })
 }
 
-/** Iterates over the records of all batches. Leaving the loop ends the source. */
-export function recordsIn<T>(source: BatchSource<T>): AsyncIterableIterator<ReceivedRecord<T>> {
+/** Iterates over the records of all batches, and tells `returned` of each. Leaving the loop ends the source. */
+export function recordsIn<T>(
+  source: BatchSource<T>,
+  returned?: (record: ReceivedRecord<T>) => void,
+): AsyncIterableIterator<ReceivedRecord<T>> {
   let records: Iterator<ReceivedRecord<T>> = [][Symbol.iterator]()
+  /** Concurrent calls share a read, so that no batch replaces an unfinished one. */
+  let filling: Promise<boolean> | undefined
+  const fill = async () => {
+    try {
+      const batch = await source.nextBatch()
+      if (batch !== null) records = batch[Symbol.iterator]()
+      return batch !== null
+    } finally {
+      filling = undefined
+    }
+  }
   // Not a generator, whose `return` would wait for a pending `next`.
   const iterator = {
     [Symbol.asyncIterator]: () => iterator,
     async next(): Promise<IteratorResult<ReceivedRecord<T>, undefined>> {
       for (;;) {
         const record = records.next()
-        if (!record.done) return record
-        const batch = await source.nextBatch()
-        if (batch === null) return { done: true, value: undefined }
-        records = batch[Symbol.iterator]()
+        if (!record.done) {
+          returned?.(record.value)
+          return record
+        }
+        if (!(await (filling ??= fill()))) return { done: true, value: undefined }
       }
     },
     async return(): Promise<IteratorResult<ReceivedRecord<T>, undefined>> {
+      records = [][Symbol.iterator]()
       await source.end()
       return { done: true, value: undefined }
     },
