@@ -305,13 +305,18 @@ export function readyMany(
   }
   const list = [...payloads]
   const attributesOf = attributesByIndex(attributes, list.length)
-  if (keys === undefined || keys === null || typeof keys === 'string')
-    return list.map((payload, index) => readyOne(payload, keys, attributesOf(index)))
-  if (typeof keys.length !== 'number') {
-    throw refuse(`keys are a string, a list or null, not ${describe(keys)}; options follow the keys`)
+  const isShared = keys === undefined || keys === null || typeof keys === 'string'
+  if (!isShared) {
+    if (typeof keys.length !== 'number') {
+      throw refuse(`keys are a string, a list or null, not ${describe(keys)}; options follow the keys`)
+    }
+    if (keys.length !== list.length) throw refuse(`${list.length} payloads need as many keys, not ${keys.length}`)
   }
-  if (keys.length !== list.length) throw refuse(`${list.length} payloads need as many keys, not ${keys.length}`)
-  return list.map((payload, index) => readyOne(payload, keys[index] ?? null, attributesOf(index)))
+  const records = new Array<Ready>(list.length)
+  for (let index = 0; index < list.length; index += 1) {
+    records[index] = readyOne(list[index]!, isShared ? keys : (keys[index] ?? null), attributesOf(index))
+  }
+  return records
 }
 
 function attributesByIndex(

@@ -19,15 +19,17 @@ export function idOf(outcome: Outcome): RecordId {
 
 /** Returns the ids, or throws the first error. The error's `ids` has `null` for each failed record. */
 export function storedIds(outcomes: Outcome[]): RecordId[] {
-  const failure = outcomes.find((outcome) => outcome instanceof Failure)
-  if (failure === undefined) return outcomes as RecordId[]
-  const { error } = failure as Failure
-  if (!(error instanceof HStreamError)) throw error
+  for (const outcome of outcomes) if (outcome instanceof Failure) throw withIds(outcome.error, outcomes)
+  return outcomes as RecordId[]
+}
+
+function withIds(error: unknown, outcomes: Outcome[]): unknown {
+  if (!(error instanceof HStreamError)) return error
   // Copy the error: calls that fail together share it, but each has its own ids.
   const own = makeError(error.message, error)
   if ('cause' in error) withCause(own, error.cause)
   const ids = outcomes.map((outcome) => (outcome instanceof Failure ? null : outcome))
-  throw Object.defineProperty(own, 'ids', { value: ids, enumerable: false, configurable: true })
+  return Object.defineProperty(own, 'ids', { value: ids, enumerable: false, configurable: true })
 }
 
 /** Merges the core's outcomes with the records that it rejected as invalid. */
@@ -68,6 +70,8 @@ export class PendingAppends {
   /** Settles all promises. */
   end(outcomes: Outcome[]): void {
     this.#outcomes = outcomes
+    // This object may be in V8's old generation, from where it would keep the ids alive until a full collection.
+    void this.#ended.then(() => void (this.#outcomes = []))
     this.#end()
   }
 }

@@ -190,21 +190,22 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     keys?: string | null | readonly (string | null)[],
     options?: CallOptions & BulkAttributes & BulkAnnotations & { sequences?: ArrayLike<number | bigint> | undefined },
   ): Promise<RecordId[]> {
-    const append = async () => {
+    // Not an async function, whose frame would keep the records until they are stored, so that V8's collector copies them.
+    try {
       checkBulkOptions(options)
       const records = this.#readyMany(payloads as Iterable<Payload>, keys, options ?? {})
-      if (records.length === 0) return []
+      if (records.length === 0) return Promise.resolve([])
       const submit = (left: CallOptions | undefined) => {
         if (options?.sequences !== undefined) this.#checkAll(records)
         const isRevocable = left?.signal !== undefined || left?.timeoutMs !== undefined
-        const push = async () =>
-          storedIds(await (isRevocable ? this.#pushRevocable(records, left) : this.#pushMany(records)))
+        const push = () => (isRevocable ? this.#pushRevocable(records, left) : this.#pushMany(records)).then(storedIds)
         return this.#tracing?.send(this.stream, records, true, push) ?? push()
       }
       const isQueued = this.#queue.isBusy || records.some((record) => record.pending !== undefined)
-      return await (isQueued ? this.#queue.run(records, options, submit) : submit(options))
+      return this.#watched(isQueued ? this.#queue.run(records, options, submit) : submit(options))
+    } catch (error) {
+      return this.#watched(Promise.reject(error))
     }
-    return this.#watched(append())
   }
 
   /** Refuses a whole call if it has an invalid record, which the next instance would otherwise skip. */
@@ -389,7 +390,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     })
   }
 
-  async #pushMany(records: Ready[]): Promise<Outcome[]> {
+  #pushMany(records: Ready[]): Promise<Outcome[]> {
     // A misfit must fail the whole call, so a full outbox must not split it.
     if (records.length > 1 && this.#native.mayRefuseCalls()) return this.#pushRevocable(records, {})
     const parts: Promise<Outcome[]>[] = []
@@ -405,7 +406,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
       count += 1
     }
     parts.push(crossing.many(count))
-    return parts.length === 1 ? parts[0]! : ([] as Outcome[]).concat(...(await Promise.all(parts)))
+    return parts.length === 1 ? parts[0]! : Promise.all(parts).then((all) => ([] as Outcome[]).concat(...all))
   }
 
   /** Submits the records in their own native call, so that they can be withdrawn separately. */
@@ -419,12 +420,13 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     }
     this.#handOver()
     records.forEach((record, index) => this.#outbox.push(record, index > 0))
-    const outcomes = this.#pendingAppends.many(records.length)
+    const { length } = records
+    const outcomes = this.#pendingAppends.many(length)
     const posted = this.#handOver(true)
     return new Promise((resolve) => {
       const forget = watchLimits(what, options, (error) => {
         const failure = new Failure(error(!posted?.withdraw()))
-        resolve(records.map(() => failure))
+        resolve(new Array<Outcome>(length).fill(failure))
       })
       void outcomes.then((outcomes) => {
         forget()

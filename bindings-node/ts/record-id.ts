@@ -3,14 +3,19 @@ import { InvalidArgumentError } from './errors.js'
 
 /** The unique id of a stored record. Ids ascend within a shard. */
 export class RecordId {
-  constructor(
-    /** Id of the shard. */
-    readonly shardId: bigint,
-    /** Id of the batch, ascending within the shard. */
-    readonly batchId: bigint,
-    /** Index in the batch, starting at 0. */
-    readonly batchIndex: number,
-  ) {}
+  // Only declared: a field definition would store each property twice.
+  /** Id of the shard. */
+  declare readonly shardId: bigint
+  /** Id of the batch, ascending within the shard. */
+  declare readonly batchId: bigint
+  /** Index in the batch, starting at 0. */
+  declare readonly batchIndex: number
+
+  constructor(shardId: bigint, batchId: bigint, batchIndex: number) {
+    this.shardId = shardId
+    this.batchId = batchId
+    this.batchIndex = batchIndex
+  }
 
   /** Parses the result of `toString`. */
   static parse(text: string): RecordId {

@@ -10,13 +10,18 @@ import { isPlain } from './values.js'
 
 /** Maximum nesting depth of an HRecord. */
 const MAX_DEPTH = 30
-/** Size of the buffers that consecutive records share. */
+/** Size of the buffers that consecutive records share, and the space that must be left for another record. */
 const SLAB_BYTES = 64 << 10
+const SPARE_BYTES = 8 << 10
 /** The number of remembered shapes, and the number of fields up to which a shape is remembered. */
 const MAX_SHAPES = 16
 const MAX_SHAPE_FIELDS = 256
-/** Enough for the tags and lengths of a field, and a value of fixed size. */
-const FRAMING_BYTES = 16
+/** Enough for a value of fixed size, or for an empty object or list. */
+const FIXED_BYTES = 9
+/** A tag and a length below 128. */
+const HEADER_BYTES = 2
+/** The result for a value that this encoder leaves to the conversion to JSON. */
+const DECLINED = -1
 
 /** The protobuf tags of `Struct`, its entries, `ListValue` and `Value`. */
 const enum Tag {
@@ -41,13 +46,13 @@ interface Shape {
 /** From the surrogates on, strings and their UTF-8 sort differently. `JSON.rawJSON` makes objects with that name. */
 const UNUSUAL_NAME = /[\ud800-\uffff]|^rawJSON$|^$/
 
+/** Its methods write at the offset `at`, and return the offset after their output or `DECLINED`. */
 class StructEncoder {
-  #bytes = Buffer.allocUnsafeSlow(0)
+  #bytes = Buffer.allocUnsafeSlow(SLAB_BYTES)
   #buffer = this.#bytes.buffer
   #view = new DataView(this.#buffer)
   /** Start of the current record. Earlier bytes belong to records that were returned. */
   #start = 0
-  #end = 0
   #isBusy = false
   #shapes: Shape[] = []
   #misses = 0
@@ -60,128 +65,117 @@ class StructEncoder {
     this.#isNative = isNative
     let encoded: Uint8Array | undefined
     try {
-      if (!('toJSON' in object) && this.#fields(object, 1)) {
-        encoded = new Uint8Array(this.#buffer, this.#start, this.#end - this.#start)
-        this.#start = this.#end
+      const end = 'toJSON' in object ? DECLINED : this.#fields(this.#start, object, 1)
+      if (end !== DECLINED) {
+        encoded = new Uint8Array(this.#buffer, this.#start, end - this.#start)
+        this.#start = end
       }
     } catch {
       // The conversion to JSON meets the same exception, and reports it.
     }
-    this.#end = this.#start
     this.#isBusy = false
     // Do not keep a large buffer because of a single large record.
-    if (this.#bytes.length > 16 * SLAB_BYTES) this.#move(0)
+    if (this.#start > this.#bytes.length - SPARE_BYTES || this.#bytes.length > 16 * SLAB_BYTES) {
+      this.#allocate(SLAB_BYTES)
+      this.#start = 0
+    }
     return encoded
   }
 
-  #fields(object: Record<string, unknown>, depth: number): boolean {
+  #fields(at: number, object: Record<string, unknown>, depth: number): number {
     const names = this.#sorted(Object.keys(object))
-    if (names === undefined || depth > MAX_DEPTH) return false
+    if (names === undefined || depth > MAX_DEPTH) return DECLINED
     for (let index = 0; index < names.length; index += 1) {
       const name = names[index]!
       const value = object[name]
       if (value === undefined) continue
-      const entry = this.#open(Tag.Entry)
-      this.#text(Tag.Name, name)
-      if (!this.#value(Tag.Value, value, depth)) return false
-      this.#close(entry)
+      const named = this.#text(at + HEADER_BYTES, Tag.Name, name)
+      const end = this.#value(named + HEADER_BYTES, value, depth)
+      if (end === DECLINED) return DECLINED
+      at = this.#frame(at, Tag.Entry, this.#frame(named, Tag.Value, end))
     }
-    return true
+    return at
   }
 
-  #value(tag: Tag, value: unknown, depth: number): boolean {
-    const opened = this.#open(tag)
-    if (typeof value === 'string') {
-      if (!value.isWellFormed()) return false
-      this.#text(Tag.Text, value)
-    } else if (typeof value === 'number') {
-      if (!Number.isFinite(value)) return false
-      this.#bytes[this.#end] = Tag.Number
+  #value(at: number, value: unknown, depth: number): number {
+    if (typeof value === 'string') return value.isWellFormed() ? this.#text(at, Tag.Text, value) : DECLINED
+    const bytes = this.#reserve(at + FIXED_BYTES)
+    if (typeof value === 'number') {
+      if (!Number.isFinite(value)) return DECLINED
+      bytes[at] = Tag.Number
       // As in JSON, -0 becomes 0.
-      this.#view.setFloat64(this.#end + 1, value + 0, true)
-      this.#end += 9
-    } else if (typeof value === 'boolean' || value === null || value === undefined) {
-      this.#bytes[this.#end] = typeof value === 'boolean' ? Tag.Bool : Tag.Null
-      this.#bytes[this.#end + 1] = value === true ? 1 : 0
-      this.#end += 2
-    } else if (typeof value !== 'object' || !this.#nested(value, depth + 1)) {
-      return false
+      this.#view.setFloat64(at + 1, value + 0, true)
+      return at + 9
     }
-    this.#close(opened)
-    return true
+    if (typeof value === 'boolean' || value === null || value === undefined) {
+      bytes[at] = typeof value === 'boolean' ? Tag.Bool : Tag.Null
+      bytes[at + 1] = value === true ? 1 : 0
+      return at + 2
+    }
+    return typeof value === 'object' ? this.#nested(at, value, depth + 1) : DECLINED
   }
 
-  #nested(value: object, depth: number): boolean {
+  #nested(at: number, value: object, depth: number): number {
     if ('toJSON' in value) {
       const label = this.#isNative ? nativeLabelOf(value) : undefined
-      if (label !== undefined) return typeof label === 'object' && this.#nested(label, depth)
+      if (label !== undefined) return typeof label === 'object' ? this.#nested(at, label, depth) : DECLINED
       const text: unknown =
         types.isDate(value) && value.toJSON === Date.prototype.toJSON && (exactTextOf(value) ?? value.toJSON())
-      if (typeof text !== 'string' || !text.isWellFormed()) return false
-      this.#text(Tag.Text, text)
-      return true
+      return typeof text === 'string' ? this.#value(at, text, depth) : DECLINED
     }
     const isList = Array.isArray(value)
-    const opened = this.#open(isList ? Tag.List : Tag.Object)
-    if (!(isList ? this.#items(value, depth) : isPlain(value) && this.#fields(value, depth))) return false
-    this.#close(opened)
-    return true
+    let end = DECLINED
+    if (isList) end = this.#items(at + HEADER_BYTES, value, depth)
+    else if (isPlain(value)) end = this.#fields(at + HEADER_BYTES, value, depth)
+    return end === DECLINED ? DECLINED : this.#frame(at, isList ? Tag.List : Tag.Object, end)
   }
 
-  #items(items: unknown[], depth: number): boolean {
-    if (depth > MAX_DEPTH) return false
+  #items(at: number, items: unknown[], depth: number): number {
+    if (depth > MAX_DEPTH) return DECLINED
     for (let index = 0, { length } = items; index < length; index += 1) {
-      if (!this.#value(Tag.Item, items[index], depth)) return false
+      const end = this.#value(at + HEADER_BYTES, items[index], depth)
+      if (end === DECLINED) return DECLINED
+      at = this.#frame(at, Tag.Item, end)
     }
-    return true
+    return at
   }
 
-  #text(tag: Tag, text: string): void {
-    const opened = this.#open(tag)
-    this.#reserve(text.length * MAX_BYTES_PER_UNIT)
-    this.#end = writeUtf8(this.#bytes, this.#end, text)
-    this.#close(opened)
+  #text(at: number, tag: Tag, text: string): number {
+    const bytes = this.#reserve(at + HEADER_BYTES + text.length * MAX_BYTES_PER_UNIT)
+    return this.#frame(at, tag, writeUtf8(bytes, at + HEADER_BYTES, text))
   }
 
-  /** Begins a length-delimited field. Returns the offset of its content in the record. */
-  #open(tag: Tag): number {
-    this.#reserve(FRAMING_BYTES)
-    this.#bytes[this.#end] = tag
-    this.#end += 2
-    return this.#end - this.#start
+  /** Writes the tag and length of a field whose content lies between `at + HEADER_BYTES` and `end`. */
+  #frame(at: number, tag: Tag, end: number): number {
+    const bytes = this.#bytes
+    const length = end - at - HEADER_BYTES
+    bytes[at] = tag
+    bytes[at + 1] = length
+    return length < 0x80 ? end : this.#widen(at + 1, length, end)
   }
 
-  /** Writes the length of a field. `#open` has left one byte for it. */
-  #close(opened: number): void {
-    const length = this.#end - this.#start - opened
-    if (length < 0x80) this.#bytes[this.#start + opened - 1] = length
-    else this.#closeLong(opened, length)
-  }
-
-  #closeLong(opened: number, length: number): void {
+  /** Writes a length of several bytes, and moves the content behind it. */
+  #widen(at: number, length: number, end: number): number {
     const more = Math.floor((31 - Math.clz32(length)) / 7)
-    this.#reserve(more)
-    let at = this.#start + opened - 1
-    this.#bytes.copyWithin(at + 1 + more, at + 1, this.#end)
-    this.#end += more
-    for (; length >= 0x80; length >>>= 7) this.#bytes[at++] = length | 0x80
-    this.#bytes[at] = length
+    const bytes = this.#reserve(end + more)
+    bytes.copyWithin(at + 1 + more, at + 1, end)
+    for (; length >= 0x80; length >>>= 7) bytes[at++] = length | 0x80
+    bytes[at] = length
+    return end + more
   }
 
-  #reserve(more: number): void {
-    if (this.#end + more > this.#bytes.length) this.#move(more)
+  /** Returns the buffer, which has at least `size` bytes. The current record keeps its offsets. */
+  #reserve(size: number): Buffer {
+    const bytes = this.#bytes
+    if (size > bytes.length) bytes.copy(this.#allocate(size + bytes.length), this.#start, this.#start)
+    return this.#bytes
   }
 
-  /** Moves the current record to a new buffer. */
-  #move(more: number): void {
-    const length = this.#end - this.#start
-    const bytes = Buffer.allocUnsafeSlow(Math.max(SLAB_BYTES, 2 * length + more))
-    this.#bytes.copy(bytes, 0, this.#start, this.#end)
-    this.#bytes = bytes
-    this.#buffer = bytes.buffer
-    this.#view = new DataView(bytes.buffer)
-    this.#start = 0
-    this.#end = length
+  #allocate(size: number): Buffer {
+    this.#bytes = Buffer.allocUnsafeSlow(size)
+    this.#buffer = this.#bytes.buffer
+    this.#view = new DataView(this.#buffer)
+    return this.#bytes
   }
 
   /** Returns the names in the stored order, unless one is unusual. */
