@@ -12,13 +12,13 @@ const [home, url, ...numbers] = process.argv.slice(2)
 const [total, size] = numbers.map(Number)
 const { connect } = await import(pathToFileURL(home))
 const records = payloads(total, size)
-const client = await connect(url)
+const client = await connect(url, { edition: 2027 })
 const found = {}
 
 async function run(way, count) {
   const stream = `node-${way}-${Date.now()}`
   await client.createStream(stream)
-  await client.createSubscription(stream, stream, { offset: 'earliest' })
+  await client.createSubscription(stream, stream)
   found[way] = await measure(count, async () => {
     const producer = await client.producer(stream)
     const window = new Window(way === 'append' ? undefined : Math.ceil(PENDING_BYTES / (CALL * size)))

@@ -8,7 +8,7 @@ import { measure } from './work.mjs'
 
 const [home, url, count] = process.argv.slice(2)
 const { connect } = await import(pathToFileURL(home))
-const client = await connect(url)
+const client = await connect(url, { edition: 2027 })
 
 const { z } = createRequire(pathToFileURL(home))('zod')
 const Order = z.object({
@@ -21,7 +21,7 @@ const Order = z.object({
 })
 
 const FORMATS = {
-  '': { encode: (order) => order, decode: (record) => record.json() },
+  '': { encode: (order) => order, decode: (record) => record.value },
   json_: { encode: (order) => JSON.stringify(order), decode: (record) => JSON.parse(record.payload.toString()) },
 }
 /** These append only in calls. */
@@ -38,7 +38,7 @@ let streams = 0
 async function roundTrip(orders, append, { decode, codec }) {
   const stream = `node-structured-${Date.now()}-${++streams}`
   await client.createStream(stream)
-  await client.createSubscription(stream, stream, { offset: 'earliest' })
+  await client.createSubscription(stream, stream)
   const appended = await measure(orders.length, async () => {
     const producer = await client.producer(stream, { codec })
     await appendAll(orders, (some) => append(producer, some))

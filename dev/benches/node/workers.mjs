@@ -6,9 +6,9 @@ import { Tally, WORKERS_WINDOW, measure } from './work.mjs'
 const [home, url, stream, records] = process.argv.slice(2)
 const count = Number(records)
 const { connect } = await import(pathToFileURL(home))
-const client = await connect(url)
+const client = await connect(url, { edition: 2027 })
 const subscription = `node-${Date.now()}`
-await client.createSubscription(subscription, stream, { offset: 'earliest', maxUnackedRecords: WORKERS_WINDOW })
+await client.createSubscription(subscription, stream, { maxUnackedRecords: WORKERS_WINDOW })
 
 const tally = new Tally(count)
 const consume = await measure(count, async () => {
