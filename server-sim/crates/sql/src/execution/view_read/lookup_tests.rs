@@ -263,6 +263,22 @@ fn a_streamed_read_holds_one_page_and_sees_no_later_change() {
 }
 
 #[test]
+fn a_streamed_read_has_the_same_bytes_as_a_complete_one() {
+    let mut view = View::new(TABLE);
+    let text =
+        "SELECT *, n * 1.50 AS d, CAST(n AS FLOAT) AS f, ARRAY[n] AS a, $1 AS leap FROM v LIMIT 3 OFFSET 2";
+    view.context = view.context.with_parameters(r#"[{"$timestamp": "2016-12-31T23:59:60Z"}]"#);
+    let [streamed, complete] = [true, false].map(|streams_rows| {
+        view.context.streams_rows = streams_rows;
+        let mut read =
+            view.operator.snapshot(&query(text, &view.context), &view.context, usize::MAX).unwrap();
+        assert!(read.advance(usize::MAX, usize::MAX).unwrap());
+        read.next_page(usize::MAX)
+    });
+    assert_eq!((streamed.len(), streamed), (3, complete));
+}
+
+#[test]
 fn reads_by_key_visit_only_their_rows() {
     let over_changes = "CREATE VIEW v AS SELECT id, MAX(n) AS n FROM (SELECT id, SUM(n) AS n FROM s GROUP BY id) GROUP BY id";
     for statement in

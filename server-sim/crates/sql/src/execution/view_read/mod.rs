@@ -66,6 +66,7 @@ pub(crate) fn read(
                 schema.map(|schema| &**schema),
                 max_bytes,
                 context.skips_errors(),
+                context.streams_rows,
             )?;
             let result = if context.streams_rows { result } else { completed(result)? };
             Ok(with_surprises(result, &surprises))
@@ -83,7 +84,7 @@ pub(crate) fn run(
     source: Option<&dyn Source>,
     max_bytes: usize,
 ) -> Result<Box<dyn RowSet>, SqlError> {
-    completed(run_over(select, source, None, max_bytes, false)?)
+    completed(run_over(select, source, None, max_bytes, false, false)?)
 }
 
 fn run_over(
@@ -92,6 +93,7 @@ fn run_over(
     schema: Option<&Schema>,
     max_bytes: usize,
     skips_errors: bool,
+    streams_rows: bool,
 ) -> Result<Box<dyn RowSet>, SqlError> {
     let skipped = RefCell::default();
     let skipping = source.filter(|_| skips_errors).and_then(|rows| rows.skipping_failures(&skipped));
@@ -115,6 +117,12 @@ fn run_over(
     let path = index_path(&request, rows, schema, lookups.is_some());
     path.iter().for_each(|path| request.follow(path));
     let mut evaluation = Evaluation::new(&request, max_bytes);
+    // Such a read holds only one page, so a compact encoding would save nothing.
+    evaluation.output.rows.has_structs = streams_rows
+        && unread.is_some()
+        && request.grouping.is_none()
+        && request.order.is_empty()
+        && !request.is_distinct;
     evaluation.failures.counts.extend(missing);
     if unread.is_none() {
         if request.limit != Some(0) {

@@ -1,7 +1,7 @@
 //! The select list, `DISTINCT`, `ORDER BY`, `OFFSET` and `LIMIT` of a finite result.
 
 use super::request::Request;
-use super::result_rows::ResultRows;
+use super::result_rows::{ResultRows, write_or_null};
 use crate::expressions::aggregates::exact_codec;
 use crate::operators::failures::Failures;
 use crate::operators::sort::Sorter;
@@ -87,9 +87,15 @@ impl Output {
         }
         self.row.clear();
         self.key.clear();
-        for item in &request.items {
-            let value = failures.evaluate(item, row);
-            exact_codec::write(&mut self.row, &value);
+        let writes_struct = self.rows.has_structs && self.count >= request.offset;
+        for (name, item) in request.names.iter().zip(&request.items) {
+            let mut value = failures.evaluate(item, row);
+            if writes_struct {
+                exact_codec::normalize(&mut value);
+                write_or_null(&mut self.row, name, &value, failures);
+            } else {
+                exact_codec::write(&mut self.row, &value);
+            }
             if request.is_distinct {
                 state_codec::write(&mut self.key, &state_codec::equal_form(value.borrowed()));
             }

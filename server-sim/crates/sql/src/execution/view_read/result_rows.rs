@@ -1,4 +1,4 @@
-//! The rows of a finite result in a compact encoding.
+//! The rows of a finite result that the caller has yet to take.
 
 use crate::expressions::aggregates::exact_codec;
 use crate::operators::failures::Failures;
@@ -12,9 +12,22 @@ use std::collections::VecDeque;
 /// A block ends once it has this many bytes. It is freed after its last row is taken.
 const MAX_BLOCK_BYTES: usize = 64 << 10;
 
+/// Writes a field of a Struct. A value that is nested too deep counts as a failure.
+#[inline]
+pub(super) fn write_or_null(out: &mut Vec<u8>, name: &str, value: &Value<'_>, failures: &mut Failures) {
+    let start = out.len();
+    if let Err(error) = write_field(out, name, value) {
+        failures.add(NO_VALUE, format!("{name}: {error}").into());
+        out.truncate(start);
+        let _ = write_field(out, name, &Value::Null);
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct ResultRows {
-    /// Length-prefixed rows in `exact_codec`.
+    /// Whether the rows are Structs already. Otherwise they are in `exact_codec`, which takes less memory.
+    pub(super) has_structs: bool,
+    /// Length-prefixed rows.
     blocks: VecDeque<Vec<u8>>,
     /// The bytes of the first block that are already taken.
     taken: usize,
@@ -44,13 +57,12 @@ impl ResultRows {
         let block = self.blocks.front()?;
         let mut rest = block.get(self.taken..)?;
         let mut row = sized(&mut rest)?;
-        failures.next_row();
-        for name in columns {
-            let start = out.len();
-            if let Err(error) = write_field(out, name, &exact_codec::read(&mut row)?) {
-                failures.add(NO_VALUE, format!("{name}: {error}").into());
-                out.truncate(start);
-                write_field(out, name, &Value::Null).ok()?;
+        if self.has_structs {
+            out.extend_from_slice(row);
+        } else {
+            failures.next_row();
+            for name in columns {
+                write_or_null(out, name, &exact_codec::read(&mut row)?, failures);
             }
         }
         self.taken = block.len() - rest.len();
@@ -68,7 +80,8 @@ impl ResultRows {
         max_bytes: usize,
         failures: &mut Failures,
     ) -> Vec<Bytes> {
-        let (mut page, mut ends) = (Vec::new(), Vec::new());
+        let (mut page, mut ends) =
+            (Vec::with_capacity(self.row_bytes.min(max_bytes.saturating_add(MAX_BLOCK_BYTES))), Vec::new());
         while (ends.is_empty() || page.len() < max_bytes)
             && self.write_next(columns, &mut page, failures).is_some()
         {

@@ -5,6 +5,7 @@
 use crate::state::state_codec::{self, signed, write_signed};
 use crate::values::Value;
 use crate::values::number::finite;
+use chrono::{DateTime, SubsecRound as _};
 
 /// A type tag that `state_codec` does not use.
 const WHOLE_FLOAT: u8 = 0x80;
@@ -16,6 +17,20 @@ pub(crate) fn write(out: &mut Vec<u8>, value: &Value<'_>) {
             write_signed(out, value.as_integer().unwrap_or_default());
         }
         _ => state_codec::write_exact(out, value),
+    }
+}
+
+/// Removes what this encoding does not keep: nanoseconds, and the leap second of a timestamp.
+#[inline]
+pub(crate) fn normalize(value: &mut Value<'_>) {
+    match value {
+        Value::Time(time) => *time = time.trunc_subsecs(6),
+        Value::Timestamp(time)
+            if time.timestamp_subsec_nanos() != time.timestamp_subsec_micros() % 1_000_000 * 1000 =>
+        {
+            *time = DateTime::from_timestamp_micros(time.timestamp_micros()).unwrap_or(*time);
+        }
+        _ => {}
     }
 }
 
