@@ -98,8 +98,7 @@ struct Call {
 /// What a step and the core's handler tell each other during one poll.
 enum Handover {
     Idle,
-    /// Boxed, because a step moves the handover several times.
-    Begun(Box<Call>),
+    Begun(Call),
     Running,
     Ended(HandlerResult),
 }
@@ -110,7 +109,7 @@ thread_local! {
 
 /// The core's handler. It passes the call to the step that polls it, and takes the result from a later step.
 fn hand_over(call: Call) -> impl Future<Output = HandlerResult> {
-    let mut call = Some(Box::new(call));
+    let mut call = Some(call);
     poll_fn(move |_| {
         let (next, polled) = match (call.take(), HANDOVER.replace(Handover::Idle)) {
             (Some(call), _) => (Handover::Begun(call), Poll::Pending),
@@ -146,7 +145,7 @@ struct Worker {
     task: Weak<Mutex<Option<Task>>>,
     runtime: Handle,
     waker: Waker,
-    call: Option<Box<Call>>,
+    call: Option<Call>,
     /// The exception of the call, until the step that ends it.
     failure: Option<Thrown>,
 }
@@ -183,7 +182,7 @@ impl Worker {
 
     fn is_like_previous(&self, call: &Call) -> bool {
         let key = |call: &Call| (delivery_number(&call.batch), call.context.tries());
-        self.call.as_deref().map(key) == Some(key(call)) && call.context.tries() == 1
+        self.call.as_ref().map(key) == Some(key(call)) && call.context.tries() == 1
     }
 }
 
@@ -236,7 +235,7 @@ impl NativeWorker {
     #[napi]
     pub fn details(&self) -> Option<CallDetails> {
         let worker = self.0.borrow();
-        let call = worker.call.as_deref()?;
+        let call = worker.call.as_ref()?;
         Some(CallDetails {
             delivery: delivery_number(&call.batch) as f64,
             position: call.position.map(|position| position as u32),
@@ -248,7 +247,7 @@ impl NativeWorker {
     #[napi]
     pub fn batch(&self, only_record: bool) -> Option<Batch> {
         let worker = self.0.borrow();
-        let Call { batch, position, .. } = worker.call.as_deref()?;
+        let Call { batch, position, .. } = worker.call.as_ref()?;
         let record = position.filter(|_| only_record).and_then(|position| Batch::of_record(batch, position));
         Some(record.unwrap_or_else(|| Batch::decode(batch)))
     }
@@ -256,7 +255,7 @@ impl NativeWorker {
     /// Returns why the core has cancelled the call.
     #[napi]
     pub fn cancellation(&self) -> Option<&'static str> {
-        Some(match cancellation(&self.0.borrow().call.as_deref()?.context)? {
+        Some(match cancellation(&self.0.borrow().call.as_ref()?.context)? {
             Cancellation::Timeout => "timeout",
             Cancellation::Stop => "stop",
             Cancellation::Lost => "lost",
@@ -274,13 +273,13 @@ impl NativeWorker {
     /// Begins a queued call. If this returns false, end the call without running it.
     #[napi]
     pub fn begin(&self) -> bool {
-        self.0.borrow().call.as_deref().is_some_and(|call| begin_call(&call.context))
+        self.0.borrow().call.as_ref().is_some_and(|call| begin_call(&call.context))
     }
 
     /// Reports that the call still runs after its timeout.
     #[napi]
     pub fn keep(&self) -> Option<OverdueCall> {
-        self.0.borrow().call.as_deref().map(|Call { context, .. }| OverdueCall {
+        self.0.borrow().call.as_ref().map(|Call { context, .. }| OverdueCall {
             limit: exceeded_limit(context).to_owned(),
             error: to_json(&timeout_error(context)),
             unended: Some(keep_call(context)),
@@ -290,7 +289,7 @@ impl NativeWorker {
     /// Returns whether the core ignores the handler's exception, because it has cancelled the call.
     #[napi]
     pub fn is_interrupted(&self, is_run_aborted: bool) -> bool {
-        self.0.borrow().call.as_deref().is_none_or(|Call { context, .. }| {
+        self.0.borrow().call.as_ref().is_none_or(|Call { context, .. }| {
             decide_interruption(context, is_run_aborted || cancellation(context).is_some())
         })
     }
@@ -299,7 +298,7 @@ impl NativeWorker {
     #[napi]
     pub fn next_step(&self, is_invalid_record: bool) -> Option<String> {
         let worker = self.0.borrow();
-        let context = &worker.call.as_deref()?.context;
+        let context = &worker.call.as_ref()?.context;
         let reason = match cancellation(context) {
             Some(Cancellation::Timeout) => FailureReason::Timeout,
             _ if is_invalid_record => FailureReason::Invalid,
