@@ -17,6 +17,9 @@ pub struct StructEncoder {
     open: Vec<Container>,
     /// The fields of the open objects.
     fields: Vec<Field>,
+    /// By depth, the positions of the last sorted object's fields, in the order of their names. Records of one shape
+    /// are therefore sorted once.
+    orders: Vec<Vec<usize>>,
     unsorted: Vec<u8>,
     /// A name that has occurred twice in one object of this payload.
     pub(super) repeated: Option<String>,
@@ -71,41 +74,57 @@ impl StructEncoder {
     /// Starts a field of the innermost object. Its value follows.
     #[inline]
     pub fn name(&mut self, name: &str) {
-        let entry = self.begin_message(FIRST_FIELD);
-        let (mut start, mut prefix) = (entry, [0; 8]);
-        if !name.is_empty() {
-            self.string(FIRST_FIELD, name);
-            start = self.bytes.len() - name.len();
-            prefix.iter_mut().zip(name.bytes()).for_each(|(slot, byte)| *slot = byte);
+        let entry = self.bytes.len();
+        match u8::try_from(name.len()) {
+            Ok(0) => self.bytes.extend_from_slice(&[FIRST_FIELD, 0]),
+            Ok(length @ 1..0x80) => {
+                self.bytes.extend_from_slice(&[FIRST_FIELD, 0, FIRST_FIELD, length]);
+                self.bytes.extend_from_slice(name.as_bytes());
+            }
+            _ => {
+                self.begin_message(FIRST_FIELD);
+                self.long_string(FIRST_FIELD, name);
+            }
         }
-        let (prefix, name) = (u64::from_be_bytes(prefix), start..start + name.len());
-        self.fields.push(Field { prefix, name, entry: entry - 2..entry });
+        let prefix = match name.as_bytes().first_chunk() {
+            Some(chunk) => u64::from_be_bytes(*chunk),
+            None => name.bytes().rfold(0, |prefix, byte| (prefix >> 8) | (u64::from(byte) << 56)),
+        };
+        let end = self.bytes.len();
+        self.fields.push(Field { prefix, name: end - name.len()..end, entry: entry..end });
     }
 
     /// Writes null.
     #[inline]
     pub fn null(&mut self) {
-        self.scalar(|this| this.bytes.extend_from_slice(&[NULL, 0]));
+        self.scalar(&[self.value_tag(), 2, NULL, 0], &[]);
     }
 
     /// Writes true or false.
     #[inline]
     pub fn bool(&mut self, truth: bool) {
-        self.scalar(|this| this.bytes.extend_from_slice(&[BOOL, truth.into()]));
+        self.scalar(&[self.value_tag(), 2, BOOL, truth.into()], &[]);
     }
 
     /// Writes a finite number.
     #[inline]
     pub fn number(&mut self, number: f64) {
-        let mut encoded = [NUMBER; 9];
-        encoded[1..].copy_from_slice(&number.to_le_bytes());
-        self.scalar(|this| this.bytes.extend_from_slice(&encoded));
+        self.scalar(&[self.value_tag(), 9, NUMBER], &number.to_le_bytes());
     }
 
     /// Writes a string.
     #[inline]
     pub fn text(&mut self, text: &str) {
-        self.scalar(|this| this.string(TEXT, text));
+        match u8::try_from(text.len() + 2) {
+            Ok(length @ ..0x80) => {
+                self.scalar(&[self.value_tag(), length, TEXT, length - 2], text.as_bytes())
+            }
+            _ => {
+                let value = self.begin_value();
+                self.long_string(TEXT, text);
+                self.end_value(value);
+            }
+        }
     }
 
     /// Ends the innermost object or list.
@@ -130,18 +149,29 @@ impl StructEncoder {
         let name = |field: &Field| &bytes[field.name.clone()];
         let by_name = |a: &Field, b: &Field| a.prefix.cmp(&b.prefix).then_with(|| name(a).cmp(name(b)));
         if !fields.is_sorted_by(|a, b| by_name(a, b).is_lt()) {
-            fields.sort_unstable_by(|a, b| by_name(a, b).then(a.entry.start.cmp(&b.entry.start)));
-            // Of the fields with one name, only the last is kept.
-            for index in 1..fields.len() {
-                if by_name(&fields[index - 1], &fields[index]).is_eq() {
-                    fields[index - 1].entry.end = fields[index - 1].entry.start;
-                    self.repeated = Some(String::from_utf8_lossy(name(&fields[index])).into_owned());
+            let depth = self.open.len();
+            if self.orders.len() <= depth {
+                self.orders.resize(depth + 1, Vec::new());
+            }
+            let order = &mut self.orders[depth];
+            if order.len() != fields.len()
+                || !order.is_sorted_by(|&a, &b| by_name(&fields[a], &fields[b]).is_lt())
+            {
+                order.clear();
+                order.extend(0..fields.len());
+                order.sort_unstable_by(|&a, &b| by_name(&fields[a], &fields[b]).then(a.cmp(&b)));
+                // Of the fields with one name, only the last is kept.
+                for (&earlier, &later) in order.iter().zip(&order[1..]) {
+                    if by_name(&fields[earlier], &fields[later]).is_eq() {
+                        fields[earlier].entry.end = fields[earlier].entry.start;
+                        self.repeated = Some(String::from_utf8_lossy(name(&fields[later])).into_owned());
+                    }
                 }
             }
             self.unsorted.clear();
             self.unsorted.extend_from_slice(&bytes[object.content..]);
             bytes.truncate(object.content);
-            for Field { entry, .. } in fields {
+            for entry in order.iter().map(|&position| &fields[position].entry) {
                 bytes.extend_from_slice(
                     &self.unsorted[entry.start - object.content..entry.end - object.content],
                 );
@@ -150,11 +180,12 @@ impl StructEncoder {
         self.fields.truncate(object.first_field);
     }
 
-    #[inline]
-    fn scalar(&mut self, write: impl FnOnce(&mut Self)) {
-        let value = self.begin_value();
-        write(self);
-        self.end_value(value);
+    /// Writes a value whose `head` has its tags and lengths.
+    #[inline(always)]
+    fn scalar(&mut self, head: &[u8], content: &[u8]) {
+        self.bytes.extend_from_slice(head);
+        self.bytes.extend_from_slice(content);
+        self.end_field();
     }
 
     fn begin_container(&mut self, tag: u8) {
@@ -173,13 +204,22 @@ impl StructEncoder {
     }
 
     #[inline]
-    fn begin_value(&mut self) -> usize {
-        self.begin_message(if self.is_in_object() { ENTRY_VALUE } else { FIRST_FIELD })
+    fn value_tag(&self) -> u8 {
+        if self.is_in_object() { ENTRY_VALUE } else { FIRST_FIELD }
     }
 
-    #[inline]
+    fn begin_value(&mut self) -> usize {
+        self.begin_message(self.value_tag())
+    }
+
     fn end_value(&mut self, value: usize) {
         self.end_message(value);
+        self.end_field();
+    }
+
+    /// Follows each value. In a list, it does nothing.
+    #[inline(always)]
+    fn end_field(&mut self) {
         if self.is_in_object()
             && let Some(last) = self.fields.len().checked_sub(1)
         {
@@ -190,8 +230,7 @@ impl StructEncoder {
         }
     }
 
-    #[inline]
-    fn string(&mut self, tag: u8, text: &str) {
+    fn long_string(&mut self, tag: u8, text: &str) {
         let start = self.begin_message(tag);
         self.bytes.extend_from_slice(text.as_bytes());
         self.end_message(start);
