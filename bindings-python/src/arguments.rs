@@ -1,8 +1,8 @@
 //! Converts Python arguments: keyword options, durations and payloads.
 
 use crate::{
-    codec::Codec, dict_encoder, durations::Timedelta, errors, gate, hrecord::HRecord, keys, listener,
-    position::StreamPosition, record::ReceivedRecord, record_id, utf8, value_form::ValueForm,
+    codec::Codec, dict_encoder, durations::Timedelta, errors, exact::exact, gate, hrecord::HRecord, keys,
+    listener, position::StreamPosition, record::ReceivedRecord, record_id, utf8, value_form::ValueForm,
 };
 use hstreamdb::{
     Error, ErrorKind, OptionValue, PayloadKind, RecordBatch,
@@ -214,7 +214,7 @@ fn with_view<R>(
         return codec.encode(payload, |kind, payload| take(RecordView { payload, kind, ..raw }));
     }
     // The checks for exact types come first, because they make no call into the interpreter.
-    if let Ok(bytes) = payload.cast_exact::<PyBytes>() {
+    if let Some(bytes) = exact::<PyBytes>(payload) {
         Ok(take(RecordView { payload: bytes.as_bytes(), ..raw }))
     } else if payload.is_exact_instance_of::<PyDict>() || payload.is_instance_of::<PyDict>() {
         dict_encoder::with_payload(payload, form.native, |payload| take(RecordView { payload, ..structured }))

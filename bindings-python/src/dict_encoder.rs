@@ -5,7 +5,9 @@
 
 use crate::{
     advice::Advice,
-    errors, gate,
+    errors,
+    exact::exact,
+    gate,
     typed_encoder::{self, ExactDoubles, Fault, Refusal},
     utf8,
 };
@@ -73,7 +75,7 @@ fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>) -> Option<(
     while unsafe { ffi::PyDict_Next(dict.as_ptr(), &raw mut position, &raw mut name, &raw mut value) } != 0 {
         // SAFETY: as above.
         let (name, value) = unsafe { (Borrowed::from_ptr(py, name), Borrowed::from_ptr(py, value)) };
-        encoder.name(&utf8::of(Bound::cast_exact::<PyString>(&name).ok()?).ok()?);
+        encoder.name(&utf8::of(exact::<PyString>(&name)?).ok()?);
         write_value(encoder, &value)?;
     }
     encoder.end();
@@ -81,23 +83,27 @@ fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>) -> Option<(
 }
 
 fn write_value(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Option<()> {
-    if let Ok(text) = value.cast_exact::<PyString>() {
+    if let Some(text) = exact::<PyString>(value) {
         encoder.text(&utf8::of(text).ok()?);
     } else if value.is_exact_instance_of::<PyInt>() {
-        let integer = value.extract::<i64>().ok().filter(|n| n.unsigned_abs() <= MAX_EXACT_INTEGER)?;
-        encoder.number(integer as f64);
-    } else if let Ok(number) = value.cast_exact::<PyFloat>() {
+        let mut overflow = 0;
+        // SAFETY: the value is an `int`, for which this call raises nothing.
+        let integer = unsafe { ffi::PyLong_AsLongLongAndOverflow(value.as_ptr(), &raw mut overflow) };
+        encoder.number(
+            (overflow == 0 && integer.unsigned_abs() <= MAX_EXACT_INTEGER).then_some(integer as f64)?,
+        );
+    } else if let Some(number) = exact::<PyFloat>(value) {
         encoder.number(Some(number.value()).filter(|number| number.is_finite())?);
-    } else if let Ok(truth) = value.cast_exact::<PyBool>() {
+    } else if let Some(truth) = exact::<PyBool>(value) {
         encoder.bool(truth.is_true());
     } else if value.is_none() {
         encoder.null();
-    } else if let Ok(dict) = value.cast_exact::<PyDict>() {
+    } else if let Some(dict) = exact::<PyDict>(value) {
         write_dict(encoder, dict)?;
-    } else if let Ok(list) = value.cast_exact::<PyList>() {
+    } else if let Some(list) = exact::<PyList>(value) {
         write_list(encoder, list.iter())?;
     } else {
-        write_list(encoder, value.cast_exact::<PyTuple>().ok()?.iter())?;
+        write_list(encoder, exact::<PyTuple>(value)?.iter())?;
     }
     Some(())
 }

@@ -18,11 +18,13 @@ mod client;
 mod codec;
 mod consumer;
 mod consumer_slot;
+mod coroutine_method;
 mod dict_decoder;
 mod dict_encoder;
 mod durations;
 mod errors;
 mod events;
+mod exact;
 mod exit;
 mod field_names;
 mod fork_guard;
@@ -92,6 +94,7 @@ mod _native {
         client::{_connect_sync, Client, SyncClient, connect},
         codec::_native_values,
         consumer::{Consumer, SyncConsumer},
+        coroutine_method::CoroutineMethod,
         events::{Events, SyncEvents},
         handler_context::HandlerContext,
         hrecord::{_number_key, HRecord, hrecord_decode, hrecord_encode},

@@ -12,35 +12,38 @@ use std::{ffi::c_void, mem};
 
 /// Creates instances of one subclass of `tuple`.
 #[derive(Debug)]
-pub struct TupleFactory<'py> {
-    class: Bound<'py, PyType>,
+pub struct TupleFactory {
+    class: Py<PyType>,
     new: ffi::newfunc,
     /// From Python 3.14 on, a tuple caches its hash in a field that only `tuple.__new__` initialises.
     fills_in_place: bool,
 }
 
-impl<'py> TupleFactory<'py> {
+impl TupleFactory {
     /// Fails with `TypeError` if `class` is not a subclass of `tuple`.
-    pub fn new(class: &Bound<'py, PyType>) -> PyResult<Self> {
+    pub fn new(class: &Bound<'_, PyType>) -> PyResult<Self> {
         if !class.is_subclass_of::<PyTuple>()? {
             return Err(pyo3::exceptions::PyTypeError::new_err("expected a class of named tuples"));
         }
         static FILLS_IN_PLACE: PyOnceLock<bool> = PyOnceLock::new();
         let py = class.py();
         let fills_in_place = *FILLS_IN_PLACE.get_or_init(py, || py.version_info() < (3, 14));
-        Ok(TupleFactory { class: class.clone(), new: new_of_tuple(py)?, fills_in_place })
+        Ok(TupleFactory { class: class.clone().unbind(), new: new_of_tuple(py)?, fills_in_place })
     }
 
     /// Like `make`, without temporary tuples.
-    pub fn make_from<const N: usize>(&self, fields: [Bound<'py, PyAny>; N]) -> PyResult<Bound<'py, PyAny>> {
-        let py = self.class.py();
+    pub fn make_from<'py, const N: usize>(
+        &self,
+        py: Python<'py>,
+        fields: [Bound<'py, PyAny>; N],
+    ) -> PyResult<Bound<'py, PyAny>> {
         if !self.fills_in_place {
             return self.make(PyTuple::new(py, fields)?);
         }
         // SAFETY: these are the steps of `tuple.__new__` for a subclass. The new tuple has one reference and `N` empty
         // items, so `PyTuple_SetItem` cannot fail. It takes over the reference to each field.
         unsafe {
-            let made = ffi::PyType_GenericAlloc(self.class.as_type_ptr(), N.cast_signed());
+            let made = ffi::PyType_GenericAlloc(self.class.bind(py).as_type_ptr(), N.cast_signed());
             let made = Bound::from_owned_ptr_or_err(py, made)?;
             for (index, field) in (0..).zip(fields) {
                 ffi::PyTuple_SetItem(made.as_ptr(), index, field.into_ptr());
@@ -50,13 +53,14 @@ impl<'py> TupleFactory<'py> {
     }
 
     /// Creates an instance. The caller must pass the right number of fields.
-    pub fn make(&self, fields: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
+    pub fn make<'py>(&self, fields: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
         let py = fields.py();
         let arguments = PyTuple::new(py, [fields])?;
         // SAFETY: `new` is `tuple`'s `tp_new`, which only requires a subclass of `tuple`. It returns a new reference,
         // or null with an exception set.
         unsafe {
-            let made = (self.new)(self.class.as_type_ptr(), arguments.as_ptr(), std::ptr::null_mut());
+            let made =
+                (self.new)(self.class.bind(py).as_type_ptr(), arguments.as_ptr(), std::ptr::null_mut());
             Bound::from_owned_ptr_or_err(py, made)
         }
     }

@@ -14,7 +14,7 @@ use crate::{
     lazy_handle::LazyHandle,
     listener::{Callback, Listener},
     posting::{Post, Single, withdraw_on_cancel},
-    receipt::{Convert, Receipt, all_ids, only_id},
+    receipt::{Convert, Issuer, Receipt, all_ids, only_id},
     reports,
     sequences::{sequence_of, with_sequences},
     tracer::Append,
@@ -54,16 +54,23 @@ pub struct ProducerBase {
     on_batch: Callback,
     /// Calls `on_batch`. Set when the producer opens.
     listener: OnceLock<Listener>,
+    issuer: Arc<Issuer>,
     /// Set on first use.
-    failures: ForkGuard<OnceLock<Arc<Failures>>>,
+    opened: ForkGuard<OnceLock<OpenProducer>>,
     /// Whether the program has called `close`, whose report counts the failures.
     has_report: AtomicBool,
+}
+
+/// The state of an open producer, which an append reads without a lock.
+struct OpenProducer {
+    core: CoreProducer,
+    failures: Arc<Failures>,
 }
 
 impl Drop for ProducerBase {
     fn drop(&mut self) {
         // The core logs the failures that remain unseen.
-        if let Some(failures) = self.failures.get().filter(|_| self.failures.is_same_process()) {
+        if let Some(failures) = self.failures().filter(|_| self.opened.is_same_process()) {
             gate::attach(|py| failures.check_futures(py));
         }
     }
@@ -96,28 +103,41 @@ impl ProducerBase {
         form: ValueForm,
         on_batch: Option<Py<PyAny>>,
     ) -> PyResult<Py<PyAny>> {
+        let slot = Arc::new(LazyHandle::new("producer", "open", caller, builder));
         let base = ProducerBase {
-            slot: ForkGuard::new(Arc::new(LazyHandle::new("producer", "open", caller, builder))),
+            issuer: Issuer::new(caller, &slot),
+            slot: ForkGuard::new(slot),
             caller: caller.clone(),
             stream: stream.to_owned(),
             declaration: ForkGuard::new(Arc::new(TargetLookup::new(client, stream))),
             form,
             on_batch: Callback::new(on_batch),
             listener: OnceLock::new(),
-            failures: ForkGuard::new(OnceLock::new()),
+            opened: ForkGuard::new(OnceLock::new()),
             has_report: AtomicBool::new(false),
         };
         handle::make(py, base, caller, Producer, SyncProducer)
     }
 
     pub(crate) fn core(&self, py: Python<'_>) -> PyResult<CoreProducer> {
+        self.core_ref(py).cloned()
+    }
+
+    fn core_ref(&self, py: Python<'_>) -> PyResult<&CoreProducer> {
         self.caller.check(py)?;
-        let producer = self.slot.get().map_err(|error| errors::raise(py, &error))?;
-        if self.failures.get().is_none() {
-            self.failures.get_or_init(|| Failures::new(py, unseen_failures(&producer)));
-            unsent::watch(py, &producer)?;
+        if let Some(opened) = self.opened.get() {
+            return Ok(&opened.core);
         }
-        Ok(producer)
+        let core = self.slot.get().map_err(|error| errors::raise(py, &error))?;
+        let opened = self
+            .opened
+            .get_or_init(|| OpenProducer { failures: Failures::new(py, unseen_failures(&core)), core });
+        unsent::watch(py, &opened.core)?;
+        Ok(&opened.core)
+    }
+
+    fn failures(&self) -> Option<&Arc<Failures>> {
+        self.opened.get().map(|opened| &opened.failures)
     }
 
     /// Stops a named producer, because valid records were refused with `error`.
@@ -175,7 +195,7 @@ impl ProducerBase {
     /// Closes the producer at the end of a `with` block, and reports the failures that the program has not seen.
     fn leave<'py>(&self, py: Python<'py>, exception: &Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
         let closed = self.close_with(py, CLOSE_TIMEOUT, false, |py, _| Ok(py.None()))?;
-        let Some(failures) = self.failures.get().cloned() else { return Ok(closed) };
+        let Some(failures) = self.failures().cloned() else { return Ok(closed) };
         let _staying = gate::stay(py);
         let may_raise = exception.iter().all(|part| part.is_none()) && !self.has_report.load(Relaxed);
         if self.caller.is_blocking() {
@@ -195,11 +215,11 @@ impl ProducerBase {
         waits: bool,
     ) -> PyResult<(Answer<'py>, Completion)> {
         if self.caller.is_blocking() {
-            let (receipt, done) = receipt(&self.caller, convert, waits);
-            return Ok((Answer::Receipt(receipt.with_producer(&self.slot)), done));
+            let (receipt, done) = receipt(&self.issuer, convert, waits);
+            return Ok((Answer::Receipt(receipt), done));
         }
         let (promise, awaitable) = Promise::new(py)?;
-        let failures = self.failures.get().cloned();
+        let failures = self.failures().cloned();
         let done = Box::new(move |outcome: AppendOutcome| {
             promise.resolve_with_future(move |future| {
                 if let Some(failures) = failures.filter(|_| !outcome.errors.is_empty()) {
@@ -277,7 +297,7 @@ impl ProducerBase {
     /// Submits a batch and blocks for buffer space, but not for the outcome.
     fn submit_with_receipt(&self, py: Python<'_>, records: impl Post, convert: Convert) -> PyResult<Receipt> {
         let producer = self.core(py)?;
-        let (receipt, done) = receipt(&self.caller, convert, false);
+        let (receipt, done) = receipt(&self.issuer, convert, false);
         let posted = self.send(py, &producer, records, done)?;
         if posted.accepted().is_none() {
             let accepted = posted.clone();
@@ -291,7 +311,7 @@ impl ProducerBase {
             }
             waited?;
         }
-        Ok(receipt.with_producer(&self.slot).with_posted(posted))
+        Ok(receipt.with_posted(posted))
     }
 }
 
@@ -317,9 +337,9 @@ impl BlockEnd {
 }
 
 /// If the receipt `is_awaited`, its failures count as seen at once: another thread may leave the block first.
-fn receipt(caller: &Caller, convert: Convert, is_awaited: bool) -> (Receipt, Completion) {
+fn receipt(issuer: &Arc<Issuer>, convert: Convert, is_awaited: bool) -> (Receipt, Completion) {
     let outcome = Arc::new(ResultSlot::default());
-    let receipt = Receipt::new(caller, outcome.clone(), convert);
+    let receipt = Receipt::new(issuer, outcome.clone(), convert);
     let done = move |resolved| {
         if is_awaited {
             mark_seen(&resolved);
@@ -393,7 +413,7 @@ impl ProducerBase {
         let annotations = Annotations { idempotency_key, deliver_at, delay };
         arguments::with_single(&self.form, payload, key, attributes, |record| {
             append_loop::begin(py);
-            self.submit(py, Single::new(record, sequence, annotations)?, &self.core(py)?, append_loop::end)
+            self.submit(py, Single::new(record, sequence, annotations)?, self.core_ref(py)?, append_loop::end)
         })
     }
 
@@ -605,8 +625,8 @@ impl SyncProducer {
                 return this.submit_with_receipt(py, Single::new(record, sequence, annotations)?, only_id);
             }
             // This short call keeps the GIL. A record that must wait or is rejected takes the general path.
-            match try_append_view(&this.core(py)?, &record) {
-                Ok(receipt) => Ok(Receipt::of_record(&this.caller, receipt).with_producer(&this.slot)),
+            match try_append_view(this.core_ref(py)?, &record) {
+                Ok(receipt) => Ok(Receipt::of_record(&this.issuer, receipt)),
                 Err(_) => this.submit_with_receipt(py, Single::Plain(record), only_id),
             }
         })

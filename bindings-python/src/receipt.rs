@@ -27,19 +27,34 @@ pub type Convert = fn(Python<'_>, AppendOutcome) -> PyResult<Py<PyAny>>;
 
 type ProducerSlot = LazyHandle<ProducerBuilder, Producer>;
 
+/// The part that all receipts of a producer share. It does not keep the producer alive.
+pub struct Issuer {
+    caller: Caller,
+    producer: Weak<ProducerSlot>,
+}
+
+impl Issuer {
+    pub fn new(caller: &Caller, producer: &Arc<ProducerSlot>) -> Arc<Self> {
+        Arc::new(Issuer { caller: caller.clone(), producer: Arc::downgrade(producer) })
+    }
+
+    fn producer(&self) -> Option<Producer> {
+        self.producer.upgrade()?.get().ok()
+    }
+}
+
 /// The pending result of `SyncProducer.submit`, `submit_many` or `append_nowait`. `result()` waits for it.
 ///
 /// Dropping a receipt does not cancel the append. Threads can share it.
 #[pyclass(frozen, module = "hstreamdb.sync")]
 pub struct Receipt {
-    caller: Caller,
-    producer: Weak<ProducerSlot>,
+    issuer: Arc<Issuer>,
     source: ForkGuard<Source>,
     /// The handle for withdrawing a [`Source::Call`].
-    posted: Option<ForkGuard<Posted>>,
+    posted: Option<Box<ForkGuard<Posted>>>,
     convert: Convert,
     /// The value or exception, converted on first access.
-    result: PyOnceLock<Result<Py<PyAny>, PyErr>>,
+    result: PyOnceLock<Result<Py<PyAny>, Box<PyErr>>>,
 }
 
 /// Where the outcome arrives.
@@ -116,8 +131,8 @@ impl ReturnedReceipts {
     /// Fails for a receipt of the parent process.
     pub fn new(receipts: &[Bound<'_, Receipt>]) -> PyResult<Self> {
         let pending = receipts.iter().rev().map(|receipt| {
-            let Receipt { caller, source, producer, .. } = receipt.get();
-            caller.check(receipt.py()).map(|()| (source.share(), producer.clone()))
+            let Receipt { issuer, source, .. } = receipt.get();
+            issuer.caller.check(receipt.py()).map(|()| (source.share(), issuer.producer.clone()))
         });
         Ok(ReturnedReceipts { pending: pending.collect::<PyResult<_>>()?, error: None })
     }
@@ -143,19 +158,18 @@ impl PendingAppends for ReturnedReceipts {
 
 impl Receipt {
     /// Creates a receipt for the pending outcome of a call.
-    pub fn new(caller: &Caller, outcome: Arc<ResultSlot<AppendOutcome>>, convert: Convert) -> Self {
-        Receipt::of(caller, Source::Call(outcome), convert)
+    pub fn new(issuer: &Arc<Issuer>, outcome: Arc<ResultSlot<AppendOutcome>>, convert: Convert) -> Self {
+        Receipt::of(issuer, Source::Call(outcome), convert)
     }
 
     /// Wraps the core's receipt for one record.
-    pub fn of_record(caller: &Caller, receipt: CoreReceipt) -> Self {
-        Receipt::of(caller, Source::Record(receipt, OnceLock::new()), only_id)
+    pub fn of_record(issuer: &Arc<Issuer>, receipt: CoreReceipt) -> Self {
+        Receipt::of(issuer, Source::Record(receipt, OnceLock::new()), only_id)
     }
 
-    fn of(caller: &Caller, source: Source, convert: Convert) -> Self {
+    fn of(issuer: &Arc<Issuer>, source: Source, convert: Convert) -> Self {
         Receipt {
-            caller: caller.clone(),
-            producer: Weak::new(),
+            issuer: issuer.clone(),
             source: ForkGuard::new(source),
             posted: None,
             convert,
@@ -163,24 +177,23 @@ impl Receipt {
         }
     }
 
-    /// Names the producer of a receipt that the application gets.
-    pub fn with_producer(self, producer: &Arc<ProducerSlot>) -> Self {
-        Receipt { producer: Arc::downgrade(producer), ..self }
-    }
-
     /// Lets the application withdraw the call.
     pub fn with_posted(self, posted: Posted) -> Self {
-        Receipt { posted: Some(ForkGuard::new(posted)), ..self }
+        Receipt { posted: Some(Box::new(ForkGuard::new(posted))), ..self }
     }
 
     /// Waits for the outcome and converts it.
-    pub fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<&Result<Py<PyAny>, PyErr>> {
+    pub fn wait(
+        &self,
+        py: Python<'_>,
+        timeout: Option<Duration>,
+    ) -> PyResult<&Result<Py<PyAny>, Box<PyErr>>> {
         if let Some(result) = self.result.get(py) {
             return Ok(result);
         }
         if !self.done() {
             // In a forked child the outcome would never arrive.
-            self.caller.check(py)?;
+            self.issuer.caller.check(py)?;
             if !self.source.wait(py, timeout)? {
                 return Err(PyTimeoutError::new_err("the append is not resolved yet"));
             }
@@ -189,7 +202,7 @@ impl Receipt {
         Ok(self.result.get_or_init(py, || {
             let outcome = self.source.take();
             mark_seen(&outcome);
-            (self.convert)(py, outcome)
+            (self.convert)(py, outcome).map_err(Box::new)
         }))
     }
 }
@@ -239,13 +252,13 @@ impl Receipt {
     /// If it returns `True`, none of the records is or will be stored, and `result` raises `hstreamdb.CancelledError`.
     /// A named producer then stops.
     fn withdraw(&self, py: Python<'_>) -> PyResult<bool> {
-        self.caller.check(py)?;
+        self.issuer.caller.check(py)?;
         Ok(match &*self.source {
             Source::Call(_) => {
                 self.posted.as_ref().is_some_and(|posted| gate::detach(py, || posted.withdraw()))
             }
             Source::Record(receipt, _) => {
-                let producer = self.producer.upgrade().and_then(|slot| slot.get().ok());
+                let producer = self.issuer.producer();
                 producer.is_some_and(|producer| gate::detach(py, || producer.withdraw(receipt)))
             }
         })
@@ -253,8 +266,8 @@ impl Receipt {
 
     /// Sends the append without waiting for `batch_max_age_ms`.
     fn _end_linger(&self, py: Python<'_>) -> PyResult<()> {
-        self.caller.check(py)?;
-        if let Some(producer) = self.producer.upgrade().and_then(|slot| slot.get().ok()) {
+        self.issuer.caller.check(py)?;
+        if let Some(producer) = self.issuer.producer() {
             gate::detach(py, || end_linger(&producer));
         }
         Ok(())

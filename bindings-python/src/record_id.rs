@@ -13,15 +13,14 @@ type BatchNumbers<'py> = ((u64, u64), Bound<'py, PyInt>, Bound<'py, PyInt>);
 
 /// Makes ids for Python. The numbers that all records of a batch share are made once per batch.
 pub struct TupleFactory<'py> {
-    ids: named_tuple::TupleFactory<'py>,
+    ids: &'static named_tuple::TupleFactory,
     shared: Option<BatchNumbers<'py>>,
 }
 
 impl<'py> TupleFactory<'py> {
     /// Creates a factory.
     pub fn new(py: Python<'py>) -> PyResult<Self> {
-        let ids = named_tuple::TupleFactory::new(class(py)?)?;
-        Ok(TupleFactory { ids, shared: None })
+        Ok(TupleFactory { ids: factory(py)?, shared: None })
     }
 
     /// One id.
@@ -36,11 +35,21 @@ impl<'py> TupleFactory<'py> {
                 (shard, batch)
             }
         };
-        let made =
-            self.ids.make_from([shard, batch, id.batch_index.into_pyobject(py)?].map(Bound::into_any))?;
-        named_tuple::untrack(&made);
-        Ok(made)
+        of_numbers(py, self.ids, [shard, batch, id.batch_index.into_pyobject(py)?])
     }
+}
+
+fn of_numbers<'py>(
+    py: Python<'py>,
+    ids: &named_tuple::TupleFactory,
+    numbers: [Bound<'py, PyInt>; 3],
+) -> PyResult<Bound<'py, PyAny>> {
+    ids.make_from(py, numbers.map(Bound::into_any)).inspect(named_tuple::untrack)
+}
+
+fn factory(py: Python<'_>) -> PyResult<&'static named_tuple::TupleFactory> {
+    static FACTORY: PyOnceLock<named_tuple::TupleFactory> = PyOnceLock::new();
+    FACTORY.get_or_try_init(py, || named_tuple::TupleFactory::new(class(py)?))
 }
 
 fn class(py: Python<'_>) -> PyResult<&Bound<'_, PyType>> {
@@ -55,7 +64,9 @@ pub fn is_instance(value: &Bound<'_, PyAny>) -> PyResult<bool> {
 
 /// One id for Python.
 pub fn make(py: Python<'_>, id: RecordId) -> PyResult<Py<PyAny>> {
-    TupleFactory::new(py)?.make(py, id).map(Bound::unbind)
+    let numbers =
+        [id.shard_id.into_pyobject(py)?, id.batch_id.into_pyobject(py)?, id.batch_index.into_pyobject(py)?];
+    of_numbers(py, factory(py)?, numbers).map(Bound::unbind)
 }
 
 /// A tuple of ids for Python.

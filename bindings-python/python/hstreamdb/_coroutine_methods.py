@@ -1,14 +1,13 @@
 """Makes `inspect` report the asyncio methods as coroutine functions, although their calls start at once."""
 
 import asyncio
-import functools
 import inspect
 import sys
-from types import CodeType, FrameType, FunctionType, MethodType
-from typing import Any, Callable, Optional
+from types import CodeType, FrameType, FunctionType
+from typing import Any, Callable
 
 from . import _handlers  # noqa: F401
-from ._native import Client, Consumer, Events, PolledReader, Producer, Reader, Rows
+from ._native import Client, Consumer, Events, PolledReader, Producer, Reader, Rows, _CoroutineMethod
 
 #: The methods that return no awaitable, or a handle.
 _PLAIN_METHODS = {
@@ -31,33 +30,24 @@ def _plain_function(*arguments: Any, **options: Any) -> None:
     """Lends its code object."""
 
 
-class CoroutineMethod:
+class CoroutineMethod(_CoroutineMethod):
     """Wraps a method in the attributes of a coroutine function. `inspect.markcoroutinefunction` needs Python 3.12."""
 
-    # As a slot, `__call__` reaches the method without a Python frame.
-    __slots__ = ("__call__", "__dict__", "__weakref__")
     __defaults__ = __kwdefaults__ = __closure__ = None
 
-    def __init__(self, owner: type, method: Callable[..., Any], without_loop: Any = None) -> None:
+    def __init__(self, method: Callable[..., Any]) -> None:
         # There is no `__wrapped__`, because mocks would judge the native method instead.
-        self.__call__ = method
-        self._without_loop = without_loop or self
         self.__name__ = method.__name__
-        self.__qualname__ = "%s.%s" % (owner.__name__, method.__name__)
-        self.__module__ = owner.__module__
         self.__doc__ = method.__doc__
         self.__annotations__ = getattr(method, "__annotations__", {})
 
-    def __get__(self: Any, instance: object, owner: Optional[type] = None) -> Any:
-        if instance is None:
-            return self
-        return MethodType(self if asyncio._get_running_loop() else self._without_loop, instance)
+    def add_to(self, owner: type) -> None:
+        self.__qualname__ = "%s.%s" % (owner.__name__, self.__name__)
+        self.__module__ = owner.__module__
+        setattr(owner, self.__name__, self)
 
-    def __eq__(self, other: object) -> bool:
-        return type(other) is CoroutineMethod and self._without_loop is other._without_loop
-
-    def __hash__(self) -> int:
-        return hash(self.__qualname__)
+    async def _call_on_loop(self, *arguments: Any, **options: Any) -> Any:
+        return await self._method(*arguments, **options)
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:  # pyright: ignore
@@ -70,31 +60,13 @@ class CoroutineMethod:
 
     @property
     def __signature__(self) -> inspect.Signature:
-        return inspect.signature(self.__call__)
+        return inspect.signature(self._method)
 
     def __reduce__(self) -> str:
         return self.__qualname__
 
     def __repr__(self) -> str:
         return "<coroutine function %s>" % self.__qualname__
-
-
-def _deferring(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Supports Django's `async_to_sync`, which calls a method first and then starts the loop.
-
-    Any other call without a loop still raises, because the program may never await its result.
-    """
-
-    async def call_on_loop(*arguments: Any, **options: Any) -> Any:
-        return await method(*arguments, **options)
-
-    @functools.wraps(method)
-    def call(*arguments: Any, **options: Any) -> Any:
-        caller = sys._getframe().f_back
-        is_deferred = caller is not None and caller.f_globals.get("__name__") == "asgiref.sync"
-        return (call_on_loop if is_deferred else method)(*arguments, **options)
-
-    return call
 
 
 def _is_checking_callback(frame: FrameType) -> bool:
@@ -114,4 +86,4 @@ def _is_checking_callback(frame: FrameType) -> bool:
 for _class, _plain in _PLAIN_METHODS.items():
     for _name, _method in inspect.getmembers(_class, callable):
         if not _name.startswith("_") and _name not in _plain.split():
-            setattr(_class, _name, CoroutineMethod(_class, _method, CoroutineMethod(_class, _deferring(_method))))
+            CoroutineMethod(_method).add_to(_class)

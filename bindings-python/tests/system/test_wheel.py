@@ -16,7 +16,7 @@ import sys, hstreamdb, mypy.stubtest
 for cls in hstreamdb._coroutine_methods._PLAIN_METHODS:
     for name, method in list(vars(cls).items()):
         if type(method) is hstreamdb._coroutine_methods.CoroutineMethod:
-            setattr(cls, name, method.__call__)
+            setattr(cls, name, method._method)
 sys.exit(mypy.stubtest.main())
 """
 
