@@ -103,12 +103,12 @@ impl ReceivedBatch {
             }
             let decoded =
                 gate::detach(py, || self.inner.records()).map_err(|error| errors::raise(py, &error))?;
-            let settler = self.acker.clone().map_or(Settler::None, Settler::Consumer);
+            let settler = || self.acker.clone().map_or(Settler::None, Settler::Consumer);
             let (count, is_last) = (self.inner.delivery_count(), self.is_last_attempt());
             let records: Vec<_> = decoded
                 .into_iter()
                 .map(|record| {
-                    let record = ReceivedRecord::new(record, settler.clone(), self.form.clone(), count);
+                    let record = ReceivedRecord::new(record, settler(), self.form.clone(), count);
                     Py::new(py, record.with_last_attempt(is_last))
                 })
                 .collect::<PyResult<_>>()?;

@@ -18,6 +18,14 @@ impl<T> ForkGuard<T> {
         ForkGuard { value: ManuallyDrop::new(value), process: process::id() }
     }
 
+    /// Returns a clone that is tied to the same process.
+    pub fn guarded_clone(&self) -> Self
+    where
+        T: Clone,
+    {
+        ForkGuard { value: self.value.clone(), process: self.process }
+    }
+
     /// Whether the current process created the value.
     pub fn is_same_process(&self) -> bool {
         self.process == process::id()

@@ -39,8 +39,6 @@ pub struct HandlerCall {
     /// Batch or record.
     #[pyo3(get)]
     work: Py<PyAny>,
-    #[pyo3(get)]
-    context: Py<HandlerContext>,
     core: ForkGuard<Arc<CoreContext>>,
     run: Arc<RunScope>,
     /// Whether this call raises the timeout of an overdue one instead of calling the handler.
@@ -58,37 +56,31 @@ impl HandlerCall {
         worker: Arc<Worker>,
         (work, context): Call,
     ) -> PyResult<Self> {
-        let (acker, form) = (context.acker().clone(), run.form.clone());
+        let form = run.form.clone();
         let work = match work {
-            Work::Batch(batch) => ReceivedBatch::new(batch, Some(acker), form).into_py_any(py)?,
+            Work::Batch(batch) => {
+                ReceivedBatch::new(batch, Some(context.acker().clone()), form).into_py_any(py)?
+            }
             Work::Record(record) => {
-                ReceivedRecord::new(record, Settler::Consumer(acker), form, context.delivery_count())
+                let settler = Settler::Call(ForkGuard::new(context.clone()));
+                ReceivedRecord::new(record, settler, form, context.delivery_count())
                     .with_last_attempt(context.is_last_attempt())
                     .into_py_any(py)?
             }
         };
-        Self::of(py, run, worker, work, context)
+        Ok(Self::of(run, worker, work, context))
     }
 
-    fn of(
-        py: Python<'_>,
-        run: &Arc<RunScope>,
-        worker: Arc<Worker>,
-        work: Py<PyAny>,
-        context: Arc<CoreContext>,
-    ) -> PyResult<Self> {
-        let core = ForkGuard::new(context.clone());
-        let context = Py::new(py, HandlerContext::of_call(context, run.clone()))?;
-        Ok(HandlerCall {
-            core,
+    fn of(run: &Arc<RunScope>, worker: Arc<Worker>, work: Py<PyAny>, context: Arc<CoreContext>) -> Self {
+        HandlerCall {
+            core: ForkGuard::new(context),
             run: run.clone(),
             worker: ForkGuard::new(worker),
             work,
-            context,
             reports_timeout: false,
             unended: ForkGuard::new(Mutex::default()),
             has_failed: false.into(),
-        })
+        }
     }
 
     fn core(&self) -> &Arc<CoreContext> {
@@ -99,14 +91,20 @@ impl HandlerCall {
         &self.run
     }
 
-    fn timeout_report(&self, py: Python<'_>, context: Arc<CoreContext>) -> PyResult<HandlerCall> {
-        let call = Self::of(py, self.run(), Arc::clone(&self.worker), self.work.clone_ref(py), context)?;
-        Ok(HandlerCall { reports_timeout: true, ..call })
+    fn timeout_report(&self, py: Python<'_>, context: Arc<CoreContext>) -> HandlerCall {
+        let call = Self::of(self.run(), Arc::clone(&self.worker), self.work.clone_ref(py), context);
+        HandlerCall { reports_timeout: true, ..call }
     }
 }
 
 #[pymethods]
 impl HandlerCall {
+    /// The handler's optional second argument.
+    #[getter]
+    fn context(&self) -> HandlerContext {
+        HandlerContext::of_call(self.core.guarded_clone(), self.run.clone())
+    }
+
     /// Whether the call has exceeded a time limit. Its own outcome is then ignored.
     #[getter]
     fn is_overdue(&self) -> bool {
@@ -159,7 +157,7 @@ impl HandlerCall {
                 }
                 HandlerCall::new(py, self.run(), worker.clone(), next).map(Some)
             }
-            Some(Next::Timeout(context)) => self.timeout_report(py, context).map(Some),
+            Some(Next::Timeout(context)) => Ok(Some(self.timeout_report(py, context))),
             None => {
                 *lock(&self.unended) = None;
                 Ok(None)
@@ -169,12 +167,12 @@ impl HandlerCall {
 
     /// Returns the call that reports the timeout of this one, which still needs its `finish`. Returns `None` if this
     /// call is not overdue, and the second time.
-    fn expire(&self, py: Python<'_>) -> PyResult<Option<HandlerCall>> {
+    fn expire(&self, py: Python<'_>) -> Option<HandlerCall> {
         if !self.is_overdue() {
-            return Ok(None);
+            return None;
         }
         let context = gate::detach(py, || self.worker.expire(self.core(), &self.unended));
-        context.map(|context| self.timeout_report(py, context)).transpose()
+        context.map(|context| self.timeout_report(py, context))
     }
 
     /// Returns whether the handler's `exception` follows the signal to give up, or `is_shutdown` is set. The first
@@ -184,7 +182,7 @@ impl HandlerCall {
         if !self.worker.is_same_process() || self.is_overdue() {
             return true;
         }
-        let is_cancelled = is_shutdown || self.context.get().is_cancelled();
+        let is_cancelled = is_shutdown || self.core().is_cancelled();
         decide_interruption(self.core(), is_cancelled && !codec::is_refusal(exception))
     }
 

@@ -10,7 +10,11 @@ use std::sync::Arc;
 
 fn current(py: Python<'_>) -> PyResult<Option<(Arc<CoreContext>, Arc<RunScope>)>> {
     static CURRENT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let current = CURRENT.import(py, "hstreamdb._handling", "current_handler")?.call_method0("get")?;
+    let call = CURRENT.import(py, "hstreamdb._handling", "current_call")?.call_method0("get")?;
+    if call.is_none() {
+        return Ok(None);
+    }
+    let current = call.getattr("context")?;
     Ok(match current.cast::<HandlerContext>().map(|handler| &handler.get().0) {
         Ok(Origin::Call(core, run)) if core.is_same_process() => Some((Arc::clone(core), run.clone())),
         _ => None,
@@ -58,8 +62,8 @@ enum Origin {
 
 impl HandlerContext {
     /// Wraps the core's context of a call.
-    pub fn of_call(core: Arc<CoreContext>, run: Arc<RunScope>) -> Self {
-        HandlerContext(Origin::Call(ForkGuard::new(core), run))
+    pub fn of_call(core: ForkGuard<Arc<CoreContext>>, run: Arc<RunScope>) -> Self {
+        HandlerContext(Origin::Call(core, run))
     }
 
     /// Waits for `signal`, or for the end of the run.
@@ -139,7 +143,7 @@ impl HandlerContext {
     ///
     /// An exception is then treated as after `is_stopping`. In the last case, the attempt has already failed.
     #[getter]
-    pub fn is_cancelled(&self) -> bool {
+    fn is_cancelled(&self) -> bool {
         match &self.0 {
             Origin::Call(core, _) => core.is_cancelled(),
             Origin::Test { cancelled, .. } => cancelled.is_cancelled(),

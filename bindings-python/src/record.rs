@@ -1,26 +1,26 @@
 //! The `ReceivedRecord` class and conversions of received records.
 
 use crate::{
-    codec::Codec, dict_decoder::DictDecoder, errors, gate, lock::lock, record_id, row_values,
-    settlement::Settlement, value_form::ValueForm,
+    codec::Codec, dict_decoder::DictDecoder, errors, fork_guard::ForkGuard, gate, lock::lock, record_id,
+    row_values, settlement::Settlement, value_form::ValueForm,
 };
-use hstreamdb::{Acker, PayloadKind, bindings::RecordView};
+use hstreamdb::{Acker, HandlerContext, PayloadKind, bindings::RecordView};
 use pyo3::{
     IntoPyObjectExt as _,
     exceptions::PyValueError,
     prelude::*,
-    sync::PyOnceLock,
     types::{PyBytes, PyDict, PyString},
 };
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// The receiver of a record's outcome.
-#[derive(Debug, Clone)]
 pub enum Settler {
     /// The record came from a reader, or was unpickled.
     None,
     /// The consumer that delivered the record. This does not keep it attached.
     Consumer(Acker),
+    /// The call of a handler, which has an acker.
+    Call(ForkGuard<Arc<HandlerContext>>),
     /// A constructed record keeps the first decision for `outcome`.
     Test(Arc<Mutex<Option<Settlement>>>),
 }
@@ -42,8 +42,8 @@ pub struct ReceivedRecord {
     form: ValueForm,
     delivery_count: Option<u32>,
     is_last_attempt: bool,
-    id: PyOnceLock<Py<PyAny>>,
-    payload: PyOnceLock<Py<PyBytes>>,
+    id: OnceLock<Py<PyAny>>,
+    payload: OnceLock<Py<PyBytes>>,
     /// The result of `validate`, until `value` takes it. Locked only while holding the GIL.
     validated: Mutex<Option<Py<PyAny>>>,
 }
@@ -56,7 +56,7 @@ impl ReceivedRecord {
         form: ValueForm,
         delivery_count: Option<u32>,
     ) -> Self {
-        let (id, payload, validated) = (PyOnceLock::new(), PyOnceLock::new(), Mutex::new(None));
+        let (id, payload, validated) = (OnceLock::new(), OnceLock::new(), Mutex::new(None));
         ReceivedRecord {
             inner,
             settler,
@@ -103,6 +103,7 @@ impl ReceivedRecord {
         match &self.settler {
             Settler::None => settlement.send(py, None, &[]),
             Settler::Consumer(acker) => settlement.send(py, Some(acker), &[self.inner.id]),
+            Settler::Call(call) => settlement.send(py, Some(call.acker()), &[self.inner.id]),
             Settler::Test(_) if matches!(settlement, Settlement::Extend) => Ok(()),
             Settler::Test(outcome) => {
                 lock(outcome).get_or_insert(settlement);
@@ -123,8 +124,7 @@ impl ReceivedRecord {
     /// The record's `RecordId`.
     #[getter]
     fn id<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let id = self.id.get_or_try_init(py, || record_id::make(py, self.inner.id))?;
-        Ok(id.bind(py).clone())
+        cached(py, &self.id, || record_id::make(py, self.inner.id))
     }
 
     /// The partition key; `""` if the record has none.
@@ -153,14 +153,14 @@ impl ReceivedRecord {
                 &self.inner.payload,
                 native.unwrap_or(self.form.native),
             ),
-            _ => Ok(self.payload(py).into_any()),
+            _ => Ok(self.payload(py)?.into_any()),
         }
     }
 
     /// The payload as bytes, copied on first access. A structured record is in its encoded form; see `value`.
     #[getter]
-    fn payload<'py>(&self, py: Python<'py>) -> Bound<'py, PyBytes> {
-        self.payload.get_or_init(py, || PyBytes::new(py, &self.inner.payload).unbind()).bind(py).clone()
+    fn payload<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
+        cached(py, &self.payload, || Ok(PyBytes::new(py, &self.inner.payload).unbind()))
     }
 
     /// `"raw"` or `"hrecord"`.
@@ -202,7 +202,7 @@ impl ReceivedRecord {
             return DictDecoder::new(py).dict(self.inner.id, &self.inner.payload);
         }
         let _staying = gate::stay(py);
-        py.import("json")?.call_method1("loads", (self.payload(py),)).map_err(|cause| {
+        py.import("json")?.call_method1("loads", (self.payload(py)?,)).map_err(|cause| {
             if !cause.is_instance_of::<PyValueError>(py) {
                 return cause;
             }
@@ -280,6 +280,20 @@ impl ReceivedRecord {
         let hstreamdb::ReceivedRecord { id, key, payload, .. } = &self.inner;
         format!("<ReceivedRecord {id} key={key:?} {} bytes>", payload.len())
     }
+}
+
+/// Creates a value on first access. A `PyOnceLock` would release the GIL for each record.
+fn cached<'py, T>(
+    py: Python<'py>,
+    cell: &OnceLock<Py<T>>,
+    make: impl FnOnce() -> PyResult<Py<T>>,
+) -> PyResult<Bound<'py, T>> {
+    let value = match cell.get() {
+        Some(value) => value,
+        // The interpreter must not run while other threads wait for the cell.
+        None => make().map(|made| cell.get_or_init(|| made))?,
+    };
+    Ok(value.bind(py).clone())
 }
 
 /// Creates Python strings for keys. Consecutive records with the same key share one object.

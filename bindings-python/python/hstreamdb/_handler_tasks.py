@@ -17,6 +17,7 @@ from ._task_cancellation import observe_cancellation
 
 #: How long all tasks together call handlers in one iteration of the loop, in seconds.
 _TIME_SLICE = 0.004
+_ENDED = object()
 
 
 async def run_in_tasks(run: Any, handling: Handling) -> None:
@@ -88,9 +89,9 @@ class _HandlerTasks:
         while call is not None and not is_over:
             self._calls[task] = call
             variables, coroutine = contextvars.copy_context(), self._handling.handle(call)
-            try:
-                awaited = variables.run(coroutine.send, None)
-            except StopIteration:
+            # Unlike `send`, this raises no exception for a handler that does not wait.
+            awaited = variables.run(next, coroutine.__await__(), _ENDED)
+            if awaited is _ENDED:
                 is_over = time.monotonic() >= until
             else:
                 await _resume(coroutine, variables, awaited)

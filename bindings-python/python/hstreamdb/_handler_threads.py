@@ -1,9 +1,9 @@
 """Runs handlers in the calling thread or in a pool. A thread makes the consecutive calls of one worker."""
 
-import contextvars
 import inspect
 import queue
 import threading
+from contextvars import copy_context
 from typing import Any, Optional, Set
 
 from ._handling import Handling, logger
@@ -14,13 +14,14 @@ _CHECK_INTERVAL = 0.1
 
 
 def run_in_calling_thread(run: Any, handling: Handling) -> None:
+    handle = handling.handle_now
     try:
         for messages in iter(run.next, None):
             for message in messages:
                 # After a timeout, `finish` has already returned the call that reports it.
                 call = None if message == "timeout" else message.begin()
                 while call is not None:
-                    handling.handle_now(call)
+                    copy_context().run(handle, call)
                     call = call.finish()
     finally:
         run.close()
@@ -69,7 +70,7 @@ class _CallSeries:
         self.call = self.call.begin()
         while self.call is not None:
             try:
-                handling.handle_now(self.call, signals)
+                copy_context().run(handling.handle_now, self.call, signals)
             except BaseException:
                 # The call has failed with this exception, which stops the consumer.
                 pass
@@ -124,7 +125,7 @@ class _HandlerThreads:
             return True
         name = "hstreamdb-handler_%d" % self._threads
         try:
-            threading.Thread(target=contextvars.copy_context().run, args=(self._work,), name=name).start()
+            threading.Thread(target=copy_context().run, args=(self._work,), name=name).start()
         except RuntimeError as error:
             # The system has a limit, and some versions of Python 3.12 start no thread after the main one has returned.
             if not self._has_warned:

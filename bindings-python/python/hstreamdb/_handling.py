@@ -10,7 +10,7 @@ from types import CoroutineType
 from typing import Any, Callable, Optional
 
 from ._handler_checks import UnusableHandler, check_result
-from ._native import HandlerContext, ReceivedRecord
+from ._native import ReceivedRecord
 from ._returned_work import ReturnedWork, has_work
 from ._signals import SignalBarrier
 from ._task_cancellation import was_cancelled
@@ -21,10 +21,8 @@ OnFailure = Optional[Callable[[HandlerFailure], Any]]
 
 logger = logging.getLogger("hstreamdb.handler")
 
-#: The handler running in this context. Stopping a consumer or closing a client must not wait for it.
-current_handler: "contextvars.ContextVar[Optional[HandlerContext]]" = contextvars.ContextVar(
-    "hstreamdb_handler", default=None
-)
+#: The handler call running in this context. Stopping a consumer or closing a client must not wait for it.
+current_call: "contextvars.ContextVar[Any]" = contextvars.ContextVar("hstreamdb_handler", default=None)
 
 
 class Handling:
@@ -53,7 +51,7 @@ class Handling:
 
     async def handle(self, call: Any) -> None:
         """Run it in a copy of the context."""
-        current_handler.set(call.context)
+        current_call.set(call)
         try:
             try:
                 # A null context manager would cost a tenth of an empty handler's call.
@@ -103,15 +101,14 @@ class Handling:
             warnings.warn(text, RuntimeWarning, stacklevel=1)
 
     def handle_now(self, call: Any, signals: Optional[SignalBarrier] = None) -> None:
-        """Makes the call in a copy of the thread's context."""
-        contextvars.copy_context().run(self._handle_now, call, signals)
-
-    def _handle_now(self, call: Any, signals: Optional[SignalBarrier]) -> None:
-        current_handler.set(call.context)
+        """Run it in a copy of the context."""
+        current_call.set(call)
         try:
             try:
                 if self._tracer is None:
-                    self._returned.finish_now(self._call_handler(call), call)
+                    result = self._call_handler(call)
+                    if result is not None:
+                        self._returned.finish_now(result, call)
                 else:
                     with self._tracer.process(self._subscription, *self._origin(), call.work):
                         self._returned.finish_now(self._call_handler(call), call)
