@@ -14,10 +14,10 @@ WINDOW = 100
 
 async def main(port, count, size, singles=500):
     records = [payload(number, size) for number in range(count)]
-    async with await hstreamdb.connect("hstream://127.0.0.1:%d" % port) as client:
+    async with hstreamdb.connect("hstream://127.0.0.1:%d" % port, edition=2027) as client:
         stream = "bench-" + uuid.uuid4().hex
         await client.create_stream(stream)
-        await client.create_subscription("sub-" + stream, stream, offset="earliest")
+        await client.create_subscription("sub-" + stream, stream)
         with Clock(count) as buffered:
             async with client.producer(stream) as producer:
                 calls = collections.deque()
@@ -28,13 +28,17 @@ async def main(port, count, size, singles=500):
                 await asyncio.gather(*calls)
 
         received = Received(records)
+
+        async def handle(batch: hstreamdb.ReceivedBatch) -> None:
+            received.add(batch.payloads)
+            if received.is_complete:
+                await consumer.stop()
+
         with Clock(count) as consume:
             async with client.consumer("sub-" + stream) as consumer:
-                async for batch in consumer:
-                    received.add(batch.payloads)
-                    batch.ack()
-                    if received.is_complete:
-                        break
+                await consumer.run(handle, on_error="stop")
+        if not received.is_complete:
+            raise SystemExit("only %d records came back" % received.count)
 
         single = "single-" + uuid.uuid4().hex
         await client.create_stream(single)

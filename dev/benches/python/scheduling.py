@@ -10,7 +10,7 @@ from job_load import POSTPONE_SECONDS, Jobs, Workload, main
 
 async def append(address: str, stream: str, load: Workload) -> None:
     options = {"batch_max_records": 1, "max_inflight_per_shard": 32} if load.singly else {}
-    async with await hstreamdb.connect("hstream://" + address) as client:
+    async with hstreamdb.connect("hstream://" + address, edition=2027) as client:
         await client.create_stream(stream)
         async with client.producer(stream, **options) as producer:
             records = enumerate(load.payloads())
@@ -35,11 +35,14 @@ async def consume(address: str, via: str, stream: str, load: Workload) -> Jobs:
         else:
             await consumer.run_records(handle, concurrency=load.concurrency, on_error="stop")
 
-    clients = [await hstreamdb.connect("hstream://" + via, host_mapping={address: via}) for _ in range(load.workers)]
+    clients = [
+        await hstreamdb.connect("hstream://" + via, edition=2027, host_mapping={address: via})
+        for _ in range(load.workers)
+    ]
     admin, name = clients[0], "s" + uuid.uuid4().hex
     await admin.create_stream(name)
     await admin.create_subscription(
-        name, stream, offset="earliest", shared=load.shared, strict_order=load.keys > 0, dead_letter_stream=name
+        name, stream, shared=load.shared, strict_order=load.keys > 0, dead_letter_stream=name
     )
     jobs, consumers = Jobs(load), [client.consumer(name) for client in clients]
     await jobs.watch([asyncio.ensure_future(work(consumer)) for consumer in consumers])

@@ -35,13 +35,18 @@ def append(client: Any, stream: str, records: List[Any], submit: Submit, codec: 
 
 
 def read(client: Any, stream: str, records: List[Any], values: Values, codec: Any = None) -> Clock:
-    client.create_subscription(stream, stream, offset="earliest")
+    client.create_subscription(stream, stream)
     received = ReceivedOrders(records)
+
+    def handle(batch: Any) -> None:
+        received.add(values(batch))
+        if received.is_complete:
+            consumer.stop()
+
     with Clock(len(records)) as clock, client.consumer(stream, codec=codec) as consumer:
-        while not received.is_complete:
-            batch = consumer.next_batch(timeout=60)
-            received.add(values(batch))
-            batch.ack()
+        consumer.run(handle, on_error="stop")
+    if not received.is_complete:
+        raise SystemExit("only %d records came back" % received.count)
     client.delete_subscription(stream, force=True)
     return clock
 
@@ -106,7 +111,7 @@ def main(url: str, count: str) -> None:
         ),
     }
     clocks = {}
-    with hstreamdb.sync.connect(url) as client:
+    with hstreamdb.sync.connect(url, edition=2027) as client:
         for prefix, functions in formats.items():
             measure(client, records[:WARM_UP], *functions)
             clocks.update({prefix + work: clock for work, clock in measure(client, records, *functions).items()})
