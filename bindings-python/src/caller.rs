@@ -104,6 +104,35 @@ impl Caller {
         }
     }
 
+    /// Like [`call`](Self::call), but a result that is ready needs no switch to a thread of the core. An awaitable
+    /// still yields to the event loop.
+    pub fn call_eagerly<'py, T, F>(
+        &self,
+        py: Python<'py>,
+        future: F,
+        convert: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
+    ) -> PyResult<Bound<'py, PyAny>>
+    where
+        T: Send + 'static,
+        F: Future<Output = hstreamdb::Result<T>> + Send + 'static,
+    {
+        self.check(py)?;
+        let mut future = Box::pin(future);
+        let Some(outcome) = gate::detach(py, || self.runtime.poll_now(&mut future)) else {
+            return self.call(py, future, convert);
+        };
+        let _staying = gate::stay(py);
+        let land = move |py: Python<'_>| convert(py, outcome.map_err(|error| errors::raise(py, &error))?);
+        if self.blocking {
+            // A signal handled after the return would discard the result.
+            py.check_signals()?;
+            return Ok(land(py)?.into_bound(py));
+        }
+        let (promise, awaitable) = bridge::Promise::new(py)?;
+        promise.resolve(land);
+        Ok(awaitable)
+    }
+
     /// Returns the outcome of a call that has no result and completed immediately.
     pub fn ready_none<'py>(
         &self,

@@ -74,7 +74,7 @@ pub fn pull<'py, D: Into<Option<PendingDelivery>> + Send + 'static>(
         return if blocking { Err(error) } else { bridge::ready(py, Err(error)) };
     }
     let returned = Arc::clone(returned);
-    caller.call(py, next, move |py, handed: D| {
+    caller.call_eagerly(py, next, move |py, handed: D| {
         let Some(handed): Option<PendingDelivery> = handed.into() else {
             return Ok(PyList::empty(py).into());
         };

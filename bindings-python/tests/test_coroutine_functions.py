@@ -135,6 +135,18 @@ class Results(ProducerCase):
 
         self.stored_by(program)
 
+    def test_a_buffered_batch_yields_to_the_event_loop(self) -> None:
+        async def main() -> None:
+            name = self.subscribe([b"1", b"2"])
+            async with self.connect() as client, client.consumer(name, batch_max_records=1) as consumer:
+                await consumer.next_batch()
+                has_yielded = asyncio.Event()
+                asyncio.get_running_loop().call_soon(has_yielded.set)
+                self.assertEqual((await consumer.next_batch()).payloads, [b"2"])
+                self.assertTrue(has_yielded.is_set())
+
+        run(main())
+
     def test_wait_returns_the_futures_themselves(self) -> None:
         async def program(producer: Any) -> None:
             for collection in (list, set, dict.fromkeys):

@@ -13,7 +13,7 @@ pub(crate) use side_effects::SideEffects;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use std::{
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -89,6 +89,13 @@ impl Runtime {
     /// Returns the tokio handle, for tasks that end with the runtime.
     pub(crate) fn handle(&self) -> &Handle {
         &self.handle
+    }
+
+    /// Internal. Polls a future once on the calling thread. If that gives no result, [`spawn`](Self::spawn) it.
+    #[doc(hidden)]
+    pub fn poll_now<F: Future + Unpin>(&self, future: &mut F) -> Option<F::Output> {
+        let _inside = self.handle.enter();
+        future.now_or_never()
     }
 
     /// Checks that the runtime is running and was started by this process. Call it at every entry point of a
