@@ -66,10 +66,24 @@ impl ColumnType {
                 None if string(&value) == Some("") => {
                     format!("{} (STRING) does not fit {self}", value.to_json())
                 }
-                None => format!("{} does not fit {self}", value.shown()),
+                None => match self.integer_max().filter(|_| integer(&value).is_some()) {
+                    Some(max) => {
+                        format!("{} does not fit {self}, whose range is {} to {max}", value.shown(), -max - 1)
+                    }
+                    None => format!("{} does not fit {self}", value.shown()),
+                },
             };
             self.misfit(&value).fault(text)
         })
+    }
+
+    /// The greatest value of an integer type with fewer than 64 bits.
+    fn integer_max(self) -> Option<i32> {
+        match (self.scalar, self.levels) {
+            (Scalar::SmallInt, 0) => Some(i16::MAX.into()),
+            (Scalar::Integer, 0) => Some(i32::MAX),
+            _ => None,
+        }
     }
 
     /// The kind of error for a value that does not fit.
@@ -286,6 +300,10 @@ mod tests {
     fn the_error_shows_the_value_and_the_type() {
         assert_eq!(convert("BIGINT", "2.5").unwrap_err(), "2.5 (FLOAT) does not fit BIGINT");
         assert_eq!(convert("INT", "\"\"").unwrap_err(), "\"\" (STRING) does not fit INTEGER");
+        assert_eq!(
+            convert("INT", "30000000000").unwrap_err(),
+            "30000000000 (INTEGER) does not fit INTEGER, whose range is -2147483648 to 2147483647"
+        );
     }
 
     #[test]
