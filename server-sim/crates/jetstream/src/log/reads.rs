@@ -142,7 +142,7 @@ impl Reads {
         loop {
             let answer = async {
                 let mut answers = self.ask(&subject, &request).await?;
-                self.next(&mut answers, RESPONSE_TIMEOUT).await
+                self.next(&mut answers, RESPONSE_TIMEOUT).await?.ok_or_else(|| NO_ANSWER.to_owned())
             };
             let failure = match answer.await.map(|answer| parse_response(&answer)) {
                 Ok(Ok(mut answer)) => {
@@ -205,8 +205,8 @@ impl Reads {
         loop {
             let sent = Instant::now();
             let first_timeout = self.read_timeout.of_attempt(losses, sent);
-            let failed = match self.messages_once(&subject, request, first_timeout).await {
-                Ok(found) => {
+            let failure = match self.messages_once(&subject, request, first_timeout).await {
+                Ok(Some(found)) => {
                     if was_lost && self.read_timeout.observe_retry(sent, Instant::now()) {
                         tracing::warn!(
                             "reads are slow, because NATS keeps sending them to a server that does not answer; restart that server, \
@@ -217,9 +217,10 @@ impl Reads {
                     asked.end();
                     return Ok(found);
                 }
-                Err(reason) => reason,
+                Ok(None) => None,
+                Err(reason) => Some(reason),
             };
-            was_lost = failed == NO_ANSWER;
+            was_lost = failure.is_none();
             if was_lost {
                 losses += 1;
                 self.read_timeout.observe_losses(losses);
@@ -230,22 +231,23 @@ impl Reads {
             }
             if back_off(&mut backoff, deadline).await.is_err() {
                 asked.end();
-                return Err(unreachable("reading", &failed));
+                return Err(unreachable("reading", &failure.unwrap_or_else(|| NO_ANSWER.to_owned())));
             }
         }
     }
 
+    /// Returns `None` if the request or a response is lost.
     async fn messages_once(
         &self,
         subject: &str,
         request: &Value,
         first_timeout: Duration,
-    ) -> Result<Vec<Message>, String> {
+    ) -> Result<Option<Vec<Message>>, String> {
         let mut answers = self.ask(subject, request).await?;
         let mut found = Vec::new();
         loop {
             let limit = if found.is_empty() { first_timeout } else { RESPONSE_TIMEOUT };
-            let message = self.next(&mut answers, limit).await?;
+            let Some(message) = self.next(&mut answers, limit).await? else { return Ok(None) };
             match message.status {
                 None => found.push(message),
                 Some(StatusCode::NOT_FOUND) => break,
@@ -254,7 +256,7 @@ impl Reads {
                 Some(status) => return Err(format!("the answer is {status}")),
             }
         }
-        Ok(found)
+        Ok(Some(found))
     }
 
     /// Sends a request and returns the subscription for its responses.
@@ -273,17 +275,17 @@ impl Reads {
     }
 
     /// Receives the next response message. It may be queued behind other reads, so after `limit` it counts as lost only
-    /// once a later echo has arrived.
-    async fn next(&self, answers: &mut Subscriber, limit: Duration) -> Result<Message, String> {
+    /// once a later echo has arrived. The result is then `None`.
+    async fn next(&self, answers: &mut Subscriber, limit: Duration) -> Result<Option<Message>, String> {
         let lost = "the connection was lost";
         if let Ok(message) = timeout(limit, answers.next()).await {
-            return message.ok_or_else(|| lost.into());
+            return message.map(Some).ok_or_else(|| lost.into());
         }
         tokio::select! {
             biased;
-            message = answers.next() => message.ok_or_else(|| lost.into()),
+            message = answers.next() => message.map(Some).ok_or_else(|| lost.into()),
             passed = timeout(ECHO_TIMEOUT, self.echo()) => match passed {
-                Ok(Ok(())) => Err(NO_ANSWER.into()),
+                Ok(Ok(())) => Ok(None),
                 Ok(Err(reason)) => Err(reason),
                 Err(_) => Err("the connection to the servers is stuck".into()),
             },
