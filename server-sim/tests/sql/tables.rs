@@ -239,7 +239,10 @@ const SUMMED: [&str; 3] = [
 async fn a_table_can_be_altered_at_once_after_a_restart() {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let mut server = start(folder.path(), port.number());
-    let client = Client::connect(&server.url()).await.unwrap();
+    let url = server.url();
+    let connect =
+        || Client::builder().url(&url).statement_timeout(hstream_testkit::HANG_TIMEOUT).unwrap().connect();
+    let mut client = connect().await.unwrap();
     run(&client, &SUMMED[..2]).await;
     // The supervisor starts these first, so that the statement arrives before the table runs.
     for index in 0..40 {
@@ -248,8 +251,7 @@ async fn a_table_can_be_altered_at_once_after_a_restart() {
     for column in ["a", "b"] {
         server.kill().unwrap();
         server = start(folder.path(), port.number());
-        let builder = Client::builder().url(server.url()).statement_timeout(hstream_testkit::HANG_TIMEOUT);
-        let client = builder.unwrap().connect().await.unwrap();
+        client = connect().await.unwrap();
         run(&client, &[&format!("ALTER TABLE t ADD COLUMN {column} INT")]).await;
     }
     assert_eq!(read(&client, "t").await.unwrap(), json!([{"id": 1, "n": 10, "a": null, "b": null}]));
