@@ -100,23 +100,27 @@ pub fn after_fork(py: Python<'_>) {
     }
 }
 
-/// Logs the queued lines in the exiting thread, so that a short program gets the warnings about its last calls.
+/// Logs the queued lines in the exiting thread, so that a short program gets the warnings about its last calls. The
+/// gate must be closed.
 pub fn flush(py: Python<'_>) {
-    if let Some(queue) = QUEUE.get(py) {
-        emit(py, &std::iter::from_fn(|| queue.try_next()).take(CAPACITY).collect::<Vec<_>>(), 0);
-    }
-}
-
-/// Stops forwarding once the gate is closed, and logs the queued errors in the exiting thread.
-pub fn stop(py: Python<'_>) {
     let Some(queue) = QUEUE.get(py) else { return };
-    queue.close();
+    // The forwarding thread may have taken lines. With its next line, it finds the gate closed, returns them and ends.
+    let message = "the interpreter is exiting".to_owned();
+    queue.push(LogLine { level: LogLevel::Trace, target: "hstreamdb".to_owned(), message });
     gate::detach(py, || {
         let deadline = Instant::now() + EXIT_TIMEOUT;
         while IS_FORWARDING.load(SeqCst) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_micros(200));
         }
     });
+    let lines = std::iter::from_fn(|| queue.try_next()).take(CAPACITY + MAX_LINES_PER_CALL);
+    emit(py, &lines.filter(|line| line.level > LogLevel::Trace).collect::<Vec<_>>(), 0);
+}
+
+/// Closes the queue, and logs the errors since [`flush`] in the exiting thread.
+pub fn stop(py: Python<'_>) {
+    let Some(queue) = QUEUE.get(py) else { return };
+    queue.close();
     let errors = std::iter::from_fn(|| queue.try_next()).filter(|line| line.level == LogLevel::Error);
     emit(py, &errors.collect::<Vec<_>>(), 0);
 }
