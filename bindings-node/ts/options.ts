@@ -183,7 +183,7 @@ export interface ConsumerOptions {
   batchMaxBytes?: number | undefined
   /** How long the first record of a batch that is not full waits for more, at most half of the ack timeout. 0: a batch has the records that have arrived. Unit: milliseconds. Default: 0. */
   batchMaxWaitMs?: number | undefined
-  /** Tuning. The consumer sends its acknowledgements as soon as this many are pending. With the defaults, busy record handlers may wait 2 ms. Unit: records. Default: 100. */
+  /** Tuning. The consumer sends its acknowledgements as soon as this many are pending. Unless it is set, busy record handlers may wait 2 ms. Unit: records. Default: 100. */
   ackMaxRecords?: number | undefined
   /** Tuning. Maximum time that an acknowledgement waits to be batched with others. 0: it is sent immediately, unless others were sent within the last few milliseconds. Unit: milliseconds. Default: 0. */
   ackMaxAgeMs?: number | undefined

@@ -99,7 +99,7 @@ impl ConsumerBuilder {
 
     /// Sets the number of pending acknowledgements that triggers a send. At least 1; default 100.
     pub fn ack_max_records(mut self, records: u32) -> Self {
-        self.settings.ack_max_records = u64::from(records.max(1));
+        self.settings.ack_max_records = Some(u64::from(records.max(1)));
         self
     }
 

@@ -18,7 +18,8 @@ pub(super) struct Settings {
     pub name: Option<String>,
     /// Whether a name conflict before the first session is an error instead of adding a suffix.
     pub name_must_be_free: bool,
-    pub ack_max_records: u64,
+    /// `None` lets busy record handlers exceed the default.
+    pub ack_max_records: Option<u64>,
     pub ack_max_age: Duration,
     pub batch_limits: BatchLimits,
     pub prefetch_bytes: usize,
@@ -51,7 +52,7 @@ impl Default for Settings {
         Settings {
             name: None,
             name_must_be_free: false,
-            ack_max_records: DEFAULT_ACK_MAX_RECORDS,
+            ack_max_records: None,
             ack_max_age: Duration::ZERO,
             batch_limits: BatchLimits::default(),
             prefetch_bytes: 16 << 20,
@@ -90,7 +91,7 @@ impl Settings {
                 self.name = (!name.is_empty()).then_some(name);
             }
             "name_taken" => self.name_must_be_free = setting.text()? == "fail",
-            "ack_max_records" => self.ack_max_records = setting.integer()?,
+            "ack_max_records" => self.ack_max_records = Some(setting.integer()?),
             "ack_max_age_ms" => self.ack_max_age = setting.millis()?,
             "prefetch_bytes" => self.prefetch_bytes = setting.integer()?,
             "prefetch_batches" => {
@@ -131,6 +132,7 @@ mod tests {
             assert_ne!(format!("{changed:?}"), plain, "{} does nothing", row.name);
             from_table.set(row.name, row.default.into()).unwrap();
         }
+        assert_eq!(from_table.ack_max_records.take(), Some(DEFAULT_ACK_MAX_RECORDS));
         assert_eq!(from_table.auto_extend.take(), Some(Duration::ZERO));
         assert_eq!(format!("{from_table:?}"), plain);
     }

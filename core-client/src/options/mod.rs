@@ -252,7 +252,7 @@ static TABLE: &[OptionSpec] = &[
 
     spec(Consumer, "name", Text, "", "", "Name of the consumer, unique within its subscription: 1 to 255 characters, no control characters. Default: consumer- followed by 16 random hexadecimal digits."),
     spec(Consumer, "name_taken", Choice(&["suffix", "fail"]), "", "suffix", "Behaviour of a new consumer whose name is still in use at the third attempt. suffix: add a random suffix; fail: stop with the error. A reconnecting consumer always adds the suffix, because its own lost session may hold the name."),
-    spec(Consumer, "ack_max_records", integer(1, MAX_I32), "records", "100", "The consumer sends its acknowledgements as soon as this many are pending. With the defaults, busy record handlers may wait 2 ms."),
+    spec(Consumer, "ack_max_records", integer(1, MAX_I32), "records", "100", "The consumer sends its acknowledgements as soon as this many are pending. Unless it is set, busy record handlers may wait 2 ms."),
     spec(Consumer, "ack_max_age_ms", integer(0, MAX_MS), "milliseconds", "0", "Maximum time that an acknowledgement waits to be batched with others. 0: it is sent immediately, unless others were sent within the last few milliseconds."),
     spec(Consumer, "batch_max_records", integer(0, MAX_I32), "records", "0", "Maximum number of records in a batch. With any of the three batch limits, the consumer merges and splits batches, also across shards. 0: batches follow the appends, or have up to 5000 records if another limit is set."),
     spec(Consumer, "batch_max_bytes", integer(0, MAX_I32), "bytes", "0", "Maximum size of the keys and payloads in a batch. A larger record is a batch of its own. 0: prefetch_bytes if another batch limit is set."),

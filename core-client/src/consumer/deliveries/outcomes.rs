@@ -78,7 +78,7 @@ impl Deliveries {
         };
         let before = self.pending_acks.unsent();
         self.settle(runs.iter().copied(), runs.len())?;
-        self.wakes.session |= before == 0 || self.pending_acks.unsent() >= self.settings.ack_max_records;
+        self.wakes.session |= before == 0 || self.has_enough_acks();
         self.close_runs(&runs, Some(false));
         Ok(())
     }

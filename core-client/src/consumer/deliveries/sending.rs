@@ -231,9 +231,9 @@ impl Deliveries {
         let (unsent, max) = (self.pending_acks.unsent(), self.settings.ack_max_records);
         // By default, the next message follows within a moment anyway. Quick record handlers would otherwise spend much
         // of their time on messages. While they have a backlog, the server's ack window does not hold them up.
-        let is_default = self.settings.ack_max_age.is_zero() && max == DEFAULT_ACK_MAX_RECORDS;
+        let is_default = self.settings.ack_max_age.is_zero() && max.is_none();
         let has_backlog = self.waits.call_records == 1 && self.buffer.records() > unsent;
-        unsent >= max && !(is_default && has_backlog)
+        unsent >= max.unwrap_or(DEFAULT_ACK_MAX_RECORDS) && !(is_default && has_backlog)
     }
 
     /// Returns when the pending acknowledgements are due. `is_urgent` skips their batching.
