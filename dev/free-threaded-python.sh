@@ -15,7 +15,7 @@ if ! "$python" -c 'import ensurepip, venv' 2>/dev/null; then
     python3 -m venv "$folder/installer"
     "$folder/installer/bin/pip" install -q --disable-pip-version-check --only-binary :all: 'py-rattler>=0.28,<0.29'
     "$folder/installer/bin/python" - "$folder/conda" <<'END'
-import asyncio, sys, rattler
+import asyncio, os, sys, rattler
 
 async def install():
     system = rattler.VirtualPackage.detect()
@@ -23,6 +23,8 @@ async def install():
     await rattler.install(packages, sys.argv[1], show_progress=False)
 
 asyncio.run(install())
+# A thread of rattler can crash the interpreter while that shuts down.
+os._exit(0)
 END
     rm -r "$folder/installer"
 fi
