@@ -51,7 +51,8 @@ echo "by path: ok"
 
 "$here/package.sh" "" "" "$work/dist" >/dev/null
 project hstreamdb_erl
-# rebar3's own Hex code checks the format and the checksum.
+# rebar3's own Hex code checks the format and the checksum. A debug library exceeds its size limit, which
+# dev/release/contents.py checks for a release.
 erl -noshell -eval '
     [Package] = init:get_plain_arguments(),
     {ok, Sections} = escript:extract(os:find_executable("rebar3"), []),
@@ -59,7 +60,8 @@ erl -noshell -eval '
     [{module, _} = code:load_binary(list_to_atom(Module), Name, Beam)
      || {Name, Beam} <- Files, filename:extension(Name) =:= ".beam", "r3_" ++ _ = Module <- [filename:basename(Name, ".beam")]],
     {ok, Tarball} = file:read_file(Package),
-    {ok, #{metadata := #{<<"app">> := <<"hstreamdb_erl">>}}} = r3_hex_tarball:unpack(Tarball, "_checkouts/hstreamdb_erl"),
+    Limits = #{tarball_max_size => byte_size(Tarball), tarball_max_uncompressed_size => 1 bsl 30},
+    {ok, #{metadata := #{<<"app">> := <<"hstreamdb_erl">>}}} = r3_hex_tarball:unpack(Tarball, "_checkouts/hstreamdb_erl", Limits),
     halt().' -extra "$work"/dist/*.tar
 (
     # The package needs neither Rust nor the repository.

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Opens each package in a folder and checks its licences, connectors, links and names: contents.py FOLDER"""
+"""Opens each package in a folder and checks its licences, connectors, links, names and size: contents.py FOLDER"""
 
 import io
+import os
 import re
 import sys
 import tarfile
@@ -27,6 +28,7 @@ NOTICES = {
 }
 # The server looks for these programs in its own folder.
 CONNECTORS = ("hstream-source", "hstream-destination")
+MAX_HEX_BYTES = 8 << 20
 # The files from which a registry takes a package's repository.
 MANIFEST = re.compile(
     r"[^/]+\.dist-info/METADATA|[^/]+/PKG-INFO|package/package\.json|metadata\.config|[^/]+/Cargo\.toml\.orig"
@@ -105,6 +107,9 @@ def faults(folder):
         if name and name in hex_names:
             yield f"{package.name}: another package also has the Hex name {name}"
         hex_names.add(name)
+        is_optimised = os.environ.get("CARGO_PROFILE_RELEASE_OPT_LEVEL") != "0"
+        if name and is_optimised and package.stat().st_size > MAX_HEX_BYTES:
+            yield f"{package.name}: rebar3 3.19 refuses a package of more than {MAX_HEX_BYTES} bytes"
 
 
 if __name__ == "__main__":
