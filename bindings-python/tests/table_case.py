@@ -1,6 +1,7 @@
 """The base class of the tests of Arrow tables."""
 
 import importlib
+import sys
 import unittest
 
 import hstreamdb.sync
@@ -9,6 +10,8 @@ from server_process import ServerTestCase
 
 def library(name):
     """Imports an optional package, or skips the test."""
+    if name.partition(".")[0] in ("pandas", "pyarrow") and sys.version_info < (3, 8):
+        raise unittest.SkipTest("tables need pyarrow 15, which needs Python 3.8")
     try:
         return importlib.import_module(name)
     except ImportError as error:

@@ -14,6 +14,7 @@ import hstreamdb
 from hstreamdb import ReceivedRecord
 from server_process import run
 from subscription_case import SubscriptionCase, optional
+from table_case import library
 from test_models import Closed, Created
 from test_structured import python_calls
 from timing import HANG_SECONDS
@@ -163,7 +164,7 @@ class WithServer(SubscriptionCase):
             self.assertEqual(reader.next_batch().keys, ["-7"])
 
     def test_a_table_has_the_same_keys(self):
-        pa, name, keys = optional("pyarrow"), self.subscribe(), [2**53 + 1, UUID(int=255)]
+        pa, name, keys = library("pyarrow"), self.subscribe(), [2**53 + 1, UUID(int=255)]
         with self.client.producer(name) as producer:
             producer.append_table(pa.table({"k": keys[:1]}), key="k")
             producer.append_table(pa.table({"k": pa.array([keys[1].bytes], pa.uuid())}), key="k")
