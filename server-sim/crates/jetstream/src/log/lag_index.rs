@@ -66,10 +66,10 @@ impl LagIndex {
         });
     }
 
-    /// Corrects the time of this node's own last frame once its server timestamp is known.
-    pub fn settle(&mut self, known: &ShardState) {
-        if let Some(point) = self.observed.back_mut().filter(|point| lsn::seq(point.to) == known.last) {
-            point.time_ms = point.time_ms.min(known.time_ms);
+    /// Corrects the time of this node's own frame once its server timestamp is known.
+    pub fn settle(&mut self, seq: u64, time_ms: u64) {
+        if let Some(point) = self.observed.iter_mut().rfind(|point| lsn::seq(point.to) == seq) {
+            point.time_ms = point.time_ms.min(time_ms);
         }
     }
 
@@ -190,6 +190,16 @@ mod tests {
         }
         let (expired, is_indexed) = shard.index.behind(0, &shard.known, |point| point.time_ms > 1_000);
         assert!(expired.is_estimate && !is_indexed, "the servers may have removed the first frame");
+    }
+
+    #[test]
+    fn a_time_is_corrected_after_later_frames() {
+        let mut shard = Follower::new();
+        shard.append(5, 1, 9_000_000);
+        shard.append(6, 1, 2_000);
+        shard.index.settle(5, 1_000);
+        assert_eq!(shard.behind(0), exact(4, 1_000));
+        assert_eq!(shard.behind(lsn::lsn(5, 0)), exact(2, 2_000));
     }
 
     #[test]

@@ -168,8 +168,9 @@ impl Shard {
         };
         match change {
             Change::None => {
-                let known = state.known;
-                state.lag_index.settle(&known);
+                if let Some(FrameHeader::Frame(frame)) = frame_header {
+                    state.lag_index.settle(seq, frame.time_ms);
+                }
                 return;
             }
             Change::Trim => {}
