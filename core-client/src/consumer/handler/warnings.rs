@@ -52,16 +52,7 @@ pub(in crate::consumer) fn check(shared: &ConsumerShared, usage: Usage) {
     if !shared.warnings.lock().insert(text) {
         return;
     }
-    let (subscription, text) = (&*shared.subscription, advice(text));
-    match usage {
-        // These also reach a program without a subscriber.
-        Usage::Nack
-        | Usage::Skip
-        | Usage::UnreadableAcknowledged
-        | Usage::UnreadableKept
-        | Usage::KeylessRecord => write_log(subscription, &text, true),
-        _ => tracing::warn!(subscription, "{text}"),
-    }
+    write_log(&shared.subscription, &advice(text), true);
 }
 
 fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
