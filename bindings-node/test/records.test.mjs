@@ -91,6 +91,7 @@ test('an object that is refused leaves the other appends of its turn alone', asy
   })
   await assert.rejects(producer.appendMany(['d', deep, 'e']), (error) => {
     assert.match(error.message, /nested deeper/)
+    assert.equal(error.mayHaveBeenApplied, true)
     assert.deepEqual(
       error.ids.map((id) => id instanceof RecordId),
       [true, false, true],

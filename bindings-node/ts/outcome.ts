@@ -23,10 +23,14 @@ export function storedIds(outcomes: Outcome[]): RecordId[] {
   return outcomes as RecordId[]
 }
 
+function mayBeStored(outcome: Outcome): boolean {
+  return !(outcome instanceof Failure) || (outcome.error instanceof HStreamError && outcome.error.mayHaveBeenApplied)
+}
+
 function withIds(error: unknown, outcomes: Outcome[]): unknown {
   if (!(error instanceof HStreamError)) return error
   // Copy the error: calls that fail together share it, but each has its own ids.
-  const own = makeError(error.message, error)
+  const own = makeError(error.message, { ...error, mayHaveBeenApplied: outcomes.some(mayBeStored) })
   if ('cause' in error) withCause(own, error.cause)
   const ids = outcomes.map((outcome) => (outcome instanceof Failure ? null : outcome))
   return Object.defineProperty(own, 'ids', { value: ids, enumerable: false, configurable: true })

@@ -297,23 +297,30 @@ pub fn all_ids(py: Python<'_>, outcome: AppendOutcome) -> PyResult<Py<PyAny>> {
     for id in &outcome.ids {
         ids.push(id.map(|id| maker.make(py, id)).transpose()?);
     }
-    if outcome.errors.is_empty() {
+    let Some(error) = bulk_error(py, &outcome.errors, outcome.may_have_been_applied())? else {
         if ids.iter().any(Option::is_none) {
             return Err(no_outcome(py));
         }
         return Ok(pyo3::types::PyList::new(py, ids)?.into_any().unbind());
-    }
-    let mut first = None;
+    };
+    error.value(py).setattr("ids", pyo3::types::PyList::new(py, ids)?)?;
+    Err(error)
+}
+
+/// Returns the error of a whole call, if records have failed. Each of its `errors` describes only its own range.
+pub fn bulk_error(
+    py: Python<'_>,
+    failures: &[(std::ops::Range<usize>, hstreamdb::Error)],
+    may_have_been_applied: bool,
+) -> PyResult<Option<PyErr>> {
+    let Some((_, first)) = failures.first() else { return Ok(None) };
     let ranges = pyo3::types::PyList::empty(py);
-    for (range, error) in &outcome.errors {
-        let exception = errors::raise(py, error).into_value(py);
-        ranges.append((range.start, range.end, &exception))?;
-        first.get_or_insert(exception);
+    for (range, error) in failures {
+        ranges.append((range.start, range.end, errors::raise(py, error).into_value(py)))?;
     }
-    let Some(first) = first else { return Err(no_outcome(py)) };
-    first.bind(py).setattr("ids", pyo3::types::PyList::new(py, ids)?)?;
-    first.bind(py).setattr("errors", ranges)?;
-    Err(PyErr::from_value(first.into_bound(py).into_any()))
+    let error = errors::raise(py, &first.clone().with_may_have_been_applied(may_have_been_applied));
+    error.value(py).setattr("errors", ranges)?;
+    Ok(Some(error))
 }
 
 fn no_outcome(py: Python<'_>) -> PyErr {

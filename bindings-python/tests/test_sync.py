@@ -130,6 +130,8 @@ class Calls(Sync):
             self.assertEqual(len(caught.exception.ids), 2)
             self.assertIsNone(caught.exception.ids[1])
             self.assertEqual(caught.exception.errors[0][:2], (1, 2))
+            self.assertTrue(caught.exception.may_have_been_applied)
+            self.assertFalse(caught.exception.errors[0][2].may_have_been_applied)
             receipt = producer.submit(b"x" * (2 << 20))
             self.assertIsInstance(receipt.exception(), hstreamdb.InvalidArgumentError)
             with self.assertRaises(hstreamdb.InvalidArgumentError):

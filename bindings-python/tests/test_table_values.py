@@ -356,6 +356,7 @@ class Appending(TableCase):
             self.append(pa.table({"n": range(len(texts)), "text": texts}))
         failed = {n for start, end, _ in caught.exception.errors for n in range(len(texts))[start:end]}
         self.assertIn(12_000, failed)
+        self.assertTrue(caught.exception.may_have_been_applied)
         self.assertEqual(pa.table(self.reader())["n"].to_pylist(), sorted(set(range(len(texts))) - failed))
 
     def test_a_failure_of_the_source_is_reported(self):

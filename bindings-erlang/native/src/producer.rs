@@ -225,12 +225,9 @@ fn answer(reply: Reply, waits: bool) -> Completion {
 }
 
 fn outcome_term(env: Env<'_>, outcome: AppendOutcome) -> Term<'_> {
-    // One error covers all records, including those that are stored.
-    let applied = outcome.ids.iter().any(Option::is_some)
-        || outcome.errors.iter().any(|(_, error)| error.may_have_been_applied());
     match outcome.into_result() {
         Ok(ids) => (atoms::ok(), id_list(env, &ids)).encode(env),
-        Err(error) => error_term(env, &error.with_may_have_been_applied(applied)),
+        Err(error) => error_term(env, &error),
     }
 }
 

@@ -17,7 +17,7 @@ use hstreamdb::{
     AppendOutcome, Error, ErrorKind, Posted, Producer, RecordBatch,
     bindings::{CancelToken, stop_if_named},
 };
-use pyo3::{IntoPyObjectExt as _, ffi, prelude::*, types::PyList};
+use pyo3::{IntoPyObjectExt as _, ffi, prelude::*};
 use std::{collections::VecDeque, fmt::Display, ops::Range, sync::Mutex};
 use tokio::sync::oneshot;
 
@@ -69,6 +69,7 @@ struct Window {
     rows: usize,
     /// The number of rows that a named producer had stored before.
     skipped: usize,
+    may_have_been_applied: bool,
     failures: Vec<(Range<usize>, Error)>,
 }
 
@@ -93,6 +94,7 @@ impl Window {
     fn resolve(&mut self, outcome: AppendOutcome) {
         let Some(Part { rows, bytes, .. }) = self.parts.pop_front() else { return };
         self.bytes -= bytes;
+        self.may_have_been_applied |= outcome.may_have_been_applied();
         self.skipped += outcome.ids.iter().flatten().filter(|id| id.is_duplicate()).count();
         for (failed, error) in outcome.errors {
             self.failures.push((rows.start + failed.start..rows.start + failed.end, error));
@@ -303,16 +305,10 @@ impl TableAppend {
             return Err(interrupt);
         }
         self.end_span(window.failures.first().map(|(_, error)| error));
-        let ranges = PyList::empty(py);
-        let mut first = None;
-        for (rows, error) in &window.failures {
-            let exception = errors::raise(py, error).into_value(py);
-            ranges.append((rows.start, rows.end, &exception))?;
-            first.get_or_insert(exception);
+        match crate::receipt::bulk_error(py, &window.failures, window.may_have_been_applied)? {
+            Some(error) => Err(error),
+            None => self.report(py, &window),
         }
-        let Some(first) = first else { return self.report(py, &window) };
-        first.bind(py).setattr("errors", ranges)?;
-        Err(PyErr::from_value(first.into_bound(py).into_any()))
     }
 
     /// Stops `run`, and withdraws the rows that wait for buffer space.

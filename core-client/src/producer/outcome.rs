@@ -40,13 +40,19 @@ impl AppendOutcome {
         self.errors.iter().for_each(|(_, error)| error.mark_seen());
     }
 
+    /// Whether any record is stored or may be, so that repeating the whole call could duplicate it.
+    pub fn may_have_been_applied(&self) -> bool {
+        self.ids.iter().any(Option::is_some)
+            || self.errors.iter().any(|(_, error)| error.may_have_been_applied())
+    }
+
     /// Returns all ids, or the first error.
     ///
     /// # Errors
-    /// The error of the first record that failed.
+    /// The error of the first record that failed. Its `may_have_been_applied` covers the whole call.
     pub fn into_result(self) -> Result<Vec<RecordId>> {
-        if let Some((_, error)) = self.errors.into_iter().next() {
-            return Err(error);
+        if let Some(error) = self.first_error() {
+            return Err(error.clone().with_may_have_been_applied(self.may_have_been_applied()));
         }
         let ids: Option<Vec<RecordId>> = self.ids.into_iter().collect();
         ids.ok_or_else(|| {

@@ -428,6 +428,8 @@ async fn oversized_record_fails_alone_through_the_completion() {
     let outcome = producer.append_many(records.iter().collect()).await.unwrap().await;
     assert!(outcome.ids[0].is_some() && outcome.ids[1].is_none() && outcome.ids[2].is_some());
     assert_eq!(outcome.errors[0].0, 1..2);
+    assert!(!outcome.errors[0].1.may_have_been_applied());
+    assert!(outcome.into_result().unwrap_err().may_have_been_applied());
     let nothing = producer.append_many(RecordBatch::default()).await.unwrap().await;
     assert!(nothing.ids.is_empty() && nothing.errors.is_empty());
 }
