@@ -77,6 +77,7 @@ def tests() -> Iterator[Test]:
             yield "subqueries", name, lambda *_, seed=seed, kind=kind: subqueries.check(seed, kind)
     yield "tables", "the search for a serial order", lambda *_: serial_order.check_itself()
     yield "tables", "table outcomes against PostgreSQL", lambda *_: table_outcomes.check(seeds())
+    yield "tables", "view reads while a table resumes", lambda *_: table_histories.check_reads_during_resume()
     for seed in seeds()[::SEEDS_PER_TABLE_HISTORY]:
         for place, check in (("one node", table_histories.check_node), ("a cluster", table_histories.check_cluster)):
             name = f"table histories on {place} (HSTREAM_TEST_SEED={seed})"

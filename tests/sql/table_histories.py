@@ -17,7 +17,7 @@ import serial_order
 import table_operations as operations
 from cluster import started_cluster
 from serial_order import STORED, UNKNOWN, Call, State
-from server import Refused, Server, poll, started
+from server import TIMEOUT_SECONDS, Refused, Server, poll, started
 from table_operations import FAILED, FAILURES, VIEWS, Append, Statement, ordered
 
 WRITERS = 3
@@ -30,6 +30,7 @@ CLOCK_TICK = 0.002
 FLAGS = ["--memory-limit", "256MiB"]
 BALLAST = "REPEAT('x', 100000)"
 MAX_BALLAST_ROWS = 10_000
+RESUMES = 25
 ERRORS = (Refused, RuntimeError, OSError, http.client.HTTPException)
 
 
@@ -215,6 +216,35 @@ def _run(nodes: list[Server], seed: int, faults: list[str]) -> str | None:
 def check_node(seed: int) -> str | None:
     with started(*FLAGS) as server:
         return _run([server], seed, ["trim", "alter", "pause", "kill_owner", "kill_during_build", "exhaust_memory"])
+
+
+def check_reads_during_resume() -> str | None:
+    """A read that lacks a write must warn, even if the table resumes before the response. Histories rarely hit this."""
+    selects = ["SELECT units FROM whole", "SELECT total.units FROM whole CROSS JOIN total"] * 3
+    with started() as server, ThreadPoolExecutor(len(selects)) as pool:
+
+        def first_without_warning(select: str, has_read: threading.Event) -> Any:
+            deadline = time.monotonic() + TIMEOUT_SECONDS
+            while (answer := server.read(select)).failures and time.monotonic() < deadline:
+                has_read.set()
+            has_read.set()
+            return answer.rows
+
+        server.execute(operations.TABLE)
+        for name in ("whole", "total"):
+            server.execute(f"CREATE VIEW {name} AS {VIEWS[name][0]}")
+            server.execute(f"SELECT * FROM {name}")
+        for units in range(RESUMES):
+            server.execute("PAUSE QUERY stock")
+            server.execute(f"INSERT INTO stock VALUES (1, {units})")
+            has_read = threading.Event()
+            reads = [pool.submit(first_without_warning, select, has_read) for select in selects]
+            has_read.wait(TIMEOUT_SECONDS)
+            server.execute("RESUME QUERY stock")
+            for select, read in zip(selects, reads):
+                if read.result() != [{"units": units}]:
+                    return f"{select} returned {read.result()} without a warning after a write of {units}"
+    return None
 
 
 def check_cluster(seed: int) -> str | None:

@@ -18,6 +18,8 @@ pub struct HeldViews {
     tails: Tails,
     guards: Vec<HoldGuard>,
     log: Arc<dyn LogStore>,
+    /// The views that lack writes of a stopped table at these tails.
+    stale: Vec<Arc<Definition>>,
 }
 
 impl HeldViews {
@@ -49,6 +51,11 @@ impl Queries {
     /// Whether reads of a view on this node get its previous rows. It cannot be held then.
     pub(crate) fn is_rebuilding(&self, view: &Definition) -> bool {
         self.manager.known(&view.id).is_some_and(|query| query.previous.get().is_some())
+    }
+
+    /// Whether a held view lacks writes of a table that has resumed, so that its read may have no warning.
+    pub(crate) fn has_resumed_table(&self, held: &HeldViews) -> bool {
+        held.stale.iter().any(|view| self.stopped_tables(view).is_empty())
     }
 
     /// Holds views at the current tails of their streams. It waits for earlier holds of the same views.
@@ -92,6 +99,7 @@ impl Queries {
         // All views have stopped taking batches, so none has passed these tails.
         tails.extend(shards.into_iter().filter_map(tail));
         guards.iter().for_each(|guard| guard.allow(&tails));
+        let mut stale = Vec::new();
         // A log has its limit once its table has reached those tails. A held table adds no later commit.
         for view in views {
             let Awaited { batches, is_stale } = self.awaited_at(view, &tails).await?;
@@ -100,8 +108,9 @@ impl Queries {
                 guards.clear();
             }
             tails.extend(batches);
+            stale.extend(is_stale.then(|| view.clone()));
         }
         guards.iter().for_each(|guard| guard.allow(&tails));
-        Ok(HeldViews { tails, guards, log })
+        Ok(HeldViews { tails, guards, log, stale })
     }
 }

@@ -103,7 +103,7 @@ impl Queries {
         self.finish_read(
             definition,
             &context,
-            ViewRows { rows, dropped, state: None, trouble: None, notices },
+            ViewRows { rows, dropped, state: None, trouble: None, notices, stopped_tables: Vec::new() },
         )
         .await
     }

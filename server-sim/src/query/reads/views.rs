@@ -12,7 +12,7 @@ use crate::store::background;
 use crate::task::DesiredState;
 use hstream_query::engine::{Context, Query, RowSet};
 use hstream_query::internal::Notice;
-use hstream_query::internal::{Published, snapshot_limit};
+use hstream_query::internal::{Published, Warning, snapshot_limit};
 use hstream_query::{Failure, SnapshotRead};
 use hstreamdb_proto::api::TaskStatusPb;
 use std::collections::BTreeMap;
@@ -41,6 +41,8 @@ pub struct ViewRows<R = Box<dyn RowSet>> {
     pub trouble: Option<String>,
     /// The reasons why the tables behind these rows may be wrong.
     pub notices: Vec<Notice>,
+    /// The warnings about stopped tables whose writes the rows lack. Those tables may have resumed since.
+    pub stopped_tables: Vec<Warning>,
 }
 
 impl ViewRows {
@@ -208,12 +210,17 @@ impl Queries {
         // A request that cannot be sent is dropped, which closes `answered`.
         let _ = queue.send(Box::new(request)).await;
         let Ok(rows) = answered.await else { return Ok(None) };
+        let stopped_tables = if is_stale { self.stopped_tables(definition) } else { Vec::new() };
         // The table has resumed, so no warning would say that the rows are out of date.
-        if is_stale && self.stopped_tables(definition).is_empty() {
+        if is_stale && stopped_tables.is_empty() {
             return Ok(None);
         }
         let rows = rows.map_err(|error| self.sql_error(&error))?;
-        Ok(Some(ViewRows { notices: rows.notices().to_vec(), ..self.running_rows(definition, rows) }))
+        Ok(Some(ViewRows {
+            notices: rows.notices().to_vec(),
+            stopped_tables,
+            ..self.running_rows(definition, rows)
+        }))
     }
 
     async fn read_during_migration(&self, view: &Definition, read: Read<'_>) -> Result<Option<ViewRows>> {
@@ -236,6 +243,7 @@ impl Queries {
             state: None,
             trouble: None,
             notices: Vec::new(),
+            stopped_tables: Vec::new(),
         }
     }
 
@@ -301,6 +309,7 @@ impl Queries {
             state: Some(state),
             trouble,
             notices,
+            stopped_tables: Vec::new(),
         }))
     }
 

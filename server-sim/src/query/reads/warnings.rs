@@ -191,9 +191,12 @@ impl Queries {
         let own = own.map(|one| Warning::new(&one.reason, format!("{}: {}", view.reader_id(), one.message)));
         let copies = self.context.about_copies(view);
         let removed = self.context.streams.known_removed_unread(&view.reader_id());
+        let mut tables = self.table_warnings(view, &read.notices);
+        tables.retain(|warning| !read.stopped_tables.contains(warning));
         about_view(view, read, removed)
             .into_iter()
-            .chain(self.table_warnings(view, &read.notices))
+            .chain(read.stopped_tables.iter().cloned())
+            .chain(tables)
             .chain(copies)
             .chain(self.inherited_warnings(view, &read.dropped))
             .chain(own)

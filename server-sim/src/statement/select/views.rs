@@ -77,7 +77,7 @@ pub(super) async fn open_all(
         held = timeout_at(deadline, queries.hold_views(&local)).await.ok().transpose()?;
         if let Some(held) = &mut held {
             let taken = timeout_at(deadline, read_held(node, &reads, held.tails())).await;
-            let taken = taken.ok().flatten().filter(|_| held.is_intact());
+            let taken = taken.ok().flatten().filter(|_| held.is_intact() && !queries.has_resumed_table(held));
             opened.extend(sources.iter().copied().zip(taken.into_iter().flatten()));
             held.release();
         }
