@@ -94,6 +94,7 @@ test('a value that JSON would change is refused with its path', async () => {
   const cycle = new Map()
   await refused(producer.append({ cycle: cycle.set('self', cycle) }), /circular/)
   await refused(producer.append({ n: NaN }), /field "n"/)
+  await refused(producer.append(Object.create({ n: 1 })), /not an object that inherits/)
   await refused(producer.append('\ud800'), /the payload .*surrogate/)
   await refused(producer.append('x', { key: '\udc00' }), /the key .*surrogate/)
   for (const a of [{}, [1, 2], Buffer.of(255), '\ud800', () => 1]) {

@@ -93,7 +93,7 @@ export class RoutingError extends HStreamError {}
 export class NotFoundError extends HStreamError {}
 /** The resource already exists. */
 export class AlreadyExistsError extends HStreamError {}
-/** An argument or option is invalid. Nothing was applied. */
+/** An argument, an option or a record is invalid. */
 export class InvalidArgumentError extends HStreamError {}
 /** The resource's state does not allow the operation. */
 export class FailedPreconditionError extends HStreamError {}

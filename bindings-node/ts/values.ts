@@ -80,7 +80,8 @@ function hasText(value: unknown): boolean {
 /** Returns a value's type name, for error messages. */
 export function describe(value: unknown): string {
   if (value === null || typeof value !== 'object') return value === null ? 'null' : typeof value
-  return (value.constructor as { name?: string } | undefined)?.name ?? 'object'
+  const name = (value.constructor as { name?: string } | undefined)?.name ?? 'object'
+  return name === 'Object' && !isPlain(value) ? 'an object that inherits from another' : name
 }
 
 export function refuse(message: string): InvalidArgumentError {
