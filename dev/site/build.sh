@@ -37,7 +37,7 @@ step_erlang() {
     dev/rebar3.sh
     rm -rf "$copy"
     mkdir -p "$copy/doc"
-    cp -R bindings-erlang/hstreamdb_erl/{build.sh,rebar.config,include,src} "$copy"
+    cp -R bindings-erlang/hstreamdb_erl/{build.sh,rebar.config,shell_docs.escript,include,src} "$copy"
     cp dev/site/overview.edoc "$copy/doc"
     # With HSTREAMDB_NIF_PATH set, rebar3 does not build the native library. EDoc does not load it.
     (cd "$copy" && HSTREAMDB_NIF_PATH=unused QUIET=1 rebar3 edoc)

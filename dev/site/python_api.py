@@ -123,6 +123,7 @@ class OptionalDependency(types.ModuleType):
 def import_copy() -> types.ModuleType:
     extensions = sys.modules["typing_extensions"] = types.ModuleType("typing_extensions")
     vars(extensions).update({name: getattr(typing, name) for name in typing.__all__}, Unpack=Unpack)
+    vars(extensions).update(disjoint_base=lambda cls: cls)
     for name in ("pandas", "pyarrow"):
         sys.modules[name] = OptionalDependency(name)
     for stub in ("_native", "_options", "_calls"):
