@@ -12,6 +12,8 @@ from bank import ACCOUNTS, SCHEMA, TOTAL, Bank, connect, run
 from database import Database
 from server import Refused, Row, Server
 
+GAP = "lack the changes from there to their new snapshots"
+
 
 @dataclass
 class Reading:
@@ -35,6 +37,8 @@ class Copies:
         self._connection: Any = None
         #: Further SQL tables, with the tables that they copy.
         self.late_tables: dict[str, str] = {}
+        #: The status of a MySQL source reports a gap for days after the repair.
+        self.reports_gap = False
         role = f"CREATE USER mirror {'SUPERUSER' if is_superuser else ''} PASSWORD 'mirror'"
         destination.query(";".join([role, "GRANT ALL ON SCHEMA public TO mirror", "SET ROLE mirror", *SCHEMA]))
         for statement in self.statements():
@@ -97,7 +101,8 @@ class Copies:
             found: dict[str, list[Any]] = {"_hstream_tables": run(connection, listed)}
         for connector in ("bank", "mirror"):
             status = node.request(f"/v1/connectors/{connector}")
-            found[connector] = status["warnings"] + [one for one in status["tables"] if one["state"] != "in_sync"]
+            warnings = [text for text in status["warnings"] if not (self.reports_gap and text.endswith(GAP))]
+            found[connector] = warnings + [one for one in status["tables"] if one["state"] != "in_sync"]
         return {place: "; ".join(map(str, problems)) for place, problems in found.items()}
 
     def _report(self) -> Reading:

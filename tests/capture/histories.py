@@ -73,6 +73,8 @@ class History:
                         getattr(self._bank, self._event)(self._random.choice(ACCOUNTS))
                     else:
                         getattr(self, self._event)()
+                    # Without a new state, the copies can look current before they have noticed the event.
+                    self._bank.transfer()
                     self._await_copies()
                     print(f"{self._event}: {time.monotonic() - started:.1f} s", flush=True)
             finally:
@@ -226,6 +228,7 @@ class History:
         self._await_copies()
         with self._bank.disconnected():
             self._bank.database.fail_over()
+        self._copies.reports_gap = self._bank.is_mysql
 
     def fail_over_destination(self) -> None:
         self._destination.copy()
