@@ -10,10 +10,12 @@ from typing import Callable
 
 import histories
 import quick_start
+import waiting_reads
 
 
 def main() -> int:
-    checks: list[Callable[[], None]] = [quick_start.check, partial(histories.check, "postgresql", "node", "copy")]
+    checks: list[Callable[[], None]] = [quick_start.check, waiting_reads.check]
+    checks.append(partial(histories.check, "postgresql", "node", "copy"))
     if os.environ.get("HSTREAM_TEST_ALL"):
         checks.append(partial(histories.check, "postgresql", "cluster", "copy", seed=histories.SEED + 1))
         checks.append(partial(histories.check, "mysql", "node", "copy"))

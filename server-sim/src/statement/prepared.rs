@@ -189,8 +189,9 @@ impl Prepared {
                     .map(Outcome::Changes)
             }
             Command::Statement(Statement::Select { query, .. }) => {
-                let selection = Selection { query, parsed };
-                selection.open(&node, &read, options.streams).await.map(Box::new).map(Outcome::Rows)
+                let opened =
+                    Selection { query, parsed }.open_with_current_columns(&node, &read, options.streams);
+                opened.await.map(Box::new).map(Outcome::Rows)
             }
             Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists }) => {
                 let reply = cascade::drop_cascade(

@@ -79,9 +79,12 @@ impl QueryContext {
     fn lacking_values(&self, query: &Definition, (table, link): &CapturedTable) -> Option<String> {
         let (source, name) = (link.latest()?, &table.result.name);
         if table.follows_source() {
+            // The rows lack a column until the table has adopted the schema that captures it.
+            let adopted = || link.schema(query.adopted_schema(link.log)?)?.missing_columns();
             // A view cannot use such a column.
             return source
                 .missing_columns()
+                .or_else(adopted)
                 .filter(|_| query.is_table)
                 .map(|missing| format!("table {name} {missing}"));
         }

@@ -52,6 +52,10 @@ impl ReadOrigin {
         timeout_at(self.deadline, read).await.map_err(late)?
     }
 
+    pub(super) fn has_expired(&self) -> bool {
+        Instant::now() >= self.deadline
+    }
+
     /// Returns the same call, for a view read that begins now.
     pub(super) fn renewed(self) -> ReadOrigin {
         ReadOrigin { deadline: Instant::now() + MAX_WAIT, ..self }
@@ -70,7 +74,7 @@ pub(crate) type Opened = (ResultPage, Option<Pages>);
 
 impl Selection {
     /// Returns the name of the view, or `None` for a `SELECT` without `FROM`.
-    fn view(&self) -> Option<String> {
+    pub(super) fn view(&self) -> Option<String> {
         self.query.sources.first().map(|name| format!("{}{name}", self.parsed.namespace))
     }
 

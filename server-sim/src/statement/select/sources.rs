@@ -10,6 +10,7 @@ use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::in_place;
 use crate::query::{RunningScan, ScanSource};
+use hstream_query::engine::{Command, Statement};
 
 /// The treatment of a source that is a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -60,6 +61,36 @@ impl Selection {
         let redaction = Redaction::of(node, views);
         let check = move |node: &Access| named.iter().try_for_each(|source| check_source(node, source));
         Pages::redacted(Pages::open(node, check, Source::Scan(Box::new(scan))).await, redaction)
+    }
+
+    /// Like [`Selection::open`]. It starts again if its table gets other columns while it waits for the rows.
+    pub(crate) async fn open_with_current_columns(
+        mut self,
+        node: &Access,
+        call: &ReadOrigin,
+        streams: Streams,
+    ) -> Result<Opened> {
+        loop {
+            let opened = self.open(node, call, streams).await;
+            match self.bound_again(node).filter(|_| !call.has_expired()) {
+                Some(current) => self = current,
+                None => return opened,
+            }
+        }
+    }
+
+    /// Returns `None` unless the statement reads one table whose columns have changed, and is valid for the new ones.
+    fn bound_again(&self, node: &Access) -> Option<Selection> {
+        let (queries, context) = (queries(node).ok()?, &self.parsed.context);
+        // A PostgreSQL session has already described the columns of the result.
+        let ([name], None) = (&self.query.sources[..], &context.typed_parameters) else { return None };
+        let table = queries.view_as_source(&self.view()?).filter(|view| view.is_table())?;
+        if queries.schema_of(&table).ok()?? == *context.schemas.get(name)? {
+            return None;
+        }
+        let (command, parsed) = queries.parse_cached(node.caller(), self.parsed.request()).ok()?;
+        let Command::Statement(Statement::Select { query, .. }) = command else { return None };
+        (parsed.context.schemas != context.schemas).then_some(Selection { query, parsed })
     }
 
     async fn scan(&self, node: &Access, call: &ReadOrigin, sources: &[ScanSource]) -> Result<RunningScan> {
