@@ -225,10 +225,11 @@ def check_reads_during_resume() -> str | None:
 
         def first_without_warning(select: str, has_read: threading.Event) -> Any:
             deadline = time.monotonic() + TIMEOUT_SECONDS
-            while (answer := server.read(select)).failures and time.monotonic() < deadline:
+            while True:
+                answer = server.read(select)
                 has_read.set()
-            has_read.set()
-            return answer.rows
+                if not answer.failures or time.monotonic() > deadline:
+                    return answer.rows
 
         server.execute(operations.TABLE)
         for name in ("whole", "total"):
