@@ -51,7 +51,7 @@ impl Postgres {
     /// As [`Postgres::start`], and those of the closure.
     pub fn start_with(settings: impl FnOnce(&Path) -> Result<Vec<String>>) -> Result<Postgres> {
         let folder = tempfile::tempdir()?;
-        fs::write(folder.path().join("password"), VERIFIER)?;
+        fs::write(folder.path().join("password"), initial_password()?)?;
         let settings = settings(folder.path())?;
         if let Some((user, group)) = owner()? {
             chown(folder.path(), Some(user), Some(group))?;
@@ -166,6 +166,12 @@ impl Drop for Postgres {
     }
 }
 
+/// Returns the content of the password file. The `initdb` of PostgreSQL 13 would truncate the verifier.
+fn initial_password() -> Result<&'static str> {
+    let version = Command::new(binary("initdb")?).arg("--version").output()?.stdout;
+    Ok(if version.starts_with(b"initdb (PostgreSQL) 13.") { Postgres::PASSWORD } else { VERIFIER })
+}
+
 /// Runs `initdb`, or copies its result from an earlier test process, which is several times faster.
 fn create_data_directory(folder: &Path) -> Result<()> {
     const OPTIONS: &str = "--pwfile password -U tester -A scram-sha-256 -E UTF8 --locale=C --no-sync";
@@ -179,7 +185,8 @@ fn create_data_directory(folder: &Path) -> Result<()> {
         return initdb();
     }
     let (program, mut inputs) = (binary("initdb")?, DefaultHasher::new());
-    (&program, program.metadata()?.modified()?, owner()?, OPTIONS, VERIFIER).hash(&mut inputs);
+    let password = fs::read(folder.join("password"))?;
+    (&program, program.metadata()?.modified()?, owner()?, OPTIONS, password).hash(&mut inputs);
     let template = env::current_exe()?.with_file_name(format!("postgres-{:x}", inputs.finish()));
     if template.exists() {
         return copy_data_directory(&template, folder);
