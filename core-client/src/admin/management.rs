@@ -43,7 +43,10 @@ impl Client {
             })
             .await?;
         self.cluster.note_capabilities(&node, response.metadata());
-        match refusal(self.cluster.capabilities(&node).await?) {
+        let capabilities = Capabilities::from_metadata(response.metadata()).unwrap_or_default();
+        match refusal(capabilities) {
+            // All nodes with the edition have the same settings, so the call can fail over.
+            None if capabilities.edition => Ok(Target::WithEdition),
             None => Ok(Target::Node(node)),
             Some(reason) => Err(Error::new(ErrorKind::Unimplemented, operation)
                 .with_resource(id)

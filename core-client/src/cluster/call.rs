@@ -368,7 +368,8 @@ impl Cluster {
         }
         let Some(delay) = delays.next() else { return false };
         // An untried node is available, so skip the back-off.
-        let elsewhere = matches!(target, Target::Any | Target::Shard(_) | Target::Table(_))
+        let elsewhere = !target.has_owner()
+            && !matches!(target, Target::Node(_))
             && self.candidates().iter().any(|node| !tried.contains(node) && !self.is_suspect(node));
         if elsewhere {
             return !left().is_zero();

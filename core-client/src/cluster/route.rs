@@ -24,6 +24,8 @@ const LOOKUP_HEDGE_DELAY: Duration = Duration::from_millis(500);
 pub(crate) enum Target<'a> {
     /// Any node.
     Any,
+    /// Any node that has the edition.
+    WithEdition,
     /// This node only.
     Node(NodeAddress),
     /// Preferably the node that the shard is assigned to; any other node also works.
@@ -44,7 +46,7 @@ impl Target<'_> {
 
     pub(super) fn resource(&self) -> Option<Resource> {
         match self {
-            Target::Any | Target::Node(_) => None,
+            Target::Any | Target::WithEdition | Target::Node(_) => None,
             Target::Shard(id) => Some(Resource::Shard(*id)),
             Target::Table(name) => Some(Resource::Named(ResourceType::ResView, (*name).to_owned())),
             Target::Subscription(id) => Some(Resource::Subscription((*id).to_owned())),
@@ -140,6 +142,7 @@ impl Cluster {
         match target {
             Target::Node(node) => Ok(node.clone()),
             Target::Any => self.any_node(tried),
+            Target::WithEdition => Box::pin(self.node_with_edition(None, tried)).await,
             Target::Shard(id) => {
                 let owner = self.owner(Resource::Shard(*id), progress).await;
                 match owner {

@@ -237,10 +237,10 @@ impl ProducerBuilder {
         let request_timeout = settings.request_timeout.unwrap_or(cluster.settings().request_timeout);
         let transport =
             ClusterTransport { cluster: cluster.clone(), stream: stream.clone(), request_timeout };
-        let (node, map) = transport.list_shards().await.map_err(|error| {
+        let map = transport.list_shards().await.map_err(|error| {
             error.with_remedy_for(ErrorKind::NotFound, "[create it with {create_stream}]")
         })?;
-        let stamps = cluster.capabilities(&node).await?.producer_sequence;
+        let stamps = cluster.any_node_has(|node| node.producer_sequence).await?;
         settings.check = ColumnCheck::open(TargetLookup::in_cluster(&cluster, &stream), settings.fit).await?;
         let identity = match &settings.name {
             Some(name) => {

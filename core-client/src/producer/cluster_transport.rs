@@ -49,22 +49,21 @@ pub(super) struct ClusterTransport {
 pub(crate) async fn shard_map(cluster: &Cluster, stream: &str) -> Result<ShardMap> {
     let request_timeout = cluster.settings().request_timeout;
     let transport = ClusterTransport { cluster: cluster.clone(), stream: stream.to_owned(), request_timeout };
-    transport.list_shards().await.map(|(_, map)| map)
+    transport.list_shards().await
 }
 
 impl ClusterTransport {
-    /// Returns the node that responded and the stream's current shards.
-    pub async fn list_shards(&self) -> Result<(NodeAddress, ShardMap)> {
+    /// Returns the stream's current shards.
+    pub async fn list_shards(&self) -> Result<ShardMap> {
         let request = ListShardsRequest { stream_name: self.stream.clone() };
-        let (node, response) = self
+        let response = self
             .cluster
-            .call_response(LIST_SHARDS, Some(&self.stream), Target::Any, |mut client| {
+            .call(LIST_SHARDS, Some(&self.stream), Target::Any, |mut client| {
                 let request = request.clone();
                 async move { client.list_shards(request).await.map_err(missing_is_final) }
             })
             .await?;
-        let map = ShardMap::from_wire(&self.stream, &response.into_inner().shards)?;
-        Ok((node, map))
+        ShardMap::from_wire(&self.stream, &response.shards)
     }
 
     async fn permit(&self, shard: u64, bytes: usize, sending: Sending) -> Result<UplinkPermit> {
@@ -272,7 +271,7 @@ impl Transport for ClusterTransport {
     }
 
     fn shards(&self) -> BoxFuture<'_, Result<ShardMap>> {
-        Box::pin(async { self.list_shards().await.map(|(_, map)| map) })
+        Box::pin(self.list_shards())
     }
 
     fn metrics(&self) -> &Metrics {

@@ -1,8 +1,8 @@
 //! Tests of unary calls to a node that falls silent.
 
 use super::{World, client_builder};
-use crate::node_under_test::soon;
-use hstream_testkit::simulated_test;
+use crate::node_under_test::{TestNode, soon};
+use hstream_testkit::{RpcProxy, simulated_test};
 use hstreamdb::{ErrorKind, StreamOptions};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -15,6 +15,27 @@ async fn read_only_calls_fail_over_from_a_silent_node() {
     soon(world.client.list_shards("s")).await.unwrap();
     soon(world.client.refresh_nodes()).await.unwrap();
     assert_eq!(world.count("node_suspects"), 1);
+}
+
+#[simulated_test]
+async fn a_call_of_two_requests_fails_over_between_them() {
+    let node = TestNode::start().await;
+    let unavailable = tonic::Code::Unavailable as i32;
+    let first = RpcProxy::start(node.address().port()).await.unwrap();
+    let second = RpcProxy::start(node.address().port()).await.unwrap();
+    // The client prefers the first node, and does not know the capabilities of the second.
+    second.answer("DescribeCluster", unavailable, "starting");
+    let connect = || async { client_builder().url(first.url()).url(second.url()).await.unwrap() };
+    let (creating, producing) = (connect().await, connect().await);
+
+    second.answer("Echo", unavailable, "replaces the answer above");
+    first.answer("CreateLimitedStream", unavailable, "stopping");
+    let options = StreamOptions::new().idempotency_window_secs(60).if_not_exists(true);
+    soon(creating.create_stream("s", options)).await.unwrap();
+
+    first.answer("ListShards", unavailable, "stopping");
+    second.answer("DescribeCluster", unavailable, "stopping");
+    soon(producing.producer("s").build()).await.unwrap();
 }
 
 #[simulated_test]
