@@ -5,6 +5,7 @@ import collections
 import contextvars
 import threading
 import time
+import weakref
 from typing import Any, DefaultDict, List, Set, Tuple
 
 import hstreamdb
@@ -105,6 +106,20 @@ class EventLoop(SubscriptionCase):
 
         run(main())
         self.assertEqual((seen, len(tasks)), ([("caller", str(number)) for number in range(6)], 3))
+
+    def test_no_call_inherits_what_another_has_tied_to_its_task(self) -> None:
+        async def main(by_task: Any) -> None:
+            inherited = []
+
+            async def handle(record: hstreamdb.ReceivedRecord) -> None:
+                inherited.append(by_task.setdefault(asyncio.current_task(), record.payload) != record.payload)
+
+            async with self.connect() as client, client.consumer(self.subscribe(numbers(20))) as consumer:
+                await consumer.run_records(handle, until_caught_up=True)
+            self.assertEqual(inherited, [False] * 20)
+
+        run(main({}))
+        run(main(weakref.WeakKeyDictionary()))
 
     def test_a_job_whose_handler_was_cancelled_returns_after_the_backoff(self) -> None:
         name = self.unique()

@@ -1,7 +1,7 @@
 """Runs handlers on the event loop.
 
-A task makes consecutive calls of one worker. It ends when its time slice is over or a handler has waited, so two
-handlers that wait never share a task.
+A task makes consecutive calls of one worker. It ends when its time slice is over, or a handler has waited or kept a
+reference to it. So no call inherits what another has tied to its task, such as a scoped session or a timer.
 """
 
 import asyncio
@@ -11,6 +11,7 @@ import sys
 import time
 import types
 from typing import Any, Coroutine, Dict
+from weakref import getweakrefcount
 
 from ._handling import Handling
 from ._task_cancellation import observe_cancellation
@@ -85,6 +86,9 @@ class _HandlerTasks:
     async def _serve(self, call: Any) -> None:
         task: Any = asyncio.current_task()
         until = time.monotonic() + _TIME_SLICE / (len(self._calls) or 1)
+        # An eager task is not listed yet.
+        self._calls[task] = call
+        references = sys.getrefcount(task) + getweakrefcount(task)
         call, is_over = call.begin(), False
         while call is not None and not is_over:
             self._calls[task] = call
@@ -92,7 +96,7 @@ class _HandlerTasks:
             # Unlike `send`, this raises no exception for a handler that does not wait.
             awaited = variables.run(next, coroutine.__await__(), _ENDED)
             if awaited is _ENDED:
-                is_over = time.monotonic() >= until
+                is_over = time.monotonic() >= until or sys.getrefcount(task) + getweakrefcount(task) != references
             else:
                 await _resume(coroutine, variables, awaited)
                 is_over = True
