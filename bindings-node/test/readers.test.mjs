@@ -54,6 +54,7 @@ test('a reader resumes after the record at which a loop was left', async () => {
     const reader = await client.streamReader('left', { until: 'latest' })
     const read = []
     for await (const { key } of reader.records()) if (read.push(key) === count) break
+    assert.throws(() => reader.records(), { name: 'ClosedError' })
     const rest = await client.streamReader('left', { from: reader.position, until: 'latest' })
     assert.deepEqual([...read, ...texts(await all(rest))].sort(), payloads)
   }

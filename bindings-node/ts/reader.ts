@@ -3,6 +3,7 @@ import type { Readable } from 'node:stream'
 
 import { ReceivedBatch, type Source } from './batch.js'
 import type { CallOptions } from './calls.js'
+import { ClosedError } from './errors.js'
 import { HandleSignal } from './handle-signal.js'
 import type { NativeBatch, NativeReader } from './native.js'
 import { ask, type KeepAlive } from './port.js'
@@ -32,6 +33,7 @@ abstract class Reading<T> implements AsyncDisposable {
   #source: Source
   #records: AsyncIterableIterator<ReceivedRecord<T>> | undefined
   #loop: LoopPosition | undefined
+  #isClosed = false
 
   protected constructor()
   /** @internal */
@@ -83,6 +85,12 @@ abstract class Reading<T> implements AsyncDisposable {
 
   /** The iterator that all loops over single records share. @internal */
   protected singleRecords(): AsyncIterableIterator<ReceivedRecord<T>> {
+    if (this.#isClosed) {
+      const remedy = 'to continue, open another with { from: reader.position }'
+      throw new ClosedError(`the reader is closed, which leaving a loop over it also does; ${remedy}`, {
+        kind: 'closed',
+      })
+    }
     const nextBatch = async () => {
       const loop = (this.#loop ??= new LoopPosition(this.position))
       const [batch] = await this.#read(1)
@@ -107,6 +115,7 @@ abstract class Reading<T> implements AsyncDisposable {
 
   /** Closes the reader and ends any pending read. Idempotent. */
   async close(): Promise<void> {
+    this.#isClosed = true
     this.#signal.forget()
     await this.#end()
   }
@@ -125,7 +134,8 @@ export abstract class Reader<T = unknown> extends Reading<T> implements AsyncIte
   /**
    * Iterates over the records. The loop waits for new ones, unless the reader has an end such as `until: 'latest'`.
    *
-   * `position` is after the last record returned, also if you leave the loop within a batch.
+   * `position` is after the last record returned, also if you leave the loop within a batch. Throws `ClosedError` if
+   * the reader is closed.
    */
   records(): AsyncIterableIterator<ReceivedRecord<T>> {
     return this.singleRecords()
