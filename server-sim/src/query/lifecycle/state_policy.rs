@@ -52,7 +52,7 @@ impl Queries {
         };
         Err(refused(format!(
             "{} was not replaced, because it cannot keep its state; {remedy}. Use WITH (STATE = DISCARD) to \
-             replace it with empty state. The refused change would have this effect: {loss}",
+             replace it with empty state, or leave out STATE to accept this effect: {loss}",
             before.reader_id()
         )))
     }
