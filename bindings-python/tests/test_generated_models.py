@@ -111,17 +111,12 @@ class Library:
         def some(sample: Callable[[], Any]) -> List[Any]:
             return [sample() for _ in range(chance.randrange(3))]
 
-        def mapping() -> Dict[Any, Any]:
-            entries = dict(some(lambda: (key.sample(), inner.sample())))
-            # With only this key it could be a type label, which the codecs refuse.
-            return {} if list(entries) == ["$date"] else entries
-
         return [
             Type(Optional[inner.hint], lambda: chance.choice([None, inner.sample()])),
             Type(List[inner.hint], lambda: some(inner.sample)),
             Type(Tuple[inner.hint, ...], lambda: tuple(some(inner.sample))),
             Type(Tuple[key.hint, inner.hint], lambda: (key.sample(), inner.sample())),
-            Type(Dict[key.hint, inner.hint], mapping),
+            Type(Dict[key.hint, inner.hint], lambda: dict(some(lambda: (key.sample(), inner.sample())))),
             Type(FrozenSet[key.hint], lambda: frozenset(some(key.sample))),
         ][kind - 8]
 
