@@ -75,15 +75,15 @@ async fn consequences(
     let catalog = &resources.queries.context().catalog;
     catalog.catch_up().await?;
     let readers: Vec<_> = catalog.read().readers_of(stream.id).cloned().collect();
-    let readers = readers.iter().filter(|reader| !reader.is_push() && !reader.is_deleted()).map(|reader| {
-        let (kind, name) = if reader.is_view { ("view", &reader.result.name) } else { ("query", &reader.id) };
-        reader.check_see(node.caller()).ok().map(|()| format!("{kind} {name}"))
-    });
-    warnings.extend(listed(readers).filter(|_| !refreshes_readers).map(|readers| {
-        format!(
-            "the stream is read as before by {readers}; to apply the change, run REFRESH VIEW or REFRESH QUERY"
-        )
-    }));
+    for (is_table, remedy) in [(false, "REFRESH VIEW or REFRESH QUERY"), (true, "ALTER TABLE")] {
+        let names = readers
+            .iter()
+            .filter(|reader| reader.is_table() == is_table && !reader.is_push() && !reader.is_deleted())
+            .map(|reader| reader.check_see(node.caller()).ok().map(|()| reader.reader_id().to_string()));
+        warnings.extend(listed(names).filter(|_| !refreshes_readers).map(|names| {
+            format!("the stream is read as before by {names}; to apply the change, run {remedy}")
+        }));
+    }
     // A sink that began with declared columns follows their changes.
     if was_declared {
         return Ok(warnings);

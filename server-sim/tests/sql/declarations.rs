@@ -94,6 +94,20 @@ async fn the_proposal_of_describe_runs_and_fits_the_stored_records() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alter_advises_altering_a_table_that_follows_the_stream() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    rows(&client, &["CREATE STREAM s (k INT);", "CREATE TABLE t (k INT PRIMARY KEY) FROM s;"]).await;
+    let altered = rows(&client, &["ALTER STREAM s ADD COLUMN n INT;"]).await;
+    assert_eq!(
+        texts(&altered, "warning"),
+        ["the stream is read as before by table t; to apply the change, run ALTER TABLE"]
+    );
+    let (alter, insert) = ("ALTER TABLE t ADD COLUMN n INT;", "INSERT INTO s VALUES (1, 7);");
+    assert_eq!(rows(&client, &[alter, insert, "SELECT n FROM t;"]).await, json!([{"n": 7}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn alter_warns_about_misfits_and_readers_and_its_advice_works() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
