@@ -24,6 +24,7 @@
 start(Call, Client, Sql, Given, Options) ->
     Text = hstreamdb_term:text(Sql),
     {Parameters, Misplaced} = split_parameters(Text, hstreamdb_options:parameters(Given)),
+    warn_of_charlists(Text, Parameters),
     case options(?OPTIONS, maps:merge(Misplaced, hstreamdb_options:to_map(Options))) of
         {ok, [Chosen, Codec, OnWarning, Owner, Timeout]} ->
             Limit = hstreamdb_append_options:deadline(Timeout),
@@ -65,6 +66,22 @@ split_parameters(_Sql, Given) ->
 
 has_placeholder(Sql, Name) -> re:run(Sql, ["[$:]\\Q", hstreamdb_term:text(Name), "\\E\\b"], [caseless, {capture, none}]) =:= match.
 
+%% A charlist is sent as an array, which a `TEXT' column would store as `[116,101,97]'.
+warn_of_charlists(Sql, Parameters) when is_map(Parameters) ->
+    warn_of_charlists(Sql, maps:values(Parameters));
+warn_of_charlists(Sql, [Value | Rest]) ->
+    case Value =/= [] andalso io_lib:printable_list(Value) andalso not expects_array(Sql) of
+        true ->
+            Text = "a SQL parameter that looks like a string was sent as an array of numbers; pass text as a binary, or cast an array, as in $1::int[]",
+            hstreamdb_once:warn(charlist, Text, []);
+        false ->
+            warn_of_charlists(Sql, Rest)
+    end;
+warn_of_charlists(_Sql, _Parameters) ->
+    ok.
+
+expects_array(Sql) -> re:run(Sql, "\\b(ANY|ALL|UNNEST)\\s*\\(|\\[\\]", [caseless, {capture, none}]) =:= match.
+
 %% Collects the result of `execute'. Its statement has taken effect, and all its rows have arrived.
 -spec outcome({ok, t()} | failed()) -> {ok, hstreamdb:outcome()} | failed().
 outcome({ok, #rows{handle = Handle, native = Native} = Rows}) ->
@@ -98,6 +115,7 @@ execute_query(Client, [{sql, Sql}] = Placed, Given) ->
     {[Params, Chosen, Codec], Others} = hstreamdb_core:split_options([params, native, codec], Options),
     Named = maps:filter(fun(Name, _) -> Params =:= undefined andalso has_placeholder(Sql, Name) end, Others),
     Arguments = [{params, hstreamdb_options:parameters(given_or(Params, Named))} || Params =/= undefined orelse Named =/= #{}] ++ Placed,
+    warn_of_charlists(Sql, proplists:get_value(params, Arguments)),
     case options([native, codec], #{native => Chosen, codec => Codec}) of
         {ok, _} ->
             Result = hstreamdb_core:manage(Client, execute_query, Arguments, named, maps:without(maps:keys(Named), Others)),

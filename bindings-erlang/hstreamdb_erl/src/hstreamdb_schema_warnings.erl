@@ -1,12 +1,7 @@
 %% @private Warns a reader, once for each schema, about records that it may read as something else than their writer meant.
 -module(hstreamdb_schema_warnings).
 
--include_lib("kernel/include/logger.hrl").
-
 -export([of_union/2, of_other_type/2, of_struct_default/2]).
-
-%% Bounds the persistent terms of a program that creates schemas without end. Schemas in one slot share a warning.
--define(MAX_SLOTS, 4096).
 
 -spec of_union([hstreamdb_codec:type()], fits_several | drops_fields) -> ok.
 of_union(Members, Problem) ->
@@ -15,7 +10,7 @@ of_union(Members, Problem) ->
             fits_several -> "a map that fits several members of a union was read as the closest one";
             drops_fields -> "a map was read as a member of a union, but has fields that this member lacks"
         end,
-    once({union, Members}, "~s; give each member an enum field with its own atom. The members are ~0tP", [Text, Members, 20]).
+    hstreamdb_once:warn({union, Members}, "~s; give each member an enum field with its own atom. The members are ~0tP", [Text, Members, 20]).
 
 %% Warns if a record names another class in a field that the schema lacks. A schema that is no struct takes the first name
 %% that it reads as its own.
@@ -30,7 +25,7 @@ of_name(Schema, Field, <<First, _/binary>> = Name) when First >= $A, First =< $Z
             ok;
         false ->
             Text = "a record that names another class in its field \"~s\" was read as ~0tP; read a union, or declare that field",
-            once({type, Schema}, Text, [Field, Schema, 20])
+            hstreamdb_once:warn({type, Schema}, Text, [Field, Schema, 20])
     end;
 of_name(_Schema, _Field, _Value) ->
     ok.
@@ -39,7 +34,7 @@ is_own_name(#{'__struct__' := Module}, Name) when is_atom(Module) ->
     %% A generic class has a name such as `Page[Item]'.
     hstreamdb_elixir:name(Module) =:= hd(binary:split(Name, <<"[">>));
 is_own_name(Schema, Name) ->
-    Key = key(name, Schema),
+    Key = hstreamdb_once:key(name, Schema),
     case persistent_term:get(Key, none) of
         none -> persistent_term:put(Key, {Schema, binary:copy(Name)}) =:= ok;
         {Owner, First} -> Owner =/= Schema orelse First =:= Name
@@ -51,7 +46,7 @@ of_struct_default(#{'__struct__' := Module} = Schema, Field) when is_atom(Module
     case has_struct(Module) andalso Module:'__struct__'() of
         #{Field := Default} when Default =/= nil, Default =/= map_get(Field, Schema) ->
             Text = "the missing field ~0tp was read as nil, not as the default of ~0tp; declare it as {default, Type, Value}",
-            once({default, Module}, Text, [Field, Module]);
+            hstreamdb_once:warn({default, Module}, Text, [Field, Module]);
         _ ->
             ok
     end;
@@ -60,15 +55,5 @@ of_struct_default(_Schema, _Field) ->
 
 %% A struct literal does not load its module. Searching the code path is slow, so it happens once.
 has_struct(Module) ->
-    _ = erlang:module_loaded(Module) orelse is_first(loading, Module) andalso code:ensure_loaded(Module),
+    _ = erlang:module_loaded(Module) orelse hstreamdb_once:is_first(loading, Module) andalso code:ensure_loaded(Module),
     erlang:function_exported(Module, '__struct__', 0).
-
-once(Subject, Text, Arguments) ->
-    _ = is_first(warning, Subject) andalso ?LOG_WARNING(Text, Arguments, #{domain => [hstreamdb]}),
-    ok.
-
-is_first(Kind, Subject) ->
-    Key = key(Kind, Subject),
-    not persistent_term:get(Key, false) andalso persistent_term:put(Key, true) =:= ok.
-
-key(Kind, Subject) -> {?MODULE, Kind, erlang:phash2(Subject, ?MAX_SLOTS)}.

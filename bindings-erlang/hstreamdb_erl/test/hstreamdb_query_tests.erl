@@ -11,6 +11,7 @@ query_test_() ->
         {"values come back native or plain", fun values/1},
         {"Elixir structs are parameters", fun structs/1},
         {"an error names the parameter or option", fun refusals/1},
+        {"a charlist parameter is logged, unless the statement expects an array", fun charlist/1},
         {"a result record has native values", fun result_record/1},
         {"a waiting read logs dropped rows", fun warnings/1},
         {"a query ends with its process, even during a read", fun killed/1},
@@ -86,6 +87,25 @@ refusals(Client) ->
 
 refused(Pattern, {error, #{kind := invalid_argument, message := Message}}) ->
     ?assertMatch({match, _}, re:run(Message, Pattern), Message).
+
+charlist(Client) ->
+    ok = logger:add_handler(?MODULE, hstreamdb_test_log, #{config => self()}),
+    Warns = fun(Call, Sql, Parameters) ->
+        persistent_term:erase(hstreamdb_once:key(warning, charlist)),
+        {ok, _} = hstreamdb:Call(Client, Sql, Parameters),
+        %% The calling process runs the handler.
+        receive
+            #{msg := {"a SQL parameter that looks like a string" ++ _, _}} -> true
+        after 0 -> false
+        end
+    end,
+    ok = hstreamdb:create_stream(Client, "drinks", #{}),
+    ?assert(Warns(execute, "SELECT $1 AS a, $2 AS b", [1, "tea"])),
+    ?assert(Warns(execute_query, "INSERT INTO drinks (name) VALUES ($name);", #{name => "tea"})),
+    ?assertNot(Warns(execute, "SELECT $1 AS a, $2 AS b, $3 AS c", [<<"tea">>, [], [1, 2]])),
+    ?assertNot(Warns(execute, "SELECT 101 = ANY($1) AS a", [[101, 102]])),
+    ?assertNot(Warns(execute, "SELECT $1::int[] AS a", [[101, 102]])),
+    ok = logger:remove_handler(?MODULE).
 
 result_record(Client) ->
     ok = hstreamdb:create_stream(Client, "days", #{}),
