@@ -20,6 +20,8 @@ from subscription_case import optional
 
 MODELS = sample(40, 400)
 VALUES_PER_MODEL = 6
+#: A dict in the form of a type label; a required field that is `None` beside an invalid one.
+KEPT_SEEDS = [109398625638, 109398625969]
 T = TypeVar("T")
 
 Color = enum.Enum("Color", {"RED": "red", "BLUE": "blue"})
@@ -176,16 +178,34 @@ class Msgspec(Library):
         )
 
 
+def attributes(model: Any) -> List[str]:
+    return list(getattr(model, "__struct_fields__", None) or vars(model))
+
+
+def has_label(value: Any) -> bool:
+    """Whether it has a dict whose only key is `$date`, with a value that is stored as a string."""
+    if isinstance(value, dict):
+        only = value.get("$date") if len(value) == 1 else None
+        is_text = isinstance(only, (str, UUID, Color)) or (isinstance(only, datetime) and only.tzinfo is None)
+        return is_text or any(map(has_label, value.values()))
+    if type(value).__name__.startswith("Model"):
+        return any(has_label(getattr(value, name)) for name in attributes(value))
+    return isinstance(value, (list, tuple)) and any(map(has_label, value))
+
+
 class GeneratedModels(unittest.TestCase):
     def check(self, library: Callable[[int], Library]) -> None:
         warnings.simplefilter("error")
         self.addCleanup(warnings.resetwarnings)
-        for seed in seeds(MODELS):
+        for seed in (*seeds(MODELS), *KEPT_SEEDS):
             generator = library(seed)
             codec = generator.union(1) if seed % 4 == 0 else generator.model(2)
             for _ in range(VALUES_PER_MODEL):
                 value = codec.sample()
                 with self.subTest(seed=seed, value=value):
+                    if has_label(value):
+                        self.check_label(codec.hint, value)
+                        continue
                     self.check_value(codec.hint, value)
                     self.check_stranger(codec.hint, value, generator.chance)
 
@@ -199,8 +219,12 @@ class GeneratedModels(unittest.TestCase):
             copy = ReceivedRecord(ReceivedRecord(record).value(native=native))
             self.assertEqual(ReceivedRecord(copy, codec=codec).value(), value)
 
+    def check_label(self, codec: Any, value: Any) -> None:
+        with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, 'field ".*type label'):
+            ReceivedRecord(value, codec=codec)
+
     def check_stranger(self, codec: Any, value: Any, chance: random.Random) -> None:
-        name = chance.choice(getattr(value, "__struct_fields__", None) or list(vars(value)))
+        name = chance.choice(attributes(value))
         stranger = chance.choice(STRANGERS)
         setattr(value, name, stranger)
         # The default codec may convert the value, but must be able to read it.

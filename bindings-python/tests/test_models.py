@@ -113,7 +113,8 @@ class Dataclasses(ModelCase):
     def test_a_value_that_is_unreadable_or_becomes_another_class_is_refused(self):
         for hint, value, message in [
             (str, None, "expected str, got None"),
-            (Dict[str, str], {"$date": "2026-01-31"}, "expected an object, got date"),
+            (Dict[str, str], {"$date": "2026-01-31"}, "expected an object, got date.*type label"),
+            (List[Dict[str, str]], [{}, {"$date": "a"}], r'field "x\[1\]": .*type label'),
             (Tuple[Created, Closed], (Closed(1), Closed(1)), "Closed would be read back as Created"),
         ]:
             self.assert_refused('field "x.*' + message, one(hint)(value))

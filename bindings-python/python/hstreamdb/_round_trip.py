@@ -7,7 +7,7 @@ from typing import Any, Callable, Dict, Iterator, Optional, Set, Tuple
 from ._conversions import ABSENT, SEQUENCES, Conversions, are_equal, is_root_model
 from ._native import _native_values
 from ._numbers import float_finder, with_decimals
-from ._refusals import changed, converted_twice, unreadable
+from ._refusals import changed, converted_twice, unreadable, with_label
 from ._shapes import Anything, Convert, Either, Model, Shape, is_generated, within
 from ._unions import ESCAPED_TYPE, Members
 from ._validation import ValidationError
@@ -29,6 +29,7 @@ class RoundTrip:
         self._has_floats = float_finder(shape)
         self._decode = decode
         self._simplify = simplify
+        self._field_name = field_name
         self._models = {each.cls: each for each in within(shape) if isinstance(each, Model) and each.cls is not dict}
         self._conversions = Conversions(self._models, field_name)
         self._is_typed = not _is_untyped(shape)
@@ -70,12 +71,29 @@ class RoundTrip:
             revised = self._without_unset(value, fields)
         if revised is not fields:
             return _Declared(revised) if type(fields) is _Declared else revised
-        if is_strict or back is ABSENT:
-            raise error
         # A validator may have changed its argument.
         stored = _native_values(fields)
+        label_path = next(self._labels(fields, stored, ""), None) if back is ABSENT else None
+        if label_path is not None:
+            raise with_label(error, label_path) from error.__cause__
+        if is_strict or back is ABSENT:
+            raise error
         self._check_conversions(value, stored, back)
         return _Declared(with_decimals(stored, _native_values(self._encode(back)))) if has_floats else None
+
+    def _labels(self, encoded: Any, stored: Any, path: str) -> Iterator[str]:
+        """Yields the path of each dict that a reader takes for a type label."""
+        fields = encoded
+        if type(encoded) in self._models and not isinstance(encoded, tuple):
+            fields = self._simplify(encoded)
+        if isinstance(fields, Mapping) and not isinstance(stored, dict):
+            yield path
+        elif isinstance(fields, Mapping):
+            for name, part in zip(map(self._field_name, fields), fields.values()):
+                yield from self._labels(part, stored.get(name, {}), "%s.%s" % (path, name))
+        elif isinstance(fields, SEQUENCES) and isinstance(stored, list):
+            for index, (item, stored_item) in enumerate(zip(fields, stored)):
+                yield from self._labels(item, stored_item, "%s[%d]" % (path, index))
 
     def _check_conversions(self, value: Any, stored: Dict[str, Any], back: Any) -> None:
         """Raises `ValidationError` if the reader converts a part, and would convert the result again."""
@@ -118,9 +136,8 @@ class RoundTrip:
         unset = set()
         for field in model.fields if model else ():
             parts[field.name] = getattr(value, field.attribute, None)
-            if parts[field.name] is None and field.attribute not in getattr(
-                value, "model_fields_set", [field.attribute]
-            ):
+            is_set = field.is_required or field.attribute in getattr(value, "model_fields_set", [field.attribute])
+            if parts[field.name] is None and not is_set:
                 unset.add(field.name)
         kept = {name: self._without_unset(parts.get(name), part) for name, part in fields.items() if name not in unset}
         return encoded if all(kept.get(name, ABSENT) is part for name, part in fields.items()) else kept
