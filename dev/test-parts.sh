@@ -2,7 +2,7 @@
 # The parts of `make test-all`. Each is a function part_NAME, can run alone, and should take at most 20 minutes on two cores,
 # except for `repeats`.
 
-all_parts=(client consumer_simulation server sql sql_engine sql_comparison jetstream full_store connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
+all_parts=(client consumer_simulation server sql sql_engine sql_comparison sql_histories postgresql_port jetstream full_store connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
 
 # shellcheck source=dev/database-versions.sh
 source dev/database-versions.sh
@@ -68,7 +68,16 @@ part_sql_engine() {
 
 part_sql_comparison() {
     build
-    suite sql-duckdb tests/sql/test.sh
+    suite sql-duckdb tests/sql/test.sh --no-histories
+}
+
+part_sql_histories() {
+    build
+    suite sql-histories tests/sql/test.sh --histories
+}
+
+part_postgresql_port() {
+    build
     suite postgresql tests/postgresql/test.sh
 }
 

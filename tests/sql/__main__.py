@@ -1,7 +1,8 @@
-"""Compares the server's SQL with DuckDB and PostgreSQL. Arguments select the tests whose names contain one of them."""
+"""Compares the server's SQL with DuckDB and PostgreSQL."""
 
 from __future__ import annotations
 
+import argparse
 import os
 import sys
 import time
@@ -38,6 +39,8 @@ SEEDS_PER_JOIN_ROUND = 4
 SEEDS_PER_SUBQUERY_ROUND = 8
 SEEDS_PER_TABLE_HISTORY = 8
 SEEDS_PER_STACK_HISTORY = 150
+#: The groups that `make test-all` runs as a part of their own.
+HISTORY_GROUPS = ("tables", "stacks", "views")
 
 
 def seeds() -> range:
@@ -124,8 +127,23 @@ def run_worker(remaining: Iterator[Test]) -> list[Outcome]:
     return outcomes
 
 
-def main(selection: list[str]) -> int:
-    selected = iter([test for test in tests() if not selection or any(part in test[1] for part in selection)])
+def selected_tests() -> list[Test]:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("texts", nargs="*", help="only tests whose names contain one of these")
+    parser.add_argument(
+        "--histories", action=argparse.BooleanOptionalAction, help="only the tests of tables and views, or none of them"
+    )
+    arguments = parser.parse_args()
+    return [
+        (group, name, test)
+        for group, name, test in tests()
+        if arguments.histories in (None, group in HISTORY_GROUPS)
+        and (not arguments.texts or any(text in name for text in arguments.texts))
+    ]
+
+
+def main() -> int:
+    selected = iter(selected_tests())
     with ThreadPoolExecutor(WORKERS) as pool:
         outcomes = [outcome for part in pool.map(run_worker, [selected] * WORKERS) for outcome in part]
     if "HSTREAM_TEST_TIMES" in os.environ:
@@ -140,4 +158,4 @@ def main(selection: list[str]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())
