@@ -2,7 +2,7 @@
 # The parts of `make test-all`. Each is a function part_NAME, can run alone, and should take at most 20 minutes on two cores,
 # except for `repeats`.
 
-all_parts=(client consumer_simulation server sql sql_engine sql_comparison sql_histories postgresql_port jetstream full_store connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
+all_parts=(client consumer_simulation consumer_workloads server sql sql_engine sql_comparison sql_histories postgresql_port jetstream full_store connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
 
 # shellcheck source=dev/database-versions.sh
 source dev/database-versions.sh
@@ -35,19 +35,25 @@ size() {
 # The part `server` runs every Rust test that none of these filters selects.
 client_tests='(package(/^hstreamdb/) | package(hstream-cli))'
 consumer_simulation='test(=consumer_histories::simulated_histories_hold)'
+consumer_workloads='test(=consumer_histories::simulated_workloads_hold)'
 sql_tests="(package(hstream-query) | $server_sql_tests)"
 connector_tests='(package(hstream-source) | package(hstream-destination) | (binary(=processes) & test(/^connectors::/)))'
 gossip_tests='(package(hstream-cluster) & test(/^swim::/))'
 
 part_client() {
     build
-    HSTREAM_HISTORY_ROUNDS=$(size 10 50) rust_suite client "$client_tests - $consumer_simulation"
+    HSTREAM_HISTORY_ROUNDS=$(size 10 50) rust_suite client "$client_tests - $consumer_simulation - $consumer_workloads"
     suite doctests cargo test -q --locked --doc
 }
 
 part_consumer_simulation() {
     build
     rust_suite consumer-simulation "$consumer_simulation"
+}
+
+part_consumer_workloads() {
+    build
+    rust_suite consumer-workloads "$consumer_workloads"
 }
 
 part_server() {

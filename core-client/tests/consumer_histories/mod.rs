@@ -26,19 +26,22 @@ const KEPT_SEEDS: &[u64] = &[
     50_017, 110_005, 110_059, 110_071, 110_081,
 ];
 
+// The steps of the samples are prime, because the remainders of a seed select parts of its plan.
+
 #[test]
 fn simulated_histories_hold() {
-    // The steps are prime, because the remainders of a seed select parts of its plan.
-    let faults = sample::every(179, 0..2700);
+    let sampled = BTreeSet::from_iter(sample::every(179, 0..2700).chain(KEPT_SEEDS.iter().copied()));
+    seeds::simulate(&seeds::selected().unwrap_or_else(|| Vec::from_iter(sampled)));
+}
+
+#[test]
+fn simulated_workloads_hold() {
     let workloads = sample::every(127, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 500);
     let schedules =
         sample::every(127, 0..500).chain(sample::every(101, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 100));
     let schedules = schedules.map(|seed| FIRST_SCHEDULE_SEED + seed);
     let incidents = sample::every(53, INCIDENT_SEEDS.start..INCIDENT_SEEDS.start + 150);
-    let sampled = BTreeSet::from_iter(
-        faults.chain(workloads).chain(schedules).chain(incidents).chain(KEPT_SEEDS.iter().copied()),
-    );
-    seeds::simulate(&seeds::selected().unwrap_or_else(|| Vec::from_iter(sampled)));
+    seeds::simulate(&Vec::from_iter(workloads.chain(schedules).chain(incidents)));
 }
 
 #[cfg(target_os = "linux")]
