@@ -15,6 +15,7 @@ use crate::values::declared::Scalar;
 use crate::values::record::Column;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Release;
 use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{
     self, DuplicateTreatment, Expr, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,
@@ -156,7 +157,12 @@ impl Binder<'_> {
 
     /// Keeps track of the newest function that the statement calls.
     fn note_call(&self, name: &str) {
-        let calls = self.newest_function.get().into_iter().chain(functions::release_of(name));
+        self.note_function(functions::release_of(name));
+    }
+
+    /// Like [`Binder::note_call`], for a function or a special form with its first release.
+    pub(super) fn note_function(&self, function: Option<(&'static str, Release)>) {
+        let calls = self.newest_function.get().into_iter().chain(function);
         self.newest_function.set(calls.max_by_key(|(_, release)| *release));
     }
 

@@ -13,6 +13,7 @@ use crate::syntax::{NEGATIVE_INDEX, SUBQUERIES, ast::Located, position, postgres
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Release;
 use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use sqlparser::ast::{
@@ -21,6 +22,9 @@ use sqlparser::ast::{
 };
 
 type Outcome = Result<Bound, SqlError>;
+
+/// Earlier releases cannot parse `CASE NOT x WHEN …`, so it counts as a function that they lack.
+const CASE_NOT: (&str, Release) = ("CASE NOT", Release::new(0, 9));
 
 /// The position of the first name or constant in an expression.
 fn start(mut expr: &Expr) -> Option<usize> {
@@ -350,7 +354,9 @@ impl Binder<'_> {
 
     fn special_form(&mut self, expr: &Expr) -> Outcome {
         match expr {
-            Expr::Case { operand, conditions, else_result, .. } => {
+            Expr::Case { case_token, operand, conditions, else_result, .. } => {
+                let next = position(case_token.0.span).map(|at| self.source.token(at + 1));
+                self.note_function(next.filter(|word| word.eq_ignore_ascii_case("NOT")).map(|_| CASE_NOT));
                 let mut arguments = self.branches(operand.as_deref(), conditions)?;
                 let mut otherwise = self.bind_conditional(else_result.as_deref())?;
                 let exprs = conditions.iter().map(|branch| &branch.result).chain(else_result.as_deref());

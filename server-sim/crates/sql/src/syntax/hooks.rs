@@ -80,11 +80,6 @@ impl Dialect for Hooks {
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Parsed<u8>> {
         let (token, next) = (peek(parser, 0), peek(parser, 1));
-        let is_predicate = |token: &Token, next: &Token| {
-            let is_pattern = is_any_word(token, &["LIKE", "ILIKE", "RLIKE", "REGEXP"])
-                || (is_word(token, "SIMILAR") && is_word(next, "TO"));
-            is_any_word(token, &["BETWEEN", "IN"]) || (self.standard_syntax && is_pattern)
-        };
         Some(Ok(match token {
             Token::Eq | Token::DoubleEq | Token::Neq | Token::Spaceship => COMPARISON,
             Token::Lt | Token::LtEq | Token::Gt | Token::GtEq => COMPARISON,
@@ -98,8 +93,8 @@ impl Dialect for Hooks {
             _ if is_word(token, "OR") => OR,
             _ if is_word(token, "AND") => AND,
             _ if is_word(token, "IS") && self.standard_syntax => IS,
-            _ if is_word(token, "IS") || is_predicate(token, next) => PREDICATE,
-            _ if is_word(token, "NOT") && is_predicate(next, peek(parser, 2)) => PREDICATE,
+            _ if is_word(token, "IS") || self.is_predicate(parser, 0) => PREDICATE,
+            _ if is_word(token, "NOT") && self.is_predicate(parser, 1) => PREDICATE,
             _ if self.standard_syntax && is_word(token, "AT") && is_word(next, "TIME") => TIME_ZONE,
             _ if self.standard_syntax && is_word(token, "OVERLAPS") && *next == Token::LParen => PREDICATE,
             _ => 0,
@@ -287,6 +282,14 @@ impl Hooks {
         }
     }
 
+    /// Whether the token at this offset begins a predicate that `NOT` can precede.
+    fn is_predicate(&self, parser: &Parser<'_>, offset: usize) -> bool {
+        let token = peek(parser, offset);
+        let is_pattern = is_any_word(token, &["LIKE", "ILIKE", "RLIKE", "REGEXP"])
+            || (is_word(token, "SIMILAR") && is_word(peek(parser, offset + 1), "TO"));
+        is_any_word(token, &["BETWEEN", "IN"]) || (self.standard_syntax && is_pattern)
+    }
+
     /// Skips a subquery up to its closing parenthesis, and returns a [placeholder](subquery) for it.
     fn skip_subquery(&self, parser: &mut Parser<'_>, kind: &str) -> Parsed {
         self.subqueries.borrow_mut().insert(parser.index() - 1);
@@ -326,7 +329,8 @@ impl Hooks {
             || (*next == Token::Minus && is_count(peek(parser, 2)))
             || (self.standard_syntax && matches!(next, Token::LParen | Token::Placeholder(_)));
         let is_case = begins_operand(next) && !is_word(next, "WITH")
-            || (self.has_case && matches!(next, Token::Minus | Token::Plus | Token::LBracket));
+            || (self.has_case && matches!(next, Token::Minus | Token::Plus | Token::LBracket))
+            || (self.has_case && is_word(next, "NOT") && !self.is_predicate(parser, 2));
         match word.as_str() {
             "INTERVAL" if is_interval => {
                 parser.advance_token();

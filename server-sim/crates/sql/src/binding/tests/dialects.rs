@@ -35,6 +35,22 @@ fn calls_are_found_in_every_clause_and_view() {
 }
 
 #[test]
+fn only_a_bare_not_after_case_needs_release_0_9() {
+    for (case, is_new) in [
+        ("CASE NOT a WHEN TRUE THEN 1 END", true),
+        ("1 + case /* why */ not (a) OR b WHEN TRUE THEN 1 END", true),
+        ("CASE (NOT a) WHEN TRUE THEN 1 END", false),
+        ("CASE WHEN NOT a THEN 1 END", false),
+        (r#"CASE "not" WHEN TRUE THEN 1 END"#, false),
+        ("case NOT IN (1)", false),
+    ] {
+        let select = query(&format!("SELECT {case} AS x FROM s EMIT CHANGES"));
+        let newest = Sql.planner().bind(&select, &Context::new(Dialect::STANDARD)).unwrap().newest_function;
+        assert_eq!(newest, is_new.then_some(("CASE NOT", Release::new(0, 9))), "{case}");
+    }
+}
+
+#[test]
 fn the_first_dialect_reports_its_own_syntax_error_before_a_later_meaning() {
     let select = "AS SELECT COUNT(*) AS c FROM t GROUP BY 1";
     for (text, cause) in [

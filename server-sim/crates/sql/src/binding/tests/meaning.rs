@@ -129,6 +129,10 @@ fn standard_syntax_works_and_needs_the_standard_dialect() {
             "x=one y=NULL; x=NULL y=0",
         ),
         (
+            "SELECT CASE NOT n = 1 WHEN TRUE THEN 'other' END AS x, case NOT IN (1) AS y, case NOT LIKE 'a' AS z FROM s",
+            "x=NULL y=NULL z=NULL; x=other y=NULL z=NULL",
+        ),
+        (
             "SELECT CAST(m / 2 AS INT) AS x, CAST(m / 2 AS INTEGER) AS y, TRY_CAST(k AS DOUBLE PRECISION) AS z FROM s WHERE n = 1",
             "x=2 y=1 z=NULL",
         ),
