@@ -10,7 +10,8 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The first column, `k`, identifies a row.
+/// The first column, `k`, identifies a row. The row of a join also shows its partner: a change of the partner is a
+/// deletion and an insertion, which would look like half a commit if both had the same values.
 const SELECTS: &str = "
     SELECT id AS k, 6 / n AS x, s FROM t WHERE 4 / g < 3
     SELECT 1 AS k, COUNT(*) AS x, COUNT(n), SUM(g / n), AVG(n), MIN(s), MAX(f) FROM t
@@ -20,7 +21,7 @@ const SELECTS: &str = "
     SELECT c AS k, COUNT(*) AS x FROM (SELECT g, COUNT(*) AS c FROM t GROUP BY g) q GROUP BY c
     SELECT DISTINCT g AS k, g / 2 AS x FROM t WHERE n > 2
     SELECT g AS k, MEDIAN(6 / n) AS x, 6 / SUM(n) FROM t GROUP BY g
-    SELECT t.id AS k, u.n AS x, t.s, u.d FROM t JOIN u ON u.id = t.g
+    SELECT t.id AS k, u.n AS x, t.s, u.d, t.g FROM t JOIN u ON u.id = t.g
     SELECT u.g AS k, SUM(t.n) AS x, MAX(t.s) FROM t LEFT JOIN u ON u.id = 5 / t.g AND t.n / u.n < 2 GROUP BY u.g
     SELECT u.id AS k, SUM(t.n) AS x, u.s, u.f, u.d FROM t JOIN u ON u.id = t.g GROUP BY u.id
     SELECT CONCAT(t.id, '-', u.id) AS k, t.n + u.n AS x, u.s FROM t FULL JOIN u ON u.g = t.g
