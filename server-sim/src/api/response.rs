@@ -16,6 +16,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
@@ -95,11 +96,13 @@ where
         let method = request.uri().path().rsplit('/').next().unwrap_or_default();
         let limit = time
             .map(|time| CallDeadline::new(time, self.shared_store && !LONG_RUNNING_CALLS.contains(&method)));
+        // Like tonic's timer, this one starts here. On a busy node, the first poll comes much later.
+        let limit = limit.map(|limit| (limit, Instant::now() + limit.after));
         let answer = self.inner.call(request);
         Box::pin(async move {
             let mut response = match limit {
                 None => answer.await?,
-                Some(limit) => match tokio::time::timeout(limit.after, answer).await {
+                Some((limit, end)) => match tokio::time::timeout_at(end, answer).await {
                     Ok(response) => response?,
                     Err(_) => limit.status().into_http(),
                 },
@@ -251,12 +254,15 @@ mod tests {
         }
     }
 
+    /// Returns the status and the duration of a call that never ends, and whose task starts late.
     async fn end(method: &str, timeout: &str, shared_store: bool) -> (Status, Duration) {
         let never = tower::service_fn(|_| std::future::pending::<Result<http::Response<Body>, Infallible>>());
         let request = http::Request::builder().uri(format!("/s/{method}")).header(TIMEOUT, timeout);
-        let began = tokio::time::Instant::now();
+        let began = Instant::now();
         let mut service = ResponseLayer { shared_store }.layer(never);
-        let response = service.call(request.body(Body::empty()).unwrap()).await.unwrap();
+        let call = service.call(request.body(Body::empty()).unwrap());
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        let response = call.await.unwrap();
         (Status::from_header_map(response.headers()).unwrap(), began.elapsed())
     }
 
