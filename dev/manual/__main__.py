@@ -17,6 +17,7 @@ If pages are named, the clone from the last run is updated and reused.
 
 from __future__ import annotations
 
+import signal
 import sys
 
 import clone
@@ -47,6 +48,8 @@ GROUPS = {
 
 
 def main(names: list[str]) -> int:
+    # The commands run in their own sessions, which a timeout's signal does not reach. The reader stops them on an exit.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     names = names or list(GROUPS)
     clone.prepare(anew=any(name in GROUPS for name in names))
     pages = [page for name in names for page in GROUPS.get(name, [name])]
