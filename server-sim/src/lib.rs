@@ -9,6 +9,7 @@
 //! | `error`, `auth`, `limits`, `connection`, `stream`, `stats`, `reader`, `subscription` | Re-exports of the crate for streams. |
 //! | `task`, `io` | Re-exports of the crates for tasks and connectors. |
 //! | `disk_space`, `memory`, `signals`, `test_folder`, `tls` | The machine, the process and its files. |
+//! | `async_method` | Implements the methods of asynchronous traits. |
 //! | `shard_tail` | Reads the newest batches of a shard. |
 //! | `query` | Continuous queries, views and scans. |
 //! | `node_state` | The configuration and services of a node, and the rights checks that guard them. |
@@ -29,6 +30,7 @@
 #![warn(missing_docs)]
 
 pub mod api;
+mod async_method;
 mod audit;
 pub mod backup;
 pub mod config;

@@ -5,6 +5,7 @@ use super::open_producer::open_producer;
 use super::push_query::push_query;
 use super::service::Api;
 use super::{audit, sql, streaming_read};
+use crate::async_method::async_method;
 use crate::cluster::ownership::Kind;
 use crate::node_state::access::Access;
 use crate::operations::jobs;
@@ -23,6 +24,7 @@ use prost::Message;
 use tonic::{Request, Response, Status, Streaming};
 
 type Outcome<R> = Result<Response<R>, Status>;
+type Responses<R> = BoxStream<'static, Result<R, Status>>;
 
 /// The `Extensions` service of one node.
 #[derive(Debug, Clone)]
@@ -33,15 +35,14 @@ macro_rules! service {
         streams { $($stream_type:ident = $item:ty;)* }
         calls { $($call:ident($message:ty) -> $response:ty = |$node:ident, $request:ident| $handler:expr;)* }
     ) => {
-        #[tonic::async_trait]
         impl Extensions for ExtensionApi {
-            $(type $stream_type = BoxStream<'static, Result<$item, Status>>;)*
+            $(type $stream_type = Responses<$item>;)*
 
-            $(async fn $call(&self, $request: Request<$message>) -> Outcome<$response> {
-                let $node = &self.0.of(&$request);
+            $(async_method!(async fn $call(api: &ExtensionApi, $request: Request<$message>) -> Outcome<$response> {
+                let $node = &api.0.of(&$request);
                 let entry = audit::begin($node, &$request);
                 entry.end($handler)
-            })*
+            });)*
         }
     };
 }
@@ -55,17 +56,17 @@ service! {
         SelectStream = wire::SelectResponse;
     }
     calls {
-        append_batches(wire::AppendBatchesRequest) -> Self::AppendBatchesStream
+        append_batches(wire::AppendBatchesRequest) -> Responses<wire::AppendBatchesResponse>
             = |node, request| append_batches(node, request).map_err(status);
-        append_annotated(wire::AppendAnnotatedRequest) -> Self::AppendAnnotatedStream
+        append_annotated(wire::AppendAnnotatedRequest) -> Responses<wire::AppendAnnotatedResponse>
             = |node, request| append_annotated(node, request).map_err(status);
         open_producer(wire::OpenProducerRequest) -> wire::OpenProducerResponse
             = |node, request| open_producer(node, request).await.map_err(status);
-        read_shards(wire::ReadShardsRequest) -> Self::ReadShardsStream
+        read_shards(wire::ReadShardsRequest) -> Responses<ReadStreamResponse>
             = |node, request| streaming_read::shards(node, request).await.map_err(status);
-        push_query(Streaming<wire::PushQueryRequest>) -> Self::PushQueryStream
+        push_query(Streaming<wire::PushQueryRequest>) -> Responses<wire::PushQueryResponse>
             = |node, request| push_query(node, request).await.map_err(status);
-        select(Streaming<wire::SelectRequest>) -> Self::SelectStream = |node, request| Err(Status::internal("RawService serves this call"));
+        select(Streaming<wire::SelectRequest>) -> Responses<wire::SelectResponse> = |node, request| Err(Status::internal("RawService serves this call"));
         execute_with_parameters(wire::ExecuteWithParametersRequest) -> CommandQueryResponse
             = |node, request| sql::execute_with_parameters(node, request).await;
         execute(wire::ExecuteRequest) -> wire::ExecuteResponse = |node, request| sql::execute_with_defaults(node, request).await;

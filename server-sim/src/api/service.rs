@@ -4,6 +4,7 @@ use super::{
     admin, append, audit, cluster, connector_logs, create_connector, fetch, lookup, shard_reader, sql,
     stream_metadata, streaming_read, subscription,
 };
+use crate::async_method::async_method;
 use crate::cluster::ownership::Kind;
 use crate::error::Result;
 use crate::node_state::access::Access;
@@ -77,35 +78,34 @@ macro_rules! service {
         fetch = $fetch:path;
         missing { $($missing:ident($missing_request:ident) -> $missing_response:ty = $name:literal;)* }
     ) => {
-        #[tonic::async_trait]
         impl HStreamApi for Api {
             $(
-                async fn $call(&self, request: Request<wire::$request>) -> Result<Response<$response>, Status> {
-                    let node = self.of(&request);
+                async_method!(async fn $call(api: &Api, request: Request<wire::$request>) -> Result<Response<$response>, Status> {
+                    let node = api.of(&request);
                     let entry = audit::begin(&node, &request);
                     entry.end(routed!(node, request, $call, {
                         $handler(&node, request.into_inner()).await.map(Response::new).map_err(status)
                     } $(, $($route)*)?))
-                }
+                });
             )*
             $(
-                async fn $lookup(
-                    &self,
+                async_method!(async fn $lookup(
+                    api: &Api,
                     request: Request<wire::$lookup_request>,
                 ) -> Result<Response<$lookup_response>, Status> {
                     let through = cluster::listener(request.extensions());
-                    let node = self.of(&request);
+                    let node = api.of(&request);
                     let entry = audit::begin(&node, &request);
                     let outcome = $lookup_handler(&node, through, request.into_inner()).await;
                     entry.end(outcome.map(Response::new).map_err(status))
-                }
+                });
             )*
             $(
-                async fn $whole(
-                    &self,
+                async_method!(async fn $whole(
+                    api: &Api,
                     request: Request<$whole_request>,
                 ) -> Result<Response<$whole_response>, Status> {
-                    let node = self.of(&request);
+                    let node = api.of(&request);
                     let entry = audit::begin(&node, &request);
                     $(if let Err(error) = $check(request.get_ref()) {
                         return entry.end(Err(status(error)));
@@ -113,66 +113,66 @@ macro_rules! service {
                     entry.end(routed!(node, request, $whole, {
                         $whole_handler(&node, request).await.map_err(status)
                     } $(, $($whole_route)*)?))
-                }
+                });
             )*
             $(
-                async fn $forwarding(
-                    &self,
+                async_method!(async fn $forwarding(
+                    api: &Api,
                     request: Request<wire::$forwarding_request>,
                 ) -> Result<Response<$forwarding_response>, Status> {
-                    let (node, call) = (self.of(&request), Call::of(&request));
+                    let (node, call) = (api.of(&request), Call::of(&request));
                     let entry = audit::begin(&node, &request);
                     entry.end(routed!(node, request, $forwarding, {
                         call.respond($forwarding_handler(&node, &call, request.into_inner()).await)
                     } $(, $($forwarding_route)*)?))
-                }
+                });
             )*
             $(
-                async fn $passed(
-                    &self,
+                async_method!(async fn $passed(
+                    api: &Api,
                     request: Request<wire::$passed_request>,
                 ) -> Result<Response<$passed_response>, Status> {
                     // The handler returns a `Status`, which may come from another node.
-                    let node = self.of(&request);
+                    let node = api.of(&request);
                     let entry = audit::begin(&node, &request);
                     entry.end(routed!(node, request, $passed, {
                         $passed_handler(&node, request).await
                     } $(, $($passed_route)*)?))
-                }
+                });
             )*
             $(
                 type $stream_type = BoxStream<'static, Result<$stream_response, Status>>;
 
-                async fn $stream(
-                    &self,
+                async_method!(async fn $stream(
+                    api: &Api,
                     request: Request<$stream_request>,
-                ) -> Result<Response<Self::$stream_type>, Status> {
-                    let node = self.of(&request);
+                ) -> Result<Response<BoxStream<'static, Result<$stream_response, Status>>>, Status> {
+                    let node = api.of(&request);
                     let entry = audit::begin(&node, &request);
                     entry.end($stream_handler(&node, request).await.map_err(status))
-                }
+                });
             )*
             type StreamingFetchStream = fetch::Responses;
 
-            async fn streaming_fetch(
-                &self,
+            async_method!(async fn streaming_fetch(
+                api: &Api,
                 request: Request<Streaming<wire::StreamingFetchRequest>>,
-            ) -> Result<Response<Self::StreamingFetchStream>, Status> {
+            ) -> Result<Response<fetch::Responses>, Status> {
                 // The handler returns a `Status`, which may come from another node.
-                let node = self.of(&request);
+                let node = api.of(&request);
                 let entry = audit::begin(&node, &request);
                 entry.end($fetch(&node, request).await)
-            }
+            });
 
             $(
-                async fn $missing(
-                    &self,
+                async_method!(async fn $missing(
+                    api: &Api,
                     request: Request<wire::$missing_request>,
                 ) -> Result<Response<$missing_response>, Status> {
-                    let node = self.of(&request);
+                    let node = api.of(&request);
                     let missing = Status::unimplemented(concat!("this server does not have ", $name));
                     audit::begin(&node, &request).end(Err(node.cluster().map_or_else(status, |_| missing)))
-                }
+                });
             )*
         }
     };

@@ -9,6 +9,7 @@ use crate::cluster::{Members, NodeId};
 use crate::node::NodeConfig;
 use crate::routing::forwarded_identity::in_process_metadata;
 use crate::test_folder::TestFolder;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::future::Future;
 use std::net::SocketAddr;
@@ -283,7 +284,10 @@ impl TestCluster {
         let died = |reason: String| TestClusterError::Died { what: "the test cluster", reason };
         let runtime = self.threads.as_ref().and_then(Threads::handle);
         let runtime = runtime.ok_or_else(|| died("it has ended".into()))?;
-        runtime.spawn(work(self.inner.clone())).await.unwrap_or_else(|error| Err(died(error.to_string())))
+        runtime
+            .spawn(work(self.inner.clone()).boxed())
+            .await
+            .unwrap_or_else(|error| Err(died(error.to_string())))
     }
 }
 

@@ -11,6 +11,7 @@ use crate::store::{
 use crate::store::{Layer, Layered};
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
 use std::task::Poll;
@@ -25,7 +26,8 @@ impl RemoteRuntime {
         &self,
         call: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let mut call = Box::pin(call);
+        // As in `background::spawn`, calls with the same output share their task code.
+        let mut call: BoxFuture<'static, Result<T>> = Box::pin(call);
         let begun = poll_fn(|context| {
             let _inside = self.0.enter();
             Poll::Ready(call.as_mut().poll(context))

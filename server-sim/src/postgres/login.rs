@@ -7,7 +7,7 @@ use crate::cluster::Phase;
 use crate::connection;
 use crate::limits::LogThrottle;
 use crate::node_state::context::NodeContext;
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use hstream_pgwire::{Acceptor, Backend, CancelKey, Error, Login, Result, Socket, code};
 use std::borrow::Cow;
 use std::io;
@@ -111,48 +111,54 @@ impl Handshake {
     }
 }
 
-#[async_trait]
 impl Acceptor for Handshake {
     fn offers_tls(&self) -> bool {
         self.admission.tls.is_some()
     }
 
-    async fn start_tls(&mut self, socket: Box<dyn Socket>) -> io::Result<Box<dyn Socket>> {
-        let tls = self.admission.tls.as_ref().ok_or(io::ErrorKind::Unsupported)?;
-        let stream = tls.accept(socket).await.inspect_err(|error| {
-            if let Some(times) = self.admission.tls_failures.due() {
-                tracing::info!("PostgreSQL connection from {} closed: {error}{times}", self.client);
-            }
-        })?;
-        self.uses_tls = true;
-        Ok(Box::new(stream))
+    fn start_tls(&mut self, socket: Box<dyn Socket>) -> BoxFuture<'_, io::Result<Box<dyn Socket>>> {
+        Box::pin(async move {
+            let tls = self.admission.tls.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+            let stream = tls.accept(socket).await.inspect_err(|error| {
+                if let Some(times) = self.admission.tls_failures.due() {
+                    tracing::info!("PostgreSQL connection from {} closed: {error}{times}", self.client);
+                }
+            })?;
+            self.uses_tls = true;
+            Ok(Box::new(stream) as Box<dyn Socket>)
+        })
     }
 
     fn needs_password(&mut self) -> Result<bool> {
         Ok(!self.admit()?.config.tokens.are_none())
     }
 
-    async fn log_in(&mut self, login: Login<'_>) -> Result<Arc<dyn Backend>> {
-        let node = self.admit()?;
-        let tokens = &node.config.tokens;
-        // As on the other ports, a token may also be `user:password`, with or without Base64.
-        let caller = tokens
-            .accept(login.password)
-            .or_else(|| tokens.accept(Some(&credentials(login.password?)?)))
-            .or_else(|| tokens.accept(Some(&format!("{}:{}", login.user, login.password?))));
-        let Some(caller) = caller else {
-            tokens.note_refused(self.client);
-            let message = format!("password authentication failed for user \"{}\"", login.user);
-            return Err(Error::new(code::INVALID_PASSWORD, message)
-                .with_hint("The password is a token of this server."));
-        };
-        Ok(Arc::new(Session::begin(node.clone(), caller.with_address(Some(self.client)), &login)))
+    fn log_in<'a>(&'a mut self, login: Login<'a>) -> BoxFuture<'a, Result<Arc<dyn Backend>>> {
+        Box::pin(async move {
+            let node = self.admit()?;
+            let tokens = &node.config.tokens;
+            // As on the other ports, a token may also be `user:password`, with or without Base64.
+            let caller = tokens
+                .accept(login.password)
+                .or_else(|| tokens.accept(Some(&credentials(login.password?)?)))
+                .or_else(|| tokens.accept(Some(&format!("{}:{}", login.user, login.password?))));
+            let Some(caller) = caller else {
+                tokens.note_refused(self.client);
+                let message = format!("password authentication failed for user \"{}\"", login.user);
+                return Err(Error::new(code::INVALID_PASSWORD, message)
+                    .with_hint("The password is a token of this server."));
+            };
+            let session = Session::begin(node.clone(), caller.with_address(Some(self.client)), &login);
+            Ok(Arc::new(session) as Arc<dyn Backend>)
+        })
     }
 
-    async fn forward_cancel(&mut self, key: CancelKey) {
-        if let Some(node) = self.admission.context.node.get() {
-            cancel::forward(node, key).await;
-        }
+    fn forward_cancel(&mut self, key: CancelKey) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(node) = self.admission.context.node.get() {
+                cancel::forward(node, key).await;
+            }
+        })
     }
 }
 

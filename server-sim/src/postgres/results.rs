@@ -10,8 +10,8 @@ use crate::query::ResultPage;
 use crate::query::warnings::{check_complete, check_unbroken};
 use crate::statement::{Changes, MAX_STALL, Opened, Pages, failure_to_error, stalled_client};
 use crate::store::background;
-use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use hstream_pgwire::{self as pgwire, Memory, Outcome, Page};
 use hstream_query::internal::Session;
 use hstream_query::internal::Warning;
@@ -189,20 +189,21 @@ struct ReadAhead {
     charge: Option<Memory>,
 }
 
-#[async_trait]
 impl pgwire::Pages for ReadAhead {
-    async fn next(&mut self) -> pgwire::Result<Option<Page>> {
-        self.charge = None;
-        if let Some((page, charge)) = self.receiver.recv().await {
-            self.charge = charge;
-            // The woken task is queued on this thread, where it would wait until this page is sent.
-            tokio::task::yield_now().await;
-            return Ok(Some(page));
-        }
-        let ended = (&mut self.task)
-            .await
-            .unwrap_or_else(|error| Err(ServerError::new(Class::UnexpectedError, error.to_string())));
-        ended.map(|()| None).map_err(|error| pg_error(&error, &self.sql))
+    fn next(&mut self) -> BoxFuture<'_, pgwire::Result<Option<Page>>> {
+        Box::pin(async move {
+            self.charge = None;
+            if let Some((page, charge)) = self.receiver.recv().await {
+                self.charge = charge;
+                // The woken task is queued on this thread, where it would wait until this page is sent.
+                tokio::task::yield_now().await;
+                return Ok(Some(page));
+            }
+            let ended = (&mut self.task)
+                .await
+                .unwrap_or_else(|error| Err(ServerError::new(Class::UnexpectedError, error.to_string())));
+            ended.map(|()| None).map_err(|error| pg_error(&error, &self.sql))
+        })
     }
 }
 
@@ -217,10 +218,9 @@ struct LastPage {
     _charge: Memory,
 }
 
-#[async_trait]
 impl pgwire::Pages for LastPage {
-    async fn next(&mut self) -> pgwire::Result<Option<Page>> {
-        Ok(None)
+    fn next(&mut self) -> BoxFuture<'_, pgwire::Result<Option<Page>>> {
+        Box::pin(async move { Ok(None) })
     }
 }
 

@@ -6,7 +6,6 @@ use super::statement::SessionStatement;
 use super::writes;
 use crate::auth::Principal;
 use crate::node_state::context::NodeContext;
-use async_trait::async_trait;
 use futures::future::BoxFuture;
 use hstream_pgwire::{Backend, CopyIn, Error, Kind, Login, Memory, Result, Settings, Statement, code};
 use hstreamdb_proto::parse::sql;
@@ -43,39 +42,46 @@ impl Drop for Session {
     }
 }
 
-#[async_trait]
 impl Backend for Session {
-    async fn prepare(
-        &self,
-        sql: &str,
-        given: &[Option<PgType>],
-        settings: &Settings,
-    ) -> Result<Arc<dyn Statement>> {
-        Ok(Arc::new(SessionStatement::prepare(self.0.clone(), sql, given, settings).await?))
+    fn prepare<'a>(
+        &'a self,
+        sql: &'a str,
+        given: &'a [Option<PgType>],
+        settings: &'a Settings,
+    ) -> BoxFuture<'a, Result<Arc<dyn Statement>>> {
+        Box::pin(async move {
+            let statement = SessionStatement::prepare(self.0.clone(), sql, given, settings).await?;
+            Ok(Arc::new(statement) as Arc<dyn Statement>)
+        })
     }
 
-    async fn copy_in(
-        &self,
-        relation: &str,
-        columns: &[String],
-        settings: &Settings,
-    ) -> Result<Box<dyn CopyIn>> {
-        let (node, _permit) = self.0.begin(Kind::Write)?;
-        if settings.hides_public() && sql::code(relation).count() == 1 {
-            return Err(outside_search_path(relation));
-        }
-        writes::copy_in(&node, relation, columns, for_statement(settings)).await
+    fn copy_in<'a>(
+        &'a self,
+        relation: &'a str,
+        columns: &'a [String],
+        settings: &'a Settings,
+    ) -> BoxFuture<'a, Result<Box<dyn CopyIn>>> {
+        Box::pin(async move {
+            let (node, _permit) = self.0.begin(Kind::Write)?;
+            if settings.hides_public() && sql::code(relation).count() == 1 {
+                return Err(outside_search_path(relation));
+            }
+            writes::copy_in(&node, relation, columns, for_statement(settings)).await
+        })
     }
 
-    async fn reserve(&self, bytes: usize) -> Result<Memory> {
-        let node = &self.0.node;
-        match timeout(node.config.limits.complete_within, node.calls.request_memory().reserve(bytes)).await {
-            Ok(charge) => Ok(Box::new(charge)),
-            Err(_) => Err(Error::new(
-                code::OUT_OF_MEMORY,
-                "other large requests are using this node's memory; try again later",
-            )),
-        }
+    fn reserve(&self, bytes: usize) -> BoxFuture<'_, Result<Memory>> {
+        Box::pin(async move {
+            let node = &self.0.node;
+            let reservation = node.calls.request_memory().reserve(bytes);
+            match timeout(node.config.limits.complete_within, reservation).await {
+                Ok(charge) => Ok(Box::new(charge) as Memory),
+                Err(_) => Err(Error::new(
+                    code::OUT_OF_MEMORY,
+                    "other large requests are using this node's memory; try again later",
+                )),
+            }
+        })
     }
 
     fn retain(&self, bytes: usize) -> Result<Memory> {

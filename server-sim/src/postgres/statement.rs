@@ -12,7 +12,7 @@ use crate::operations::query::queries;
 use crate::query::in_place;
 use crate::routing::call::Call;
 use crate::statement::{self, Described, Options, Prepared};
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use hstream_pgwire::{
     self as pgwire, Column, Description, Error, Handle, Kind, Outcome, Parameters, Result, Settings,
 };
@@ -170,7 +170,6 @@ impl SessionStatement {
     }
 }
 
-#[async_trait]
 impl pgwire::Statement for SessionStatement {
     fn description(&self) -> &Description {
         &self.description
@@ -182,16 +181,18 @@ impl pgwire::Statement for SessionStatement {
         }
     }
 
-    async fn run(&self, parameters: Parameters, settings: &Settings) -> Result<Outcome> {
-        let typed =
-            |values| TypedParameters::one(ParameterSet { types: self.described.types.clone(), values });
-        match self.description.kind {
-            Kind::Read | Kind::Changes => self.read(&typed(parameters), settings).await,
-            Kind::Insert => {
-                self.run_many(&[parameters], &[self.known_types()], settings).await.swap_remove(0)
+    fn run<'a>(&'a self, parameters: Parameters, settings: &'a Settings) -> BoxFuture<'a, Result<Outcome>> {
+        Box::pin(async move {
+            let typed =
+                |values| TypedParameters::one(ParameterSet { types: self.described.types.clone(), values });
+            match self.description.kind {
+                Kind::Read | Kind::Changes => self.read(&typed(parameters), settings).await,
+                Kind::Insert => {
+                    self.run_many(&[parameters], &[self.known_types()], settings).await.swap_remove(0)
+                }
+                Kind::Write => Box::pin(self.change_definition(&typed(parameters), settings)).await,
             }
-            Kind::Write => Box::pin(self.change_definition(&typed(parameters), settings)).await,
-        }
+        })
     }
 
     fn reads_rows(&self) -> bool {
@@ -210,20 +211,23 @@ impl pgwire::Statement for SessionStatement {
         &self.described.types
     }
 
-    async fn run_many(
-        &self,
-        sets: &[Parameters],
-        types: &[&[Option<PgType>]],
-        settings: &Settings,
-    ) -> Vec<Result<Outcome>> {
-        let (node, _permit) =
-            match self.check_search_path(settings).and_then(|()| self.caller.begin(Kind::Insert)) {
-                Ok(admitted) => admitted,
-                Err(error) => return vec![Err(error)],
-            };
-        let outcomes = writes::run_many(&node, &self.described, sets, types, for_statement(settings)).await;
-        // The first run is already counted.
-        node.postgres.writes.fetch_add(outcomes.len().saturating_sub(1) as u64, Relaxed);
-        outcomes
+    fn run_many<'a>(
+        &'a self,
+        sets: &'a [Parameters],
+        types: &'a [&'a [Option<PgType>]],
+        settings: &'a Settings,
+    ) -> BoxFuture<'a, Vec<Result<Outcome>>> {
+        Box::pin(async move {
+            let (node, _permit) =
+                match self.check_search_path(settings).and_then(|()| self.caller.begin(Kind::Insert)) {
+                    Ok(admitted) => admitted,
+                    Err(error) => return vec![Err(error)],
+                };
+            let outcomes =
+                writes::run_many(&node, &self.described, sets, types, for_statement(settings)).await;
+            // The first run is already counted.
+            node.postgres.writes.fetch_add(outcomes.len().saturating_sub(1) as u64, Relaxed);
+            outcomes
+        })
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::commands::Settings;
 use crate::error::{Error, Result};
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use hstreamdb_proto::sql_value::{Value, pg_type::PgType};
@@ -15,20 +14,19 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 /// The server as one connection sees it before the login.
-#[async_trait]
 pub trait Acceptor: Send {
     fn offers_tls(&self) -> bool;
 
     /// Performs the TLS handshake.
-    async fn start_tls(&mut self, socket: Box<dyn Socket>) -> std::io::Result<Box<dyn Socket>>;
+    fn start_tls(&mut self, socket: Box<dyn Socket>) -> BoxFuture<'_, std::io::Result<Box<dyn Socket>>>;
 
     /// Whether to ask for a password. An error refuses the client before it has sent one.
     fn needs_password(&mut self) -> Result<bool>;
 
-    async fn log_in(&mut self, login: Login<'_>) -> Result<Arc<dyn Backend>>;
+    fn log_in<'a>(&'a mut self, login: Login<'a>) -> BoxFuture<'a, Result<Arc<dyn Backend>>>;
 
     /// Passes on a cancel request that matches no session of this node.
-    async fn forward_cancel(&mut self, key: CancelKey);
+    fn forward_cancel(&mut self, key: CancelKey) -> BoxFuture<'_, ()>;
 }
 
 /// The identity that a client claims. It has no `Debug`, because of the password.
@@ -50,27 +48,26 @@ pub struct CancelKey {
 }
 
 /// The server as one session sees it. The connection cancels a call by dropping its future.
-#[async_trait]
 pub trait Backend: Send + Sync {
     /// Describes one statement without running it. `given` has the parameter types that the client has named, and may
     /// be short.
-    async fn prepare(
-        &self,
-        sql: &str,
-        given: &[Option<PgType>],
-        settings: &Settings,
-    ) -> Result<Arc<dyn Statement>>;
+    fn prepare<'a>(
+        &'a self,
+        sql: &'a str,
+        given: &'a [Option<PgType>],
+        settings: &'a Settings,
+    ) -> BoxFuture<'a, Result<Arc<dyn Statement>>>;
 
     /// Begins `COPY … FROM STDIN`. `relation` is SQL text. No `columns` means all.
-    async fn copy_in(
-        &self,
-        relation: &str,
-        columns: &[String],
-        settings: &Settings,
-    ) -> Result<Box<dyn CopyIn>>;
+    fn copy_in<'a>(
+        &'a self,
+        relation: &'a str,
+        columns: &'a [String],
+        settings: &'a Settings,
+    ) -> BoxFuture<'a, Result<Box<dyn CopyIn>>>;
 
     /// Reserves memory for a large message, until it is processed. It may wait for a bounded time.
-    async fn reserve(&self, bytes: usize) -> Result<Memory>;
+    fn reserve(&self, bytes: usize) -> BoxFuture<'_, Result<Memory>>;
 
     /// Reserves memory for prepared statements and portals, which the client may keep indefinitely.
     fn retain(&self, bytes: usize) -> Result<Memory>;
@@ -105,24 +102,23 @@ pub type Parameters = Vec<Value<'static>>;
 pub type Handle = (&'static str, Vec<(&'static str, Value<'static>)>);
 
 /// A prepared statement.
-#[async_trait]
 pub trait Statement: Send + Sync {
     fn description(&self) -> &Description;
 
     /// Runs the statement. Fails with [`Error::result_type_changed`] if the description no longer holds.
-    async fn run(&self, parameters: Parameters, settings: &Settings) -> Result<Outcome>;
+    fn run<'a>(&'a self, parameters: Parameters, settings: &'a Settings) -> BoxFuture<'a, Result<Outcome>>;
 
     /// Runs a statement of the kind [`Kind::Insert`] once for each set, in order.
     ///
     /// Returns a result for each set up to the first error, which comes last. Later sets must have had no effect,
     /// unless that error says so. If there are fewer results and no error, the connection calls again with the other
     /// sets. `types` has the [`Statement::known_types`] of the statement to which each set was bound.
-    async fn run_many(
-        &self,
-        sets: &[Parameters],
-        types: &[&[Option<PgType>]],
-        settings: &Settings,
-    ) -> Vec<Result<Outcome>>;
+    fn run_many<'a>(
+        &'a self,
+        sets: &'a [Parameters],
+        types: &'a [&'a [Option<PgType>]],
+        settings: &'a Settings,
+    ) -> BoxFuture<'a, Vec<Result<Outcome>>>;
 
     /// Precedes each [`Statement::run`]. Only a statement that reads the handles of its session calls `list`.
     fn offer_handles(&self, _list: &dyn Fn() -> Vec<Handle>) {}
@@ -208,14 +204,12 @@ pub struct Page {
 }
 
 /// The rest of a result. It holds the result's memory, and dropping it ends the read.
-#[async_trait]
 pub trait Pages: Send {
     /// Returns `None` at the end. It is not called again after that, after an error, or after its future was dropped.
-    async fn next(&mut self) -> Result<Option<Page>>;
+    fn next(&mut self) -> BoxFuture<'_, Result<Option<Page>>>;
 }
 
 /// The target of `COPY … FROM STDIN`.
-#[async_trait]
 pub trait CopyIn: Send {
     fn columns(&self) -> &[Column];
 
@@ -224,11 +218,11 @@ pub trait CopyIn: Send {
 
     /// Stores buffered rows if there are enough, and waits while too many are in flight. It is called after about 8 KiB
     /// of input, with the size of all input so far. Its future is never dropped.
-    async fn drain(&mut self, input_bytes: usize) -> Result<()>;
+    fn drain(&mut self, input_bytes: usize) -> BoxFuture<'_, Result<()>>;
 
     /// Stores the remaining rows, and returns the count. The error says which rows were stored.
-    async fn finish(self: Box<Self>) -> Result<Outcome>;
+    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<Outcome>>;
 
     /// Ends the copy after any other error, including those of `push` and `drain`. Adds to it which rows were stored.
-    async fn abort(self: Box<Self>, error: Error) -> Error;
+    fn abort(self: Box<Self>, error: Error) -> BoxFuture<'static, Error>;
 }

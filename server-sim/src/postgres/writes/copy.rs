@@ -8,7 +8,7 @@ use crate::node_state::access::Access;
 use crate::postgres::errors::pg_error;
 use crate::query::Settings;
 use crate::statement::InsertTarget;
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use hstream_pgwire::{Column, CopyIn, Error, Outcome, Page, Result, code};
 use hstream_query::internal::{Schema, SchemaColumn, SchemaKind, StateMemory, scaled};
 use hstreamdb_proto::sql_value::Value;
@@ -190,7 +190,6 @@ impl Load {
     }
 }
 
-#[async_trait]
 impl CopyIn for Load {
     fn columns(&self) -> &[Column] {
         &self.columns
@@ -205,37 +204,43 @@ impl CopyIn for Load {
         self.target.push(row).map(|()| self.progress.read += 1)
     }
 
-    async fn drain(&mut self, input_bytes: usize) -> Result<()> {
-        let bytes = self.target.bytes();
-        let may_be_whole = self.progress.sent == 0
-            && input_bytes <= scaled(WHOLE_INPUT_BYTES)
-            && bytes < self.max_part_bytes / 2;
-        if bytes < self.part_bytes || (may_be_whole && self.memory.resize(COPIES * bytes).await.is_ok()) {
-            return Ok(());
-        } else if self.node.statements.draining.is_cancelled() {
-            // The client learns which rows were stored only while the node still runs.
-            return Err(Error::new(code::ADMIN_SHUTDOWN, "the server is stopping"));
-        }
-        self.send(false).await?;
-        // Parts of the usual size follow the rows that were held back.
-        if bytes > 2 * self.part_bytes {
-            self.settle().await?;
-            // Shrinking cannot fail.
-            let _ = self.memory.resize(COPIES * self.part_bytes).await;
-        }
-        Ok(())
+    fn drain(&mut self, input_bytes: usize) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let bytes = self.target.bytes();
+            let may_be_whole = self.progress.sent == 0
+                && input_bytes <= scaled(WHOLE_INPUT_BYTES)
+                && bytes < self.max_part_bytes / 2;
+            if bytes < self.part_bytes || (may_be_whole && self.memory.resize(COPIES * bytes).await.is_ok()) {
+                return Ok(());
+            } else if self.node.statements.draining.is_cancelled() {
+                // The client learns which rows were stored only while the node still runs.
+                return Err(Error::new(code::ADMIN_SHUTDOWN, "the server is stopping"));
+            }
+            self.send(false).await?;
+            // Parts of the usual size follow the rows that were held back.
+            if bytes > 2 * self.part_bytes {
+                self.settle().await?;
+                // Shrinking cannot fail.
+                let _ = self.memory.resize(COPIES * self.part_bytes).await;
+            }
+            Ok(())
+        })
     }
 
-    async fn finish(mut self: Box<Self>) -> Result<Outcome> {
-        let sent = self.send(true).await;
-        sent.and(self.settle().await).map_err(|error| self.progress.explain(error))?;
-        let page = Page { warnings: self.warnings.into_iter().collect(), ..Page::default() };
-        Ok(Outcome { count: Some(self.progress.stored), page, more: None })
+    fn finish(mut self: Box<Self>) -> BoxFuture<'static, Result<Outcome>> {
+        Box::pin(async move {
+            let sent = self.send(true).await;
+            sent.and(self.settle().await).map_err(|error| self.progress.explain(error))?;
+            let page = Page { warnings: self.warnings.into_iter().collect(), ..Page::default() };
+            Ok(Outcome { count: Some(self.progress.stored), page, more: None })
+        })
     }
 
-    async fn abort(mut self: Box<Self>, error: Error) -> Error {
-        // The part that was being stored has earlier rows, so its error comes first.
-        let earlier = self.settle().await.err().filter(|_| !error.is_fatal);
-        self.progress.explain(earlier.unwrap_or(error))
+    fn abort(mut self: Box<Self>, error: Error) -> BoxFuture<'static, Error> {
+        Box::pin(async move {
+            // The part that was being stored has earlier rows, so its error comes first.
+            let earlier = self.settle().await.err().filter(|_| !error.is_fatal);
+            self.progress.explain(earlier.unwrap_or(error))
+        })
     }
 }

@@ -8,7 +8,6 @@ use crate::node_state::access::Access;
 use crate::postgres::errors::pg_error;
 use crate::query::Settings;
 use crate::statement::{Described, Prepared};
-use async_trait::async_trait;
 use futures::future::BoxFuture;
 use hstream_pgwire::{Column, Error, Result};
 use hstream_query::internal::{ParameterSet, Repetition, TypedParameters, scaled};
@@ -83,7 +82,6 @@ impl TableTarget {
     }
 }
 
-#[async_trait]
 impl Target for TableTarget {
     fn push(&mut self, row: &[Value<'_>]) -> Result<()> {
         if let Some((_, column)) =
@@ -105,13 +103,15 @@ impl Target for TableTarget {
         self.bytes
     }
 
-    async fn prepare(&mut self, node: &Access) {
-        if self.row_counts().len() == 1 {
-            let part = TypedParameters::new(Repetition::Rows, std::mem::take(&mut self.rows));
-            // An error is reported in its turn, after those of earlier rows.
-            let bound = self.insert.bind(node, &part, self.settings).await.ok().flatten();
-            self.prepared = Some((part, bound));
-        }
+    fn prepare<'a>(&'a mut self, node: &'a Access) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if self.row_counts().len() == 1 {
+                let part = TypedParameters::new(Repetition::Rows, std::mem::take(&mut self.rows));
+                // An error is reported in its turn, after those of earlier rows.
+                let bound = self.insert.bind(node, &part, self.settings).await.ok().flatten();
+                self.prepared = Some((part, bound));
+            }
+        })
     }
 
     fn take(&mut self, node: Access, is_whole: bool) -> BoxFuture<'static, Result<Vec<String>, FailedPart>> {

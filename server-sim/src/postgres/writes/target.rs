@@ -1,7 +1,6 @@
 //! The interface between `COPY … FROM` and the stream or table that it fills.
 
 use crate::node_state::access::Access;
-use async_trait::async_trait;
 use futures::future::BoxFuture;
 use hstream_pgwire::{Error, Result};
 use hstreamdb_proto::sql_error::{SqlState, Violation};
@@ -12,7 +11,6 @@ use hstreamdb_proto::sql_value::declared::DeclaredColumn;
 pub(super) const PART_BYTES: usize = 4 << 20;
 
 /// Buffers rows, and stores them in parts.
-#[async_trait]
 pub(super) trait Target: Send {
     /// Buffers a row, whose values already have the types of their columns.
     fn push(&mut self, row: &[Value<'_>]) -> Result<()>;
@@ -21,7 +19,9 @@ pub(super) trait Target: Send {
     fn bytes(&self) -> usize;
 
     /// Does the work for the buffered rows that can overlap with storing earlier ones. [`Target::take`] must follow.
-    async fn prepare(&mut self, _node: &Access) {}
+    fn prepare<'a>(&'a mut self, _node: &'a Access) -> BoxFuture<'a, ()> {
+        Box::pin(async move {})
+    }
 
     /// Takes the buffered rows. The future stores them, and returns the warnings. `is_whole` says that they are all
     /// rows.

@@ -1,6 +1,7 @@
 //! Starts the queries that this node owns, and removes orphaned query data.
 
 use super::{migrations, temporary};
+use crate::async_method::async_method;
 use crate::cluster::ownership::{Kind, Ownership};
 use crate::error::Result;
 use crate::query::definitions::change_log::CHANGE_LOGS;
@@ -11,7 +12,6 @@ use crate::query::running::manager::Queries;
 use crate::query::running::{quiesce, table_upkeep};
 use crate::store::{Expect, background, now_ms};
 use crate::task::{DesiredState, TaskHandle as _, Tasks};
-use async_trait::async_trait;
 use hstream_store::concurrently;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,62 @@ const ORPHAN_AGE: Duration = Duration::from_secs(600);
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Queries {
+    /// Claims a query that is placed on this node, and starts or deletes it.
+    async fn start_or_delete(&self, id: &str) -> Result<()> {
+        let query = self.manager.entry(id);
+        // Another call is changing the query.
+        let Ok(turn) = query.turn.try_lock() else { return Ok(()) };
+        let claim = self.manager.take_over(id).await?;
+        if self.manager.definition(id).is_some_and(|one| one.is_remnant()) {
+            self.context.catalog.catch_up().await?;
+        }
+        let Some(mut definition) = self.manager.definition(id).filter(|one| self.is_to_do(one)) else {
+            return Ok(());
+        };
+        if self.is_unused(&definition) {
+            let delete = |definition: &mut Definition| {
+                definition.intent.want(DesiredState::Deleted);
+                Ok(())
+            };
+            definition = query.change(&claim, delete).await?;
+        }
+        // A run that lost its claim may still be ending.
+        query.end(Duration::ZERO).await;
+        if definition.intent.wanted == DesiredState::Deleted {
+            self.remove(&query, &definition, &claim).await?;
+            self.context.ownership.forget(&claim).await?;
+            drop(turn);
+            self.manager.forget(&query);
+            return Ok(());
+        }
+        if self.must_rest(&definition) {
+            // The new revision ends a failure, so that resuming a follower tries again.
+            let renew = |definition: &mut Definition| {
+                definition.intent.want(DesiredState::Running);
+                Ok(())
+            };
+            return query.change(&claim, renew).await.map(drop);
+        }
+        if self.paused_start.applies_to(&definition) {
+            let pause = |definition: &mut Definition| {
+                definition.intent.want(DesiredState::Paused);
+                Ok(())
+            };
+            query.change(&claim, pause).await?;
+            tracing::warn!(query = id, "--pause-queries has paused a query; RESUME QUERY continues it");
+            return Ok(());
+        }
+        let (earlier, revision) = (self.report_of(id).task, definition.intent.revision);
+        if self.shortage_of(&definition).is_none() && self.due_rebuild(&definition).is_none() {
+            self.manager.start_when_due(&query, claim, earlier, revision);
+        } else if !self.stopped_views.is_loading() && !self.rebuild_awaits_commit(&definition).await? {
+            tracing::info!(query = id, "a query that lacked memory resumes");
+            self.stopped_views.evict(id);
+            self.restart(&query, claim, &definition).await?;
+        }
+        Ok(())
+    }
+
     /// Starts running the queries that this node owns, until the manager is closed.
     pub fn start(self: &Arc<Self>) {
         let closed = self.manager.closed();
@@ -105,7 +161,6 @@ impl Queries {
     }
 }
 
-#[async_trait]
 impl Tasks for Queries {
     const KIND: Kind = Kind::Query;
 
@@ -120,61 +175,15 @@ impl Tasks for Queries {
         self.admit(self.manager.definitions().into_iter().filter(|one| self.is_to_do(one)).collect())
     }
 
-    async fn take(&self, id: &str) -> Result<()> {
-        let query = self.manager.entry(id);
-        // Another call is changing the query.
-        let Ok(turn) = query.turn.try_lock() else { return Ok(()) };
-        let claim = self.manager.take_over(id).await?;
-        if self.manager.definition(id).is_some_and(|one| one.is_remnant()) {
-            self.context.catalog.catch_up().await?;
+    async_method!(
+        async fn take<'a>(queries: &Queries, id: &'a str) -> Result<()> {
+            queries.start_or_delete(id).await
         }
-        let Some(mut definition) = self.manager.definition(id).filter(|one| self.is_to_do(one)) else {
-            return Ok(());
-        };
-        if self.is_unused(&definition) {
-            let delete = |definition: &mut Definition| {
-                definition.intent.want(DesiredState::Deleted);
-                Ok(())
-            };
-            definition = query.change(&claim, delete).await?;
-        }
-        // A run that lost its claim may still be ending.
-        query.end(Duration::ZERO).await;
-        if definition.intent.wanted == DesiredState::Deleted {
-            self.remove(&query, &definition, &claim).await?;
-            self.context.ownership.forget(&claim).await?;
-            drop(turn);
-            self.manager.forget(&query);
-            return Ok(());
-        }
-        if self.must_rest(&definition) {
-            // The new revision ends a failure, so that resuming a follower tries again.
-            let renew = |definition: &mut Definition| {
-                definition.intent.want(DesiredState::Running);
-                Ok(())
-            };
-            return query.change(&claim, renew).await.map(drop);
-        }
-        if self.paused_start.applies_to(&definition) {
-            let pause = |definition: &mut Definition| {
-                definition.intent.want(DesiredState::Paused);
-                Ok(())
-            };
-            query.change(&claim, pause).await?;
-            tracing::warn!(query = id, "--pause-queries has paused a query; RESUME QUERY continues it");
-            return Ok(());
-        }
-        let (earlier, revision) = (self.report_of(id).task, definition.intent.revision);
-        if self.shortage_of(&definition).is_none() && self.due_rebuild(&definition).is_none() {
-            self.manager.start_when_due(&query, claim, earlier, revision);
-        } else if !self.stopped_views.is_loading() && !self.rebuild_awaits_commit(&definition).await? {
-            tracing::info!(query = id, "a query that lacked memory resumes");
-            self.stopped_views.evict(id);
-            self.restart(&query, claim, &definition).await?;
-        }
-        Ok(())
-    }
+    );
 
-    /// Queries keep no files on the node's disk.
-    async fn tidy(&self) {}
+    async_method!(
+        async fn tidy(_queries: &Queries) -> () {
+            // Queries keep no files on the node's disk.
+        }
+    );
 }

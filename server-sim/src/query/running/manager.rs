@@ -7,6 +7,7 @@ use super::paused_start::PausedStart;
 use super::positions::StoredPositions;
 use super::run_loop::flush_results;
 use super::stopped_views::StoppedViews;
+use crate::async_method::async_method;
 use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::features::FeatureNames;
@@ -21,7 +22,6 @@ use crate::query::definitions::pending_holds::PendingHold;
 use crate::query::definitions::report::Report;
 use crate::store::{Expect, Lag, Lsn, Measured, MetaMirror, MetaStore, ShardId, StoreError};
 use crate::task::{Activity, DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
-use async_trait::async_trait;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -458,7 +458,6 @@ impl Queries {
     }
 }
 
-#[async_trait]
 impl Keeper for Queries {
     fn fitness(&self, id: &str, node: Candidate) -> Fitness {
         self.context.catalog.read().fitness(id, node)
@@ -489,13 +488,17 @@ impl Keeper for Queries {
         self.manager.known(id).is_none_or(|query| query.turn.try_lock().is_ok())
     }
 
-    async fn finish(&self, id: &str) {
-        self.manager.finish(id, STOP_GRACE).await;
-    }
+    async_method!(
+        async fn finish<'a>(queries: &Queries, id: &'a str) -> () {
+            queries.manager.finish(id, STOP_GRACE).await;
+        }
+    );
 
-    async fn let_go(&self, id: &str) {
-        self.manager.abandon(id).await;
-    }
+    async_method!(
+        async fn let_go<'a>(queries: &Queries, id: &'a str) -> () {
+            queries.manager.abandon(id).await;
+        }
+    );
 
     fn look(&self) {
         self.manager.wake();

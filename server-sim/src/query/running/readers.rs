@@ -2,10 +2,10 @@
 
 use super::held_streams::HoldingViews;
 use super::manager::Queries;
+use crate::async_method::async_method;
 use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::stream::holds::{Positions, Reader, ReaderCatalog, ReaderId, ReaderKind};
-use async_trait::async_trait;
 use std::sync::Arc;
 
 impl Queries {
@@ -17,7 +17,6 @@ impl Queries {
     }
 }
 
-#[async_trait]
 impl ReaderCatalog for Queries {
     fn readers(&self) -> Vec<Reader> {
         let catalog = self.context.catalog.read();
@@ -42,24 +41,28 @@ impl ReaderCatalog for Queries {
         readers
     }
 
-    async fn catch_up(&self) -> Result<()> {
-        Ok(self.context.catalog.catch_up().await?)
-    }
+    async_method!(
+        async fn catch_up(queries: &Queries) -> Result<()> {
+            Ok(queries.context.catalog.catch_up().await?)
+        }
+    );
 
-    async fn positions(&self, reader: &ReaderId) -> Result<Positions> {
-        let Some(query) = self.of_reader(reader) else {
-            let catalog = self.context.catalog.read();
-            let pending =
-                catalog.pending_holds().get(&reader.name).into_iter().flat_map(|hold| &hold.positions);
-            return Ok(pending.map(|(shard, next)| (*shard, (*next, 0))).collect());
-        };
-        if let Some(ends) = self.context.released_logs(&query) {
-            return Ok(ends);
+    async_method!(
+        async fn positions<'a>(queries: &Queries, reader: &'a ReaderId) -> Result<Positions> {
+            let Some(query) = queries.of_reader(reader) else {
+                let catalog = queries.context.catalog.read();
+                let pending =
+                    catalog.pending_holds().get(&reader.name).into_iter().flat_map(|hold| &hold.positions);
+                return Ok(pending.map(|(shard, next)| (*shard, (*next, 0))).collect());
+            };
+            if let Some(ends) = queries.context.released_logs(&query) {
+                return Ok(ends);
+            }
+            let Ok(journal) = queries.context.journal_of(&query) else { return Ok(Positions::new()) };
+            match queries.manager.known(&query.id).and_then(|handle| handle.journalled(journal)) {
+                Some(positions) => Ok(positions),
+                None => queries.positions.read(&queries.context, &query, journal).await,
+            }
         }
-        let Ok(journal) = self.context.journal_of(&query) else { return Ok(Positions::new()) };
-        match self.manager.known(&query.id).and_then(|handle| handle.journalled(journal)) {
-            Some(positions) => Ok(positions),
-            None => self.positions.read(&self.context, &query, journal).await,
-        }
-    }
+    );
 }

@@ -2,7 +2,6 @@
 
 use crate::types::{Base, PgType};
 use crate::*;
-use async_trait::async_trait;
 use futures::future::{BoxFuture, pending};
 use hstreamdb_proto::sql_value::Value;
 use parking_lot::Mutex;
@@ -36,51 +35,64 @@ impl Server {
     }
 }
 
-#[async_trait]
 impl Acceptor for Server {
     fn offers_tls(&self) -> bool {
         true
     }
 
-    async fn start_tls(&mut self, socket: Box<dyn Socket>) -> std::io::Result<Box<dyn Socket>> {
-        Ok(socket)
+    fn start_tls(&mut self, socket: Box<dyn Socket>) -> BoxFuture<'_, std::io::Result<Box<dyn Socket>>> {
+        Box::pin(async move { Ok(socket) })
     }
 
     fn needs_password(&mut self) -> Result<bool> {
         Ok(false)
     }
 
-    async fn log_in(&mut self, _: Login<'_>) -> Result<Arc<dyn Backend>> {
-        Ok(Arc::new(self.clone()))
+    fn log_in<'a>(&'a mut self, _: Login<'a>) -> BoxFuture<'a, Result<Arc<dyn Backend>>> {
+        Box::pin(async move { Ok(Arc::new(self.clone()) as Arc<dyn Backend>) })
     }
 
-    async fn forward_cancel(&mut self, _: CancelKey) {}
+    fn forward_cancel(&mut self, _: CancelKey) -> BoxFuture<'_, ()> {
+        Box::pin(async move {})
+    }
 }
 
-#[async_trait]
 impl Backend for Server {
-    async fn prepare(&self, sql: &str, _: &[Option<PgType>], _: &Settings) -> Result<Arc<dyn Statement>> {
-        let columns = vec![Column { name: "a".into(), field: Some("a".into()), pg_type: PgType::TEXT }];
-        let (kind, tag, parameters, columns) = match sql {
-            "select" => (Kind::Read, "SELECT", vec![], columns),
-            "follow" => (Kind::Changes, "SELECT", vec![], columns),
-            "insert" => (Kind::Insert, "INSERT 0", vec![Base::Int4.into()], vec![]),
-            _ => (Kind::Write, "UPDATE", vec![], vec![]),
-        };
-        let seconds = sql.trim_start_matches("write ").parse().unwrap_or(0);
-        Ok(Arc::new(Scripted {
-            server: self.clone(),
-            description: Description { kind, tag, parameters, columns },
-            seconds,
-        }))
+    fn prepare<'a>(
+        &'a self,
+        sql: &'a str,
+        _: &'a [Option<PgType>],
+        _: &'a Settings,
+    ) -> BoxFuture<'a, Result<Arc<dyn Statement>>> {
+        Box::pin(async move {
+            let columns = vec![Column { name: "a".into(), field: Some("a".into()), pg_type: PgType::TEXT }];
+            let (kind, tag, parameters, columns) = match sql {
+                "select" => (Kind::Read, "SELECT", vec![], columns),
+                "follow" => (Kind::Changes, "SELECT", vec![], columns),
+                "insert" => (Kind::Insert, "INSERT 0", vec![Base::Int4.into()], vec![]),
+                _ => (Kind::Write, "UPDATE", vec![], vec![]),
+            };
+            let seconds = sql.trim_start_matches("write ").parse().unwrap_or(0);
+            let statement = Scripted {
+                server: self.clone(),
+                description: Description { kind, tag, parameters, columns },
+                seconds,
+            };
+            Ok(Arc::new(statement) as Arc<dyn Statement>)
+        })
     }
 
-    async fn copy_in(&self, _: &str, _: &[String], _: &Settings) -> Result<Box<dyn CopyIn>> {
-        Err(Error::new(code::UNDEFINED_TABLE, "no such table"))
+    fn copy_in<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a [String],
+        _: &'a Settings,
+    ) -> BoxFuture<'a, Result<Box<dyn CopyIn>>> {
+        Box::pin(async move { Err(Error::new(code::UNDEFINED_TABLE, "no such table")) })
     }
 
-    async fn reserve(&self, _: usize) -> Result<Memory> {
-        Ok(self.hold())
+    fn reserve(&self, _: usize) -> BoxFuture<'_, Result<Memory>> {
+        Box::pin(async move { Ok(self.hold()) })
     }
 
     fn retain(&self, _: usize) -> Result<Memory> {
@@ -102,40 +114,44 @@ struct Scripted {
     seconds: u64,
 }
 
-#[async_trait]
 impl Statement for Scripted {
     fn description(&self) -> &Description {
         &self.description
     }
 
-    async fn run(&self, _: Parameters, _: &Settings) -> Result<Outcome> {
-        tokio::time::sleep(Duration::from_secs(self.seconds)).await;
-        Ok(Outcome {
-            more: Some(Box::new((self.description.kind, self.server.hold()))),
-            ..Outcome::default()
+    fn run<'a>(&'a self, _: Parameters, _: &'a Settings) -> BoxFuture<'a, Result<Outcome>> {
+        Box::pin(async move {
+            tokio::time::sleep(Duration::from_secs(self.seconds)).await;
+            Ok(Outcome {
+                more: Some(Box::new((self.description.kind, self.server.hold()))),
+                ..Outcome::default()
+            })
         })
     }
 
-    async fn run_many(
-        &self,
-        sets: &[Parameters],
-        _: &[&[Option<PgType>]],
-        _: &Settings,
-    ) -> Vec<Result<Outcome>> {
-        self.server.batches.lock().push(sets.len());
-        let valid = sets.iter().take_while(|set| !matches!(set[0], Value::Integer(0)));
-        let refusal = Err(Error::new(code::UNIQUE_VIOLATION, "duplicate"));
-        valid.map(|_| Ok(Outcome::default())).chain([refusal]).take(sets.len()).collect()
+    fn run_many<'a>(
+        &'a self,
+        sets: &'a [Parameters],
+        _: &'a [&'a [Option<PgType>]],
+        _: &'a Settings,
+    ) -> BoxFuture<'a, Vec<Result<Outcome>>> {
+        Box::pin(async move {
+            self.server.batches.lock().push(sets.len());
+            let valid = sets.iter().take_while(|set| !matches!(set[0], Value::Integer(0)));
+            let refusal = Err(Error::new(code::UNIQUE_VIOLATION, "duplicate"));
+            valid.map(|_| Ok(Outcome::default())).chain([refusal]).take(sets.len()).collect()
+        })
     }
 }
 
-#[async_trait]
 impl Pages for (Kind, Memory) {
-    async fn next(&mut self) -> Result<Option<Page>> {
-        match self.0 {
-            Kind::Changes => pending().await,
-            _ => Ok(Some(Page { rows: vec![Default::default(); 2], ..Page::default() })),
-        }
+    fn next(&mut self) -> BoxFuture<'_, Result<Option<Page>>> {
+        Box::pin(async move {
+            match self.0 {
+                Kind::Changes => pending().await,
+                _ => Ok(Some(Page { rows: vec![Default::default(); 2], ..Page::default() })),
+            }
+        })
     }
 }
 
