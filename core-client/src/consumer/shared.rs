@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -151,7 +151,14 @@ impl ConsumerShared {
         let mut deliveries = self.deliveries.lock();
         let had_overdue = deliveries.overdue > 0;
         let result = transition(&mut deliveries);
-        let (wakes, has_overdue) = (deliveries.take_wakes(), deliveries.overdue > 0);
+        self.unlock_and_wake(deliveries, had_overdue);
+        result
+    }
+
+    /// The part of [`ConsumerShared::with`] that is compiled only once.
+    fn unlock_and_wake(&self, mut deliveries: MutexGuard<'_, Deliveries>, had_overdue: bool) {
+        let wakes = deliveries.take_wakes();
+        let has_overdue = deliveries.overdue > 0;
         let notices = wakes.notices.then(|| deliveries.take_notices());
         drop(deliveries);
         for notice in notices.into_iter().flatten() {
@@ -182,7 +189,6 @@ impl ConsumerShared {
                  a smaller prefetch_batches leaves them to other consumers"
             );
         }
-        result
     }
 
     pub fn name(&self) -> String {

@@ -16,7 +16,7 @@ use crate::consumer::handler_tracker::WorkGuard;
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
 use crate::lock::Mutex;
-use futures::future::{AbortHandle, Abortable};
+use futures::future::{AbortHandle, Abortable, BoxFuture};
 use std::collections::VecDeque;
 use std::error::Error as StdError;
 use std::sync::Arc;
@@ -34,7 +34,8 @@ const MAX_INLINE_DECODE_BYTES: usize = 16 << 10;
 pub(super) struct Tasks(Mutex<Option<Vec<AbortHandle>>>);
 
 impl Tasks {
-    fn add<T: Future<Output = ()>>(&self, task: T) -> impl Future<Output = ()> + use<T> {
+    /// Takes a boxed future, so that tokio's task code is not compiled again for each handler.
+    fn add(&self, task: BoxFuture<'static, ()>) -> impl Future<Output = ()> + use<> {
         let (handle, registration) = AbortHandle::new_pair();
         match &mut *self.0.lock() {
             Some(handles) => handles.push(handle),
@@ -136,7 +137,7 @@ impl<H> Dispatcher<H> {
             _open: shared.handlers.begin_run(),
             endings,
         });
-        tokio::spawn(tasks.add(async move {
+        tokio::spawn(tasks.add(Box::pin(async move {
             let spawn = || {
                 let worker = Worker {
                     run: Arc::clone(&run),
@@ -145,7 +146,7 @@ impl<H> Dispatcher<H> {
                     has_failed: false.into(),
                     deferred: DeferredJobs::new(&run.shared),
                 };
-                let work = run.tasks.add(worker.work());
+                let work = run.tasks.add(Box::pin(worker.work()));
                 match &run.options.spawner {
                     Some(spawn) => spawn(Box::pin(work)),
                     None => _ = tokio::spawn(work),
@@ -160,7 +161,7 @@ impl<H> Dispatcher<H> {
             pool.is_closed = true;
             let _idle = std::mem::take(&mut pool.idle);
             drop(pool);
-        }));
+        })));
         tasks
     }
 
