@@ -1,5 +1,5 @@
 # The only commands a newcomer needs.
-.PHONY: help python node erlang setup demo test test-system test-sql test-all test-connectors failover lint bench compare docs docs-site dist clean
+.PHONY: help python node erlang setup demo test test-system test-sql test-all test-connectors failover lint measure bench compare docs docs-site dist clean
 
 # Personal settings that would break the scripts or their virtual environments.
 unexport CDPATH
@@ -19,6 +19,7 @@ help:
 	@echo "make test-connectors  test all connectors, including third-party ones"
 	@echo "make failover         kill nodes under load for five minutes; STORE=nats also kills NATS peers"
 	@echo "make lint             run formatters and linters"
+	@echo "make measure          build the server and one client for measuring, optimised and incremental; CLIENT=rust|python|node|erlang"
 	@echo "make bench            run the microbenchmarks of the server and the client"
 	@echo "make compare          benchmark beside Kafka, NATS JetStream and Redis; see ARGS=--help"
 	@echo "make dist             build all release artifacts into dist/"
@@ -55,6 +56,9 @@ failover:
 lint:
 	@dev/setup.sh lint
 	@dev/lint.sh
+
+measure:
+	@dev/benches/measure.sh $(CLIENT)
 
 bench:
 	@dev/setup.sh nats

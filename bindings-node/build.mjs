@@ -1,6 +1,6 @@
 // Builds the package in this checkout: the native library next to package.json, and the TypeScript into dist/.
-// --quick and --release select those cargo profiles. Without them, it is a development build, which shares compiled
-// dependencies with the repository's other packages. --typescript-only leaves out the native library.
+// --quick, --release and --measure select those cargo profiles. Without them, it is a development build, which shares
+// compiled dependencies with the repository's other packages. --typescript-only leaves out the native library.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync, readFileSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
@@ -16,7 +16,7 @@ const require = createRequire(import.meta.url)
 /** @returns {void} */
 function buildNative() {
   const library = path.join(here, `hstreamdb.${process.platform}-${process.arch}.node`)
-  const profile = ['release', 'quick'].find((name) => process.argv.includes(`--${name}`))
+  const profile = ['release', 'quick', 'measure'].find((name) => process.argv.includes(`--${name}`))
   buildLibrary(library, 'build', [profile ? `--profile=${profile}` : '--features=workspace-hack'])
 
   // The version comes from the workspace's Cargo.toml. package.json and its lock file follow it.

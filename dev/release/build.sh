@@ -3,7 +3,7 @@
 #
 # Platform-specific parts: programs container wheel node erlang server. Platform-independent parts: sdist crates chart.
 # PLATFORM selects a target from bindings-node/npm/platforms.json. Only the default, linux-x64-gnu, is tested.
-# One incremental cargo call compiles all programs and libraries, and a second one the library for free-threaded Python.
+# One incremental cargo call compiles all programs and libraries. It runs twice, once for each ABI of Python.
 # A complete, up-to-date release is not packed again.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -16,8 +16,8 @@ fi
 version=$(python3 dev/release/version.py show)
 repository=$(dev/release/repository.py url)
 built=${CARGO_TARGET_DIR:-$PWD/target}/$target/release
-# The library for free-threaded Python has its own target directory. Otherwise it and the usual one would replace each other.
-free_threaded=${CARGO_TARGET_DIR:-$PWD/target}/free-threaded
+# The libraries for the two ABIs of Python have the same file name, so each is copied to a folder below this one.
+python_libraries=$built/python
 root=$PWD
 dist=$root/dist
 licences=(LICENSE server-sim/packages/LICENSE-THIRD-PARTY)
@@ -62,11 +62,20 @@ compile() (
         export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=-crt-static"
         programs=()
     fi
-    "${build[@]}" "${programs[@]}" "${libraries[@]}"
+    build+=("${programs[@]}" "${libraries[@]}")
     if [[ " ${parts[*]} " = *" wheel "* ]]; then
-        CARGO_TARGET_DIR=$free_threaded PYO3_CONFIG_FILE=$root/bindings-python/free-threaded.pyo3 "${build[@]}" -p hstreamdb-python
+        PYO3_CONFIG_FILE=$root/bindings-python/free-threaded.pyo3 "${build[@]}"
+        keep_python_library cp314t
     fi
+    "${build[@]}"
+    keep_python_library abi3
 )
+
+# keep_python_library ABI: copies the library that was just built. An unchanged copy keeps its time.
+keep_python_library() {
+    mkdir -p "$python_libraries/$1"
+    install -C "$(library _native)" "$python_libraries/$1"
+}
 
 # archive NAME FOLDER ENTRY: packs an entry of a folder as dist/NAME.tar.gz.
 archive() {
@@ -119,8 +128,8 @@ make_container() {
 make_wheel() {
     local tag
     tag=$(dev/release/platforms.py "$platform" wheel)
-    SOURCE_DATE_EPOCH=$time bindings-python/pack.sh "$(library _native)" "$tag" "$dist"
-    SOURCE_DATE_EPOCH=$time bindings-python/pack.sh "$(library _native "$free_threaded/$target/release")" "$tag" "$dist" cp314t
+    SOURCE_DATE_EPOCH=$time bindings-python/pack.sh "$(library _native "$python_libraries/abi3")" "$tag" "$dist"
+    SOURCE_DATE_EPOCH=$time bindings-python/pack.sh "$(library _native "$python_libraries/cp314t")" "$tag" "$dist" cp314t
 }
 
 make_sdist() {
@@ -177,8 +186,9 @@ pack() {
 packed() {
     echo "$platform $time $repository"
     git -C "$root" ls-files -z --cached --others --exclude-standard | (cd "$root" && xargs -0 sha256sum 2>&1) || true
-    # Cargo rewrites the .d files on every run.
-    find "$built" "$free_threaded/$target/release" -maxdepth 1 -type f ! -name '*.d' -printf '%p %s %T@\n' | sort
+    # Cargo rewrites the .d files and the Python library on every run.
+    find "$built" -maxdepth 1 -type f ! -name '*.d' ! -name '*_native.*' -printf '%p %s %T@\n' | sort
+    find "$python_libraries" -type f -printf '%p %s %T@\n' | sort
     [ ! -d "$dist" ] || find "$dist" -type f -printf '%p %s %T@\n' | sort
 }
 

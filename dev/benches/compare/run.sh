@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make compare`: makes release builds, downloads the other systems to .setup/bench/, and runs compare.py with the arguments.
+# `make compare`: builds with the profile in PROFILE, downloads the other systems to .setup/bench/, and runs compare.py with the arguments.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 . dev/benches/parts.sh
@@ -28,19 +28,19 @@ if [[ " $* " =~ \ --(sql|nexmark|stored)\  ]]; then
     [[ " $* " =~ \ (--stored|--only[\ =]hstream)\  ]] || fetch flink
     build_server
     # This Python has DuckDB.
-    exec .setup/py/bin/python dev/benches/compare/compare.py --sql-server target/release/hstream-server --flink .setup/bench/flink "${programs[@]}" "$@"
+    exec .setup/py/bin/python dev/benches/compare/compare.py --sql-server "$server" --flink .setup/bench/flink "${programs[@]}" "$@"
 fi
 
 if [[ " $* " =~ \ --(capture|postgresql)\  ]]; then
     build_server
-    [[ " $* " != *" --capture "* ]] || cargo build -q --release --locked -p hstream-source
+    [[ " $* " != *" --capture "* ]] || cargo build -q --profile "$profile" --locked -p hstream-source
     # The tests' module starts PostgreSQL.
-    PYTHONPATH=tests/capture:tests/sql exec python3 -B dev/benches/compare/compare.py --server target/release/hstream-server "$@"
+    PYTHONPATH=tests/capture:tests/sql exec python3 -B dev/benches/compare/compare.py --server "$server" "$@"
 fi
 
 if [[ " $* " = *" --tables "* ]]; then
     build_server
-    PYTHONPATH=tests/capture:tests/sql exec python3 -B dev/benches/compare/compare.py --server target/release/hstream-server \
+    PYTHONPATH=tests/capture:tests/sql exec python3 -B dev/benches/compare/compare.py --server "$server" \
         --statements "$(program_of_core statements)" "$@"
 fi
 
@@ -61,7 +61,7 @@ if [[ " $* " = *" --workers "* ]]; then
     cp dev/benches/node/package.json .setup/bench/nats
     npm install --silent --omit=optional --prefix .setup/bench/nats >&2
     [[ " $* " != *" --baseline-"* ]] || programs+=(--yardstick "$(yardstick)")
-    exec python3 dev/benches/compare/compare.py --server target/release/hstream-server --workers-rust "$(program_of_core workers)" \
+    exec python3 dev/benches/compare/compare.py --server "$server" --workers-rust "$(program_of_core workers)" \
         --link "$(program_of_core link)" --nats-workers target/peers/release/nats-workers --python "$python" --nats-node .setup/bench/nats "${programs[@]}" "$@"
 fi
 
@@ -79,7 +79,7 @@ if [[ " $* " = *" --network "* ]]; then
     python3 -m venv .setup/bench/kafka-python
     python=.setup/bench/kafka-python/bin/python
     "$python" -m pip install -q --disable-pip-version-check -r dev/benches/python/requirements.txt
-    exec python3 dev/benches/compare/compare.py --server target/release/hstream-server --kafka .setup/bench/kafka --python "$python" \
+    exec python3 dev/benches/compare/compare.py --server "$server" --kafka .setup/bench/kafka --python "$python" \
         --network-rust "$(program_of_core network)" --link "$(program_of_core link)" --workers-rust "$(program_of_core workers)" \
         "${programs[@]}" "$@"
 fi
@@ -87,11 +87,11 @@ if [[ " $* " = *" --structured "* ]]; then
     build_bindings
     "$python" -m pip install -q --disable-pip-version-check -r dev/benches/python/requirements.txt
     install_kafka_node
-    exec python3 dev/benches/compare/compare.py --server target/release/hstream-server --kafka .setup/bench/kafka \
+    exec python3 dev/benches/compare/compare.py --server "$server" --kafka .setup/bench/kafka \
         --structured-rust "$(program_of_core structured)" --python "$python" --kafka-node "$kafka_node" "$@"
 fi
 cargo build -q --release --locked --manifest-path dev/benches/compare/peers/Cargo.toml --target-dir target/peers
-programs+=(--server target/release/hstream-server --yardstick "$(yardstick)" --pacer "$(program_of_core latency)"
+programs+=(--server "$server" --yardstick "$(yardstick)" --pacer "$(program_of_core latency)"
 --peers target/peers/release/peers --kafka .setup/bench/kafka)
 if [[ " $* " =~ \ --(cluster|idempotency)\  ]]; then
     exec python3 dev/benches/compare/compare.py "${programs[@]}" "$@"

@@ -8,11 +8,11 @@ build_server
 build_erlang_package
 yardstick=$(yardstick)
 work=$(mktemp -d)
-trap 'kill "$server" 2>/dev/null || true; rm -rf "$work"' EXIT
-target/release/hstream-server --bind-address 127.0.0.1 --port 0 --internal-port 0 --data-dir "$work/data" >"$work/log" 2>&1 &
-server=$!
+trap 'kill "$server_pid" 2>/dev/null || true; rm -rf "$work"' EXIT
+"$server" --bind-address 127.0.0.1 --port 0 --internal-port 0 --data-dir "$work/data" >"$work/log" 2>&1 &
+server_pid=$!
 until grep -q "Cluster is ready!" "$work/log"; do
-    kill -0 "$server"
+    kill -0 "$server_pid"
     sleep 0.05
 done
 url=hstream://127.0.0.1:$(sed -nE 's/.*Server is started on port ([0-9]+).*/\1/p' "$work/log" | head -n 1)

@@ -8,5 +8,5 @@ clients=$PWD/.setup/bench/nats
     npm install --silent --prefix "$clients" @nats-io/transport-node@^3 @nats-io/jetstream@^3
 build_node_package
 build_server
-exec node dev/benches/node/compare.mjs target/release/hstream-server "$(yardstick)" \
+exec node dev/benches/node/compare.mjs "$server" "$(yardstick)" \
     "${HSTREAM_NATS_SERVER:-.setup/py/bin/nats-server}" "$clients" "$@"

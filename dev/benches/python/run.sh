@@ -4,4 +4,4 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 . dev/benches/parts.sh
 build_server
-exec python3 dev/benches/python/compare.py target/release/hstream-server "$(yardstick)" "$(tests/compat/python/environment.sh)" "$(python_package)" "$@"
+exec python3 dev/benches/python/compare.py "$server" "$(yardstick)" "$(tests/compat/python/environment.sh)" "$(python_package)" "$@"
