@@ -3,7 +3,7 @@
 
 # Oldest first.
 # shellcheck disable=SC2034
-releases=(7406fa8 c9aebe4 bcdba41e ecff041c 5a2b5207 019767ee)
+releases=(7406fa8 c9aebe4 bcdba41e ecff041c 5a2b5207 019767ee 8c742589)
 
 # source_of RELEASE: extracts the release below .setup/, once, and prints the folder.
 source_of() {

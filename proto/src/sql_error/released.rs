@@ -2,7 +2,7 @@
 //!
 //! This file is frozen: it describes those releases, so a new or reworded message never needs a change here.
 
-use super::diagnosis::{Diagnosis, Position};
+use super::diagnosis::Position;
 use super::state::SqlState;
 use std::cmp::Reverse;
 
@@ -99,26 +99,7 @@ const CODES: &[(&str, &[&str])] = &[
     ("0A000", &[" not supported", " does not support ", " supported only "]),
 ];
 
-/// Decodes a detail such as `Bind exception at <line 1, column 8>: …`.
-pub fn diagnosis(detail: &str) -> Diagnosis {
-    let parts =
-        detail.split_once(": ").and_then(|(head, message)| Some((head.split_once(" exception")?.0, message)));
-    let (stage, message) = parts.unwrap_or(("", detail));
-    let found = match after_value(message) {
-        None if matches!(stage, "Parse" | "Bind" | "Plan" | "Dialect") => first_phrase(message),
-        _ => row_failure(message),
-    };
-    let state = found.unwrap_or(match stage {
-        "Parse" => SqlState::SyntaxError,
-        "Bind" if message.split(' ').nth(1) == Some("takes") => SqlState::UndefinedFunction,
-        "Evaluation" => SqlState::DataException,
-        "Plan" | "Dialect" => SqlState::Unsupported,
-        _ => SqlState::InvalidStatement,
-    });
-    Diagnosis { state, position: position(detail), message_start: detail.len() - message.len() }
-}
-
-/// Finds the position in such a detail. Upstream servers write it alike.
+/// Finds the position in a detail such as `Bind exception at <line 1, column 8>: …`. Upstream servers write it alike.
 pub fn position(detail: &str) -> Option<Position> {
     let (head, _) = detail.split_once(": ")?;
     let (line, column) = head.split_once("<line ")?.1.split_once('>')?.0.split_once(", column ")?;
@@ -142,10 +123,4 @@ fn after_value(message: &str) -> Option<&str> {
 
 fn phrases() -> impl Iterator<Item = (&'static str, &'static str)> {
     CODES.iter().flat_map(|(code, phrases)| phrases.iter().map(move |phrase| (*code, *phrase)))
-}
-
-/// A message about the statement has most names after the cause.
-fn first_phrase(message: &str) -> Option<SqlState> {
-    let found = phrases().filter_map(|(code, phrase)| Some((message.find(phrase)?, code)));
-    SqlState::of_code(found.min_by_key(|(start, _)| *start)?.1)
 }

@@ -9,7 +9,6 @@ use crate::node_state::access::Access;
 use crate::query::ResultPage;
 use crate::query::SqlText;
 use crate::routing::call::Call;
-use crate::routing::remote_result::HAS_EFFECTS;
 use crate::statement::{Options, Outcome, OutcomeKind, Pages, Prepared, Streams, follows_streams};
 use crate::store::background;
 use futures::StreamExt as _;
@@ -19,6 +18,9 @@ use hstreamdb_proto::extension::SelectRequest;
 use prost::Message as _;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
+
+/// Response metadata without which a node of release 0.9 derives the effects of warnings from their text.
+const HAS_EFFECTS: &str = "x-hstream-warning-effects";
 
 type Responses = BoxStream<'static, Result<ResultPage, Status>>;
 type Sender = mpsc::Sender<Result<(ResultPage, Charge), Status>>;

@@ -56,13 +56,7 @@ pub(crate) async fn create(
         }
     }
     let id = id_of(queries, &new);
-    // An owner of release 0.8 would refuse this option, and any node can begin a new query.
-    let begins_here =
-        new.statement.as_ref().is_ok_and(|statement| statement.server_options.keeps_records.is_some())
-            && !node.is_isolated()
-            && queries.named(&id).await.is_err();
-    let owner = if begins_here { None } else { call.other_owner(node, Kind::Query, &id).await? };
-    let owner = match owner {
+    let owner = match call.other_owner(node, Kind::Query, &id).await? {
         Some(owner) => owner,
         None => match create_or_replace(node, new.clone()).await {
             // Another node has claimed the name first.

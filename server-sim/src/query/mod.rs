@@ -19,7 +19,7 @@ mod planning;
 mod reads;
 mod running;
 
-pub(crate) use definitions::capability::{ONLINE_FEATURE, SKIP_ERRORS_FEATURE, sql_features};
+pub(crate) use definitions::capability::sql_features;
 pub(crate) use definitions::cascade::{CASCADES, Cascade};
 pub(crate) use definitions::catalog::QueryReaders;
 pub(crate) use definitions::definition::Definition;

@@ -5,7 +5,6 @@ use super::forwarding::{Destination, Role, forward};
 use super::origin::Origin;
 use super::peer::untyped_client;
 use super::placement;
-use super::released_texts;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
@@ -136,7 +135,7 @@ impl Call {
 /// Converts the status of a call to another node.
 pub(super) fn server_error(status: Status) -> ServerError {
     let error = ServerError::from_wire(status.code(), status.message());
-    match Diagnosis::read(status.metadata()).or_else(|| released_texts::diagnosis(&error)) {
+    match Diagnosis::read(status.metadata()) {
         Some(diagnosis) => error.with_diagnosis(diagnosis).with_violation(Violation::read(status.metadata())),
         None => error,
     }
@@ -159,16 +158,11 @@ mod tests {
     }
 
     #[test]
-    fn only_an_error_without_a_diagnosis_is_read_by_its_text() {
-        let text = "Bind exception at <line 2, column 8>: division by zero";
-        let bare = ServerError::new(Class::InvalidQuerySql, text);
-        let (code, message) = bare.to_wire();
-        let old = server_error(tonic::Status::new(code, message));
-        assert_eq!(
-            (old.diagnosis().state, old.diagnosis().position),
-            (SqlState::DivisionByZero, Some((2, 8)))
+    fn an_error_of_another_node_keeps_its_diagnosis() {
+        let bare = ServerError::new(
+            Class::InvalidQuerySql,
+            "Bind exception at <line 2, column 8>: division by zero",
         );
-        assert_eq!(old.sentence(), "division by zero");
         for bare in [bare, ServerError::plain(tonic::Code::FailedPrecondition, "use CASCADE")] {
             let new = bare.clone().with_diagnosis(Diagnosis {
                 state: SqlState::InvalidText,

@@ -3,7 +3,6 @@
 use super::call::server_error;
 use super::origin::Origin;
 use super::peer::{Peer, PeerCalls};
-use super::released_texts;
 use crate::error::{Code, Result, ServerError};
 use crate::query::ResultPage;
 use futures::StreamExt as _;
@@ -16,8 +15,6 @@ use tonic_prost::ProstCodec;
 
 /// The number of pages that the owner may send ahead.
 const CREDIT: u32 = 2;
-/// Response metadata of a node whose warnings have their effects.
-pub(crate) const HAS_EFFECTS: &str = "x-hstream-warning-effects";
 
 /// A whole result with encoded rows. A decoded `Struct` takes about thirty times the memory of its encoding.
 ///
@@ -35,7 +32,6 @@ pub(crate) struct RemoteResult {
     /// Holds at most one request per received page.
     requests: mpsc::UnboundedSender<SelectRequest>,
     responses: Streaming<ResultPage>,
-    has_effects: bool,
 }
 
 impl RemoteResult {
@@ -53,8 +49,7 @@ impl RemoteResult {
         };
         let origin = Origin::of(&Request::new(()));
         let responses = owner.open_read(&origin, messages, call).await.map_err(server_error)?;
-        let has_effects = responses.metadata().contains_key(HAS_EFFECTS);
-        Ok(RemoteResult { owner: owner.clone(), requests, responses: responses.into_inner(), has_effects })
+        Ok(RemoteResult { owner: owner.clone(), requests, responses: responses.into_inner() })
     }
 
     /// Receives the next page.
@@ -63,12 +58,9 @@ impl RemoteResult {
     /// The owner's error. UNAVAILABLE if it is lost.
     pub(crate) async fn page(&mut self) -> Result<ResultPage> {
         let page = self.owner.unless_lost(self.responses.message()).await.map_err(server_error)?;
-        let mut page = page.ok_or_else(|| {
+        let page = page.ok_or_else(|| {
             ServerError::plain(Code::Unavailable, self.owner.unreachable_reason("it ended the call early"))
         })?;
-        if !self.has_effects {
-            page.warnings.iter_mut().for_each(|warning| warning.set_effect(released_texts::effect(warning)));
-        }
         if !page.end {
             // If the call has ended, the response stream has the reason.
             let _ = self.requests.send(SelectRequest { credit: 1, ..SelectRequest::default() });

@@ -29,7 +29,7 @@ pub(super) fn creating_query(node: &Access, new: &CreateIndex) -> Result<Option<
     caller.check(Right::Manage, &new.relation)?;
     let is_free = new.name.as_ref().is_none_or(|name| !queries.is_relation_name(caller, name));
     let view = view_named(node, &new.relation).filter(|_| is_free);
-    view.map(|view| queries.check_index_support().map(|()| view.id.clone())).transpose()
+    Ok(view.map(|view| view.id.clone()))
 }
 
 /// Returns the query whose owner drops an index, if that exists.
@@ -42,10 +42,7 @@ pub(super) fn dropping_query(
     views.retain(|view| relation.as_ref().is_none_or(|relation| view.result.name == *relation));
     match &views[..] {
         [] => Ok(None),
-        [view] => view
-            .check_change(node.caller())
-            .and_then(|()| queries.check_index_support())
-            .map(|()| Some(view.id.clone())),
+        [view] => view.check_change(node.caller()).map(|()| Some(view.id.clone())),
         [one, other, ..] => {
             let (one, other) = (&one.result.name, &other.result.name);
             let text =

@@ -9,12 +9,11 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
 use crate::operations::query::queries;
-use crate::query::{NewStatement, Parsed, SKIP_ERRORS_FEATURE, SqlText, in_place};
+use crate::query::{NewStatement, Parsed, SqlText, in_place};
 use crate::routing::call::Call;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{CatalogCommand, SourceTables, TypedParameters};
-use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
@@ -180,7 +179,6 @@ impl Prepared {
         let change = audit::change(&node, &command, &parsed);
         let (has_entry, mut entry) = (change.is_some(), Entry::begin(&node, change));
         let read = ReadOrigin::new(call, options.read_deadline);
-        let has_skip_option = parsed.options.skip_errors.is_some();
         let outcome = match command {
             Command::Statement(Statement::Select { query, emits: true, options }) => {
                 Box::pin(Changes::open(&node, &query, &parsed.context, &options))
@@ -232,7 +230,7 @@ impl Prepared {
             }
         };
         entry.finish(call, &outcome);
-        outcome.map_err(|error| if has_skip_option { explain_skip_refusal(&node, error) } else { error })
+        outcome
     }
 
     /// Runs a definition with its checks. The future is boxed, because it runs the statement again without them.
@@ -257,17 +255,6 @@ impl Prepared {
                 .into_reply()?;
             definitions::refresh(&node, &readers, reply.with_warnings(warning), run_step).await
         })
-    }
-}
-
-/// This node has parsed the statement, so a syntax error comes from an owner that lacks `SKIP_ERRORS`.
-fn explain_skip_refusal(node: &Access, error: ServerError) -> ServerError {
-    match node.ownership.check_features(&[SKIP_ERRORS_FEATURE.to_owned()].into()) {
-        Err(shortfall) if error.diagnosis().state == SqlState::SyntaxError => {
-            let text = format!("the statement, or its setting hstream.skip_errors, needs {shortfall}");
-            ServerError::new(Class::QueryNeedsUpgrade, text)
-        }
-        _ => error,
     }
 }
 

@@ -1,13 +1,9 @@
-//! Tests the corrected expressions of this release with the data and the nodes of the preceding one.
+//! Tests the corrected expressions of release 0.9 with the data of the release before it.
 
-use crate::upgrade::queries::until_all_run;
-use crate::upgrade::release::preceding_server;
+use crate::upgrade::release::{Feature, old_server_that};
 use crate::upgrade::stored_state::{client_of, start, view};
-use crate::upgrade::tables::cluster_with_connectors;
-use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Store, server_binary};
 use hstreamdb::{Client, Offset};
-use hstreamdb_proto::api::CommandQuery;
 use serde_json::json;
 
 const STREAM: &str = "CREATE STREAM s (doc JSONB);";
@@ -25,7 +21,8 @@ async fn run(client: &Client, sql: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn stored_queries_and_changes_keep_their_results_and_a_repeat_loses_no_state() {
-    let (old, folder) = (preceding_server(), tempfile::tempdir().unwrap());
+    let old = old_server_that(&[Feature::ChangeLogs], &[Feature::Cancellations]).await;
+    let folder = tempfile::tempdir().unwrap();
     let server = start(&old, folder.path(), Store::Embedded);
     let client = client_of(server.port()).await;
     for sql in [
@@ -65,30 +62,4 @@ async fn stored_queries_and_changes_keep_their_results_and_a_repeat_loses_no_sta
     let client = client_of(server.port()).await;
     run(&client, "RESUME QUERY t;").await;
     assert!(view(&client, "t").await.is_empty());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn a_corrected_view_needs_all_nodes_and_avoids_those_that_return() {
-    let (old, new) = (preceding_server(), server_binary());
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = cluster_with_connectors(&nats, logs.path(), &new).await;
-    let client = client_of(seats[0].options.port).await;
-    run(&client, STREAM).await;
-    for (seat, name) in seats.iter().zip(["a", "b", "c"]) {
-        run(&client_of(seat.options.port).await, &create(name)).await;
-    }
-    for (returned, count) in [(1, 1), (2, 2)] {
-        tokio::task::block_in_place(|| seats[returned].replace(&old));
-        until_all_run(&seats).await;
-        run(&client, INSERT).await;
-        for name in ["a", "b", "c"] {
-            assert_eq!(view(&client, name).await, [json!({"k": "true", "n": count})], "{name}");
-        }
-    }
-    // The client could choose an older node, which does not know what it lacks.
-    let mut newer = crate::support::connect(seats[0].options.port).await;
-    let response = format!("{:?}", newer.execute_query(CommandQuery { stmt_text: create("mixed") }).await);
-    let expected = "planned without the corrected expressions of release 0.9, because these nodes run an earlier release: 2, 3";
-    assert!(response.contains(expected), "{response}");
 }

@@ -2,7 +2,8 @@
 
 use crate::support::fetch::subscription;
 use crate::support::{append, connect, create, poll};
-use crate::upgrade::release::{Feature, old_server_that, old_version, preceding_server};
+use crate::upgrade::queries::until_all_run;
+use crate::upgrade::release::{Feature, old_server_that, preceding_server};
 use crate::upgrade::seats;
 use crate::upgrade::stored_state::{client_of, start};
 use hstream_testkit::nats::{Nats, NatsOptions};
@@ -46,7 +47,7 @@ async fn client_falls_back_to_admin_commands() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
-async fn the_findings_name_a_node_that_has_none() {
+async fn the_findings_cover_a_node_of_the_preceding_release() {
     let (old, new) = (preceding_server(), server_binary());
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -55,13 +56,12 @@ async fn the_findings_name_a_node_that_has_none() {
             scope.spawn(move || seat.start(release));
         }
     });
+    until_all_run(&seats).await;
     let proxy = RpcProxy::start(seats[1].options.port).await.unwrap();
     let client = hstreamdb::Client::connect(&proxy.url()).await.unwrap();
-    poll("only a node of 0.8 is unchecked", async || {
-        let mut found = client.list_findings().await.unwrap();
-        found.retain(|one| one.code == "check_incomplete");
-        found.len() == usize::from(old_version().starts_with("0.8"))
-            && found.iter().all(|one| one.subject == "1" && one.remedy.contains("upgrade"))
+    poll("all three nodes are checked", async || {
+        let found = client.list_findings().await.unwrap();
+        found.iter().all(|one| one.code != "check_incomplete")
     })
     .await;
 }

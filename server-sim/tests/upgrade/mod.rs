@@ -4,6 +4,7 @@
 
 mod annotations;
 mod attempts;
+mod cancellations_and_indexes;
 mod corrections;
 mod management;
 mod moving;

@@ -41,8 +41,9 @@ async fn node_refuses_to_join_older_nodes_and_continues_their_work_after_a_stop(
     let before = metadata(&nats).await;
     let options = ServerOptions { binary: new.clone(), ..seats[2].options.clone() };
     let Err(refused) = ServerProcess::start(&options) else { panic!("the node has started") };
-    let version = if old_version() == "0.7.0" { "version 0.7.0" } else { "version 0.6.0" };
-    for part in ["node 1 at", version, "to 0.8.0 first", "stop all older nodes"] {
+    // The leases of 0.1 look like those of 0.6.
+    let version = format!("version {}", old_version().replace("0.1.0", "0.6.0"));
+    for part in ["node 1 at", &version, "to 0.9.0 first", "stop all older nodes"] {
         assert!(refused.to_string().contains(part), "{refused}");
     }
     assert_eq!(metadata(&nats).await, before);

@@ -7,7 +7,7 @@ use crate::upgrade::stored_state::{client_of, start, view};
 use crate::upgrade::tables::{cluster_with_connectors, connection};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Postgres, Store, eventually, server_binary};
-use hstreamdb::{Client, ErrorKind, Offset, QueueOptions, Record, StartFrom, SubscriptionOptions};
+use hstreamdb::{Client, Offset, QueueOptions, Record, StartFrom, SubscriptionOptions};
 use serde_json::json;
 use std::time::Duration;
 
@@ -137,54 +137,5 @@ async fn they_survive_a_rolling_upgrade_and_rollback() {
         tokio::task::block_in_place(|| seats[replaced].replace(release));
         until_all_run(&seats).await;
         service.round(seats[called].options.port).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn a_cancellation_needs_every_node_upgraded_and_a_rollback_loses_no_job() {
-    let (old, new) = (preceding_server(), server_binary());
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = cluster_with_connectors(&nats, logs.path(), &new).await;
-    let client = client_of(seats[0].options.port).await;
-    client.create_queue("jobs", QueueOptions::new()).await.unwrap();
-    let job = async || client.append("jobs", Record::raw("job")).await.unwrap();
-    let (kept, cancelled) = (job().await, job().await);
-    client.cancel_job("jobs", cancelled).await.unwrap();
-    for replaced in 0..seats.len() {
-        tokio::task::block_in_place(|| seats[replaced].replace(&old));
-        until_all_run(&seats).await;
-        let refusal = client_of(seats[2].options.port).await.cancel_job("jobs", kept).await.unwrap_err();
-        assert!(
-            matches!(refusal.kind(), ErrorKind::FailedPrecondition | ErrorKind::Unimplemented),
-            "{refusal}"
-        );
-        assert!(refusal.to_string().contains("release 0.9"), "{refusal}");
-    }
-    let consumer = client_of(seats[0].options.port).await.consumer("jobs").await.unwrap();
-    assert_eq!(consumer.next_batch().await.unwrap().unwrap().ids()[0], kept);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn the_purpose_of_a_source_needs_every_node_upgraded() {
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = cluster_with_connectors(&nats, logs.path(), &server_binary()).await;
-    let source = Postgres::start_with(|_| Ok(vec!["wal_level=logical".to_owned()])).unwrap();
-    source.query("CREATE TABLE orders (id INT PRIMARY KEY)");
-    let (client, from) = (client_of(seats[0].options.port).await, connection(&source));
-    let create = async |name: &str| {
-        let settings = format!(r#"{from}, "table" = 'orders', "purpose" = 'copy'"#);
-        client
-            .execute_query(&format!("CREATE SOURCE CONNECTOR {name} FROM postgresql WITH ({settings});"))
-            .await
-    };
-    create("shop").await.unwrap();
-    tokio::task::block_in_place(|| seats[2].replace(&preceding_server()));
-    until_all_run(&seats).await;
-    // The name decides which node checks the settings, and both releases must refuse them.
-    for name in ["a", "b", "c", "d"] {
-        let refusal = create(name).await.unwrap_err().to_string();
-        assert!(refusal.contains("purpose"), "{refusal}");
     }
 }

@@ -61,10 +61,12 @@ pub(crate) enum Feature {
     Annotations,
     /// Holds, job queues, mirrors, and queries that follow the change log of a table.
     ChangeLogs,
+    /// Cancelled jobs, indexes, online replacement and the corrected expressions.
+    Cancellations,
 }
 
 impl Feature {
-    const ALL: [Feature; 9] = [
+    const ALL: [Feature; 10] = [
         Feature::Sql,
         Feature::StandardSql,
         Feature::NamedProducers,
@@ -74,6 +76,7 @@ impl Feature {
         Feature::Tables,
         Feature::Annotations,
         Feature::ChangeLogs,
+        Feature::Cancellations,
     ];
 
     /// Starts a server and asks it whether it has this feature.
@@ -94,6 +97,7 @@ impl Feature {
             }
             Feature::NamedProducers => metadata::CAPABILITY_NAMED_PRODUCERS,
             Feature::Annotations | Feature::ChangeLogs => metadata::CAPABILITY_ANNOTATED_APPENDS,
+            Feature::Cancellations => metadata::CAPABILITY_EDITION_2027,
             Feature::WorkQueues => metadata::CAPABILITY_WORK_QUEUES,
             // These have no capability of their own. They came with the same release as this one.
             Feature::StandardSql | Feature::RetentionChanges | Feature::Imports => {

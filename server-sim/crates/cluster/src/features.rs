@@ -10,26 +10,6 @@ use std::fmt;
 /// The names of features. They are stored, appear in messages, and may include those of later releases.
 pub type FeatureNames = BTreeSet<String>;
 
-/// The features of release 0.8, whose leases list none.
-const OF_RELEASE_0_8: [&str; 12] = [
-    "ARRAY(SELECT)",
-    "CHANGE_COLUMN for a table without it",
-    "NTILE",
-    "a sign after ALL or DISTINCT",
-    "grouping by a primary key",
-    "grouping of equal intervals",
-    "statements that return their outcome",
-    "strict mode",
-    "the change log of a table",
-    "the option CHANGE_KEY",
-    "the schema public",
-    "the table options INPUT, FOLLOW_SOURCE and LINEAGE",
-];
-
-pub(crate) fn is_in_release_0_8(feature: &str) -> bool {
-    OF_RELEASE_0_8.contains(&feature)
-}
-
 /// Lists features in a message.
 pub fn listed(features: &FeatureNames) -> String {
     Vec::from_iter(features.iter().map(String::as_str)).join(" and ")

@@ -4,7 +4,6 @@
 //! earlier session is ignored, because the node may now run a release without connectors.
 
 use super::registry::{ConnectorKind, Registry};
-use super::releases::marked;
 use bytes::Bytes;
 use hstream_cluster::NodeId;
 use hstream_cluster::ownership::{Candidate, Fitness};
@@ -32,7 +31,7 @@ impl Programs {
         let mut programs = Programs { session, ..Programs::default() };
         for program in registry.programs() {
             if registry.program(program.kind, &program.target).is_ok() {
-                programs.targets(program.kind).extend([program.target.clone(), marked(&program.target)]);
+                programs.targets(program.kind).insert(program.target.clone());
             }
         }
         programs
@@ -136,10 +135,7 @@ mod tests {
             .with(Program::new(ConnectorKind::Sink, "lake", "/bin/sh"))
             .with(Program::new(ConnectorKind::Sink, "gone", "/nowhere/at/all"));
         let programs = Programs::of(&registry, 7);
-        assert_eq!(
-            programs.encode().unwrap(),
-            r#"{"session":7,"sources":["faker","faker of release 0.8"],"sinks":["lake","lake of release 0.8"]}"#
-        );
+        assert_eq!(programs.encode().unwrap(), r#"{"session":7,"sources":["faker"],"sinks":["lake"]}"#);
     }
 
     #[test]

@@ -1,8 +1,7 @@
 //! The suffix that release 0.8 gives to the stored name of a program, if release 0.7 would ignore one of the
 //! connector's settings.
 //!
-//! Nodes of 0.8 look for that name among the programs that their peers publish. These lists never grow: a later setting
-//! is a feature (decision 0086).
+//! It is a part of the stored format. These lists never grow: a later setting is a feature (decision 0086).
 
 use super::settings::Config;
 
@@ -35,7 +34,7 @@ const PROGRAM_SETTINGS: &[&str] = &[
     "checksums",
 ];
 
-/// Returns the name under which only nodes of release 0.8 or later publish a program.
+/// Returns the stored name, which only release 0.8 and later recognise.
 pub(super) fn marked(target: &str) -> String {
     format!("{target}{SUFFIX}")
 }

@@ -35,11 +35,6 @@ impl NodeProblem {
         [resource.map_or(self.code.name(), |(_, word)| word).to_owned(), self.notice, self.advice]
     }
 
-    pub(super) fn from_row([resource, notice, advice]: [String; 3]) -> Option<NodeProblem> {
-        let (code, _) = RESOURCES.into_iter().find(|(_, word)| *word == resource)?;
-        Some(NodeProblem { code, notice, advice })
-    }
-
     pub(super) fn on(self, node: NodeId) -> Finding {
         let is_shared = matches!(self.code, StoreFull | StoreAlmostFull);
         let subject = if is_shared { Subject::STORE } else { Subject::new("node", node) };

@@ -131,7 +131,7 @@ impl Target for TableTarget {
             if is_whole && parts.len() > 1 {
                 let all = TypedParameters::new(Repetition::Rows, rows);
                 match apply(&node, &insert, &all, settings, None).await {
-                    // The owner has less memory, or runs release 0.8. Nothing was stored.
+                    // The owner has less memory. Nothing was stored.
                     Err(Failure::Bind(error) | Failure::Run(error))
                         if matches!(
                             error.class(),

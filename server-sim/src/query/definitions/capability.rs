@@ -10,10 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// Key prefix of the nodes' SQL capabilities.
 pub(super) const NODES: &str = "query/node/";
-/// The feature of the nodes that can parse this option.
-pub(crate) const ONLINE_FEATURE: &str = "the option ONLINE";
-/// Likewise. Earlier releases accept it only in `RESUME QUERY`.
-pub(crate) const SKIP_ERRORS_FEATURE: &str = "the option SKIP_ERRORS";
+/// Options of statements. Nodes of release 0.9 look for these features before they use the options.
+const OPTION_FEATURES: [&str; 2] = ["the option ONLINE", "the option SKIP_ERRORS"];
 
 /// The capabilities of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,43 +26,17 @@ pub(crate) struct SqlCapability {
     /// The memory that the node has left for queries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
-    #[serde(flatten)]
-    for_release_0_8: LegacyFeatures,
-}
-
-/// The node's features as release 0.8 reads them. Later releases find them in its lease.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-struct LegacyFeatures {
-    release: Option<StoredRelease>,
-    holds: bool,
-    annotations: bool,
-    features: FeatureNames,
-}
-
-impl LegacyFeatures {
-    fn of(engine: Option<&dyn Engine>) -> LegacyFeatures {
-        LegacyFeatures {
-            release: release_of(engine),
-            holds: true,
-            annotations: true,
-            features: sql_features(engine),
-        }
-    }
-}
-
-fn release_of(engine: Option<&dyn Engine>) -> Option<StoredRelease> {
-    StoredRelease::of(engine.map_or(Release::CURRENT, |engine| engine.planner().release()))
 }
 
 /// Returns the features that a node has for queries. A node without an engine runs no query, so it restricts no
 /// statement.
 pub(crate) fn sql_features(engine: Option<&dyn Engine>) -> FeatureNames {
     let mut features = engine.map_or_else(feature::supported, |engine| engine.planner().features());
-    features.extend([ONLINE_FEATURE, SKIP_ERRORS_FEATURE].map(str::to_owned));
+    features.extend(OPTION_FEATURES.map(str::to_owned));
+    let release = engine.map_or(Release::CURRENT, |engine| engine.planner().release());
+    features.extend(StoredRelease::of(release).map(StoredRelease::feature));
     // The nodes of the preceding release look for its functions.
-    features
-        .extend(release_of(engine).into_iter().chain([StoredRelease::PRECEDING]).map(StoredRelease::feature));
+    features.insert(StoredRelease::PRECEDING.feature());
     features
 }
 
@@ -80,7 +52,6 @@ impl SqlCapability {
             sql: engine.is_some(),
             dialect: engine.map_or(Dialect::STANDARD, Engine::dialect).0,
             free_bytes: None,
-            for_release_0_8: LegacyFeatures::of(engine),
         }
     }
 

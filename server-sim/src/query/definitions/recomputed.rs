@@ -11,7 +11,7 @@ pub(crate) struct Recomputed {
     pub view: String,
     /// The copies within this one.
     pub includes: Vec<String>,
-    /// The memory of all these. It is `None` until the owner reports it, which release 0.8 does not.
+    /// The memory of all these. It is `None` until the owner reports it.
     pub held_bytes: Option<usize>,
 }
 

@@ -5,7 +5,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::{Cause, CreateIndex, FeatureNames, IndexColumn, IndexDefinition, feature};
+use hstream_query::internal::{Cause, CreateIndex, IndexColumn, IndexDefinition};
 use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,16 +41,6 @@ impl Queries {
             || name.strip_suffix("_pkey").and_then(view).is_some_and(|view| view.is_table)
             || (self.context.streams.by_name(name).is_some() && caller.check(Right::Describe, name).is_ok())
             || !self.with_index(caller, name).is_empty()
-    }
-
-    /// # Errors
-    /// [`Class::QueryNeedsUpgrade`] if a present node knows no indexes.
-    pub(crate) fn check_index_support(&self) -> Result<()> {
-        let checked =
-            self.context.ownership.check_features(&FeatureNames::from([feature::INDEXES.0.to_owned()]));
-        checked.map_err(|shortfall| {
-            ServerError::new(Class::QueryNeedsUpgrade, format!("the statement needs {shortfall}"))
-        })
     }
 
     /// Stores an index, and waits for its build. Returns its name and a warning, or `None` if the name is taken.

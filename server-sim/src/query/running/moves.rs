@@ -34,7 +34,7 @@ struct Misfit {
 impl Moves {
     /// Notes that a query has failed, and waits for `needed_bytes`. `was_moved` says that its run began with a move.
     pub fn note_misfit(&mut self, id: &str, held_bytes: u64, needed_bytes: u64, was_moved: bool) {
-        // Release 0.8 places by the state alone, which can be smaller after the next restore.
+        // The state can be smaller after the next restore.
         let offered_bytes = Demand { held_bytes: held_bytes / 4 * 3, unpack_bytes: 0 }.bytes() - 1;
         // The failed run has filled caches, so the node will have somewhat more room than it has just measured.
         let earlier = self.misfits.get(id).map_or(0, |misfit| misfit.retry_bytes);

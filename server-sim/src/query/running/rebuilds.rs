@@ -7,7 +7,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
 use crate::query::definitions::shortage::Rebuild;
 use hstream_query::Positions;
-use hstream_query::internal::{FeatureNames, ViewTraits, feature, quoted_name};
+use hstream_query::internal::{ViewTraits, quoted_name};
 
 /// The least size that a first failure assumes for the sources. Their reports can be older than a quick load, and a
 /// size near zero could never halve.
@@ -47,14 +47,11 @@ impl QueryContext {
 
     /// Returns `None` if a query that has grown too large must later continue from its journal.
     pub(super) fn plan_rebuild(&self, query: &Definition, failed: Option<Rebuild>) -> Option<Rebuild> {
-        // A node of release 0.8 would continue from the journal in any case.
-        let needed = FeatureNames::from([feature::CORRECTIONS.0.to_owned()]);
         let can_rebuild = query.is_view
             && query.dead_letters.is_none()
             && query.named_sources().iter().all(|(_, is_view)| *is_view)
             && !query.copies_tables()
-            && !self.traits_of(query).keeps_history
-            && self.ownership.check_features(&needed).is_ok();
+            && !self.traits_of(query).keeps_history;
         can_rebuild.then(|| Rebuild {
             journal: query.journal,
             is_from_tables: self.is_recomputable(query),

@@ -107,11 +107,7 @@ impl Queries {
     pub(super) fn free_bytes_to_publish(&self, published: Option<u64>) -> u64 {
         let (usage, restoring) = (MemoryUsage::now(), self.restoring());
         let free = (usage.free_bytes() as u64).saturating_sub(cost(&usage, &restoring));
-        let demand = |id: &str| {
-            let report = self.context.catalog.read().report(id).cloned()?;
-            // The next owner of a stopped query may be of release 0.8, which requires less.
-            Some(if report.shortage.is_some() { 0 } else { report.demand().bytes() })
-        };
+        let demand = |id: &str| Some(self.context.catalog.read().report(id)?.demand().bytes());
         let (mut least, mut most) = (0, MOVES.lock().max_offer(free, demand));
         for query in self.manager.definitions() {
             let stored = self.context.catalog.read().report(&query.id).cloned();

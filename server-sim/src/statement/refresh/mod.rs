@@ -13,7 +13,7 @@ pub(super) use recovery::finish_interrupted;
 use super::cascade::RunStep;
 use super::creation;
 use super::outcome::Reply;
-use crate::error::{Class, Result, ServerError};
+use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::operations::detached::run_detached;
 use crate::operations::query::queries;
@@ -23,7 +23,7 @@ use hstream_query::engine::{Command, Kind, Statement};
 use hstream_query::internal::ServerOptions;
 use intention::{Intention, is_temporary};
 use readers::Readers;
-use steps::{online_shortfall, still_true};
+use steps::still_true;
 
 /// Refreshes a query or a view that this node serves.
 pub(super) async fn refresh(
@@ -61,17 +61,10 @@ pub(super) async fn run_with_readers(
         }
         _ => return creation::run(node, call, command, parsed).await,
     };
-    let (is_online, mut parsed) = (parsed.options.online.unwrap_or(parsed.settings.online), parsed.clone());
-    match online_shortfall(node) {
-        None if is_online => parsed.options.online = Some(true),
-        Some(shortfall) if parsed.options.online.is_some() => {
-            return Err(ServerError::new(
-                Class::QueryNeedsUpgrade,
-                format!("the statement needs {shortfall}"),
-            ));
-        }
-        // As a default, the option still checks and refreshes the readers.
-        _ => {}
+    let is_online = parsed.options.online.unwrap_or(parsed.settings.online);
+    let mut parsed = parsed.clone();
+    if is_online {
+        parsed.options.online = Some(true);
     }
     let Some(readers) = Box::pin(Readers::of(node, name, &command, &parsed, is_online)).await? else {
         return creation::run(node, call, command, &parsed).await;

@@ -1,21 +1,15 @@
 //! Refreshes the readers of a cascade. It skips those that are current, so it can be repeated.
 
 use super::intention::is_temporary;
-use crate::cluster::features::{FeatureNames, Shortfall};
 use crate::error::{Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Cascade, ONLINE_FEATURE};
+use crate::query::Cascade;
 use crate::routing::placement::without_redirect;
 use crate::statement::cascade::RunStep;
 use crate::statement::view_sinks::ViewSink;
 use hstream_query::internal::{OUTDATED_READERS, StatePolicy, quoted_name};
 use hstreamdb_proto::parse::sql::with_option;
-
-/// Returns the nodes that cannot parse the option `ONLINE`.
-pub(super) fn online_shortfall(node: &Access) -> Option<Shortfall> {
-    node.ownership.check_features(&FeatureNames::from([ONLINE_FEATURE.to_owned()])).err()
-}
 
 /// Returns the warnings of the readers.
 pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> Result<Vec<String>> {
@@ -35,7 +29,7 @@ pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> 
         if let Some(state) = state {
             sql = with_option(&sql, "STATE", state);
         }
-        if cascade.is_online && online_shortfall(node).is_none() {
+        if cascade.is_online {
             sql = with_option(&sql, "ONLINE", "TRUE");
         }
         let reply = run_step(node, sql).await.map_err(|error| interrupted(cascade, &reader, error))?;

@@ -8,7 +8,7 @@ use super::isolation::{ISOLATION_TIMEOUT, IsolationEvidence};
 use super::process::Process;
 use super::record::Holder;
 use super::timing::with_drift;
-use crate::features::{FeatureNames, is_in_release_0_8};
+use crate::features::FeatureNames;
 use crate::{Members, NodeId};
 use bytes::Bytes;
 use hstream_store::{Expect, MetaStore, StoreError};
@@ -104,10 +104,7 @@ impl LeaseRecord {
     }
 
     fn has_feature(&self, feature: &str) -> bool {
-        match &self.features {
-            Some(features) => features.contains(feature),
-            None => self.version.is_some() && is_in_release_0_8(feature),
-        }
+        self.features.as_ref().is_some_and(|features| features.contains(feature))
     }
 
     /// Records that this lease replaces `before`, a lease of the same node.
@@ -515,13 +512,12 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_without_a_list_has_the_features_of_its_release() {
+    fn a_lease_has_only_the_features_that_it_lists() {
         let has = |record: LeaseRecord| {
             let stored = LeaseRecord::decode(&record.encode().unwrap()).unwrap();
             ["strict mode", "a later feature"].map(|feature| stored.has_feature(feature))
         };
         assert_eq!(has(record(1).with_features(&["a later feature".to_owned()].into())), [false, true]);
-        assert_eq!(has(LeaseRecord { version: Some("0.8.0".into()), ..record(1) }), [true, false]);
-        assert_eq!(has(LeaseRecord { version: None, ..record(1) }), [false, false]);
+        assert_eq!(has(record(1)), [false, false]);
     }
 }

@@ -561,7 +561,7 @@ export type Recomputed = {
    */
   includes: Array<string>
   /**
-   * The memory of all these. It is `None` until the owner reports it, which release 0.8 does not.
+   * The memory of all these. It is `None` until the owner reports it.
    */
   held_bytes: number | null
 }
