@@ -26,15 +26,10 @@ pub(crate) fn flag_of(option: &str) -> Option<&'static str> {
 /// Advice for an address at which [`speaks_http`] is true.
 pub(crate) const HTTP_PORT: &str = "this is the HTTP port of a node, or another web server: clients use the server's --port, 6570 by default";
 
-/// Returns the HTTP status if the error is about a response that is not gRPC.
-pub(crate) fn http_status(error: &str) -> Option<u16> {
-    error.split_once("the response is not gRPC but HTTP ")?.1.get(..3)?.parse().ok()
-}
-
 /// Whether the error shows that a web server responded. The statuses of a gateway that may soon reach a node do not
 /// count.
-pub(crate) fn speaks_http(error: &str) -> bool {
-    http_status(error).is_some_and(|status| status < 500 && status != 429)
+pub(crate) fn speaks_http(error: &Error) -> bool {
+    error.http_status().is_some_and(|status| status < 500 && status != 429)
 }
 
 /// Whether the client rejected an option before contacting a server.
@@ -83,7 +78,7 @@ impl Access {
         loop {
             let error = match self.builder()?.connect().await {
                 Ok(client) => return Ok(client),
-                Err(error) if speaks_http(&error.to_string()) => {
+                Err(error) if speaks_http(&error) => {
                     // Drop the source error, which holds the unreadable response.
                     let error = Error::new(error.kind(), "connect").with_resource(&*self.service_url);
                     return Err(error.with_message(HTTP_PORT).into());
@@ -144,14 +139,6 @@ impl Access {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn http_server_is_distinguished_from_a_proxy_without_backend() {
-        let answer = "connect: the response is not gRPC but HTTP ";
-        assert!(speaks_http(&format!("{answer}404 Not Found")));
-        assert!(!speaks_http(&format!("{answer}503 Service Unavailable")));
-        assert!(!speaks_http("connection refused"));
-    }
 
     #[test]
     fn errors_name_the_options_of_the_command_line() {

@@ -7,7 +7,7 @@ mod stopped_work;
 
 pub(crate) use report::Severity;
 
-use crate::access::{Access, HTTP_PORT, http_status, is_about_option, speaks_http, with_options};
+use crate::access::{Access, HTTP_PORT, is_about_option, speaks_http, with_options};
 use crate::show::Show;
 use crate::text;
 use anyhow::Result;
@@ -127,7 +127,7 @@ async fn check_credentials(access: &Access, report: &mut Report) -> Result<Optio
         Err(error) => error,
     };
     let text = whole_text(&error);
-    if error.kind() == ErrorKind::Unauthenticated && !speaks_http(&text) {
+    if error.kind() == ErrorKind::Unauthenticated && !speaks_http(&error) {
         report.ok("TLS", if access.is_secure() { "the certificate is trusted" } else { "not used" });
         let (saw, advice) = match access.token {
             None => ("the server requires a token", "give it with --token or HSTREAM_TOKEN"),
@@ -139,9 +139,9 @@ async fn check_credentials(access: &Access, report: &mut Report) -> Result<Optio
         report.problem("token", saw, advice);
         return Ok(None);
     }
-    if speaks_http(&text) {
+    if speaks_http(&error) {
         report.problem("server", "a web server answers", HTTP_PORT);
-    } else if http_status(&text).is_some() {
+    } else if error.http_status().is_some() {
         report.problem("gateway", text, "check that the nodes run, and read the gateway's error log");
     } else if let Some(advice) = certificate_advice(&text) {
         report.problem("TLS", text, advice);

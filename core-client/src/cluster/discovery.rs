@@ -346,7 +346,11 @@ fn connect_error(bootstrap: &[NodeAddress], failures: &[(NodeAddress, Error)], t
         Some(_) => reasons,
         None => format!("{reasons}; {}", connect_advice(&reasons, tls)),
     };
-    let error = Error::new(kind, "connect to").with_resource(shown.join(",")).with_message(message);
+    let http_status = failures.iter().find_map(|(_, error)| error.http_status());
+    let error = Error::new(kind, "connect to")
+        .with_resource(shown.join(","))
+        .with_message(message)
+        .with_http_status(http_status);
     match telling.or_else(|| failures.first().map(|(_, first)| first)) {
         Some(reason) => error.with_source(reason.clone()),
         None => error,

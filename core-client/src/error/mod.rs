@@ -42,6 +42,7 @@ struct Inner {
     resource: Option<String>,
     node: Option<String>,
     status: Option<u8>,
+    http_status: Option<u16>,
     code: Option<i32>,
     message: String,
     extra: Option<Value>,
@@ -68,6 +69,7 @@ impl Error {
             resource: None,
             node: None,
             status: None,
+            http_status: None,
             code: None,
             message: String::new(),
             extra: None,
@@ -218,6 +220,18 @@ impl Error {
     /// Returns the gRPC status code, if a gRPC call failed.
     pub fn status(&self) -> Option<u8> {
         self.0.status
+    }
+
+    /// Internal. Returns the status of a response that was not gRPC, such as that of a gateway or a web server.
+    #[doc(hidden)]
+    pub fn http_status(&self) -> Option<u16> {
+        self.0.http_status
+    }
+
+    #[must_use]
+    pub(crate) fn with_http_status(mut self, status: Option<u16>) -> Self {
+        self.inner_mut().http_status = status;
+        self
     }
 
     /// Returns the server's error code, if it sent one.

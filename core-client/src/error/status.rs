@@ -58,6 +58,7 @@ impl Error {
         let mut error = Error::new(kind, operation);
         let inner = error.inner_mut();
         inner.status = Some(status.code() as i32 as u8);
+        inner.http_status = http.map(|response| response.0.as_u16());
         inner.transport = transport;
         inner.source = own.map(|error| Arc::new(error.clone()) as _);
         inner.retryable = transport || is_retryable(status.code(), body.as_ref());

@@ -29,7 +29,9 @@ pub(super) async fn create(
             match connector::existing(node, &given).await.ok_or(taken)? {
                 (existing, None) => Ok(Response::new(existing)),
                 // The response has no room for a warning.
-                (_, Some(difference)) => Err(status(ServerError::new(Class::ConnectorExists, difference))),
+                (_, Some(difference)) => {
+                    Err(status(ServerError::explained(Class::ConnectorExists, difference)))
+                }
             }
         }
         outcome => outcome,

@@ -118,7 +118,7 @@ async fn before_time(
     };
     if let Some(missing) = shards.iter().find(|shard| stream.shard(**shard).is_none()) {
         let text = format!("stream {} has no shard {missing}", stream.name);
-        return Err(ServerError::new(Class::ShardNotFound, text));
+        return Err(ServerError::explained(Class::ShardNotFound, text));
     }
     // Another node may have stored records that are older than the time.
     log.catch_up(&shards).await?;

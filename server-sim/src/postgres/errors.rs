@@ -7,12 +7,11 @@ use hstreamdb_proto::sql_error::SqlState;
 
 /// Converts the error of a statement that has changed nothing.
 pub(super) fn pg_error(error: &ServerError, sql: &str) -> Error {
-    let (diagnosis, detail) = (error.diagnosis(), error.sentence());
-    let missing = || (diagnosis.state == SqlState::UndefinedTable).then(|| relation_offset(sql, &detail))?;
-    let offset = diagnosis.offset_in(sql).or_else(missing);
+    let diagnosis = error.diagnosis();
+    let missing_relation = if diagnosis.state == SqlState::UndefinedTable { error.subject() } else { None };
+    let offset = diagnosis.offset_in(sql).or_else(|| relation_offset(sql, &missing_relation?));
     let (hint, has_written) = (error.hint().map(Box::from), error.has_written());
-    let converted =
-        Error { offset, hint, has_written, ..Error::new(diagnosis.state.code(), message(error, detail)) };
+    let converted = Error { offset, hint, has_written, ..Error::new(diagnosis.state.code(), message(error)) };
     error.violation().into_iter().fold(converted, Error::with_violation)
 }
 
@@ -47,19 +46,17 @@ pub(super) fn write_error(error: &ServerError, sql: &str) -> Error {
         .after_write()
 }
 
-/// The detail of many classes is only a name, which this turns into a sentence.
-fn message(error: &ServerError, detail: String) -> String {
+/// Turns the subject of an error into a sentence, unless the error has one.
+fn message(error: &ServerError) -> String {
     use Class::*;
+    let Some(name) = error.subject() else { return error.sentence() };
     match error.class() {
-        _ if detail.contains(' ') => detail,
-        Some(StreamNotFound | ViewNotFound | TableNotFound) => {
-            format!("relation \"{detail}\" does not exist")
-        }
-        Some(StreamExists | ViewExists) => format!("relation \"{detail}\" already exists"),
-        Some(QueryNotFound) => format!("query \"{detail}\" does not exist"),
-        Some(QueryExists) => format!("query \"{detail}\" already exists"),
-        Some(ConnectorNotFound) => format!("connector \"{detail}\" does not exist"),
-        Some(ConnectorExists) => format!("connector \"{detail}\" already exists"),
+        Some(StreamNotFound | ViewNotFound) => format!("relation \"{name}\" does not exist"),
+        Some(StreamExists | ViewExists) => format!("relation \"{name}\" already exists"),
+        Some(QueryNotFound) => format!("query \"{name}\" does not exist"),
+        Some(QueryExists) => format!("query \"{name}\" already exists"),
+        Some(ConnectorNotFound) => format!("connector \"{name}\" does not exist"),
+        Some(ConnectorExists) => format!("connector \"{name}\" already exists"),
         _ => error.to_string(),
     }
 }
@@ -67,6 +64,16 @@ fn message(error: &ServerError, detail: String) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_with_a_space_gets_a_sentence_and_a_position() {
+        let sql = r#"INSERT INTO "order items" VALUES (1)"#;
+        let missing = pg_error(&ServerError::new(Class::StreamNotFound, "order items"), sql);
+        assert_eq!(&*missing.message, r#"relation "order items" does not exist"#);
+        assert_eq!(missing.offset, Some(12));
+        let explained = pg_error(&ServerError::explained(Class::StreamExists, "t is a table"), sql);
+        assert_eq!(&*explained.message, "t is a table");
+    }
 
     #[test]
     fn only_a_lost_call_leaves_the_outcome_of_a_change_open() {

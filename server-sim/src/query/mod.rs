@@ -43,6 +43,7 @@ pub(crate) use reads::scan_views::{ScanView, ViewPages};
 pub(crate) use reads::shared_sources::SharedSource;
 pub(crate) use reads::tables::PinnedRows;
 pub(crate) use reads::transient::Transient;
+pub(crate) use reads::views::view_not_ready;
 pub(crate) use reads::warnings;
 pub(crate) use running::context::QueryContext;
 pub(crate) use running::indexes::missing_column;

@@ -5,11 +5,12 @@ use super::forwarding::{Destination, Role, forward};
 use super::origin::Origin;
 use super::peer::untyped_client;
 use super::placement;
+use super::released_texts;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
-use hstream_streams::status::status;
+use hstream_streams::status::{IS_EXPLAINED, status};
 use hstreamdb_proto::internal::call_unary;
 use hstreamdb_proto::metadata::{OWNER_UNREACHABLE, STATEMENT_OWNER};
 use hstreamdb_proto::sql_error::{Diagnosis, Violation};
@@ -135,10 +136,14 @@ impl Call {
 /// Converts the status of a call to another node.
 pub(super) fn server_error(status: Status) -> ServerError {
     let error = ServerError::from_wire(status.code(), status.message());
-    match Diagnosis::read(status.metadata()) {
-        Some(diagnosis) => error.with_diagnosis(diagnosis).with_violation(Violation::read(status.metadata())),
-        None => error,
-    }
+    let trailers = status.metadata();
+    let Some(diagnosis) = Diagnosis::read(trailers) else { return error };
+    let is_explained = match trailers.get(IS_EXPLAINED) {
+        Some(flag) => flag == "1",
+        None => released_texts::is_explained(&error),
+    };
+    let error = error.with_diagnosis(diagnosis).with_violation(Violation::read(trailers));
+    if is_explained { error.with_explanation() } else { error }
 }
 
 #[cfg(test)]
@@ -155,6 +160,24 @@ mod tests {
         assert!(!Call { is_owner_unreachable: true.into(), ..refused() }.try_reroute(&moved));
         let call = refused();
         assert!(call.try_reroute(&moved) && call.claim_audit_line());
+    }
+
+    #[test]
+    fn an_error_of_another_node_keeps_its_subject() {
+        let spaced = ServerError::new(Class::StreamNotFound, "order items");
+        assert_eq!(server_error(status(spaced.clone())), spaced);
+        for error in [
+            ServerError::new(Class::ViewExists, "v"),
+            ServerError::explained(Class::ViewExists, "v is a table"),
+            ServerError::new(Class::ServerNotAvailable, "the server is stopping"),
+            ServerError::explained(Class::ServerNotAvailable, "view v is not ready: it is busy; try again"),
+        ] {
+            let mut sent = status(error.clone());
+            assert_eq!(server_error(sent.clone()), error);
+            // Release 0.9 lacks this trailer.
+            sent.metadata_mut().remove(IS_EXPLAINED);
+            assert_eq!(server_error(sent), error);
+        }
     }
 
     #[test]

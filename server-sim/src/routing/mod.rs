@@ -17,5 +17,6 @@ pub(crate) mod origin;
 pub(crate) mod paths;
 pub(crate) mod peer;
 pub(crate) mod placement;
+mod released_texts;
 pub(crate) mod remote_result;
 pub(crate) mod table_rows;

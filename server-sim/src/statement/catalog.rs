@@ -61,7 +61,7 @@ pub(super) async fn describe(node: &Access, kind: Option<Kind>, name: &str) -> R
         }
     }
     let text = format!("no stream, view, query or connector is named {name}");
-    Err(refusal.unwrap_or_else(|| ServerError::new(Class::StreamNotFound, text)))
+    Err(refusal.unwrap_or_else(|| ServerError::explained(Class::StreamNotFound, text)))
 }
 
 async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Reply> {

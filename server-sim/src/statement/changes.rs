@@ -43,7 +43,7 @@ impl Changes {
 /// Converts the failure of a running query for its client.
 pub(crate) fn failure_to_error(failure: &Failure) -> ServerError {
     match failure {
-        Failure::NoSource(_) => ServerError::new(Class::StreamNotFound, failure.to_string()),
+        Failure::NoSource(_) => ServerError::explained(Class::StreamNotFound, failure.to_string()),
         Failure::Engine(error) => invalid_sql(error),
         _ => ServerError::new(Class::ServerNotAvailable, failure.to_string()),
     }

@@ -69,6 +69,20 @@ async fn all_readers_are_checked_first_and_none_loses_state_unasked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cascade_reports_no_reader_that_it_has_refreshed_as_outdated() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    run(&client, &STACK).await;
+    assert_eq!(warnings(&client, &replace("id, 2 * v AS v FROM t", "")).await, [""; 0]);
+    for name in ["a", "b"] {
+        let described =
+            format!("{:?}", client.execute_query(&format!("DESCRIBE QUERY {name};")).await.unwrap());
+        assert!(described.contains("notice") && !described.contains("still used by"), "{described}");
+    }
+    assert_eq!(select(&client, "SELECT s FROM total").await, json!([{"s": 20}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_get_the_previous_rows_until_the_rebuild_ends() {
     let server = with_closed_gate().await;
     let (client, narrow) = (server.client(ADMIN).await, server.client("narrow").await);

@@ -1,11 +1,9 @@
-//! The texts that are also identifiers, because release 0.8 stores or sends nothing else, and looks for them.
+//! The texts that are also identifiers, because releases up to 0.9 store nothing else, and look for them.
 //!
-//! They are part of the formats of journals, change logs, status reports and replies. Never reword them.
+//! They are part of the formats of journals, change logs and status reports. Never reword them.
 
 /// The start of the reason for which a strict query has stopped at a row.
 pub const STOPPED: &str = "a row has failed in strict mode: ";
-/// The start of the last part of a warning, which `CASCADE` makes obsolete.
-pub const OUTDATED_READERS: &str = "the previous definition of";
 
 /// The notice of a table that its siblings have passed.
 pub(crate) const LEFT_BEHIND: &str =
@@ -16,8 +14,3 @@ pub(crate) const FULL: &str = "it does not apply its source's transactions whole
 pub(crate) const OLD_COLUMNS: &str = "it applies no changes until it has the new columns of its source table";
 /// The notice of a table whose position precedes the commit log.
 pub(crate) const BEHIND: &str = "it is catching up with changes whose transactions are no longer known";
-
-/// The start of the error for a read of a view that has timed out.
-pub fn not_ready(view: &str) -> String {
-    format!("view {view} is not ready")
-}

@@ -41,7 +41,7 @@ pub use crate::engine::zone_use::{ZoneUse, ZoneUses};
 pub use crate::eviction::Evictable;
 pub use crate::expired_batches::ExpiredBatches;
 pub use crate::follow::{FollowedTable, OpenSnapshot, SnapshotPages};
-pub use crate::frozen_texts::{OUTDATED_READERS, STOPPED, not_ready};
+pub use crate::frozen_texts::STOPPED;
 pub use crate::handover::OldResults;
 pub use crate::hold::{HoldGuard, InputHold};
 pub use crate::index_link::IndexLink;

@@ -1,4 +1,4 @@
-//! Gives a server error its SQLSTATE and its position.
+//! Gives a server error its SQLSTATE, its position and its subject.
 //!
 //! The variants of [`ServerError`] are released, and cannot gain a field. So a diagnosis that does not follow from the
 //! class is kept in `extra`, and is taken out before the error is shown or sent.
@@ -15,7 +15,10 @@ const FIELD: &str = "@diagnosed";
 #[derive(Serialize, Deserialize)]
 struct Diagnosed<'a> {
     status: i32,
-    detail: &'a str,
+    #[serde(borrow)]
+    detail: Cow<'a, str>,
+    /// See [`ServerError::explained`].
+    is_explained: bool,
     state: &'a str,
     position: Option<Position>,
     message_start: usize,
@@ -26,31 +29,58 @@ struct Diagnosed<'a> {
 
 #[doc(hidden)]
 impl ServerError {
+    /// Creates an error whose detail is a whole sentence that names its subject.
+    ///
+    /// Use it where the class usually has only a name as its detail, or where callers would otherwise add the subject.
+    pub fn explained(class: Class, text: impl Into<String>) -> ServerError {
+        ServerError::new(class, text.into()).with_explanation()
+    }
+
+    /// Marks an error as if [`ServerError::explained`] had created it.
+    #[must_use]
+    pub fn with_explanation(self) -> ServerError {
+        self.with(|diagnosed| diagnosed.is_explained = true)
+    }
+
+    pub fn is_explained(&self) -> bool {
+        self.diagnosed().is_some_and(|inner| inner.is_explained)
+    }
+
+    /// Returns the name of the resource, if that is all the detail that the error has.
+    pub fn subject(&self) -> Option<String> {
+        let has_subject = self.class().is_some_and(has_name_as_detail) && !self.is_explained();
+        has_subject.then(|| self.detail())
+    }
+
     #[must_use]
     pub fn with_diagnosis(self, diagnosis: Diagnosis) -> ServerError {
         if self.known_diagnosis() == Some(diagnosis) {
             return self;
         }
-        self.with(diagnosis, self.hint(), self.has_written(), self.violation())
+        self.with(|diagnosed| {
+            diagnosed.state = diagnosis.state.code();
+            diagnosed.position = diagnosis.position;
+            diagnosed.message_start = diagnosis.message_start;
+        })
     }
 
     /// Adds advice, which only the PostgreSQL port shows. It does not leave this node.
     #[must_use]
     pub fn with_hint(self, hint: &str) -> ServerError {
-        self.with(self.diagnosis(), Some(hint), self.has_written(), self.violation())
+        self.with(|diagnosed| diagnosed.hint = Some(hint))
     }
 
     /// Notes that an earlier step of the statement was applied. It does not leave this node.
     #[must_use]
     pub fn after_write(self) -> ServerError {
-        self.with(self.diagnosis(), self.hint(), true, self.violation())
+        self.with(|diagnosed| diagnosed.has_written = true)
     }
 
     /// Names the constraint that the statement has violated, if there is one.
     #[must_use]
     pub fn with_violation(self, violation: Option<Violation>) -> ServerError {
         match violation {
-            Some(_) => self.with(self.diagnosis(), self.hint(), self.has_written(), violation),
+            Some(_) => self.with(|diagnosed| diagnosed.violation = violation),
             None => self,
         }
     }
@@ -73,24 +103,21 @@ impl ServerError {
         detail.get(self.diagnosis().message_start..).unwrap_or(&detail).to_owned()
     }
 
-    fn with(
-        &self,
-        diagnosis: Diagnosis,
-        hint: Option<&str>,
-        has_written: bool,
-        violation: Option<Violation>,
-    ) -> ServerError {
-        let (Diagnosis { state, position, message_start }, detail) = (diagnosis, &self.detail());
-        let diagnosed = Diagnosed {
+    /// Returns a copy with changed fields.
+    fn with<'a>(&'a self, change: impl FnOnce(&mut Diagnosed<'a>)) -> ServerError {
+        let Diagnosis { state, position, message_start } = self.diagnosis();
+        let mut diagnosed = Diagnosed {
             status: self.code().into(),
-            detail,
+            detail: self.detail().into(),
+            is_explained: self.is_explained(),
             state: state.code(),
             position,
             message_start,
-            hint,
-            has_written,
-            violation,
+            hint: self.hint(),
+            has_written: self.has_written(),
+            violation: self.violation(),
         };
+        change(&mut diagnosed);
         ServerError::new(self.class().unwrap_or(Class::Unclassified), json!({ FIELD: diagnosed }))
     }
 
@@ -125,6 +152,32 @@ impl ServerError {
         let ServerError::Classified { extra, .. } = self else { return None };
         Diagnosed::deserialize(extra.get(FIELD)?).ok()
     }
+}
+
+/// Whether the detail of a class is the name of a resource, as with upstream servers. It covers the classes that a
+/// statement or the console can meet.
+fn has_name_as_detail(class: Class) -> bool {
+    use Class::*;
+    matches!(
+        class,
+        StreamNotFound
+            | StreamExists
+            | ShardNotFound
+            | ViewNotFound
+            | ViewExists
+            | FoundAssociatedView
+            | QueryNotFound
+            | QueryExists
+            | QueryNotRunning
+            | QueryNotTerminated
+            | ConnectorNotFound
+            | ConnectorExists
+            | NonExistentStream
+            | SubscriptionNotFound
+            | SubscriptionIsDeleting
+            | SubscriptionInvalidError
+            | FoundActiveConsumers
+    )
 }
 
 fn state_of(class: Option<Class>, status: Code) -> SqlState {

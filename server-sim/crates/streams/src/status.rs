@@ -10,10 +10,16 @@ use tonic::Status;
 /// script is never truncated.
 const MAX_DETAIL: usize = 4096;
 
+/// Internal. The trailer that tells another node the result of [`ServerError::is_explained`], as 1 or 0.
+#[doc(hidden)]
+pub const IS_EXPLAINED: &str = "x-hstream-explained";
+
 /// Converts an error to a gRPC status, truncating long details.
 pub fn status(error: ServerError) -> Status {
-    let (diagnosis, violation, mut error) =
-        (error.known_diagnosis(), error.violation(), error.bare().into_owned());
+    let diagnosis = error.known_diagnosis();
+    let violation = error.violation();
+    let is_explained = error.is_explained();
+    let mut error = error.bare().into_owned();
     let mut room = MAX_DETAIL;
     match &mut error {
         ServerError::Classified { extra: Value::String(text), .. } | ServerError::Plain { text, .. } => {
@@ -30,8 +36,13 @@ pub fn status(error: ServerError) -> Status {
     }
     let (code, message) = error.to_wire();
     let mut status = Status::new(code, message);
-    diagnosis.into_iter().for_each(|diagnosis| diagnosis.write(status.metadata_mut()));
-    violation.into_iter().for_each(|violation| violation.write(status.metadata_mut()));
+    if let Some(diagnosis) = diagnosis {
+        diagnosis.write(status.metadata_mut());
+        status.metadata_mut().insert(IS_EXPLAINED, u16::from(is_explained).into());
+    }
+    if let Some(violation) = violation {
+        violation.write(status.metadata_mut());
+    }
     status
 }
 

@@ -27,6 +27,7 @@ pub(super) fn problem(error: &ServerError) -> Problem {
     let gone = |what: &str| {
         Problem::not_found(&format!("There is no {what} of this name. It may have been deleted."))
     };
+    let is_sentence = error.subject().is_none();
     match &*error.bare() {
         ServerError::Classified { class: Class::StreamNotFound, .. } => gone("stream"),
         ServerError::Classified { class: Class::SubscriptionNotFound, .. } => gone("subscription"),
@@ -39,7 +40,7 @@ pub(super) fn problem(error: &ServerError) -> Problem {
             Problem::new(StatusCode::FORBIDDEN, text)
         }
         // A full sentence needs no error class in front.
-        ServerError::Classified { extra: Value::String(text), .. } if text.contains(' ') => {
+        ServerError::Classified { extra: Value::String(text), .. } if is_sentence => {
             Problem::new(http_status(error), text)
         }
         error => Problem::new(http_status(error), &error.to_string()),

@@ -44,6 +44,14 @@ impl Cascade {
             .is_none_or(|(revision, text)| view.intent.revision > revision && digest(&view.sql) == text)
     }
 
+    /// Whether it gives a view this definition: as the change of its statement, or by refreshing the view.
+    pub fn changes(&self, view: &Definition) -> bool {
+        if view.result.name == self.view && view.created_ms == self.view_created_ms {
+            return self.change.is_none_or(|(_, text)| digest(&view.sql) == text);
+        }
+        self.queries.iter().any(|(id, _)| *id == view.id)
+    }
+
     pub fn encode(&self) -> Result<Bytes, StoreError> {
         serde_json::to_vec(self)
             .map(Bytes::from)

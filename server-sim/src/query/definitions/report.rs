@@ -6,8 +6,8 @@ use crate::stream::holds::RemovedUnread;
 use crate::task::{Activity, DesiredState, Intent, Status};
 use bytes::Bytes;
 use hstream_query as engine;
-use hstream_query::internal::Notice;
 use hstream_query::internal::Warning;
+use hstream_query::internal::{Notice, STOPPED};
 use hstreamdb_proto::api::TaskStatusPb;
 use hstreamdb_proto::sql_error::Fault;
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,9 @@ pub struct Report {
     /// Set if it is an aborted view that continues from the current rows of its sources.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebuild: Option<Rebuild>,
+    /// See [`Report::is_stopped_at_row`]. Releases up to 0.9 do not write it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stopped_at_row: Option<bool>,
     /// The records that were removed before the query read them, after [`Report::count_removed`].
     #[serde(skip)]
     pub removed_unread: RemovedUnread,
@@ -148,6 +151,7 @@ impl Report {
             full: stats.fullness().map(Full::of),
             shortage: None,
             rebuild: None,
+            stopped_at_row: Some(false),
             removed_unread: RemovedUnread::default(),
         }
     }
@@ -225,6 +229,11 @@ impl Report {
         self.shortage.filter(|_| self.state(intent, false) == TaskStatusPb::TaskAborted)
     }
 
+    /// Whether a strict query has stopped at a failed row. The reason in its status can then quote that row.
+    pub fn is_stopped_at_row(&self) -> bool {
+        self.stopped_at_row.unwrap_or_else(|| self.task.why.as_ref().is_some_and(|why| why.contains(STOPPED)))
+    }
+
     /// Returns the messages of the warnings.
     pub fn warning_messages(&self) -> Vec<String> {
         self.warnings.iter().map(|warning| warning.message.clone()).collect()
@@ -241,5 +250,19 @@ impl Report {
             .clone()
             .filter(|_| has_failed)
             .or_else(|| Some(self.full.as_ref()?.describe("the table")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_report_of_an_earlier_release_is_read_by_its_text() {
+        let task = r#""task": {"activity": "failed", "why": "a row has failed in strict mode: secret"}"#;
+        let is_stopped =
+            |rest: &str| Report::decode(format!("{{{task}{rest}}}").as_bytes()).is_stopped_at_row();
+        assert!(is_stopped(""));
+        assert!(!is_stopped(r#", "stopped_at_row": false"#));
     }
 }

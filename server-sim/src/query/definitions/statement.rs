@@ -95,7 +95,7 @@ pub(crate) fn refused(text: String) -> ServerError {
 pub(crate) fn name_taken(view: &Definition) -> ServerError {
     let name = &view.result.name;
     match view.is_table {
-        true => ServerError::new(
+        true => ServerError::explained(
             Class::ViewExists,
             format!("{name} is a table; change it with ALTER TABLE, or drop it first"),
         ),

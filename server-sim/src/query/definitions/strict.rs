@@ -77,8 +77,12 @@ impl Definition {
     }
 
     /// Returns the cause of a stop without its remedy, and the remedy.
-    pub(in crate::query) fn cause_and_remedy<'a>(&self, why: Option<&'a str>) -> (Option<&'a str>, String) {
-        let Some(why) = why.filter(|why| why.contains(STOPPED)) else {
+    pub(in crate::query) fn cause_and_remedy<'a>(
+        &self,
+        why: Option<&'a str>,
+        stopped_at_row: bool,
+    ) -> (Option<&'a str>, String) {
+        let (Some(why), true) = (why, stopped_at_row) else {
             return (why, format!("RESUME QUERY {} continues it", self.id));
         };
         let remedy = self.failed_row_remedy();
@@ -88,12 +92,5 @@ impl Definition {
             ""
         };
         (Some(why.strip_suffix(&format!("; {remedy}")).unwrap_or(why)), remedy + lasting)
-    }
-
-    /// Replaces the cause in a text of [`Definition::stopped_at`], because it can quote a row.
-    pub(in crate::query) fn hide_cause(&self, why: &mut String, replacement: &str) {
-        if why.contains(STOPPED) {
-            *why = self.stopped_at(replacement);
-        }
     }
 }

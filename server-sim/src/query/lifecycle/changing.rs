@@ -101,7 +101,7 @@ impl Queries {
             "stream {}, the source of query {}, was deleted; give the query a new source with CREATE OR REPLACE, or drop it",
             source.name, definition.id
         );
-        Err(ServerError::new(Class::StreamNotFound, text))
+        Err(ServerError::explained(Class::StreamNotFound, text))
     }
 
     /// Deletes a query that is not running. The records that it wrote remain.
@@ -113,11 +113,11 @@ impl Queries {
         let definition = self.manager.find(id).await?;
         if definition.is_view {
             let name = &definition.result.name;
-            let detail = match definition.is_table {
-                true => format!("{name} is a table; run DROP TABLE {name}"),
-                false => id.to_owned(),
-            };
-            return Err(ServerError::new(Class::FoundAssociatedView, detail));
+            if definition.is_table {
+                let text = format!("{name} is a table; run DROP TABLE {name}");
+                return Err(ServerError::explained(Class::FoundAssociatedView, text));
+            }
+            return Err(ServerError::new(Class::FoundAssociatedView, id));
         }
         self.delete_if(id, false).await
     }

@@ -124,7 +124,10 @@ impl Queries {
                 check_name(Class::InvalidStreamName, &read.result)?;
                 check_shard_count(read.options.shards.unwrap_or(1))?;
                 if self.view_as_source(&read.result).is_some_and(|view| view.is_table) {
-                    return Err(ServerError::new(Class::StreamExists, format!("{} is a table", read.result)));
+                    return Err(ServerError::explained(
+                        Class::StreamExists,
+                        format!("{} is a table", read.result),
+                    ));
                 }
             }
             QueryTarget::Stream => {

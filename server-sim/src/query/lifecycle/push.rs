@@ -155,7 +155,7 @@ impl Queries {
 }
 
 fn gone() -> ServerError {
-    ServerError::new(
+    ServerError::explained(
         Class::QueryNotFound,
         "the push query was closed, or it expired while its client was disconnected",
     )

@@ -117,7 +117,7 @@ impl Queries {
             .into_iter()
             .chain(plan_notice)
             .chain(self.misfit_warnings(caller, &before, &after))
-            .chain(self.outdated_readers(caller, &after));
+            .chain(self.readers_left_outdated(caller, &after));
         after.notice = notices.reduce(|first, second| format!("{first}; {second}"));
         // Once the run has ended, the journal has its final position. If a later step fails, the supervisor restarts
         // the query.

@@ -201,7 +201,7 @@ impl Queries {
         });
         self.manager.start(&query, claim, self.report_of(&after.id).task, after.intent.revision);
         tracing::info!(table = name, "the columns of a table were changed");
-        Ok(unfilled.into_iter().chain(following).chain(self.outdated_readers(caller, &after)).collect())
+        Ok(unfilled.into_iter().chain(following).chain(self.readers_left_outdated(caller, &after)).collect())
     }
 
     /// Plans an altered table, and enters the effects of `RENAME COLUMN` and `FOLLOW SOURCE`. Returns the warning for

@@ -194,7 +194,7 @@ impl Queries {
             "stream {}, a source of view {name}, was deleted; give the view a new source with CREATE OR REPLACE VIEW",
             source.name
         );
-        Err(ServerError::new(Class::StreamNotFound, text))
+        Err(ServerError::explained(Class::StreamNotFound, text))
     }
 
     /// Chooses the start of each stream that the statement names itself. A stream that `before` names too keeps its

@@ -19,7 +19,6 @@ use crate::task::DesiredState;
 use hstream_connectors::view_feed::sink_name;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::FeatureNames;
-use hstream_query::internal::OUTDATED_READERS;
 use hstream_query::{Failure, ViewState};
 use hstreamdb_proto::sql_error::SqlState;
 use std::collections::BTreeMap;
@@ -138,6 +137,18 @@ impl Queries {
         Err(ServerError::plain(Code::FailedPrecondition, text).with_state(SqlState::DependentObjects))
     }
 
+    /// Like [`Queries::outdated_readers`], unless a stored cascade is about to refresh the readers. Its statement then
+    /// warns of those that it leaves. The catalog must be up to date.
+    pub(in crate::query) fn readers_left_outdated(
+        &self,
+        caller: &Principal,
+        view: &Definition,
+    ) -> Option<String> {
+        let is_in_cascade =
+            self.context.catalog.read().cascades.values().any(|(cascade, _)| cascade.changes(view));
+        if is_in_cascade { None } else { self.outdated_readers(caller, view) }
+    }
+
     /// Returns the warning for a replaced view whose readers keep an earlier definition.
     pub(crate) fn outdated_readers(&self, caller: &Principal, view: &Definition) -> Option<String> {
         let (name, current) = (&view.result.name, view.is_view.then(|| view.to_copy())?);
@@ -153,7 +164,7 @@ impl Queries {
         let readers = query_list(caller, &readers)?;
         let noun = if view.is_table { "table" } else { "view" };
         Some(format!(
-            "{OUTDATED_READERS} {noun} {name} is still used by {readers}; {remedy}, or run \
+            "the previous definition of {noun} {name} is still used by {readers}; {remedy}, or run \
              REFRESH {} {} WITH (CASCADE = TRUE)",
             noun.to_uppercase(),
             hstream_query::internal::quoted_name(name)
@@ -213,7 +224,7 @@ impl QueryContext {
         // This node's catalog may be behind that of the node that made the copy.
         self.catalog.catch_up().await.ok()?;
         let text = format!("view {} was {}, so the query has ended", copy.name, self.change_of(copy)?);
-        Some(ServerError::new(Class::ViewNotFound, text))
+        Some(ServerError::explained(Class::ViewNotFound, text))
     }
 }
 

@@ -103,7 +103,15 @@ impl Queries {
         self.finish_read(
             definition,
             &context,
-            ViewRows { rows, dropped, state: None, trouble: None, notices, stopped_tables: Vec::new() },
+            ViewRows {
+                rows,
+                dropped,
+                state: None,
+                trouble: None,
+                stopped_at_row: false,
+                notices,
+                stopped_tables: Vec::new(),
+            },
         )
         .await
     }

@@ -215,7 +215,7 @@ fn store_error(streams: &[(usize, Arc<Stream>)], error: StoreError) -> ServerErr
         && let Some((_, stream)) = streams.iter().find(|(_, stream)| stream.shard(shard).is_some())
     {
         let text = format!("stream {} was deleted while the SELECT was reading it", stream.name);
-        return ServerError::new(Class::StreamNotFound, text);
+        return ServerError::explained(Class::StreamNotFound, text);
     }
     error.into()
 }

@@ -39,6 +39,8 @@ pub struct ViewRows<R = Box<dyn RowSet>> {
     pub state: Option<TaskStatusPb>,
     /// The reason why the query was aborted, or waits. Without a `state`, a table is full.
     pub trouble: Option<String>,
+    /// Whether that reason is a failed row.
+    pub stopped_at_row: bool,
     /// The reasons why the tables behind these rows may be wrong.
     pub notices: Vec<Notice>,
     /// The warnings about stopped tables whose writes the rows lack. Those tables may have resumed since.
@@ -242,6 +244,7 @@ impl Queries {
             dropped: self.report_of(&view.id).dropped,
             state: None,
             trouble: None,
+            stopped_at_row: false,
             notices: Vec::new(),
             stopped_tables: Vec::new(),
         }
@@ -282,8 +285,9 @@ impl Queries {
         if !view.is_complete(definition.followed().count()) {
             let is_stalled = matches!(state, TaskStatusPb::TaskRunning | TaskStatusPb::TaskResuming);
             let (subject, id, state) = (definition.reader_id(), &definition.id, state_name(state));
-            let trouble = self.trouble_of(id);
-            let (cause, remedy) = definition.cause_and_remedy(trouble.as_deref());
+            let report = self.report_of(id);
+            let trouble = report.trouble();
+            let (cause, remedy) = definition.cause_and_remedy(trouble.as_deref(), report.is_stopped_at_row());
             let (state, remedy) = if is_stalled {
                 ("stalled", "it continues when the disk has space")
             } else {
@@ -301,13 +305,15 @@ impl Queries {
             rows => rows.map_err(|failure| unreadable(definition, state, failure))?,
         };
         let is_intended = [TaskStatusPb::TaskPaused, TaskStatusPb::TaskTerminated].contains(&state);
-        let trouble = self.report_of(&definition.id).trouble().filter(|_| !is_intended);
+        let report = self.report_of(&definition.id);
+        let trouble = if is_intended { None } else { report.trouble() };
         let notices = rows.notices().to_vec();
         Ok(Some(ViewRows {
             rows,
             dropped: dropped_rows(view.status()),
             state: Some(state),
             trouble,
+            stopped_at_row: report.is_stopped_at_row(),
             notices,
             stopped_tables: Vec::new(),
         }))
@@ -325,8 +331,7 @@ impl Queries {
                 None => "it is restoring its state from its journal".to_owned(),
             }
         });
-        let prefix = hstream_query::internal::not_ready(view);
-        ServerError::new(Class::ServerNotAvailable, format!("{prefix}: {why}; try again"))
+        view_not_ready(view, &why)
     }
 
     /// Returns the number of reads of a view that this node has answered, by the name of its query.
@@ -338,6 +343,12 @@ impl Queries {
     pub fn reset_view_reads(&self) {
         self.view_reads.lock().clear();
     }
+}
+
+/// Returns the error for a read of a view that has timed out. `why` is a clause.
+pub(crate) fn view_not_ready(view: &str, why: &str) -> ServerError {
+    // Nodes of release 0.9 look for the start of this text.
+    ServerError::explained(Class::ServerNotAvailable, format!("view {view} is not ready: {why}; try again"))
 }
 
 fn state_name(state: TaskStatusPb) -> String {

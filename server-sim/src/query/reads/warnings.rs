@@ -163,7 +163,7 @@ fn about_view<R>(view: &Definition, read: &ViewRows<R>, removed: RemovedUnread) 
             TaskStatusPb::TaskAborted => ("aborted", Effect::Stopped),
             _ => ("stalled", Effect::Stale),
         };
-        let (cause, remedy) = view.cause_and_remedy(read.trouble.as_deref());
+        let (cause, remedy) = view.cause_and_remedy(read.trouble.as_deref(), read.stopped_at_row);
         let remedy = if reason == "stalled" { "it continues when the disk has space" } else { &remedy };
         let cause = cause.map(|cause| format!(" ({})", quoted(cause))).unwrap_or_default();
         let message = format!("{subject} is {reason}{cause}, so its rows may be out of date; {remedy}");

@@ -163,7 +163,7 @@ impl Queries {
     pub(in crate::query) fn check_tables_exist(&self, query: &Definition) -> Result<()> {
         self.context
             .dropped_table(query)
-            .map_or(Ok(()), |text| Err(ServerError::new(Class::ViewNotFound, text)))
+            .map_or(Ok(()), |text| Err(ServerError::explained(Class::ViewNotFound, text)))
     }
 
     /// Returns a warning for each followed table that applies no changes.

@@ -87,8 +87,7 @@ impl QueryHandle {
     pub fn report(&self) -> Option<Report> {
         let Running { runner, stats, abort, .. } = self.runs()?;
         let report = runner.is_current().then(|| Report::now(runner.progress().status(), &stats))?;
-        let Abort { shortage, rebuild } = abort.get().copied().unwrap_or_default();
-        Some(Report { shortage, rebuild, ..report })
+        Some(abort.get().copied().unwrap_or_default().add_to(report))
     }
 
     /// Returns for how long the query has been running on this node.

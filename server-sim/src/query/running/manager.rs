@@ -117,7 +117,9 @@ impl QueryDetails {
     pub fn for_caller(mut self, caller: &Principal) -> QueryDetails {
         if self.definition.check_read(caller).is_err() {
             self.report.dropped.values_mut().for_each(|dropped| dropped.why = HIDDEN_REASON.to_owned());
-            self.report.task.why.iter_mut().for_each(|why| self.definition.hide_cause(why, HIDDEN_REASON));
+            if self.report.is_stopped_at_row() {
+                self.report.task.why = Some(self.definition.stopped_at(HIDDEN_REASON));
+            }
             self.report.warnings.clear();
             self.report.notices.clear();
         }

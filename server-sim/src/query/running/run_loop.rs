@@ -41,7 +41,7 @@ pub(crate) struct RunLoop {
     pub claim: Claim,
     pub progress: Arc<Progress>,
     pub stats: QueryStats,
-    /// Set when the runs end for lack of memory, or at a size limit.
+    /// Set when the runs end for lack of memory, at a size limit, or at a failed row.
     pub abort: Arc<OnceLock<Abort>>,
     pub stop_signal: StopSignal,
     pub hold: InputHold,
@@ -49,11 +49,19 @@ pub(crate) struct RunLoop {
     pub last_state: LastState,
 }
 
-/// The conditions on which a query that has grown too large continues.
+/// The conditions on which an aborted query continues.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Abort {
     pub shortage: Option<Shortage>,
     pub rebuild: Option<Rebuild>,
+    pub stopped_at_row: bool,
+}
+
+impl Abort {
+    pub fn add_to(self, report: Report) -> Report {
+        let Abort { shortage, rebuild, stopped_at_row } = self;
+        Report { shortage, rebuild, stopped_at_row: Some(stopped_at_row), ..report }
+    }
 }
 
 /// The limit that a query has exceeded.
@@ -71,15 +79,17 @@ struct RunError {
     /// Retries allowed before the user must intervene; `None` for unlimited.
     tries: Option<u32>,
     exceeded: Option<Exceeded>,
+    /// Whether a strict query has met a failed row.
+    stopped_at_row: bool,
 }
 
 impl RunError {
     fn transient(why: impl ToString) -> RunError {
-        RunError { why: why.to_string(), tries: None, exceeded: None }
+        RunError { why: why.to_string(), tries: None, exceeded: None, stopped_at_row: false }
     }
 
     fn permanent(why: impl ToString) -> RunError {
-        RunError { why: why.to_string(), tries: Some(0), exceeded: None }
+        RunError { why: why.to_string(), tries: Some(0), exceeded: None, stopped_at_row: false }
     }
 }
 
@@ -149,7 +159,7 @@ impl RunLoop {
                 return self.stop_signal.retry_write(|| self.write()).await;
             }
             // Otherwise a run ends without an error only if it was stopped.
-            let Err(RunError { mut why, tries, exceeded }) = ended else { break };
+            let Err(RunError { mut why, tries, exceeded, stopped_at_row }) = ended else { break };
             if self.stop_signal.stop.is_cancelled() {
                 break;
             }
@@ -169,7 +179,9 @@ impl RunLoop {
                 } else if let Some(advice) = discard_advice(&definition).filter(|_| rebuild.is_none()) {
                     why = format!("{why}; {advice}");
                 }
-                self.abort.get_or_init(|| Abort { shortage, rebuild });
+                self.abort.get_or_init(|| Abort { shortage, rebuild, stopped_at_row });
+            } else if stopped_at_row {
+                self.abort.get_or_init(|| Abort { stopped_at_row, ..Abort::default() });
             }
             pause = backoff_delay(failures, MAX_RETRY_DELAY, rand::random());
             tracing::warn!(query = self.id, failures, is_final, "a query has failed: {why}");
@@ -291,6 +303,7 @@ impl RunLoop {
                     why: failure.to_string(),
                     tries: Some(retries.into()),
                     exceeded: Some(Exceeded::Memory),
+                    stopped_at_row: false,
                 }
             }
             Failure::Engine(error) if Cause::of(error) == Some(Cause::Limit) && !definition.is_table => {
@@ -299,7 +312,7 @@ impl RunLoop {
             Failure::Engine(error)
                 if definition.is_strict() && Cause::of(error) == Some(Cause::Evaluation) =>
             {
-                RunError::permanent(definition.stopped_at(&error.text))
+                RunError { stopped_at_row: true, ..RunError::permanent(definition.stopped_at(&error.text)) }
             }
             _ => failure.into(),
         }
@@ -329,8 +342,8 @@ impl RunLoop {
     }
 
     fn report(&self) -> Report {
-        let Abort { shortage, rebuild } = self.abort.get().copied().unwrap_or_default();
-        Report { shortage, rebuild, ..Report::now(self.progress.status(), &self.stats) }
+        let report = Report::now(self.progress.status(), &self.stats);
+        self.abort.get().copied().unwrap_or_default().add_to(report)
     }
 
     async fn write(&self) -> bool {

@@ -25,7 +25,7 @@ impl Queries {
             ),
             false => format!("stream {stream} was deleted, and the query has read all that was left of it"),
         };
-        Some(ServerError::new(Class::StreamNotFound, text))
+        Some(ServerError::explained(Class::StreamNotFound, text))
     }
 }
 

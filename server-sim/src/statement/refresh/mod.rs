@@ -23,7 +23,6 @@ use hstream_query::engine::{Command, Kind, Statement};
 use hstream_query::internal::ServerOptions;
 use intention::{Intention, is_temporary};
 use readers::Readers;
-use steps::still_true;
 
 /// Refreshes a query or a view that this node serves.
 pub(super) async fn refresh(
@@ -71,9 +70,7 @@ pub(super) async fn run_with_readers(
     };
     let intention = Intention::store(node, &readers.cascade).await?;
     let outcome: Result<Reply> = async {
-        let mut reply = creation::run(node, call, command, &parsed).await?;
-        reply.warnings =
-            reply.warnings.iter().filter_map(|text| still_true(text)).map(str::to_owned).collect();
+        let reply = creation::run(node, call, command, &parsed).await?;
         let warnings = steps::run(node, &readers.cascade, run_step).await?;
         Ok(reply.with_warnings(warnings).with_warnings(readers.left_outdated(node).await?))
     }

@@ -8,7 +8,7 @@ use crate::query::Cascade;
 use crate::routing::placement::without_redirect;
 use crate::statement::cascade::RunStep;
 use crate::statement::view_sinks::ViewSink;
-use hstream_query::internal::{OUTDATED_READERS, StatePolicy, quoted_name};
+use hstream_query::internal::{StatePolicy, quoted_name};
 use hstreamdb_proto::parse::sql::with_option;
 
 /// Returns the warnings of the readers.
@@ -33,8 +33,7 @@ pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> 
             sql = with_option(&sql, "ONLINE", "TRUE");
         }
         let reply = run_step(node, sql).await.map_err(|error| interrupted(cascade, &reader, error))?;
-        let own = reply.warnings.iter().filter_map(|text| still_true(text));
-        warnings.extend(own.map(|text| format!("{reader}: {text}")));
+        warnings.extend(reply.warnings.iter().map(|text| format!("{reader}: {text}")));
     }
     if cascade.exported.is_empty() {
         return Ok(warnings);
@@ -66,10 +65,4 @@ fn interrupted(cascade: &Cascade, reader: &str, error: ServerError) -> ServerErr
         error.detail()
     );
     ServerError::plain(error.code(), text)
-}
-
-/// Returns a warning without its part about outdated readers.
-pub(super) fn still_true(warning: &str) -> Option<&str> {
-    let rest = warning.split(OUTDATED_READERS).next()?.trim_end_matches("; ");
-    (!rest.is_empty()).then_some(rest)
 }

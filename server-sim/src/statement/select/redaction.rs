@@ -52,7 +52,7 @@ impl Redaction {
         };
         let text = format!("the read of view {} {outcome}; {HIDDEN}", self.views);
         let redacted = match error.class() {
-            Some(class) => ServerError::new(class, text),
+            Some(class) => ServerError::explained(class, text),
             None => ServerError::plain(error.code(), text),
         };
         let redacted = redacted.with_state(diagnosis.state);

@@ -9,7 +9,7 @@ use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::Definition;
 use crate::query::Parsed;
-use crate::query::ResultPage;
+use crate::query::{ResultPage, view_not_ready};
 use crate::routing::call::Call;
 use crate::routing::forwarding::{Destination, Role};
 use crate::routing::peer::Peer;
@@ -88,16 +88,15 @@ impl Selection {
             return Pages::open(node, |_| Ok(()), Source::Local(snapshot)).await;
         };
         let queries = queries(node)?;
-        let (mut reason, mut readable) = (None, None);
+        let mut delay = None;
+        let mut readable = None;
         let attempts = async {
             loop {
                 let view = queries.view(&name).await?;
                 node.view_rows(&view.id).await?;
                 readable = Some(view.clone());
-                match self.attempt(node, call, &view, &mut reason).await {
-                    Err(error) if is_failover(&error) && retries_here(node, call) => {
-                        reason = Some(error.detail())
-                    }
+                match self.attempt(node, call, &view, &mut delay).await {
+                    Err(error) if is_failover(&error) && retries_here(node, call) => delay = Some(error),
                     outcome => return outcome,
                 }
                 sleep(RETRY_DELAY).await;
@@ -106,32 +105,32 @@ impl Selection {
         let outcome = timeout_at(call.deadline, attempts).await;
         let outcome = outcome.unwrap_or_else(|_| {
             let trouble = readable.as_ref().and_then(|view| queries.trouble_of(&view.id));
-            let reason = trouble
-                .or(reason)
-                .unwrap_or_else(|| "it has not caught up with earlier appends yet".to_owned());
-            // The owner's own error is already a whole sentence.
-            let prefix = hstream_query::internal::not_ready(&name);
-            let text =
-                if reason.starts_with(&prefix) { reason } else { format!("{prefix}: {reason}; try again") };
-            Err(ServerError::new(Class::ServerNotAvailable, text))
+            Err(match (trouble, delay) {
+                (Some(trouble), _) => view_not_ready(&name, &trouble),
+                (None, Some(error)) if error.is_explained() => error,
+                (None, Some(error)) => view_not_ready(&name, &error.detail()),
+                (None, None) => view_not_ready(&name, "it has not caught up with earlier appends yet"),
+            })
         });
         Pages::redacted(outcome, Redaction::of(node, readable.as_deref()))
     }
 
-    /// Reads from the current owner. `reason` receives the cause of a long wait.
+    /// Reads from the current owner. `delay` receives the cause of a long wait.
     async fn attempt(
         &self,
         node: &Access,
         call: &ReadOrigin,
         view: &Arc<Definition>,
-        reason: &mut Option<String>,
+        delay: &mut Option<ServerError>,
     ) -> Result<Opened> {
         let owner = placement::owner(node, Kind::Query, &view.id).await?;
         let checked = view.clone();
         let check = move |node: &Access| checked.check_select(node.caller());
         if owner == node.me() {
-            let on_wait =
-                || *reason = Some("other large results are using this node's memory for views".to_owned());
+            let on_wait = || {
+                let text = "other large results are using this node's memory for views";
+                *delay = Some(ServerError::new(Class::ServerNotAvailable, text));
+            };
             let snapshot =
                 Snapshot::of_view(node, view, &self.query, &self.parsed.context, None, on_wait).await;
             return Pages::open(node, check, Source::Local(snapshot?)).await;

@@ -124,7 +124,9 @@ impl Selection {
                     let stream = node.stream(right, &name)?.streams.find(&name).await?;
                     // Earlier releases return this class for any unknown source.
                     let text = format!("there is no stream or view named {name}");
-                    ScanSource::Stream(stream.ok_or_else(|| ServerError::new(Class::ViewNotFound, text))?)
+                    ScanSource::Stream(
+                        stream.ok_or_else(|| ServerError::explained(Class::ViewNotFound, text))?,
+                    )
                 }
                 view => ScanSource::View(view?),
             };

@@ -189,7 +189,7 @@ impl Entry {
             } else {
                 // No effect after a seek on this node, which has already ended delivery.
                 let text = format!("subscription {} was moved or created again", definition.id);
-                live.end(ServerError::new(Class::SubscriptionInvalidError, text));
+                live.end(ServerError::explained(Class::SubscriptionInvalidError, text));
             }
         }
         *self.definition.write() = Arc::new(definition);

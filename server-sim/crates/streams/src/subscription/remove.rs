@@ -179,5 +179,5 @@ fn finished(definition: &Definition) -> ServerError {
     let text = format!(
         "stream {stream_name} was deleted, and subscription {id} has delivered all that was left of it"
     );
-    ServerError::new(Class::StreamNotFound, text)
+    ServerError::explained(Class::StreamNotFound, text)
 }

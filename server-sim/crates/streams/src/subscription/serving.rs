@@ -153,5 +153,5 @@ fn check_incarnation(
     }
     // The consumer reconnects after it has learned the new incarnation.
     let text = format!("subscription {} was moved or created again", first.subscription_id);
-    Err(ServerError::new(Class::SubscriptionInvalidError, text))
+    Err(ServerError::explained(Class::SubscriptionInvalidError, text))
 }
