@@ -1,5 +1,6 @@
 // Tests opening and closing: repeated, late, failed, and at process exit.
 import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
 import { createServer } from 'node:net'
 import { after, before, test } from 'node:test'
 import { Worker } from 'node:worker_threads'
@@ -153,6 +154,20 @@ test('worker threads have clients of their own and may be terminated', async () 
   }
   assert.equal(await client.echo('still here'), 'still here')
   await client.close()
+})
+
+test('successive worker threads can load the package if the main thread never does', () => {
+  const worker = `const { parentPort, workerData } = require('node:worker_threads');
+    require(workerData.entry).connect(workerData.url).then(async (client) => {
+      parentPort.postMessage(await client.echo('from a worker'));
+      await client.close();
+    })`
+  const main = `const { Worker } = require('node:worker_threads');
+    const workerData = ${JSON.stringify({ entry, url: server.url })};
+    const start = () => new Worker(${JSON.stringify(worker)}, { eval: true, workerData }).on('message', console.log);
+    start().on('exit', () => start().on('exit', start))`
+  const { status, signal, stdout } = spawnSync(process.execPath, ['-e', main], { encoding: 'utf8', timeout: HANG_MS })
+  assert.deepEqual({ status, signal, stdout }, { status: 0, signal: null, stdout: 'from a worker\n'.repeat(3) })
 })
 
 test('the records of a consumer whose worker thread is terminated go to others at once', async () => {

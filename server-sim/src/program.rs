@@ -11,6 +11,7 @@ use crate::{backup, log_output, manual, memory, query, test_server, tls};
 use clap::error::ErrorKind;
 use hstream_query::Engine;
 use hstream_query::internal::WithDefaultDialect;
+use hstream_query::internal::Zone;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::Path;
 use std::process::ExitCode;
@@ -56,6 +57,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
             let _ = help.print();
             if let (ErrorKind::DisplayVersion, Some(engine)) = (help.kind(), engine) {
                 println!("SQL: {}", engine.version());
+                println!("Time zones: {}", Zone::rules_version());
             }
             return ExitCode::SUCCESS;
         }

@@ -53,6 +53,7 @@ use crate::subscription::Subscriptions;
 use futures::future::BoxFuture;
 use hstream_connectors::internal::pause_before_start;
 use hstream_query::QuiesceGate;
+use hstream_query::internal::Zone;
 use hstream_streams::named_producer::NamedProducers;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -187,6 +188,7 @@ impl Node {
         }
         if let Some(engine) = &config.sql {
             tracing::info!("SQL: {}", engine.version());
+            tracing::info!("Time zones: {}", Zone::rules_version());
         }
         let start = MembershipStart {
             config: &config,

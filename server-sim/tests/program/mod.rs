@@ -326,9 +326,10 @@ mod command_line {
             assert!(output.status.success(), "{flag}");
             let text = String::from_utf8(output.stdout).unwrap();
             let expected = format!(
-                "hstream-server {}\nSQL: hstream-sql {}\n",
+                "hstream-server {}\nSQL: hstream-sql {}\nTime zones: {}\n",
                 hstream_server::RELEASE,
-                env!("CARGO_PKG_VERSION")
+                env!("CARGO_PKG_VERSION"),
+                hstream_query::internal::Zone::rules_version()
             );
             assert_eq!(text, expected, "{flag}");
         }

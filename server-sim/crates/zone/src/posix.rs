@@ -1,4 +1,6 @@
 //! Zones in the form of the POSIX variable `TZ`, whose offsets count westwards.
+//!
+//! jiff's parser refuses forms that PostgreSQL accepts, such as `+03:00` and `AAA3BBB`.
 
 use chrono::{DateTime, Datelike as _, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Utc, Weekday};
 use std::fmt;

@@ -61,3 +61,33 @@ fn skipped_and_repeated_local_times_have_one_instant() {
     assert_eq!(utc("2024-10-27T02:30:00"), "2024-10-27 00:30:00 UTC");
     assert_eq!(utc("2024-07-01T12:00:00"), "2024-07-01 10:00:00 UTC");
 }
+
+#[test]
+fn every_name_has_rules_at_every_time() {
+    let times = [DateTime::<Utc>::MIN_UTC, DateTime::UNIX_EPOCH, DateTime::<Utc>::MAX_UTC];
+    for (zone, _) in Zone::all_at(DateTime::UNIX_EPOCH) {
+        assert_eq!(Zone::named(&zone.to_string().to_lowercase()), Some(zone));
+        for time in times {
+            let local = zone.to_local(time);
+            assert!(zone.to_utc(local) <= zone.to_later_utc(local), "{zone} at {time}");
+        }
+    }
+    assert_eq!(Zone::named("Factory"), None);
+}
+
+#[test]
+fn local_times_follow_the_current_rules_without_an_end() {
+    for (name, local, instant) in [
+        // British Columbia has kept its summer time since 2026.
+        ("America/Vancouver", "2026-01-04T09:00:00", "2026-01-04 17:00:00 UTC"),
+        ("America/Vancouver", "2027-01-04T09:00:00", "2027-01-04 16:00:00 UTC"),
+        ("Europe/Berlin", "2100-07-01T12:00:00", "2100-07-01 10:00:00 UTC"),
+        ("Europe/Berlin", "9999-12-31T23:59:59", "9999-12-31 22:59:59 UTC"),
+        // The clocks skip this time, as they do 12,000 years earlier.
+        ("Europe/Berlin", "+14024-03-31T02:30:00.5", "+14024-03-31 01:00:00 UTC"),
+        ("Europe/Berlin", "-20000-07-01T12:00:00", "-20000-07-01 11:06:32 UTC"),
+    ] {
+        let zone = Zone::named(name).unwrap();
+        assert_eq!(zone.to_utc(local.parse().unwrap()).to_string(), instant, "{name} at {local}");
+    }
+}

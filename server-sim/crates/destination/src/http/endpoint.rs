@@ -56,7 +56,7 @@ impl Endpoint<'_> {
         let mut tls = tls::client_config(encryption, config.ca_certificate.as_deref())?;
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let client = Client::builder()
-            .use_preconfigured_tls(tls.clone())
+            .tls_backend_preconfigured(tls.clone())
             .redirect(redirect::Policy::none())
             .no_proxy()
             .user_agent(concat!("hstream-destination/", env!("CARGO_PKG_VERSION")))

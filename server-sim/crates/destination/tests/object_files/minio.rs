@@ -1,6 +1,7 @@
 //! A MinIO server on a loopback port, with one bucket.
 
 use futures::TryStreamExt as _;
+use hstream_airbyte::tls::{self, Encryption};
 use hstream_testkit::{HANG_TIMEOUT, Port, eventually_blocking};
 use object_store::{
     ClientOptions, ObjectStore as _, ObjectStoreExt as _,
@@ -48,15 +49,16 @@ impl Minio {
         let (data, certificates) = (folder.path().join("data"), folder.path().join("certificates"));
         fs::create_dir_all(data.join("lake")).unwrap();
         fs::create_dir(&certificates).unwrap();
-        let mut http = reqwest::Client::builder().no_proxy().tls_built_in_root_certs(false);
         let mut certificate = None;
         if with_tls {
             let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
             fs::write(certificates.join("public.crt"), certified.cert.pem()).unwrap();
             fs::write(certificates.join("private.key"), certified.signing_key.serialize_pem()).unwrap();
-            http = http.add_root_certificate(reqwest::Certificate::from_der(certified.cert.der()).unwrap());
             certificate = Some(certified.cert.pem());
         }
+        let encryption = if with_tls { Encryption::VerifyFull } else { Encryption::Disable };
+        let tls = tls::client_config(encryption, certificate.as_deref()).unwrap();
+        let http = reqwest::Client::builder().no_proxy().tls_backend_preconfigured(tls);
         let child = Command::new(if Path::new(INSTALLED).exists() { INSTALLED } else { "minio" })
             .args(["server", "--quiet", "--address", &format!("127.0.0.1:{}", port.number()), "--certs-dir"])
             .args([certificates, data])

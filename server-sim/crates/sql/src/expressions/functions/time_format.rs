@@ -3,8 +3,10 @@
 use super::arguments::text;
 use crate::values::Value;
 use crate::values::time::Zone;
-use chrono::format::{Item, Numeric, Pad, Parsed, StrftimeItems};
-use chrono::{DateTime, Datelike as _, NaiveDateTime, SubsecRound as _, Timelike as _, Utc};
+use chrono::format::{DelayedFormat, Item, Numeric, Pad, Parsed, StrftimeItems};
+use chrono::{
+    DateTime, Datelike as _, FixedOffset, NaiveDateTime, Offset, SubsecRound as _, Timelike as _, Utc,
+};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
@@ -184,10 +186,14 @@ impl Format {
         {
             return Ok(text);
         }
+        let offset = zone.offset_at(time);
+        let local = time.naive_utc().checked_add_offset(offset).unwrap_or(time.naive_utc());
         let written = match zone {
-            Zone::UTC => self.write_local(&time),
-            Zone::Named(zone) => self.write_local(&time.with_timezone(&zone)),
-            _ => self.write_local(&time.with_timezone(&zone.offset_at(time))),
+            Zone::Utc => self.write_local(local, &Utc),
+            Zone::Named(_) => {
+                self.write_local(local, &NamedOffset { offset, name: zone.abbreviation_at(time) })
+            }
+            Zone::Fixed(_) | Zone::Posix(_) => self.write_local(local, &offset),
         };
         // Some formats have no years above 9999.
         written.map_err(|_| "there is no such date".into())
@@ -226,14 +232,17 @@ impl Format {
         Some(out)
     }
 
-    fn write_local<Z: chrono::TimeZone<Offset: fmt::Display>>(
+    fn write_local(
         &self,
-        time: &DateTime<Z>,
+        local: NaiveDateTime,
+        offset: &(impl Offset + fmt::Display),
     ) -> Result<String, fmt::Error> {
         let mut out = String::new();
         for run in self.0.chunk_by(|(_, left), (_, right)| left.is_plain() && right.is_plain()) {
             let (start, Style { case, width }) = (out.len(), run[0].1);
-            write!(out, "{:width$}", time.format_with_items(run.iter().map(|(item, _)| item)))?;
+            let items = run.iter().map(|(item, _)| item);
+            let text = DelayedFormat::new_with_offset(Some(local.date()), Some(local.time()), offset, items);
+            write!(out, "{text:width$}")?;
             if let Some(case) = case {
                 let name = out.split_off(start);
                 out.push_str(&case(&name));
@@ -260,6 +269,25 @@ impl Format {
         });
         chrono::format::parse(&mut parsed, text, items).ok()?;
         completed(parsed, zone)
+    }
+}
+
+/// An offset that is displayed as its abbreviation, such as `CEST`.
+#[derive(Debug, Clone)]
+struct NamedOffset {
+    offset: FixedOffset,
+    name: String,
+}
+
+impl Offset for NamedOffset {
+    fn fix(&self) -> FixedOffset {
+        self.offset
+    }
+}
+
+impl fmt::Display for NamedOffset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
     }
 }
 
@@ -306,7 +334,9 @@ mod tests {
         let format = Format::new(&Value::text("yyyy-MM-dd 'ü' HH:mm:ss"), Syntax::Java).unwrap();
         let times = (-70..260).filter_map(|step| DateTime::from_timestamp(step * 999_999_937, 0));
         for time in times.chain(DateTime::from_timestamp(59, 1_500_000_000)) {
-            let expected = (0..=9999).contains(&time.year()).then(|| format.write_local(&time).unwrap());
+            let expected = (0..=9999)
+                .contains(&time.year())
+                .then(|| format.write_local(time.naive_utc(), &Utc).unwrap());
             assert_eq!(format.write_digits(time.naive_utc()), expected);
         }
     }

@@ -116,20 +116,18 @@ impl Address {
 
     /// Creates a client with static credentials that uses no proxy and follows no redirect.
     pub fn client(&self) -> Result<AmazonS3> {
+        let tls = match self.url.scheme() {
+            "https" => tls::client_config(Encryption::VerifyFull, self.ca_certificate.as_deref())?,
+            _ => tls::client_config(Encryption::Disable, None)?,
+        };
         let http = reqwest::Client::builder()
+            .tls_backend_preconfigured(tls)
             .no_proxy()
             .redirect(Policy::none())
             .http1_only()
             .user_agent(concat!("hstream-destination/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(REQUEST_TIMEOUT);
-        let http = match self.url.scheme() {
-            "https" => http.use_preconfigured_tls(tls::client_config(
-                Encryption::VerifyFull,
-                self.ca_certificate.as_deref(),
-            )?),
-            _ => http.tls_built_in_root_certs(false),
-        };
         let http = http.build().map_err(|error| Failure::system(format!("cannot set up HTTP: {error}")))?;
         let credential = AwsCredential {
             key_id: self.access_key_id.0.clone(),
