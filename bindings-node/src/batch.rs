@@ -22,7 +22,8 @@ pub struct Content(Vec<Bytes>);
 
 impl ToNapiValue for Content {
     unsafe fn to_napi_value(env: sys::napi_env, Content(pieces): Self) -> Result<sys::napi_value> {
-        let (mut buffer, mut data) = (ptr::null_mut(), ptr::null_mut());
+        let mut buffer = ptr::null_mut();
+        let mut data = ptr::null_mut();
         let size = pieces.iter().map(Bytes::len).sum();
         // SAFETY: the caller passes this thread's environment.
         check_status!(unsafe { sys::napi_create_buffer(env, size, &mut data, &mut buffer) })?;
@@ -151,7 +152,10 @@ impl Parts {
 
     /// Copies the payloads and keys into a new buffer.
     fn packed<'a>(records: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Parts {
-        let (mut bytes, mut payloads, mut keys, mut has_keys) = (Vec::new(), Vec::new(), Vec::new(), false);
+        let mut bytes = Vec::new();
+        let mut payloads = Vec::new();
+        let mut keys = Vec::new();
+        let mut has_keys = false;
         for (payload, key) in records {
             has_keys |= !key.is_empty();
             for (part, locations) in [(payload, &mut payloads), (key, &mut keys)] {

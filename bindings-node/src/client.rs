@@ -91,7 +91,8 @@ impl NativeClient {
         name: String,
         arguments: String,
     ) -> Result<()> {
-        let (client, mut arguments) = (self.inner.clone(), named(&arguments)?);
+        let client = self.inner.clone();
+        let mut arguments = named(&arguments)?;
         for (_, value) in arguments.iter_mut().filter(|(name, _)| name == "params") {
             if let hstreamdb::bindings::Value::Text(text) = value {
                 *value = parameters_of(text)?.into();
@@ -127,7 +128,8 @@ impl NativeClient {
     /// Sends every future event to `to`, as text.
     #[napi]
     pub fn events(&self, to: f64) -> Result<()> {
-        let (mut events, port) = (self.inner.events(), self.port.clone());
+        let mut events = self.inner.events();
+        let port = self.port.clone();
         let pump = async move {
             while let Some(happened) = events.next().await {
                 let text = event_text(happened);
@@ -274,7 +276,9 @@ impl NativeClient {
         native: bool,
         stored: bool,
     ) -> Result<()> {
-        let (client, port, parameters) = (self.inner.clone(), self.port.clone(), parameters_of(&parameters)?);
+        let client = self.inner.clone();
+        let port = self.port.clone();
+        let parameters = parameters_of(&parameters)?;
         let start = async move { QueryDelivery::open(&client, &sql, &parameters, stored).await };
         self.port.run(env, to, limits, start, move |query| NativeRows::new(query, native, port))
     }
@@ -290,7 +294,8 @@ impl NativeClient {
         parameters: String,
         native: bool,
     ) -> Result<()> {
-        let (client, parameters) = (self.inner.clone(), parameters_of(&parameters)?);
+        let client = self.inner.clone();
+        let parameters = parameters_of(&parameters)?;
         let execute = async move {
             let result = QueryDelivery::execute(&client, &sql, &parameters).await?;
             collect(&result, native).await

@@ -83,7 +83,8 @@ impl<'a> ObjectsBuilder<'a> {
         payload: &'a [u8],
         to_json: impl FnOnce() -> hstreamdb::Result<String>,
     ) -> hstreamdb::Result<()> {
-        let (start, texts) = (self.values.len(), self.texts.len());
+        let start = self.values.len();
+        let texts = self.texts.len();
         self.starts.push(offset(start));
         if self.object(payload, MAX_DEPTH).is_none() {
             self.values.truncate(start);
@@ -96,7 +97,8 @@ impl<'a> ObjectsBuilder<'a> {
     }
 
     pub fn finish(self) -> Objects {
-        let (mut values, mut texts) = (self.values, self.texts);
+        let mut values = self.values;
+        let mut texts = self.texts;
         for (operand, json) in &self.whole {
             if let Some(operand) = values.get_mut(*operand) {
                 *operand = texts.len() as f64;
@@ -116,7 +118,8 @@ impl<'a> ObjectsBuilder<'a> {
 
     fn object(&mut self, mut entries: &'a [u8], depth: usize) -> Option<()> {
         let depth = depth.checked_sub(1)?;
-        let (operand, first) = (self.add(Type::Object, 0.0), self.names.len());
+        let operand = self.add(Type::Object, 0.0);
+        let first = self.names.len();
         while !entries.is_empty() {
             let mut entry = take(&mut entries, tag::ENTRY)?;
             self.names.push(take(&mut entry, tag::NAME)?);

@@ -28,7 +28,8 @@ pub struct Appended {
 impl Appended {
     /// Joins the outcomes of consecutive records.
     pub fn of(outcomes: impl IntoIterator<Item = AppendOutcome>) -> Self {
-        let (mut ids, mut errors) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut errors = Vec::new();
         for outcome in outcomes {
             let first = ids.len() / 3;
             ids.extend(outcome.ids.iter().flat_map(|id| {

@@ -190,7 +190,8 @@ fn post(
     stops: bool,
     response: Arc<Response>,
 ) -> Posted {
-    let (first, stopping) = (range.start, stops.then(|| producer.clone()));
+    let first = range.start;
+    let stopping = stops.then(|| producer.clone());
     let done = Box::new(move |outcome: AppendOutcome| {
         // Each failure rejects a promise. Node.js reports a rejection that the program does not handle.
         mark_seen(&outcome);

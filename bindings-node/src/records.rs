@@ -210,7 +210,8 @@ impl Records {
 
 /// Removes the items at the ascending indexes of `invalid`.
 fn remove_invalid<T>(items: &mut Vec<T>, invalid: &[InvalidRecord]) {
-    let (mut index, mut left_out) = (0.., invalid.iter().peekable());
+    let mut index = 0..;
+    let mut left_out = invalid.iter().peekable();
     items.retain(|_| {
         let index = index.next();
         left_out.next_if(|invalid| Some(invalid.index) == index).is_none()

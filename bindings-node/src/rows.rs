@@ -25,7 +25,8 @@ pub struct StatementResult {
 
 /// Reads a finite result to its end.
 pub async fn collect(result: &QueryDelivery, native: bool) -> hstreamdb::Result<StatementResult> {
-    let (query, mut parts) = (result.query(), Vec::new());
+    let query = result.query();
+    let mut parts = Vec::new();
     loop {
         let batches = query.next_batches(PART_BATCHES).await?;
         if batches.is_empty() {
@@ -60,7 +61,8 @@ impl NativeRows {
     /// Responds with the available rows as text, which has none at the end. Null means that there are new warnings.
     #[napi]
     pub fn next_batch(&self, env: &Env, to: f64, limits: Option<&Limits>) -> Result<()> {
-        let (query, native) = (self.query.clone(), self.native);
+        let query = self.query.clone();
+        let native = self.native;
         let next = async move {
             let Some(handed) = query.read().await else { return Ok(None) };
             match handed.result().map_err(Clone::clone).and_then(|batches| batches_text(batches, native)) {

@@ -73,7 +73,8 @@ fn is_list(value: &Bound<'_, PyAny>) -> PyResult<bool> {
 }
 
 fn set_each(batch: &mut RecordBatch, name: &str, values: &Bound<'_, PyAny>, set: Setter) -> PyResult<()> {
-    let (py, mut count) = (values.py(), 0);
+    let py = values.py();
+    let mut count = 0;
     for value in values.try_iter()? {
         let value = value?;
         if count == batch.len() {

@@ -104,7 +104,8 @@ impl ReceivedBatch {
             let decoded =
                 gate::detach(py, || self.inner.records()).map_err(|error| errors::raise(py, &error))?;
             let settler = || self.acker.clone().map_or(Settler::None, Settler::Consumer);
-            let (count, is_last) = (self.inner.delivery_count(), self.is_last_attempt());
+            let count = self.inner.delivery_count();
+            let is_last = self.is_last_attempt();
             let records: Vec<_> = decoded
                 .into_iter()
                 .map(|record| {

@@ -61,7 +61,8 @@ impl Codec {
         let adapter = ADAPT.import(option.py(), "hstreamdb._codecs", "adapt")?.call1((option,))?;
         let (encode, decode, needs_fields, verify, plan, plan_reads, with_digits, validate) =
             adapter.extract::<(_, _, _, _, Option<Bound<'_, PyAny>>, _, _, _)>()?;
-        let (option, plan) = (option.clone().unbind(), plan.as_ref().map(Plan::of).transpose()?);
+        let option = option.clone().unbind();
+        let plan = plan.as_ref().map(Plan::of).transpose()?;
         Ok(Some(Codec(Arc::new(Functions {
             option,
             encode,

@@ -106,7 +106,8 @@ impl ConsumerBase {
         let delivery_source = self.delivery_source(py)?;
         let acker = delivery_source.source().acker();
         let limit = durations::time_limit(timeout)?;
-        let (subscription, form) = (self.subscription.clone(), self.form.clone());
+        let subscription = self.subscription.clone();
+        let form = self.form.clone();
         let next = async move {
             cancel_safe::within(limit, "consume", subscription, delivery_source.next_within(limit)).await
         };
@@ -149,7 +150,8 @@ impl ConsumerBase {
             return stop(handler);
         }
         // The handler must not wait for itself, but other tasks may. `Stopping` chooses by the awaiting task.
-        let (at_the_end, at_once) = (stop(None)?, stop(handler)?);
+        let at_the_end = stop(None)?;
+        let at_once = stop(handler)?;
         py.import("hstreamdb._handlers")?.getattr("Stopping")?.call1((at_the_end, at_once))
     }
 }
@@ -202,7 +204,8 @@ impl ConsumerBase {
     /// Raises `NotFoundError` for an unknown subscription, `InvalidArgumentError` for an invalid name,
     /// `UnauthenticatedError` or `ClosedError`.
     fn start(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
         handle::open(&slf, &this.caller, &this.slot, |mut builder| {
             if this.on_event.get(py).is_some() {
                 let listener = Listener::new(py, &this.on_event, "on_event", &this.caller)?;
@@ -361,7 +364,8 @@ impl ConsumerBase {
 
     /// Begins the shutdown for `hstreamdb._signals`.
     fn _drain(&self, py: Python<'_>, timeout: Option<Seconds>) -> PyResult<()> {
-        let (consumer, timeout) = (self.core(py)?, durations::time_limit(timeout)?);
+        let consumer = self.core(py)?;
+        let timeout = durations::time_limit(timeout)?;
         gate::detach(py, || consumer.drain(timeout));
         Ok(())
     }

@@ -45,7 +45,8 @@ pub fn take_encoder() -> Box<StructEncoder> {
 #[inline]
 pub fn finish<R>(encoder: Box<StructEncoder>, take: impl FnOnce(&[u8]) -> R) -> R {
     let payload = encoder.finish();
-    let (size, taken) = (payload.len(), take(payload));
+    let size = payload.len();
+    let taken = take(payload);
     ENCODER.set((size <= MAX_KEPT_BYTES).then_some(encoder));
     taken
 }
@@ -69,7 +70,9 @@ fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>) -> Option<(
     // Without the GIL, another thread could change the dict and free the items that the loop borrows.
     #[cfg(Py_GIL_DISABLED)]
     let dict = &dict.copy().ok()?;
-    let (mut position, mut name, mut value) = (0, null_mut(), null_mut());
+    let mut position = 0;
+    let mut name = null_mut();
+    let mut value = null_mut();
     // SAFETY: `PyDict_Next` gives borrowed references. They stay valid because no Python code runs during the loop,
     // except for an error, after which they are not used.
     while unsafe { ffi::PyDict_Next(dict.as_ptr(), &raw mut position, &raw mut name, &raw mut value) } != 0 {

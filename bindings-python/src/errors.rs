@@ -108,7 +108,8 @@ impl Raised {
 /// Returns an exception with its causes and the members of its groups, outermost first.
 fn with_causes<'py>(exception: &Bound<'py, PyAny>) -> Vec<Bound<'py, PyAny>> {
     const MAX_EXCEPTIONS: usize = 64;
-    let (mut found, mut pending) = (Vec::new(), vec![exception.clone()]);
+    let mut found = Vec::new();
+    let mut pending = vec![exception.clone()];
     while found.len() < MAX_EXCEPTIONS
         && let Some(next) = pending.pop()
     {

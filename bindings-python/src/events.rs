@@ -53,7 +53,9 @@ impl EventsBase {
         py: Python<'py>,
         at_end: fn(Python<'_>) -> PyResult<Py<PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let (events, dropped, ended) = (self.events.clone(), self.dropped.clone(), self.ended.clone());
+        let events = self.events.clone();
+        let dropped = self.dropped.clone();
+        let ended = self.ended.clone();
         let next = async move {
             let mut events = events.lock().await;
             if ended.load(Relaxed) {

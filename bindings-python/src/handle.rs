@@ -41,7 +41,8 @@ where
     caller.check(py)?;
     caller.check_loop(py)?;
     let opening = open(slot.begin().map_err(|error| errors::raise(py, &error))?)?;
-    let (slot, opened) = (Arc::clone(slot), handle.clone().into_any().unbind());
+    let slot = Arc::clone(slot);
+    let opened = handle.clone().into_any().unbind();
     caller.call(py, opening, move |py, core| {
         slot.opened(core).map_err(|error| errors::raise(py, &error))?;
         Ok(opened)

@@ -128,7 +128,8 @@ impl HandlerCall {
 
     /// Begins a queued call and returns it. If the core no longer allows that, it acts like `finish` instead.
     fn begin(slf: Bound<'_, Self>) -> PyResult<Option<Bound<'_, Self>>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
         let _staying = gate::stay(py);
         this.run().caller.check(py)?;
         if this.reports_timeout || failed_append(this.core()).is_some() || begin_call(this.core()) {
@@ -144,7 +145,8 @@ impl HandlerCall {
         let _staying = gate::stay(py);
         // In a forked child, the worker belongs to the parent.
         self.run().caller.check(py)?;
-        let (worker, call): (&Arc<Worker>, _) = (&self.worker, self.core());
+        let worker: &Arc<Worker> = &self.worker;
+        let call = self.core();
         let next = if self.has_failed.load(Relaxed) {
             gate::detach(py, || worker.finish(call))
         } else {

@@ -113,7 +113,8 @@ impl PolledReaderBase {
     /// `UnavailableError`, `TimeoutError` or `ClosedError`. The next read resumes at the same position.
     #[pyo3(signature = (max_batches = 1))]
     fn read(slf: Bound<'_, Self>, max_batches: u32) -> PyResult<Bound<'_, PyAny>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
         if this.caller.is_blocking() {
             return this.pull(py, max_batches);
         }
@@ -152,7 +153,8 @@ impl PolledReaderBase {
     ///
     /// If the deletion fails, the error names the reader id that remains on the server.
     fn close<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let (slot, returned) = (self.slot.clone(), self.returned.clone());
+        let slot = self.slot.clone();
+        let returned = self.returned.clone();
         self.caller.call_none(py, async move {
             let Some(delivery_source) = slot.closing() else { return Ok(()) };
             delivery_source.close();

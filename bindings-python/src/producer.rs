@@ -174,7 +174,8 @@ impl ProducerBase {
         logs_unseen: bool,
         convert: impl FnOnce(Python<'_>, CloseReport) -> PyResult<Py<PyAny>> + Send + 'static,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let (slot, listener) = (self.slot.clone(), self.listener.get().cloned());
+        let slot = self.slot.clone();
+        let listener = self.listener.get().cloned();
         let close = async move {
             let Some(producer) = slot.closing() else { return Ok(CloseReport::default()) };
             let report = if logs_unseen {
@@ -362,7 +363,8 @@ impl ProducerBase {
     ///
     /// Raises `NotFoundError` for an unknown stream, `UnavailableError`, `TimeoutError` or `ClosedError`.
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
         handle::open(&slf, &this.caller, &this.slot, |mut builder| {
             if this.on_batch.get(py).is_some() {
                 let listener = Listener::lossless(py, &this.on_batch, "on_batch", &this.caller)?;
@@ -617,7 +619,8 @@ impl SyncProducer {
         deliver_at: Option<&Bound<'py, PyAny>>,
         delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
-        let (py, this) = (slf.py(), slf.as_super().get());
+        let py = slf.py();
+        let this = slf.as_super().get();
         let sequence = this.sequence(sequence)?;
         let annotations = Annotations { idempotency_key, deliver_at, delay };
         arguments::with_single(&this.form, payload, key, attributes, |record| {

@@ -25,8 +25,9 @@ pub fn _published_records<'py>(
     time: &Bound<'py, PyAny>,
 ) -> PyResult<Bound<'py, PyList>> {
     let py = batch.py();
-    let (record, header, mut ids) =
-        (TupleFactory::new(record)?, TupleFactory::new(header)?, record_id::TupleFactory::new(py)?);
+    let record = TupleFactory::new(record)?;
+    let header = TupleFactory::new(header)?;
+    let mut ids = record_id::TupleFactory::new(py)?;
     let mut keys = record::Keys::default();
     let all = batch.get().decoded(py)?;
     let mut decoder = DictDecoder::new(py).with_floats_only();

@@ -44,7 +44,9 @@ impl QueryStart {
             barrier: Mutex::new((!caller.is_blocking() && !stored).then(|| write_barrier(client))),
             may_emit_changes: sql.to_ascii_uppercase().contains("EMIT"),
         });
-        let (client, sql, weak) = (client.clone(), sql.to_owned(), Arc::downgrade(&start));
+        let client = client.clone();
+        let sql = sql.to_owned();
+        let weak = Arc::downgrade(&start);
         let starting = async move { QueryDelivery::open(&client, &sql, &parameters, stored).await };
         caller.runtime().spawn(&start.cancel, starting, move |outcome| {
             if let Some(start) = weak.upgrade() {

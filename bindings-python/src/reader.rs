@@ -89,7 +89,8 @@ impl ReaderBase {
     /// The source of this reader's table.
     pub(crate) fn origin(&self, py: Python<'_>) -> PyResult<Origin> {
         self.check_between_batches(py)?;
-        let (slot, client) = (self.slot.clone(), self.client.clone());
+        let slot = self.slot.clone();
+        let client = self.client.clone();
         Ok(Origin::Reader { slot, client, stream: self.stream.clone(), is_bounded: self.is_bounded })
     }
 
@@ -118,7 +119,9 @@ impl ReaderBase {
         self.check_between_batches(py)?;
         self.table.check_unused(py)?;
         let limit = durations::time_limit(timeout)?;
-        let (slot, stream, form) = (Arc::clone(&self.slot), self.stream.clone(), self.form.clone());
+        let slot = Arc::clone(&self.slot);
+        let stream = self.stream.clone();
+        let form = self.form.clone();
         let next = async move {
             let delivery_source = slot.get_or_open(open).await?;
             cancel_safe::within(limit, "read", stream, delivery_source.next_within(limit)).await
@@ -199,7 +202,8 @@ impl ReaderBase {
 
     /// Stops reading. Idempotent.
     fn close<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let (slot, returned) = (self.slot.clone(), self.returned.clone());
+        let slot = self.slot.clone();
+        let returned = self.returned.clone();
         self.caller.call_none(py, async move {
             if let Some(delivery_source) = slot.closing() {
                 delivery_source.close();

@@ -84,7 +84,8 @@ impl ReaderRecords {
     fn _fill<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let reader = self.0.get();
         reader.table.check_unused(py)?;
-        let (slot, unread) = (Arc::clone(&reader.slot), Arc::clone(&reader.unread));
+        let slot = Arc::clone(&reader.slot);
+        let unread = Arc::clone(&reader.unread);
         let advises = reader.follows_by_default && !NO_END.is_given();
         let filled = async move {
             let core = slot.get_or_open(open).await?;

@@ -56,7 +56,9 @@ impl ReceivedRecord {
         form: ValueForm,
         delivery_count: Option<u32>,
     ) -> Self {
-        let (id, payload, validated) = (OnceLock::new(), OnceLock::new(), Mutex::new(None));
+        let id = OnceLock::new();
+        let payload = OnceLock::new();
+        let validated = Mutex::new(None);
         ReceivedRecord {
             inner,
             settler,

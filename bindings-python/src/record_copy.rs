@@ -22,8 +22,9 @@ use std::sync::Arc;
 type Header = ((u64, u64, u32), String, Vec<(String, String)>, i64, bool, Option<u32>);
 
 fn owned(view: RecordView<'_>, id: RecordId, publish_time_ms: i64) -> hstreamdb::ReceivedRecord {
-    let (key, attributes, payload) =
-        (view.key.to_owned(), view.attributes.to_vec(), view.payload.to_vec().into());
+    let key = view.key.to_owned();
+    let attributes = view.attributes.to_vec();
+    let payload = view.payload.to_vec().into();
     hstreamdb::ReceivedRecord { id, key, attributes, publish_time_ms, kind: view.kind, payload }
 }
 
@@ -66,13 +67,15 @@ impl ReceivedRecord {
     }
 
     fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyTuple>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
         let _staying = gate::stay(py);
         let hstreamdb::ReceivedRecord { id, key, attributes, publish_time_ms, kind, payload } = this.inner();
         let id = (id.shard_id, id.batch_id, id.batch_index);
         let header =
             (id, key, attributes, publish_time_ms, *kind == PayloadKind::HRecord, this.delivery_count());
-        let (payload, codec) = (PyBytes::new(py, payload), this.form().codec.as_ref().map(Codec::option));
+        let payload = PyBytes::new(py, payload);
+        let codec = this.form().codec.as_ref().map(Codec::option);
         // Release 0.8 can load a record without the last two.
         let arguments = if this.form().native || this.is_last_attempt() {
             (header, payload, codec, this.form().native, this.is_last_attempt()).into_pyobject(py)?

@@ -125,8 +125,14 @@ impl Batch {
 
 /// `ConsumerEvent(kind, name, node, delay, records, acked, first, report, error)`; unused fields are `None`.
 pub fn consumer_event(py: Python<'_>, event: &ConsumerEvent) -> PyResult<Py<PyAny>> {
-    let (mut name, mut node, mut delay, mut records, mut acked) = (None, None, None, None, None);
-    let (mut first, mut report, mut error) = (None, None, None);
+    let mut name = None;
+    let mut node = None;
+    let mut delay = None;
+    let mut records = None;
+    let mut acked = None;
+    let mut first = None;
+    let mut report = None;
+    let mut error = None;
     match event {
         ConsumerEvent::Connected { name: its, node: at } => (name, node) = (Some(its), Some(at)),
         ConsumerEvent::Reconnecting { error: why, delay: backoff } => {

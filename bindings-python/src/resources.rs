@@ -105,7 +105,11 @@ pub fn gaps<'py>(py: Python<'py>, gaps: &[ReadGap]) -> PyResult<Bound<'py, PyLis
 
 /// `ClientEvent(kind, node, address, before, connections, error)`; unused fields are `None`.
 pub fn client_event(py: Python<'_>, event: ClientEvent) -> PyResult<Py<PyAny>> {
-    let (mut member, mut address, mut before, mut connections, mut error) = (None, None, None, None, None);
+    let mut member = None;
+    let mut address = None;
+    let mut before = None;
+    let mut connections = None;
+    let mut error = None;
     let kind = match event {
         ClientEvent::NodeAdded(node) => {
             member = Some(node);

@@ -82,7 +82,8 @@ impl RowsBase {
             })?);
         }
         let returned = ForkGuard::new(Arc::default());
-        let (table, left) = (TableExport::default(), Mutex::default());
+        let table = TableExport::default();
+        let left = Mutex::default();
         let base = RowsBase { start, returned, caller: caller.clone(), form, table, left };
         handle::make(py, base, caller, Rows, SyncRows)
     }
@@ -114,7 +115,9 @@ impl RowsBase {
     ) -> PyResult<Bound<'py, PyAny>> {
         self.caller.check(py)?;
         self.table.check_unused(py)?;
-        let (start, native, has_codec) = (self.start.clone(), self.form.native, self.form.codec.is_some());
+        let start = self.start.clone();
+        let native = self.form.native;
+        let has_codec = self.form.codec.is_some();
         let next = async move { Ok(start.wait().await?.read().await) };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches {
             [] => at_end(py),
@@ -149,7 +152,8 @@ impl RowsBase {
     fn closing(&self) -> impl Future<Output = hstreamdb::Result<()>> + Send + use<> {
         let left = std::mem::take(&mut *self.left());
         drop(left);
-        let (start, returned) = (self.start.clone(), self.returned.clone());
+        let start = self.start.clone();
+        let returned = self.returned.clone();
         async move {
             let Some(query) = start.closing() else { return Ok(()) };
             let closed = query.close().await;
@@ -167,10 +171,12 @@ impl RowsBase {
     /// position), `NotFoundError` for an unknown stream or view, `UnimplementedError` if the server does not support
     /// queries or parameters, `UnavailableError`, `TimeoutError` or `ClosedError`.
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
         this.caller.check(py)?;
         this.start.release_writes();
-        let (start, opened) = (this.start.clone(), slf.clone().into_any().unbind());
+        let start = this.start.clone();
+        let opened = slf.clone().into_any().unbind();
         this.caller.call(py, async move { start.wait().await }, move |_, _| Ok(opened))
     }
 
@@ -183,7 +189,8 @@ impl RowsBase {
     /// `FailedPreconditionError` or `NotFoundError` if it has ended on the server, or `UnavailableError` after the
     /// cluster has been unreachable for `max_outage_ms`.
     fn next_batch(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
         if !this.caller.is_blocking() {
             return coroutine(slf.as_any(), "next_rows");
         }
@@ -194,7 +201,8 @@ impl RowsBase {
     ///
     /// Raises the errors of `next_batch`, and `InvalidArgumentError` for a push query without `LIMIT`.
     fn all(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        let (py, this) = (slf.py(), slf.get());
+        let py = slf.py();
+        let this = slf.get();
         if !this.caller.is_blocking() {
             return coroutine(slf.as_any(), "all_rows");
         }
@@ -272,7 +280,8 @@ impl RowsBase {
     fn _values<'py>(&self, rows: Bound<'py, PyList>) -> PyResult<Bound<'py, PyList>> {
         let Some(codec) = &self.form.codec else { return Ok(rows) };
         let py = rows.py();
-        let (values, mut decoder) = (PyList::empty(py), DictDecoder::new(py));
+        let values = PyList::empty(py);
+        let mut decoder = DictDecoder::new(py);
         for row in &rows {
             match row_codec::decode(codec, &mut decoder, &row) {
                 Ok(value) => values.append(value)?,
@@ -325,7 +334,8 @@ impl SyncRows {
     }
 
     fn __next__(slf: Bound<'_, Self>) -> PyResult<Py<PyAny>> {
-        let (py, this) = (slf.py(), slf.as_super().get());
+        let py = slf.py();
+        let this = slf.as_super().get();
         loop {
             if let Some(row) = this._next() {
                 return this._value(row.into_bound(py)).map(Bound::unbind);

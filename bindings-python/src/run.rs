@@ -51,7 +51,9 @@ impl Run {
         let (messages, received) = mpsc::unbounded_channel();
         let (start, end, close): (CancelToken, CancelToken, CancelToken) = Default::default();
         let waker = ForkGuard::new(messages.downgrade());
-        let (at_end, started, closed) = (messages.clone(), start.clone(), close.clone());
+        let at_end = messages.clone();
+        let started = start.clone();
+        let closed = close.clone();
         let options = with_run_end(with_reported_calls(options), end.clone());
         // A task can be cancelled, but a thread cannot.
         let options = if caller.is_blocking() { with_lasting_calls(options, true) } else { options };
@@ -92,7 +94,9 @@ impl Run {
     /// run, or raises the error that ended it.
     fn next<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         self.scope.caller.check(py)?;
-        let (messages, run, start) = (self.messages.clone(), self.scope.clone(), self.start.clone());
+        let messages = self.messages.clone();
+        let run = self.scope.clone();
+        let start = self.start.clone();
         let next = async move {
             start.cancel();
             let mut messages = messages.lock_owned().await;

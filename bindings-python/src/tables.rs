@@ -47,7 +47,8 @@ impl ReaderBase {
         metadata: bool,
         exact: bool,
     ) -> PyResult<Bound<'py, Self>> {
-        let (this, options) = (slf.get(), TableOptions { infer_records, ignore_extra, metadata, exact });
+        let this = slf.get();
+        let options = TableOptions { infer_records, ignore_extra, metadata, exact };
         this.table.configure(slf.py(), &this.caller, schema, options)?;
         Ok(slf)
     }
@@ -90,8 +91,8 @@ impl RowsBase {
         ignore_extra: bool,
         exact: bool,
     ) -> PyResult<Bound<'py, Self>> {
-        let (this, options) =
-            (slf.get(), TableOptions { infer_records, ignore_extra, metadata: false, exact });
+        let this = slf.get();
+        let options = TableOptions { infer_records, ignore_extra, metadata: false, exact };
         this.table.configure(slf.py(), &this.caller, schema, options)?;
         Ok(slf)
     }
@@ -121,7 +122,8 @@ impl RowsBase {
 impl ProducerBase {
     /// Returns the core's handle for `payloads`. `hstreamdb._plain_rows.FrameRows` have their own check.
     pub(crate) fn core_for(&self, payloads: &Bound<'_, PyAny>) -> PyResult<Producer> {
-        let (py, producer) = (payloads.py(), self.core(payloads.py())?);
+        let py = payloads.py();
+        let producer = self.core(payloads.py())?;
         let is_frame = !payloads.is_exact_instance_of::<PyList>()
             && payloads.get_type().hasattr(intern!(py, "_has_column_check"))?;
         Ok(if is_frame { producer.unchecked() } else { producer })
@@ -132,7 +134,8 @@ impl ProducerBase {
 impl ProducerBase {
     /// Internal: the check of a frame against the declared columns.
     fn _fit_request(&self, py: Python<'_>, convert: bool, on_misfit: Option<String>) -> PyResult<FitRequest> {
-        let (producer, lookup) = (self.core(py)?, ForkGuard::new(self.declaration.clone()));
+        let producer = self.core(py)?;
+        let lookup = ForkGuard::new(self.declaration.clone());
         let on_misfit = on_misfit.as_deref().map(str::parse::<OnMisfit>).transpose();
         let options = on_misfit
             .map(|on_misfit| producer.fit_options(convert, on_misfit))
@@ -171,7 +174,8 @@ impl ProducerBase {
         let py = table.py();
         self.caller.check_loop(py)?;
         let first_sequence = self.sequence(first_sequence)?;
-        let (nan, fit) = (nan.into_owned(), self._fit_request(py, convert, on_misfit)?);
+        let nan = nan.into_owned();
+        let fit = self._fit_request(py, convert, on_misfit)?;
         let append =
             TableAppend::new(py, self.core(py)?.unchecked(), &self.caller, fit, key, nan, first_sequence)?;
         if self.caller.is_blocking() {

@@ -65,7 +65,8 @@ impl Tracer {
 
     /// Returns a tracer without the parent's queued spans.
     pub fn after_fork(&self, py: Python<'_>) -> Tracer {
-        let (object, blocking) = (self.0.object.clone_ref(py), self.0.blocking);
+        let object = self.0.object.clone_ref(py);
+        let blocking = self.0.blocking;
         Tracer(Arc::new(TracerState { object, blocking, queued: AtomicUsize::new(0) }))
     }
 
@@ -84,7 +85,8 @@ impl Tracer {
     ) -> PyResult<(RecordBatch, SendSpan)> {
         let _staying = gate::stay(py);
         let executor = self.executor(py)?;
-        let (mut carried, mut positions) = (Vec::new(), HashMap::new());
+        let mut carried = Vec::new();
+        let mut positions = HashMap::new();
         for context in records.views().filter_map(context_of) {
             positions.entry(context).or_insert_with(|| {
                 carried.push(context);

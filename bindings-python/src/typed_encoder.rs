@@ -344,10 +344,12 @@ fn write_datetime(
         offset_micros = (seconds * 1e6).round() as i64;
     }
     let part = |name: &Bound<'_, PyString>| value.getattr(name)?.extract::<u32>();
-    let (year, month, day) =
-        (part(intern!(py, "year"))?, part(intern!(py, "month"))?, part(intern!(py, "day"))?);
-    let (hour, minute, second) =
-        (part(intern!(py, "hour"))?, part(intern!(py, "minute"))?, part(intern!(py, "second"))?);
+    let year = part(intern!(py, "year"))?;
+    let month = part(intern!(py, "month"))?;
+    let day = part(intern!(py, "day"))?;
+    let hour = part(intern!(py, "hour"))?;
+    let minute = part(intern!(py, "minute"))?;
+    let second = part(intern!(py, "second"))?;
     let nanos = part(intern!(py, "microsecond"))?.saturating_mul(1000).saturating_add(nanos);
     let in_utc = NaiveDate::from_ymd_opt(year.cast_signed(), month, day)
         .and_then(|date| date.and_hms_nano_opt(hour, minute, second, nanos))

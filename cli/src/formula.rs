@@ -23,7 +23,8 @@ pub(crate) fn guarded(text: &str) -> Cow<'_, str> {
     if starts.peek().is_none() {
         return Cow::Borrowed(text);
     }
-    let (mut cell, mut copied) = (String::with_capacity(text.len() + 1), 0);
+    let mut cell = String::with_capacity(text.len() + 1);
+    let mut copied = 0;
     for start in starts {
         cell.push_str(text.get(copied..start).unwrap_or_default());
         cell.push(TEXT_PREFIX);
@@ -37,7 +38,8 @@ pub(crate) fn unguarded(cell: &str) -> Cow<'_, str> {
     if !cell.contains(TEXT_PREFIX) {
         return Cow::Borrowed(cell);
     }
-    let (mut text, mut copied) = (String::with_capacity(cell.len()), 0);
+    let mut text = String::with_capacity(cell.len());
+    let mut copied = 0;
     for start in formula_starts(cell)
         .filter(|start| cell.get(*start..).is_some_and(|rest| rest.starts_with(TEXT_PREFIX)))
     {

@@ -233,7 +233,8 @@ impl Subscription {
 /// Prints the result of a seek. The JSON has the format of `hstream admin sub seek`.
 fn show_positions(next: &[RecordId], show: Show) -> Result<ExitCode> {
     let object = |id: &RecordId| {
-        let (shard, batch) = (id.shard_id.to_string(), id.batch_id.to_string());
+        let shard = id.shard_id.to_string();
+        let batch = id.batch_id.to_string();
         json!({ "Shard ID": shard, "First Batch": batch, "First Record": id.to_string() })
     };
     let rows = next.iter().map(|id| [id.shard_id.to_string(), id.to_string()]);

@@ -29,8 +29,10 @@ pub(crate) async fn watch(producer: &Producer, progress: &Progress, mut interrup
         () = interrupt.asked() => {}
         never = explain(producer, progress) => match never {}
     }
-    let (asked, mut reported) = (Instant::now(), false);
-    let (mut waiting, mut since) = (0, asked);
+    let asked = Instant::now();
+    let mut reported = false;
+    let mut waiting = 0;
+    let mut since = asked;
     loop {
         sleep(POLL_INTERVAL).await;
         let now = producer.pending().records;

@@ -26,7 +26,8 @@ async fn main() -> Result<()> {
 /// The example; tests call it too.
 pub async fn run(url: &str) -> Result<()> {
     let client = Client::connect(url).await?;
-    let (stream, subscription) = ("consumer-group", "consumer-group-sub");
+    let stream = "consumer-group";
+    let subscription = "consumer-group-sub";
     // Clean up after an earlier run. A subscription outlives its stream.
     let in_any_case = DeleteSubscriptionOptions::new().force(true).ignore_missing(true);
     client.delete_subscription_with(subscription, in_any_case).await?;
@@ -40,7 +41,8 @@ pub async fn run(url: &str) -> Result<()> {
     let mut workers = Vec::new();
     for name in ["worker-1", "worker-2"] {
         let consumer = client.consumer(subscription).name(name).await?;
-        let (handled, done) = (consumer.clone(), done.clone());
+        let handled = consumer.clone();
+        let done = done.clone();
         // Handle up to four shards concurrently, one record per shard. A failed record is retried twice. If it still
         // fails, the server redelivers it after the ack timeout.
         let options = RunOptions::new().concurrency(4).retries(2);

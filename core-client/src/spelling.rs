@@ -49,7 +49,8 @@ impl Spelling {
     fn fill(self, template: &str) -> String {
         let mut text = String::with_capacity(template.len());
         for (at, part) in template.split(['[', ']']).enumerate() {
-            let (mut filled, mut is_known) = (String::with_capacity(part.len()), true);
+            let mut filled = String::with_capacity(part.len());
+            let mut is_known = true;
             for (at, piece) in part.split(['{', '}']).enumerate() {
                 if at % 2 == 0 {
                     filled.push_str(piece);

@@ -111,8 +111,8 @@ impl ServerBuilder {
             let advice = format!("set {BINARY} to the server's path, or put the server on the PATH");
             Error::new(error.kind(), format!("cannot start {}: {error}; {advice}", binary.display()))
         })?;
-        let (input, output) =
-            (process.stdin.take(), process.stdout.take().ok_or_else(|| Error::other("no stdout"))?);
+        let input = process.stdin.take();
+        let output = process.stdout.take().ok_or_else(|| Error::other("no stdout"))?;
         let mut supervisor = Supervisor { process, input, output: BufReader::new(output) };
         let info = ServerInfo::of(supervisor.answer()?);
         Ok(Server { supervisor: Arc::new(Mutex::new(supervisor)), info })

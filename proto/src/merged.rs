@@ -40,13 +40,16 @@ struct MergedBatch {
 
 /// Merges batches, each with at least one id and any directives. Append times keep their milliseconds.
 pub fn merge(batches: impl IntoIterator<Item = ReceivedRecord>) -> ReceivedRecord {
-    let (mut shard_id, mut batch_id, mut time_ms) = (0, 0, 0);
+    let mut shard_id = 0;
+    let mut batch_id = 0;
+    let mut time_ms = 0;
     let step = |last: &mut i64, next: i64| next.wrapping_sub(std::mem::replace(last, next));
     let batches = batches.into_iter().map(|ReceivedRecord { mut record_ids, record }| {
         let directives = record_ids.split_off(directives::start(&record_ids));
         let BatchedRecord { compression_type, publish_time, batch_size, payload } =
             record.unwrap_or_default();
-        let (id, time) = (record_ids.first().copied().unwrap_or_default(), publish_time.unwrap_or_default());
+        let id = record_ids.first().copied().unwrap_or_default();
+        let time = publish_time.unwrap_or_default();
         let ms = time.seconds.saturating_mul(1000).saturating_add(i64::from(time.nanos) / 1_000_000);
         let runs = match id_runs::runs(&record_ids).as_slice() {
             [Run { first: 0, last, .. }] if batch_size.checked_sub(1) == Some(*last) => Vec::new(),
@@ -74,7 +77,10 @@ pub fn merge(batches: impl IntoIterator<Item = ReceivedRecord>) -> ReceivedRecor
 ///
 /// Returns `None` if the payload is malformed, or names more than [`id_runs::MAX_RECORDS`] records.
 pub fn separate(payload: Bytes) -> Option<Vec<ReceivedRecord>> {
-    let (mut shard_id, mut batch_id, mut time_ms, mut left) = (0_u64, 0_u64, 0_i64, id_runs::MAX_RECORDS);
+    let mut shard_id = 0_u64;
+    let mut batch_id = 0_u64;
+    let mut time_ms = 0_i64;
+    let mut left = id_runs::MAX_RECORDS;
     let batches = MergedBatches::decode(payload).ok()?.batches.into_iter().map(|batch| {
         let MergedBatch { compression_type, batch_size, payload, .. } = batch;
         shard_id = shard_id.wrapping_add_signed(batch.shard_id_step);
@@ -91,7 +97,8 @@ pub fn separate(payload: Bytes) -> Option<Vec<ReceivedRecord>> {
             return None;
         }
         record_ids.extend(batch.directives);
-        let (seconds, nanos) = (time_ms.div_euclid(1000), time_ms.rem_euclid(1000) as i32 * 1_000_000);
+        let seconds = time_ms.div_euclid(1000);
+        let nanos = time_ms.rem_euclid(1000) as i32 * 1_000_000;
         let publish_time = Some(prost_types::Timestamp { seconds, nanos });
         let record = Some(BatchedRecord { compression_type, publish_time, batch_size, payload });
         Some(ReceivedRecord { record_ids, record })

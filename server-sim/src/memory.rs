@@ -50,7 +50,9 @@ pub(crate) fn limit_threads(runtime: &mut Builder) {
 
 /// Returns free pages to the system, for as long as the runtime lasts.
 pub(crate) async fn keep_releasing() {
-    let (mut last, mut counted, mut was_freeing) = (Instant::now(), 0, false);
+    let mut last = Instant::now();
+    let mut counted = 0;
+    let mut was_freeing = false;
     loop {
         sleep(POLL_INTERVAL).await;
         let usage = MemoryUsage::now();

@@ -34,7 +34,8 @@ pub(crate) async fn newest(
     // Everything from here on is in `found`.
     let mut reached = log.tail(shard)?.saturating_add(1);
     let mut found = VecDeque::new();
-    let (mut step, mut reads) = (1, 0);
+    let mut step = 1;
+    let mut reads = 0;
     while reached > first && count(&found) < records && size(&found) < bytes && reads < MAX_READS {
         let from = reached.saturating_sub(step).max(first);
         match between(log, shard, from, reached, &mut reads).await? {

@@ -98,7 +98,8 @@ fn lock(path: &Path) -> Option<File> {
     // The previous owner may have removed the folder before it released the lock.
     let is_same =
         |there: &Metadata, locked: &Metadata| (there.dev(), there.ino()) == (locked.dev(), locked.ino());
-    let (there, locked) = (fs::symlink_metadata(path).ok()?, folder.metadata().ok()?);
+    let there = fs::symlink_metadata(path).ok()?;
+    let locked = folder.metadata().ok()?;
     let is_own = locked.uid() == rustix::process::geteuid().as_raw();
     (is_own && is_same(&there, &locked)).then_some(folder)
 }

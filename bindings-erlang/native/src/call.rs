@@ -26,7 +26,8 @@ fn call<'a>(
     total_ms: u64,
 ) -> NifResult<Term<'a>> {
     let name = name.to_term(env).atom_to_string()?;
-    let (mut given, mut parameters) = (Vec::with_capacity(arguments.len()), None);
+    let mut given = Vec::with_capacity(arguments.len());
+    let mut parameters = None;
     for (argument, term) in arguments {
         let Ok(Value::Text(argument)) = value_from(argument) else { return Err(rustler::Error::BadArg) };
         if argument == "params" {

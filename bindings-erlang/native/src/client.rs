@@ -49,7 +49,8 @@ fn connect<'a>(
 ) -> Term<'a> {
     let (tracing, is_elixir) = flags;
     let options = options_from(options);
-    let (tokens, names) = (ListenerSender::from_term(tokens), ListenerSender::from_term(names));
+    let tokens = ListenerSender::from_term(tokens);
+    let names = ListenerSender::from_term(names);
     let events = ListenerSender::from_term(events);
     let connect = async move {
         let mut builder = Client::builder().url(url).set("user_agent_lang", "erlang")?;

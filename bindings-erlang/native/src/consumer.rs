@@ -131,7 +131,8 @@ impl Owner {
     ) -> Term<'a> {
         let ids = batch.ids().get(part.clone()).unwrap_or_default().to_vec();
         let handle = ResourceArc::new(BatchResource { ids, delivery: bindings::delivery_number(batch) });
-        let (count, deliveries) = (part.len(), delivery_count(env, batch.delivery_count()));
+        let count = part.len();
+        let deliveries = delivery_count(env, batch.delivery_count());
         let last = last_attempt(env, batch.is_last_attempt());
         let codec = self.codec.as_ref().and_then(|codec| env.binary_to_term(codec));
         let shared = [
@@ -242,7 +243,8 @@ fn subscribe<'a>(
     codec: Binary<'a>,
     is_queued: bool,
 ) -> Term<'a> {
-    let (native, client) = (client.2, client.0.clone());
+    let native = client.2;
+    let client = client.0.clone();
     let options = options_from(options);
     let events = ListenerSender::from_term(events);
     attach(env, &codec, native, move |owner| async move {
@@ -279,7 +281,8 @@ where
     runtime.spawn(&CancelToken::new(), begun, move |result| match result {
         Ok(consumer) => {
             resource.started(consumer);
-            let (consumer, tag) = (resource.clone(), reply.tag());
+            let consumer = resource.clone();
+            let tag = reply.tag();
             if !reply.answer(move |env| (atoms::ok(), (consumer, tag)).encode(env)) {
                 resource.stop_in_background();
             }

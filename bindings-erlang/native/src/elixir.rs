@@ -76,7 +76,8 @@ fn field<'a, T: Decoder<'a>>(map: Term<'a>, name: Atom) -> Option<T> {
 
 fn date(map: Term<'_>) -> Option<String> {
     let year: i32 = field(map, atoms::year())?;
-    let (month, day): (u8, u8) = (field(map, atoms::month())?, field(map, atoms::day())?);
+    let month: u8 = field(map, atoms::month())?;
+    let day: u8 = field(map, atoms::day())?;
     Some(format!("{}{:04}-{month:02}-{day:02}", if year < 0 { "-" } else { "" }, year.unsigned_abs()))
 }
 
@@ -97,7 +98,8 @@ fn date_time(map: Term<'_>) -> Option<String> {
 
 fn zone(map: Term<'_>) -> Option<String> {
     let offset = field::<i32>(map, atoms::utc_offset())?.checked_add(field(map, atoms::std_offset())?)?;
-    let (sign, seconds) = (if offset < 0 { '-' } else { '+' }, offset.unsigned_abs());
+    let sign = if offset < 0 { '-' } else { '+' };
+    let seconds = offset.unsigned_abs();
     let minutes = format!("{sign}{:02}:{:02}", seconds / 3600, seconds / 60 % 60);
     Some(match seconds % 60 {
         _ if offset == 0 => "Z".to_owned(),

@@ -21,7 +21,8 @@ const MAX_SMALL_BYTES: usize = 2048;
 /// Encodes a small, plain map. Returns `busy` for any other term.
 #[rustler::nif]
 fn hrecord_encode_small<'a>(env: Env<'a>, fields: Term<'a>) -> Term<'a> {
-    let (mut payload, mut budget) = (Vec::new(), Budget::SMALL);
+    let mut payload = Vec::new();
+    let mut budget = Budget::SMALL;
     let encoded = encode_map(fields, &mut budget, &mut payload);
     budget.report_small(env);
     match encoded {

@@ -84,7 +84,8 @@ fn producer<'a>(
 ) -> Term<'a> {
     let client = client.0.clone();
     let options = options_from(options);
-    let (reports, results) = (ListenerSender::from_term(reports), ListenerSender::of_all(results));
+    let reports = ListenerSender::from_term(reports);
+    let results = ListenerSender::of_all(results);
     let is_native = bindings::is_native(&client);
     let build = async move {
         let mut builder = client.producer(&stream);

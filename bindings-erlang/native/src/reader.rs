@@ -91,7 +91,8 @@ fn polled_reader<'a>(
     shard_id: u64,
     options: Term<'a>,
 ) -> Term<'a> {
-    let (builder, native) = (client.0.polled_reader(&stream, shard_id), client.2);
+    let builder = client.0.polled_reader(&stream, shard_id);
+    let native = client.2;
     let options = options_from(options);
     let open = async move {
         set_all(builder, options, |builder, name, value| builder.set(name, value))?.open().await
@@ -124,7 +125,8 @@ fn give<'a>(
 /// The records of the next batch.
 #[rustler::nif]
 fn read<'a>(env: Env<'a>, reader: ResourceArc<ReaderResource>, timeout_ms: u64) -> Term<'a> {
-    let (native, reader) = (reader.1, reader.0.clone());
+    let native = reader.1;
+    let reader = reader.0.clone();
     // A timeout loses nothing: the next call returns the batch.
     let in_time = async move {
         reader.next_within(Duration::from_millis(timeout_ms)).await.ok_or_else(|| {
@@ -149,7 +151,8 @@ fn batches_term<'a>(env: Env<'a>, batches: &[ReceivedBatch], native: Native) -> 
 /// Replies with up to `max_batches` batches, each a list of records.
 #[rustler::nif]
 fn read_polled<'a>(env: Env<'a>, reader: ResourceArc<PolledResource>, max_batches: u32) -> Term<'a> {
-    let (native, reader) = (reader.1, reader.0.clone());
+    let native = reader.1;
+    let reader = reader.0.clone();
     give(env, async move { Ok(reader.read(max_batches).await) }, move |env, handed| match handed.result() {
         Ok(batches) => batches_term(env, batches, native),
         Err(error) => error_term(env, error),
@@ -167,13 +170,15 @@ fn position_fields(position: &StreamPosition, gaps: Vec<ReadGap>, gap_count: u64
 /// Returns the reader's position and gaps.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn reader_info<'a>(env: Env<'a>, reader: ResourceArc<ReaderResource>) -> Term<'a> {
-    let (cancel_safe, reader) = (&reader.0, reader.0.source());
+    let cancel_safe = &reader.0;
+    let reader = reader.0.source();
     fields_term(env, position_fields(&cancel_safe.position(), reader.gaps(), reader.gap_count()))
 }
 
 #[rustler::nif(schedule = "DirtyCpu")]
 fn polled_reader_info<'a>(env: Env<'a>, reader: ResourceArc<PolledResource>) -> Term<'a> {
-    let (cancel_safe, reader) = (&reader.0, reader.0.source());
+    let cancel_safe = &reader.0;
+    let reader = reader.0.source();
     let mut fields = position_fields(&cancel_safe.position(), reader.gaps(), reader.gap_count());
     fields.push(("reader_id", reader.reader_id().into()));
     fields_term(env, fields)
@@ -209,7 +214,8 @@ fn read_shard_reader<'a>(
     max_batches: u32,
     wait_ms: u64,
 ) -> Term<'a> {
-    let (native, client) = (client.2, client.0.clone());
+    let native = client.2;
+    let client = client.0.clone();
     let read = async move {
         client.read_shard_reader(&reader_id, max_batches, Duration::from_millis(wait_ms)).await
     };

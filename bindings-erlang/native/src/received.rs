@@ -60,7 +60,8 @@ pub fn part_terms<'a>(
     ];
     let mut template =
         map(env, first.iter().chain(shared.iter().flatten()).map(|(name, value)| (name.encode(env), *value)));
-    let (mut last_key, mut last_kind) = ("".as_bytes(), PayloadKind::Raw);
+    let mut last_key = "".as_bytes();
+    let mut last_kind = PayloadKind::Raw;
     let mut last_time = batch.publish_time_ms();
     let mut times = part.clone().map(|position| batch.publish_time_ms_at(position));
     let mut ids = Ids::new(env);
@@ -135,7 +136,8 @@ fn payload_terms<'a>(env: Env<'a>, content: &BatchContent, records: &[RecordLoca
 
 /// Returns how many of the first payloads can share a binary within the limit of [`SHARED`].
 fn neighbours(payloads: &[&[u8]]) -> usize {
-    let (mut bytes, mut smallest) = (0, usize::MAX);
+    let mut bytes = 0;
+    let mut smallest = usize::MAX;
     let fits = |payload: &&&[u8]| {
         bytes += payload.len();
         smallest = smallest.min(payload.len());

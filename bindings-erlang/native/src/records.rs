@@ -20,7 +20,9 @@ pub fn with_plain_records<T>(
     budget: &mut Budget,
     submit: impl FnOnce(&[RecordView<'_>]) -> T,
 ) -> Result<T, Declined> {
-    let (mut records, mut encoded, mut ends) = (Vec::new(), Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut encoded = Vec::new();
+    let mut ends = Vec::new();
     while !list.is_empty_list() {
         let (record, rest) = list.list_get_cell()?;
         let (key, payload): (Term<'_>, Term<'_>) = record.decode()?;
@@ -126,7 +128,8 @@ pub fn payload_from(term: Term<'_>, is_native: bool) -> Result<Record> {
     if let Some(encoded) = encoded_hrecord(term) {
         return Ok(Record { kind: PayloadKind::HRecord, ..Record::raw(encoded.to_vec()) });
     }
-    let (mut encoded, mut budget) = (Vec::new(), Budget::UNLIMITED);
+    let mut encoded = Vec::new();
+    let mut budget = Budget::UNLIMITED;
     if encode_map(term, &mut budget, &mut encoded).is_ok() {
         return Ok(Record { kind: PayloadKind::HRecord, ..Record::raw(encoded) });
     }

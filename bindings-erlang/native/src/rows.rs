@@ -74,7 +74,8 @@ fn query<'a>(
     call: SqlCall,
     timeout_ms: Option<u64>,
 ) -> Term<'a> {
-    let (client, given) = (client.0.clone(), Given::of(parameters));
+    let client = client.0.clone();
+    let given = Given::of(parameters);
     let starting = async move {
         let parameters = given.encode()?;
         match call {
@@ -103,7 +104,8 @@ fn read_rows<'a>(env: Env<'a>, rows: ResourceArc<RowsResource>, timeout_ms: u64)
         Ok(runtime) => runtime,
         Err(error) => return error_term(env, &error),
     };
-    let (query, native) = (rows.query.clone(), rows.native);
+    let query = rows.query.clone();
+    let native = rows.native;
     // A timeout loses nothing: the next call returns the rows.
     let in_time = async move {
         tokio::time::timeout(Duration::from_millis(timeout_ms), query.read()).await.map_err(|_| {

@@ -44,8 +44,10 @@ fn run<'a>(
     per_record: bool,
     watchdog: Option<(LocalPid, usize, bool)>,
 ) -> Term<'a> {
-    let (native, client) = (client.2, client.0.clone());
-    let (options, handling) = (options_from(options), options_from(handling));
+    let native = client.2;
+    let client = client.0.clone();
+    let options = options_from(options);
+    let handling = options_from(handling);
     attach(env, &codec, native, move |owner| async move {
         let handling = set_all(RunOptions::new(), handling, |to, name, value| to.set(name, value))?;
         let rules = ProcessRules::of(&handling);
@@ -95,7 +97,8 @@ async fn run_batches(consumer: &Consumer, options: RunOptions, caller: Arc<Calle
 
 async fn run_records(consumer: &Consumer, options: RunOptions, caller: Arc<Caller>) -> hstreamdb::Result<()> {
     let handler = move |record: ReceivedRecord, context: HandlerContext| {
-        let (count, is_last) = (context.delivery_count(), context.is_last_attempt());
+        let count = context.delivery_count();
+        let is_last = context.is_last_attempt();
         let is_large = record.key.len() + record.payload.len() > MAX_SMALL_BYTES;
         Arc::clone(&caller).call(context, is_large, move |owner, env, consumer| {
             let native = owner.native.pair(env);

@@ -80,7 +80,8 @@ impl Window {
     }
 
     fn post(&mut self, producer: &Producer, mut records: RecordBatch, first_sequence: Option<u64>) {
-        let (rows, bytes) = (self.rows..self.rows + records.len(), records.flow_bytes());
+        let rows = self.rows..self.rows + records.len();
+        let bytes = records.flow_bytes();
         if let Some(first) = first_sequence {
             records = records.with_sequences(rows.clone().map_while(|row| first.checked_add(row as u64)));
         }
@@ -253,7 +254,8 @@ impl TableAppend {
         }
         self.check_interrupts(py)?;
         let mut fitting = self.fit.begin(py, self.cancel.clone())?;
-        let (index, mut table) = (py.import("hstreamdb._frame_index")?, table.clone());
+        let index = py.import("hstreamdb._frame_index")?;
+        let mut table = table.clone();
         let declares_index = |fitting: &Fitting| fitting.target.column(UNNAMED_INDEX.as_bytes()).is_some();
         if self.key.as_deref() != Some(UNNAMED_INDEX) && !fitting.as_ref().is_some_and(declares_index) {
             table = index.call_method1("check_unnamed_index", (table, UNNAMED_INDEX, fitting.is_some()))?;

@@ -44,7 +44,8 @@ pub struct Columns {
 impl Columns {
     /// Fails for repeated names and unsupported types.
     pub fn new(fields: &Fields, rules: Rules) -> Result<Self, Mismatch> {
-        let (mut index, mut columns) = (FieldIndex::default(), Vec::new());
+        let mut index = FieldIndex::default();
+        let mut columns = Vec::new();
         for field in fields {
             let column = match index.find(field.name(), None) {
                 Some(_) => Err(Mismatch::new("several columns have this name")),
@@ -89,7 +90,9 @@ impl Columns {
 
     /// Adds a row from the next `count` fields. After an error, the columns are unusable.
     pub fn push(&mut self, count: usize, cursor: &mut Cursor<'_>) -> Result<(), Mismatch> {
-        let (mut previous, mut filled, mut respelled) = (None, 0, Vec::new());
+        let mut previous = None;
+        let mut filled = 0;
+        let mut respelled = Vec::new();
         for _ in 0..count {
             let name = cursor.name();
             let Some(position) = self.index.find(name, previous) else {
@@ -526,7 +529,8 @@ fn dictionary_key(
     value: Value<'_>,
     cursor: &mut Cursor<'_>,
 ) -> Result<i64, Mismatch> {
-    let (mut after, mut json) = (*cursor, Vec::new());
+    let mut after = *cursor;
+    let mut json = Vec::new();
     let identity = match value {
         Value::Text(text) if values.field.data_type().is_string() => text.as_bytes(),
         _ if values.field.data_type().is_string() => {

@@ -28,7 +28,8 @@ pub struct FitRequest {
 impl FitRequest {
     /// Waits for the declaration. Returns `None` if there is nothing to check, or after a cancellation.
     pub fn begin(&self, py: Python<'_>, cancel: CancelToken) -> PyResult<Option<Fitting>> {
-        let (options, lookup) = (self.options(py)?, Arc::clone(&self.lookup));
+        let options = self.options(py)?;
+        let lookup = Arc::clone(&self.lookup);
         let found = blocking::run(py, self.caller.runtime(), async move {
             tokio::select! {
                 found = lookup.find(options) => found,
@@ -57,7 +58,8 @@ impl FitRequest {
         let Some(Fitting { options, warnings, rows, misfits: misfits @ 1.., .. }) = fitting else {
             return Ok(());
         };
-        let (stream, warnings) = (&self.stream, warnings.join("\n  "));
+        let stream = &self.stream;
+        let warnings = warnings.join("\n  ");
         let convert =
             if options.converts { "" } else { "convert=True converts values by the declaration, and " };
         let message = format!(
@@ -92,7 +94,8 @@ impl FitRequest {
     /// Checks rows of JSON text, which it reads only if there is a declaration. Returns the converted rows, if any.
     fn run(&self, py: Python<'_>, rows: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
         self.caller.check(py)?;
-        let (_staying, mut converted) = (gate::stay(py), Vec::new());
+        let _staying = gate::stay(py);
+        let mut converted = Vec::new();
         let Some(mut fitting) = self.begin(py, CancelToken::new())? else { return Ok(converted) };
         let converts = fitting.options.converts;
         for (index, row) in rows.try_iter()?.enumerate() {

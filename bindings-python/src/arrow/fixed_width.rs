@@ -137,7 +137,8 @@ pub fn wide_decimal(value: Value<'_>, precision: u8, scale: i8) -> Result<i256, 
         _ => return Err(Refusal::Type),
     };
     let (sign, digits, exponent) = digits_of(&text)?;
-    let (mut digits, ten) = (digits.skip_while(|digit| *digit == 0).collect::<Vec<_>>(), i256::from_i128(10));
+    let mut digits = digits.skip_while(|digit| *digit == 0).collect::<Vec<_>>();
+    let ten = i256::from_i128(10);
     let mut shift = exponent + i64::from(scale);
     while digits.pop_if(|digit| *digit == 0).is_some() {
         shift += 1;

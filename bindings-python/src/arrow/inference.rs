@@ -131,7 +131,8 @@ impl ObjectShape {
 impl Shape {
     fn add(&mut self, cursor: &mut Cursor<'_>, field_count: &mut usize) -> Result<(), Mismatch> {
         if let Shape::Json(common) = self {
-            let (mut value, mut count) = (*cursor, *field_count);
+            let mut value = *cursor;
+            let mut count = *field_count;
             match common.as_mut().map(|shape| shape.add(&mut value, &mut count)) {
                 Some(Ok(())) => *field_count = count,
                 _ => *common = None,

@@ -65,7 +65,8 @@ impl Frequency {
     pub fn number(self, text: &str) -> Option<i64> {
         let in_year = |separator, per_year: i128| {
             let (year, part) = text.rsplit_once(separator)?;
-            let (year, part) = (i128::from(year.parse::<i64>().ok()?), i128::from(part.parse::<u8>().ok()?));
+            let year = i128::from(year.parse::<i64>().ok()?);
+            let part = i128::from(part.parse::<u8>().ok()?);
             Some((year - 1970) * per_year + part - 1)
         };
         let midnight = |text: &str| Some(text.parse::<NaiveDate>().ok()?.and_time(NaiveTime::MIN));
@@ -86,8 +87,8 @@ impl Frequency {
 
 fn time_of(nanos: i128) -> Option<NaiveDateTime> {
     let second = nanos_per(TimeUnit::Second);
-    let (seconds, rest) =
-        (nanos.div_euclid(second).try_into().ok()?, nanos.rem_euclid(second).try_into().ok()?);
+    let seconds = nanos.div_euclid(second).try_into().ok()?;
+    let rest = nanos.rem_euclid(second).try_into().ok()?;
     Some(DateTime::from_timestamp(seconds, rest)?.naive_utc())
 }
 

@@ -78,8 +78,11 @@ fn examine(
     size: SampleSize,
     mut add: impl FnMut(&[Token<'_>]) -> Result<(), Mismatch>,
 ) -> Result<usize, Failure> {
-    let ((max_records, max_bytes), mut decoder) = (size.limits(), RecordDecoder::default());
-    let (mut batches, mut records, mut bytes) = (0, 0, 0);
+    let (max_records, max_bytes) = size.limits();
+    let mut decoder = RecordDecoder::default();
+    let mut batches = 0;
+    let mut records = 0;
+    let mut bytes = 0;
     while records < max_records
         && bytes < max_bytes
         && (batches < source.batches.len() || source.pull(None)?)
@@ -106,7 +109,8 @@ fn examine(
 pub fn infer(source: &mut Source, size: SampleSize, options: LayoutOptions) -> Result<Inferred, Failure> {
     let declared = source.declared_columns()?;
     if matches!(source.origin, Origin::Reader { .. }) && !declared.is_empty() {
-        let (mut extents, mut records) = (Extents::new(&declared), 0);
+        let mut extents = Extents::new(&declared);
+        let mut records = 0;
         if extents.needs_records() {
             records = examine(source, size, |tokens| {
                 extents.add(tokens);
@@ -157,7 +161,10 @@ struct LookAhead {
 
 impl LookAhead {
     fn run(mut self, source: &mut Source, sampled: usize) -> Result<Inferred, Failure> {
-        let (mut batches, mut records, mut bytes, mut waited) = (0, 0, 0, Duration::ZERO);
+        let mut batches = 0;
+        let mut records = 0;
+        let mut bytes = 0;
+        let mut waited = Duration::ZERO;
         while records < MAX_AHEAD_RECORDS && bytes < MAX_AHEAD_BYTES {
             source.waiter.check_signals()?;
             let Some(batch) = source.batches.get(batches) else {

@@ -145,7 +145,9 @@ fn counts<'a>(
     convert: impl Fn(i64, &mut String) -> Cell<'a> + Send + Sync + 'a,
 ) -> ScalarReader<'a> {
     let data = array.to_data();
-    let (buffer, offset, length) = (data.buffers()[0].clone(), data.offset(), data.len());
+    let buffer = data.buffers()[0].clone();
+    let offset = data.offset();
+    let length = data.len();
     if data.data_type().primitive_width() == Some(size_of::<i32>()) {
         let counts = ScalarBuffer::<i32>::new(buffer, offset, length);
         return Box::new(move |index, text| convert(counts[index].into(), text));

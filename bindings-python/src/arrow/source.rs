@@ -141,7 +141,8 @@ impl Source {
 
     /// Asks the server for the declared columns of the stream or of the result.
     pub fn declared_columns(&mut self) -> Result<Vec<DeclaredColumn>, Failure> {
-        let (origin, handle) = (self.origin.clone(), self.handle.clone());
+        let origin = self.origin.clone();
+        let handle = self.handle.clone();
         self.waiter.run(async move {
             match (origin, handle) {
                 (Origin::Reader { client, stream, .. }, _) => stream_columns(&client, &stream).await,

@@ -113,7 +113,8 @@ impl Iterator for TableStream {
     type Item = Result<RecordBatch, ArrowError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let (scan, layout) = (self.scan.as_ref()?, &self.layout);
+        let scan = self.scan.as_ref()?;
+        let layout = &self.layout;
         let next = match &self.failure {
             Some(message) => Err(message.clone()),
             None => without_gil(|| {

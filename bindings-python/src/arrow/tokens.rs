@@ -130,7 +130,8 @@ impl<'a> Visitor<'a> for Container<'_, 'a> {
     }
 
     fn visit_seq<A: SeqAccess<'a>>(self, mut items: A) -> Result<(), A::Error> {
-        let (start, mut count) = (self.0.tokens.len(), 0);
+        let start = self.0.tokens.len();
+        let mut count = 0;
         self.0.tokens.push(Token::Null);
         while let Some(item) = items.next_element()? {
             self.0.value(item).map_err(de::Error::custom)?;
@@ -141,7 +142,8 @@ impl<'a> Visitor<'a> for Container<'_, 'a> {
     }
 
     fn visit_map<A: MapAccess<'a>>(self, mut fields: A) -> Result<(), A::Error> {
-        let (start, mut count) = (self.0.tokens.len(), 0);
+        let start = self.0.tokens.len();
+        let mut count = 0;
         self.0.tokens.push(Token::Null);
         while fields.next_key_seed(Name(self.0))?.is_some() {
             self.0.value(fields.next_value()?).map_err(de::Error::custom)?;

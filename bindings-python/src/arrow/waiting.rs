@@ -115,7 +115,8 @@ impl Waiter {
         &mut self,
         call: impl Future<Output = hstreamdb::Result<T>> + Send + 'static,
     ) -> Result<T, Failure> {
-        let (cancel, (sender, receiver)) = (CancelToken::new(), sync_channel(1));
+        let cancel = CancelToken::new();
+        let (sender, receiver) = sync_channel(1);
         self.runtime.spawn(&cancel, call, move |outcome| drop(sender.send(outcome)));
         loop {
             self.check_signals().inspect_err(|_| cancel.cancel())?;

@@ -73,7 +73,8 @@ impl ConnectionSlot {
             return Ok(known);
         }
         let _staying = gate::stay(py);
-        let (caller, builder) = (known.caller.after_fork(py)?, self.arguments.builder(py)?);
+        let caller = known.caller.after_fork(py)?;
+        let builder = self.arguments.builder(py)?;
         logs::start(py);
         let core = gate::detach(py, || lazy_client(&builder, caller.runtime()));
         let own = Connection::new(core.map_err(|error| errors::raise(py, &error))?, caller);

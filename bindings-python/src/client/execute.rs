@@ -34,7 +34,8 @@ impl ClientBase {
     ) -> PyResult<Bound<'py, PyAny>> {
         let client = self.connection.get(py)?;
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
-        let (core, form) = (client.core.clone(), client.caller.form(codec, native)?);
+        let core = client.core.clone();
+        let form = client.caller.form(codec, native)?;
         let outcome = async move {
             let result = QueryDelivery::execute(&core, &sql, &parameters).await?;
             Ok((all_batches(&result).await?, result))

@@ -134,14 +134,16 @@ impl ClientBase {
         let handler = handler_context::calling_handler(py)?;
         client.caller.check(py)?;
         client.caller.check_loop(py)?;
-        let (core, providers) = (client.core.clone(), self.connection.closing());
+        let core = client.core.clone();
+        let providers = self.connection.closing();
         // Start here, not in the task, so that no handler is called after this method returns.
         let closing = gate::detach(py, || core.close(timeout));
         let close = async move {
             let closed = handler_context::within(handler, closing).await;
             Ok((closed, core.is_closed()))
         };
-        let (caller, appends) = (client.caller.clone(), client.appends.clone());
+        let caller = client.caller.clone();
+        let appends = client.appends.clone();
         client.caller.call(py, close, move |py, (closed, is_closed)| {
             caller.flush_spans(py)?;
             // They may be methods of the client's owner, which the core would keep alive.
@@ -258,7 +260,8 @@ impl ClientBase {
 #[pymethods]
 impl Client {
     fn __aenter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        let (py, opened) = (slf.py(), slf.clone().unbind());
+        let py = slf.py();
+        let opened = slf.clone().unbind();
         slf.as_super()
             .get()
             .connection

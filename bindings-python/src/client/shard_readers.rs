@@ -29,7 +29,8 @@ impl ClientBase {
     ) -> PyResult<Bound<'py, PyAny>> {
         let wait = wait.duration("wait")?;
         let client = self.connection.get(py)?;
-        let (core, form) = (client.core.clone(), client.caller.form(None, None)?);
+        let core = client.core.clone();
+        let form = client.caller.form(None, None)?;
         let read = async move { core.read_shard_reader(&reader_id, max_batches, wait).await };
         client.caller.call(py, read, move |py, batches| {
             let batches: Vec<_> = batches

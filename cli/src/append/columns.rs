@@ -122,10 +122,12 @@ impl Columns {
         outbox: &mut Outbox,
     ) -> Result<Record, String> {
         if row.len() != self.columns.len() {
-            let (columns, names) = (row.len(), self.columns.len());
+            let columns = row.len();
+            let names = self.columns.len();
             return Err(format!("has {columns} columns, but line {} names {names}", self.line));
         }
-        let (mut object, mut misfits) = (Map::new(), Vec::new());
+        let mut object = Map::new();
+        let mut misfits = Vec::new();
         let mut key = match &recipe.key {
             Key::Same(key) => key.clone(),
             _ => String::new(),

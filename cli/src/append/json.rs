@@ -54,7 +54,8 @@ pub(super) fn parse(
             making.push_line(line, end.strip(&value));
             continue;
         }
-        let (begun, next_line) = (value.len(), text.line);
+        let begun = value.len();
+        let next_line = text.line;
         if text.read_rest(&mut value)? {
             by_line.get_or_insert(false);
             making.push_line(line, value.trim_ascii());
@@ -121,7 +122,8 @@ impl RecordBuilder<'_> {
         // Lines copied from an array keep their trailing commas.
         let text = text.trim_end().strip_suffix(',').unwrap_or(text);
         let invalid = |error: serde_json::Error| {
-            let (at, column) = (error.line(), error.column());
+            let at = error.line();
+            let column = error.column();
             let reason = error.to_string().replace(&format!(" at line {at} column {column}"), "");
             let advice = json::advice(text.as_bytes(), &error);
             match at {

@@ -220,7 +220,8 @@ impl Append {
             _ => error.into(),
         })?;
         // The input is checked line by line.
-        let (options, producer) = (producer.fit_options(self.convert, self.on_misfit), producer.unchecked());
+        let options = producer.fit_options(self.convert, self.on_misfit);
+        let producer = producer.unchecked();
         // A script gets no unsolicited output on stderr, unless it wants wrong types to be refused.
         recipe.suggests_types &= std::io::stderr().is_terminal() || options.on_misfit == OnMisfit::Refuse;
         recipe.typing.declared = Declared::find(client, &self.stream, options).await?;

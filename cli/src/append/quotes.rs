@@ -81,7 +81,8 @@ impl<R: Read> Rows<R> {
     ///
     /// `following` is the next byte of the input. It matters only after a CR.
     fn pass(&mut self, buffer: &mut [u8], read: usize, following: u8) -> (usize, usize) {
-        let (mut left, mut whole_rows) = (0, 0);
+        let mut left = 0;
+        let mut whole_rows = 0;
         for at in 0..read {
             let Some(mut byte) = buffer.get(at).copied() else { break };
             self.length += 1;

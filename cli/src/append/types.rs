@@ -41,7 +41,8 @@ impl FromStr for NamedTypes {
 
     fn from_str(text: &str) -> Result<Self, String> {
         const EXPECTED: &str = "write COLUMN=text, COLUMN=number or COLUMN=boolean, with commas between them";
-        let (mut types, mut entry) = (Vec::new(), String::new());
+        let mut types = Vec::new();
+        let mut entry = String::new();
         // A comma before the = belongs to the name of the column.
         for part in text.split_inclusive(',') {
             entry.push_str(part);
@@ -166,7 +167,8 @@ impl Column {
         if !self.is_declared_text || value.is_string() || cell.is_empty() {
             return None;
         }
-        let (name, read) = (&self.name, sql_value::Value::of_json(&value.to_string())?.to_json());
+        let name = &self.name;
+        let read = sql_value::Value::of_json(&value.to_string())?.to_json();
         let reason = || format!("column {name}: the text {cell:?} becomes {read}, unless it is converted");
         (read != cell || value.is_null()).then(|| Misfit::of_layout(name, reason()))
     }
@@ -244,7 +246,8 @@ impl Column {
             _ if trimmed.is_empty() => Ok(Value::Null),
             _ if is_missing(trimmed) => {
                 if !std::mem::replace(&mut self.has_noted_missing, true) {
-                    let (name, cell) = (&self.name, Example::new(line, cell));
+                    let name = &self.name;
+                    let cell = Example::new(line, cell);
                     notes
                         .push(format!("column {name:?}: {cell} and other missing values are stored as null"));
                 }
@@ -295,7 +298,9 @@ impl Column {
                     && number.as_f64().is_some_and(|double| numeral.is_rounded_by(double))
                 {
                     self.has_noted_rounding = true;
-                    let (name, cell, option) = (&self.name, Example::new(line, cell), self.option("text"));
+                    let name = &self.name;
+                    let cell = Example::new(line, cell);
+                    let option = self.option("text");
                     notes.push(format!(
                         "column {name:?}: {cell} has more digits than a double, and is rounded to {number}; {option} keeps them"
                     ));
@@ -323,7 +328,8 @@ impl Column {
         // A column declared as a number may contain both marks.
         self.mark = mark.filter(|_| self.profile.commas.count == 0);
         if let Some(mark) = self.mark.filter(|_| !(is_comma_separated && has_point)) {
-            let (name, mark) = (&self.name, mark.name());
+            let name = &self.name;
+            let mark = mark.name();
             notes.push(format!(
                 "column {name:?}: {cell} is read with a decimal {mark}; --decimal names the mark"
             ));
@@ -353,7 +359,8 @@ pub(super) fn decide(columns: &mut [Column], delimiter: u8) -> Result<Vec<String
     columns.iter_mut().filter(|column| column.is_inferred).for_each(|column| column.infer(&mut notes));
     let numeric = || columns.iter().filter(|column| column.kind == Some(Type::Number));
     let shown = |mark| numeric().any(|column| column.profile.mark() == Some(mark));
-    let (has_points, has_commas) = (shown(DecimalMark::Point), shown(DecimalMark::Comma));
+    let has_points = shown(DecimalMark::Point);
+    let has_commas = shown(DecimalMark::Comma);
     // Semicolons are the delimiter of locales with a decimal comma.
     let usual_mark = match (has_points, has_commas, delimiter) {
         (true, false, _) => Some(DecimalMark::Point),

@@ -54,7 +54,8 @@ impl Latency {
                 due += Duration::from_secs(1) / self.send_frequency;
                 sleep_until(due).await;
                 let record = template.clone().with_key(self.load.key(number));
-                let (producer, meter) = (producer.clone(), Arc::clone(&meter));
+                let producer = producer.clone();
+                let meter = Arc::clone(&meter);
                 let bytes = self.load.record_size as u64;
                 // Do not wait for the append. Latency counts from the scheduled time, which avoids coordinated
                 // omission.

@@ -69,7 +69,8 @@ impl Load {
         meter: &Arc<Meter>,
         options: &[(&str, u64)],
     ) -> Result<Producer> {
-        let (meter, size) = (Arc::clone(meter), self.record_size as u64);
+        let meter = Arc::clone(meter);
+        let size = self.record_size as u64;
         let mut producer = client.producer(stream).set("compression", self.compression.as_str())?;
         for (name, value) in options {
             producer = producer.set(name, *value)?;

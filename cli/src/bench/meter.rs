@@ -105,10 +105,14 @@ impl Meter {
     pub fn result(&self) -> Measured {
         self.with(|counts| {
             let seconds = counts.since.elapsed().as_secs_f64().max(1e-9);
-            let (records, megabytes) = (counts.records as f64 / seconds, counts.bytes as f64 / seconds / 1e6);
+            let records = counts.records as f64 / seconds;
+            let megabytes = counts.bytes as f64 / seconds / 1e6;
             let ms = |micros: u64| micros as f64 / 1000.0;
             let at = |quantile| ms(counts.latencies.value_at_quantile(quantile));
-            let (p50, p90, p99, max) = (at(0.5), at(0.9), at(0.99), ms(counts.latencies.max()));
+            let p50 = at(0.5);
+            let p90 = at(0.9);
+            let p99 = at(0.99);
+            let max = ms(counts.latencies.max());
             let json = json!({
                 "seconds": seconds, "records": counts.records, "failed": counts.failed,
                 "records_per_second": records, "megabytes_per_second": megabytes,

@@ -41,7 +41,8 @@ pub(crate) async fn until_first_records(
 ) -> Result<ExitCode> {
     let mut wait = FirstRecordsWait::begin(Instant::now());
     loop {
-        let (name, said) = (&connector.name, &connector.docker_status);
+        let name = &connector.name;
+        let said = &connector.docker_status;
         let records = records(&connector);
         let counted = text::records(records);
         let text = match connector.state {

@@ -155,7 +155,8 @@ async fn copy(
             };
             let Some((parts, mut bytes)) = batch else { return Ok(false) };
             for Part { records, last, may_be_refused } in parts {
-                let (count, bytes) = (records.len() as u64, std::mem::take(&mut bytes));
+                let count = records.len() as u64;
+                let bytes = std::mem::take(&mut bytes);
                 let (on_stored, stored) = may_be_refused.then(oneshot::channel).unzip();
                 let receipt = producer.append_many(records).await?;
                 if handed_over.send(Sent { receipt, count, last, bytes, on_stored }).await.is_err() {

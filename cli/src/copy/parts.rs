@@ -49,7 +49,8 @@ pub(super) async fn next_parts(
     mut schedule: Option<&mut Schedule>,
 ) -> Result<Option<(Vec<Part>, u64)>> {
     let Some(batch) = reader.next_batch().await? else { return Ok(None) };
-    let (mut parts, mut capacity) = (Vec::<Part>::new(), (batch.len(), batch.encoded_bytes()));
+    let mut parts = Vec::<Part>::new();
+    let mut capacity = (batch.len(), batch.encoded_bytes());
     for record in batch.records()? {
         let due = match &mut schedule {
             Some(schedule) => schedule.of(record.id).await?,

@@ -47,7 +47,8 @@ fn of_query(query: &Json) -> Option<StoppedWork> {
     let text = |field| query.get(field).and_then(Json::as_str);
     let is_set =
         |field| query.get(field).is_some_and(|value| !matches!(value, Json::Null | Json::Bool(false)));
-    let (id, trouble) = (text("id")?, text("trouble"));
+    let id = text("id")?;
+    let trouble = text("trouble");
     let (kind, name) = match text("type")? {
         _ if is_set("isTable") => ("table", text("resultName")?),
         "CreateViewAs" => ("view", text("resultName")?),

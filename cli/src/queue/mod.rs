@@ -159,19 +159,21 @@ async fn list(client: &Client, prefix: Option<String>, show: Show) -> Result<Exi
     let queues = subscriptions.as_array().into_iter().flatten().filter(is_queue);
     let queues = queues
         .filter_map(|one| Some((one.get("id")?.as_str()?, one.get("max_unacked_records")?.as_i64()? <= 0)));
-    let (mut objects, mut rows) = (Vec::new(), Vec::new());
+    let mut objects = Vec::new();
+    let mut rows = Vec::new();
     for (name, is_paused) in queues {
         let status = match client.subscription_status(name).await {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             status => status?,
         };
-        let ([waiting, scheduled, running], dead) = (unfinished(&status), status.dead_letters);
+        let [waiting, scheduled, running] = unfinished(&status);
+        let dead = status.dead_letters;
         objects.push(json!({
             "name": name, "is_paused": is_paused, "workers": status.consumers, "waiting": waiting,
             "scheduled": scheduled, "running": running, "dead": dead, "is_estimate": status.is_estimate,
         }));
-        let (state, mark) =
-            (if is_paused { "paused" } else { "active" }, if status.is_estimate { "~" } else { "" });
+        let state = if is_paused { "paused" } else { "active" };
+        let mark = if status.is_estimate { "~" } else { "" };
         let mut row = vec![name.to_owned(), state.to_owned(), status.consumers.to_string()];
         row.extend([waiting, scheduled, running, dead].map(|jobs| format!("{mark}{jobs}")));
         rows.push(row);
@@ -201,7 +203,8 @@ async fn set_window(client: &Client, name: &str, window: u32, show: Show) -> Res
 
 async fn purge(client: &Client, name: &str, force: bool, show: Show) -> Result<ExitCode> {
     let status = client.subscription_status(name).await?;
-    let (before, running) = (unfinished(&status).iter().sum::<u64>(), status.in_flight_records);
+    let before = unfinished(&status).iter().sum::<u64>();
+    let running = status.in_flight_records;
     ensure!(
         force,
         "nothing was discarded; add --force to discard the unfinished jobs of {name} ({before} now)"

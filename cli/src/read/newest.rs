@@ -48,7 +48,8 @@ fn keep(records: &mut Vec<ReceivedRecord>, count: usize) {
     // Shard and time of the following record.
     let mut next = (0, i64::MAX);
     let timed = records.drain(..).rev().map(|record| {
-        let (shard, time_ms) = (record.id.shard_id, record.publish_time_ms);
+        let shard = record.id.shard_id;
+        let time_ms = record.publish_time_ms;
         next = (shard, if next.0 == shard { next.1.min(time_ms) } else { time_ms });
         (next.1, record)
     });

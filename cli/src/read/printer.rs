@@ -130,7 +130,8 @@ impl Printer {
 
 impl<W: Write> Printer<W> {
     fn to(out: W, is_terminal: bool, style: Style, output: &Output) -> Self {
-        let (names, are_raw) = (output.fields.clone(), output.raw);
+        let names = output.fields.clone();
+        let are_raw = output.raw;
         let columns = Columns {
             are_chosen: !names.is_empty(),
             keeps_text_whole: output.whole_text,
@@ -350,7 +351,8 @@ impl Columns {
 
 /// Removes the whitespace between the tokens of a JSON text.
 fn compact(json: &str) -> String {
-    let (mut is_in_string, mut is_escaped) = (false, false);
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     let is_kept = |character: &char| {
         is_in_string ^= *character == '"' && !is_escaped;
         is_escaped = *character == '\\' && !is_escaped;

@@ -68,7 +68,8 @@ fn marked(line: &str, column: usize) -> String {
     let (left, right) =
         (part(start, before.max(start)), part(before, length.min(start + MAX_EXCERPT_CHARS).max(before)));
     let cut = |is_cut: bool| if is_cut { "…" } else { "" };
-    let (begins, ends) = (cut(start > 0), cut(length > start + MAX_EXCERPT_CHARS));
+    let begins = cut(start > 0);
+    let ends = cut(length > start + MAX_EXCERPT_CHARS);
     let blanks = left.chars().map(|character| match character {
         '\t' => "\t".to_owned(),
         character => " ".repeat(character.width().unwrap_or(0)),

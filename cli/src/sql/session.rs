@@ -67,7 +67,8 @@ impl Session<'_> {
                 None => select.await,
             };
         }
-        let (sql, mut stop) = (statement.sql(), pin!(stop));
+        let sql = statement.sql();
+        let mut stop = pin!(stop);
         let answer = tokio::select! {
             biased;
             () = &mut stop => {
@@ -129,7 +130,8 @@ impl Session<'_> {
 
     /// Prints the rows of a SELECT as they arrive.
     async fn select(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
-        let (mut stop, is_push) = (pin!(stop), statement.is_push_query());
+        let mut stop = pin!(stop);
+        let is_push = statement.is_push_query();
         let sql = statement.sql();
         // In the text, so that a server without the option refuses it.
         let sql = if self.options.strict { with_option(&sql, "STRICT", "TRUE") } else { sql };
@@ -188,7 +190,8 @@ impl Session<'_> {
         warnings: &mut WarningLog,
     ) -> Result<usize> {
         let limit = self.count.filter(|_| rows.is_push()).and_then(|count| usize::try_from(count).ok());
-        let (limit, mut count) = (limit.unwrap_or(usize::MAX), 0);
+        let limit = limit.unwrap_or(usize::MAX);
+        let mut count = 0;
         let mut checks = interval(CHECK_INTERVAL);
         let mut line = ProgressLine::new();
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);

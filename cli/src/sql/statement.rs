@@ -146,7 +146,8 @@ impl Splitter {
     pub fn push(&mut self, line: &str) -> Result<Vec<Statement>, String> {
         self.lines += 1;
         let line = format!("{line}\n");
-        let (mut rest, mut column) = (line.as_str(), 1);
+        let mut rest = line.as_str();
+        let mut column = 1;
         let mut statements = Vec::new();
         while !rest.is_empty() {
             let (kind, sign, begun) = match self.open.take() {
@@ -177,7 +178,8 @@ impl Splitter {
             rest = behind;
         }
         if self.text.len() > MAX_BYTES {
-            let (line, limit) = (self.position.0, MAX_BYTES >> 20);
+            let line = self.position.0;
+            let limit = MAX_BYTES >> 20;
             return Err(self.error_message(&format!(
                 "the statement that begins in line {line} has no end within {limit} MiB"
             )));

@@ -75,7 +75,9 @@ fn named(operation: &'static str, name: &str) -> Result<InspectConnectorRequest>
 }
 
 fn unnamed(kind: &ConnectorKind, target: &str, config: &str) -> InspectConnectorRequest {
-    let (r#type, target, config) = (kind.name().to_owned(), target.to_owned(), config.to_owned());
+    let r#type = kind.name().to_owned();
+    let target = target.to_owned();
+    let config = config.to_owned();
     InspectConnectorRequest { name: String::new(), r#type, target, config }
 }
 

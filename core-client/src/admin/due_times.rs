@@ -30,7 +30,8 @@ pub struct DueTimes {
 impl DueTimes {
     /// Creates the lookup for a stream.
     pub fn new(client: &Client, stream: &str) -> Self {
-        let (client, stream) = (client.clone(), stream.to_owned());
+        let client = client.clone();
+        let stream = stream.to_owned();
         DueTimes { client, stream, is_supported: None, ranges: HashMap::new(), has_warned: false }
     }
 
@@ -58,7 +59,8 @@ impl DueTimes {
     }
 
     async fn range_from(&mut self, id: RecordId) -> Result<GetDueTimesResponse> {
-        let (started, max_outage) = (Instant::now(), self.client.cluster.settings().max_outage);
+        let started = Instant::now();
+        let max_outage = self.client.cluster.settings().max_outage;
         let should_retry = |error: &Error| {
             (error.is_retryable() || error.kind() == ErrorKind::Overloaded)
                 && max_outage.is_none_or(|max| started.elapsed() < max)

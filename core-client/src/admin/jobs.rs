@@ -165,7 +165,8 @@ impl Client {
     /// `NotFound`, `InvalidArgument` for a malformed name or option, `Unimplemented` on a server before 0.9.
     pub async fn list_jobs(&self, queue: &str, options: ListJobsOptions) -> Result<JobPage> {
         let ListJobsOptions { state, cursor, limit, reason } = options;
-        let (subscription_id, state) = (queue.to_owned(), state.to_wire().into());
+        let subscription_id = queue.to_owned();
+        let state = state.to_wire().into();
         let request = wire::ListJobsRequest { subscription_id, state, cursor, limit, reason };
         let page = self
             .manage(Operation::read("list jobs"), Some(queue), Target::Subscription(queue), request)

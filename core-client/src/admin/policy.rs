@@ -89,7 +89,8 @@ impl SubscriptionPolicy {
 
     /// Returns the id of the subscription, and its policy.
     pub(super) fn from_wire(policy: wire::SubscriptionPolicy) -> (String, Self) {
-        let (redelivery, queue) = (policy.redelivery.unwrap_or_default(), policy.queue.unwrap_or_default());
+        let redelivery = policy.redelivery.unwrap_or_default();
+        let queue = policy.queue.unwrap_or_default();
         // The server accepts at most one day.
         let milliseconds = |ms| u32::try_from(ms).unwrap_or(u32::MAX);
         let settings = SubscriptionPolicy {

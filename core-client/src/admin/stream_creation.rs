@@ -30,7 +30,8 @@ impl StreamOptions {
         let edition = client
             .defaults(Scope::Stream)
             .try_fold(Self::new(), |options, (name, value)| options.set(name, value))?;
-        let (given, default) = (self.chosen, edition.chosen);
+        let given = self.chosen;
+        let default = edition.chosen;
         let chosen = ChosenStreamSettings {
             replication_factor: given.replication_factor.or(default.replication_factor),
             backlog_duration_secs: given.backlog_duration_secs.or(default.backlog_duration_secs),

@@ -217,7 +217,8 @@ impl SubscriptionOptions {
         let edition = client
             .defaults(Scope::Subscription)
             .try_fold(Self::new(), |options, (name, value)| options.set(name, value))?;
-        let (given, default) = (self.chosen.clone(), edition.chosen);
+        let given = self.chosen.clone();
+        let default = edition.chosen;
         let chosen = ChosenSubscriptionSettings {
             ack_timeout_secs: given.ack_timeout_secs.or(default.ack_timeout_secs),
             max_unacked_records: given.max_unacked_records.or(default.max_unacked_records),
@@ -371,7 +372,8 @@ impl Client {
         request: &api::Subscription,
         policy: &SubscriptionPolicy,
     ) -> Result<(SubscriptionInfo, SubscriptionPolicy)> {
-        let (id, keys) = (request.subscription_id.as_str(), policy.to_metadata());
+        let id = request.subscription_id.as_str();
+        let keys = policy.to_metadata();
         // A node would ignore a policy that it lacks. A repeatable call may move to another node, so each attempt asks
         // its node. Another call asks beforehand, because any failure within its attempt would leave the outcome
         // unknown.
@@ -469,7 +471,8 @@ impl Client {
         id: &str,
         wants_stored: bool,
     ) -> Result<api::GetSubscriptionResponse> {
-        let (operation, target) = (Operation::read("get subscription"), Target::Subscription(id));
+        let operation = Operation::read("get subscription");
+        let target = Target::Subscription(id);
         let call = self.cluster.call(operation, Some(id), target, |mut client| async move {
             let mut request = Request::new(api::GetSubscriptionRequest { id: id.to_owned() });
             if wants_stored {

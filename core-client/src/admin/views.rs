@@ -150,7 +150,8 @@ impl Client {
         };
         let (resource, target) = self.route_to_view(view.as_deref());
         let read = |needs_edition| {
-            let (request, operation) = (request.clone(), operation.with_edition(needs_edition));
+            let request = request.clone();
+            let operation = operation.with_edition(needs_edition);
             unary!(
                 self.cluster,
                 execute_view_query_with_namespace(request),

@@ -135,7 +135,8 @@ impl Cluster {
     {
         let answer = Mutex::new(None);
         let try_it = |node_client: &NodeClient| -> Attempt<'_> {
-            let (call, answer) = (f(node_client), &answer);
+            let call = f(node_client);
+            let answer = &answer;
             Box::pin(async move {
                 *answer.lock() = Some(call.await?);
                 Ok(())
@@ -275,7 +276,8 @@ impl Cluster {
         let mut tried: Vec<NodeAddress> = Vec::new();
         let mut last_failure: Option<Error> = None;
         let most = self.retry_policy().max_attempts;
-        let (mut tries, mut looks) = (0, 0);
+        let mut tries = 0;
+        let mut looks = 0;
         loop {
             tries += 1;
             // Keep waiting for a silent node if the call cannot be retried elsewhere.
@@ -290,7 +292,8 @@ impl Cluster {
             let end = started + extended.unwrap_or(total);
             let limit = extended.unwrap_or_else(|| self.try_timeout(operation, total));
             let limit = limit.min(end.saturating_duration_since(Instant::now()));
-            let (progress, attempt_started) = (Progress::default(), Instant::now());
+            let progress = Progress::default();
+            let attempt_started = Instant::now();
             let attempt = self.try_once(operation, target, &tried, &progress, f, (limit, policy));
             let mut has_finished = false;
             let result = tokio::select! {

@@ -185,7 +185,8 @@ impl Cluster {
         };
         let (reply, outcome) = oneshot::channel();
         let (full, needs_flush_task) = queue.add(PendingBatch { batch, reply });
-        let (cluster, node) = (self.clone(), node.clone());
+        let cluster = self.clone();
+        let node = node.clone();
         if let Some((full, call_permit)) = full {
             self.0
                 .background

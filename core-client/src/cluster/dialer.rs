@@ -236,7 +236,8 @@ impl Service<Uri> for Connector {
             None => Either::Left(self.http.call(uri)),
             Some(connect) => Either::Right(connect(uri.port_u16().unwrap_or_default())),
         };
-        let (state, metrics) = (self.state.clone(), self.metrics.clone());
+        let state = self.state.clone();
+        let metrics = self.metrics.clone();
         Box::pin(async move {
             let socket = match connecting {
                 Either::Left(tcp) => Either::Left(tcp.await?.into_inner()),

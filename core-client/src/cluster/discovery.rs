@@ -84,8 +84,9 @@ impl Cluster {
 
     /// Starts the background refresh task, replacing any earlier one.
     pub(super) fn start_discovery(&self) {
-        let (weak, closed, refresh) =
-            (std::sync::Arc::downgrade(&self.0), self.0.closed.clone(), self.0.refresh.clone());
+        let weak = std::sync::Arc::downgrade(&self.0);
+        let closed = self.0.closed.clone();
+        let refresh = self.0.refresh.clone();
         let interval = self.settings().discovery_interval;
         let task = self.0.background.spawn(async move {
             let work = async {

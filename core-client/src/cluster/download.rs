@@ -32,7 +32,8 @@ impl Download {
         timeout: Duration,
         response: F,
     ) -> Option<F::Output> {
-        let (mut response, mut mark) = (pin!(response), self.0.load(Ordering::Relaxed));
+        let mut response = pin!(response);
+        let mut mark = self.0.load(Ordering::Relaxed);
         let mut deadline = Instant::now() + wait + timeout;
         loop {
             let check_at = deadline.min(Instant::now() + timeout / CHECKS_PER_TIMEOUT);

@@ -98,7 +98,9 @@ impl Cluster {
         if !self.is_bootstrap_address(address) || self.0.identity.is_checking.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (weak, closed, address) = (Arc::downgrade(&self.0), self.0.closed.clone(), address.clone());
+        let weak = Arc::downgrade(&self.0);
+        let closed = self.0.closed.clone();
+        let address = address.clone();
         let decision = ClusterCheckGuard(self.0.identity.clone());
         self.0.background.spawn(async move {
             let _decision = decision;

@@ -80,7 +80,8 @@ impl LastHeard {
 
     /// Reserves the next probe slot and returns its time.
     pub(crate) fn next_probe_slot(&self) -> Instant {
-        let (now, apart) = (self.micros(), MIN_PROBE_INTERVAL.as_micros() as u64);
+        let now = self.micros();
+        let apart = MIN_PROBE_INTERVAL.as_micros() as u64;
         let mut next = self.probe_slot.load(Ordering::Acquire);
         loop {
             let mine = next.max(now);

@@ -156,7 +156,8 @@ impl Cluster {
 
     /// Waits for `limit`, counted from the last time that the link to the node was congested. Returns the total wait.
     async fn append_timeout(&self, node: &NodeAddress, limit: Duration) -> Duration {
-        let (started, mut extra) = (Instant::now(), Duration::ZERO);
+        let started = Instant::now();
+        let mut extra = Duration::ZERO;
         loop {
             sleep(limit.saturating_add(extra).saturating_sub(started.elapsed())).await;
             let congested_at = self.uplink(node).load().congested_at.unwrap_or(started);
@@ -214,8 +215,10 @@ impl Cluster {
     /// holds a call.
     fn send_probe(&self, node_client: &NodeClient) {
         self.metrics().line_checks.add(1);
-        let (mut client, limit) = (node_client.client.clone(), self.request_timeout());
-        let (state, started) = (node_client.state.clone(), Instant::now());
+        let mut client = node_client.client.clone();
+        let limit = self.request_timeout();
+        let state = node_client.state.clone();
+        let started = Instant::now();
         // Behind bulk appends, the probe measures their queue instead.
         let is_behind_appends = state.has_appends() && self.uplink(state.address()).load().is_loaded();
         self.0.background.spawn(async move {

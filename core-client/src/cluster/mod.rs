@@ -418,7 +418,8 @@ impl Cluster {
 
     /// Returns the minimum time needed to detect a silent connection.
     fn min_detection_time(&self) -> Duration {
-        let (silence, request) = (self.0.settings.silence_timeout, self.request_timeout());
+        let silence = self.0.settings.silence_timeout;
+        let request = self.request_timeout();
         if silence.is_zero() { request } else { silence.min(request) }
     }
 
@@ -568,7 +569,8 @@ impl Cluster {
     async fn close_in_order(&self, mut timeout: Duration) -> Result<()> {
         let closables = || self.0.closables.lock().iter().filter_map(Weak::upgrade).collect::<Vec<_>>();
         // Keep the components alive, so that those which a finished handler drops are still closed.
-        let (held, called) = (closables(), Instant::now());
+        let held = closables();
+        let called = Instant::now();
         if !join_all(Vec::from_iter(held.iter().filter_map(|held| held.finish_awaited_calls(timeout))))
             .await
             .is_empty()
@@ -581,7 +583,8 @@ impl Cluster {
             if self.is_closed() {
                 return Ok(());
             }
-            let (began, mut left) = (Instant::now(), timeout);
+            let began = Instant::now();
+            let mut left = timeout;
             let handlers: Vec<_> = held.iter().filter_map(|held| held.finish_handlers(timeout)).collect();
             if !handlers.is_empty() {
                 join_all(handlers).await;

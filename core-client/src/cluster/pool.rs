@@ -108,7 +108,8 @@ impl Pool {
     /// Starts a connection attempt. Call it with `nodes` locked, so that a move to another runtime discards
     /// the attempt.
     fn open(&self, address: &NodeAddress, windows: Windows) -> Opening {
-        let (dialer, address) = (self.dialer.clone(), address.clone());
+        let dialer = self.dialer.clone();
+        let address = address.clone();
         let task = self.background.spawn(async move { dialer.connect(&address, windows).await });
         async move {
             task.await.unwrap_or_else(|_| {
@@ -163,7 +164,8 @@ impl Pool {
         channels.windows.large_for_requests = true;
         let openings: Vec<Opening> =
             channels.slots.iter().map(|_| self.open(address, channels.windows)).collect();
-        let (nodes, address) = (Arc::downgrade(&self.nodes), address.clone());
+        let nodes = Arc::downgrade(&self.nodes);
+        let address = address.clone();
         Some(async move {
             for (index, opening) in openings.into_iter().enumerate() {
                 // After a failure, the current connection stays.

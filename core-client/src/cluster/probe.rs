@@ -15,7 +15,8 @@ const PROBE_BACKOFF: RetryPolicy =
 impl Cluster {
     /// Probes the node while this suspicion is active. Probes reconnect, so the host name is resolved again.
     pub(super) fn start_probing(&self, address: NodeAddress, suspicion: u64) {
-        let (weak, closed) = (Arc::downgrade(&self.0), self.0.closed.clone());
+        let weak = Arc::downgrade(&self.0);
+        let closed = self.0.closed.clone();
         let delays = PROBE_BACKOFF.backoff(rand::random::<f64>);
         let probing = async move {
             for delay in delays {

@@ -65,7 +65,8 @@ impl Assembler {
 
     fn add_piece(&mut self, piece: &Bytes, rest: u64) -> Result<Content, Status> {
         let missing = usize::try_from(rest).unwrap_or(usize::MAX).saturating_add(piece.len());
-        let (total, limit) = (self.pieces.len().saturating_add(missing), self.max_receive_bytes);
+        let total = self.pieces.len().saturating_add(missing);
+        let limit = self.max_receive_bytes;
         if total > limit {
             return Err(Status::out_of_range(format!(
                 "Error, decoded message length too large: found {total} bytes, the limit is: {limit} bytes"

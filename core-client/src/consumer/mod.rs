@@ -487,7 +487,8 @@ async fn start(
     let shared = Arc::new(ConsumerShared::new(subscription, name.clone(), settings, sink.clone(), metrics));
     // From here on, dropping this future stops the consumer.
     let runtime = cluster.background().runtime().clone();
-    let (credits, outage_cause) = (Arc::default(), cluster.outage_cause());
+    let credits = Arc::default();
+    let outage_cause = cluster.outage_cause();
     let handle = Arc::new(Handle {
         shared: Arc::clone(&shared),
         credits,

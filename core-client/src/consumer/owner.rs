@@ -43,7 +43,8 @@ pub(super) struct Owner {
 impl Owner {
     /// Sends a probe. `name` is the consumer's name.
     pub fn ask(&self, question: ProbeKind, name: String) -> BoxFuture<'static, Result<ProbeResponse>> {
-        let (mut client, id) = (self.node_client.client.clone(), self.subscription.clone());
+        let mut client = self.node_client.client.clone();
+        let id = self.subscription.clone();
         match question {
             ProbeKind::Subscription => self.within("get subscription", async move {
                 let mut request = Request::new(GetSubscriptionRequest { id });
@@ -71,7 +72,9 @@ impl Owner {
         question: ProbeKind,
         name: String,
     ) -> BoxFuture<'static, Result<ProbeResponse>> {
-        let (asked, named, passes_on) = (self.ask(question, name), self.names_itself(), self.passes_on);
+        let asked = self.ask(question, name);
+        let named = self.names_itself();
+        let passes_on = self.passes_on;
         Box::pin(async move {
             match asked.await {
                 Err(error) if error.kind() == ErrorKind::Routing && (passes_on || named.await) => {
@@ -84,8 +87,10 @@ impl Owner {
 
     /// Whether a subscription lookup on this node returns the node itself.
     fn names_itself(&self) -> impl Future<Output = bool> + Send + 'static {
-        let (mut client, timeout) = (self.node_client.client.clone(), self.timeout);
-        let (cluster, address) = (self.cluster.clone(), self.address.clone());
+        let mut client = self.node_client.client.clone();
+        let timeout = self.timeout;
+        let cluster = self.cluster.clone();
+        let address = self.address.clone();
         let request = LookupSubscriptionRequest { subscription_id: self.subscription.clone() };
         async move {
             let answer = tokio::time::timeout(timeout, client.lookup_subscription(request)).await;
@@ -96,7 +101,8 @@ impl Owner {
 
     /// Waits until the node has been silent for too long, or another call to it has failed.
     pub fn next_probe_action(&self) -> BoxFuture<'static, ProbeAction> {
-        let (cluster, address) = (self.cluster.clone(), self.address.clone());
+        let cluster = self.cluster.clone();
+        let address = self.address.clone();
         let line = self.node_client.state.clone();
         Box::pin(async move { cluster.listen(&address, &line).await })
     }
@@ -133,9 +139,11 @@ impl Owner {
         operation: &'static str,
         call: impl Future<Output = Result<ProbeResponse, Status>> + Send + 'static,
     ) -> BoxFuture<'static, Result<ProbeResponse>> {
-        let (timeout, address, subscription) =
-            (self.timeout, self.address.clone(), self.subscription.clone());
-        let (cluster, node_client) = (self.cluster.clone(), self.node_client.clone());
+        let timeout = self.timeout;
+        let address = self.address.clone();
+        let subscription = self.subscription.clone();
+        let cluster = self.cluster.clone();
+        let node_client = self.node_client.clone();
         Box::pin(async move {
             let answered = cluster.await_response(&address, &node_client, SilencePolicy::Session, call);
             let error =

@@ -137,7 +137,8 @@ impl Session {
                 }
                 give_up_at = Some(deadlines.session);
             }
-            let (now, incarnation_check) = (Instant::now(), self.incarnation_check.is_open());
+            let now = Instant::now();
+            let incarnation_check = self.incarnation_check.is_open();
             let Agenda { send_at, may_read, lapses_at, unconfirmed, fill, .. } =
                 self.agenda(self.shared.flush_is_wanted(), now);
             let send_at = send_at.filter(|_| !incarnation_check);
@@ -216,7 +217,8 @@ impl Session {
     fn agenda(&self, is_urgent: bool, now: Instant) -> Agenda {
         let heard_at = self.owner.node_client.state.last_heard().received_at();
         let (agenda, generation) = self.shared.with(|deliveries| {
-            let (send_at, acks) = (deliveries.next_message_at(is_urgent, now), &deliveries.pending_acks);
+            let send_at = deliveries.next_message_at(is_urgent, now);
+            let acks = &deliveries.pending_acks;
             let agenda = Agenda {
                 send_at,
                 may_read: deliveries.may_read(),
@@ -393,7 +395,9 @@ impl Session {
             self.shared.with(|deliveries| deliveries.apply_directives(&entries, now));
             return None;
         };
-        let (metrics, shard, records) = (self.cluster.metrics(), batch.shard_id(), batch.len() as u64);
+        let metrics = self.cluster.metrics();
+        let shard = batch.shard_id();
+        let records = batch.len() as u64;
         metrics.consumer_batches.add(1);
         metrics.consumer_records.add(records);
         metrics.consumer_bytes.add(batch.encoded_bytes() as u64);
@@ -416,7 +420,8 @@ impl Session {
 
     /// Extracts the batch from a message. Decoding is deferred until the application accesses the records.
     fn unpack(&self, received: ReceivedRecord) -> Option<ReceivedBatch> {
-        let (ids, has_content) = (received.record_ids.len(), received.record.is_some());
+        let ids = received.record_ids.len();
+        let has_content = received.record.is_some();
         if ids == 0 {
             // A batch without ids can be neither delivered nor acknowledged. No server should send one.
             if has_content {
@@ -451,7 +456,8 @@ impl Session {
             if let Control::Stop(now) = *self.control.borrow_and_update() {
                 deadlines = now;
             }
-            let (settled, now) = (shared.handlers.settled(), Instant::now());
+            let settled = shared.handlers.settled();
+            let now = Instant::now();
             let is_done = shared.with(|deliveries| {
                 awaited = awaited.filter(|until| *until > now && deliveries.expects_redelivery(None));
                 // The server treats all records that are unreported at the end as undelivered.

@@ -85,7 +85,8 @@ impl Worker {
         let policy = self.cluster.retry_policy().unlimited();
         let mut delays = policy.backoff(rand::random::<f64>);
         // Failures since the last healthy session, and the time of the first.
-        let (mut failures, mut failing_since) = (0u32, None);
+        let mut failures = 0u32;
+        let mut failing_since = None;
         loop {
             let started = Instant::now();
             let mut delivered = false;
@@ -152,7 +153,8 @@ impl Worker {
     /// Whether a reconnect limit has been reached.
     fn gives_up(&self, failures: u32, since: Instant) -> bool {
         let settings = &self.shared.settings;
-        let (attempts, limit) = (settings.reconnect_max_attempts, settings.reconnect_timeout);
+        let attempts = settings.reconnect_max_attempts;
+        let limit = settings.reconnect_timeout;
         (attempts > 0 && failures > attempts) || (!limit.is_zero() && since.elapsed() >= limit)
     }
 

@@ -224,7 +224,8 @@ impl ColumnCheck {
         if self.is_refreshing.send_replace(true) {
             return;
         }
-        let (check, doubt) = (self.clone(), self.doubt());
+        let check = self.clone();
+        let doubt = self.doubt();
         drop(self.lookup.cluster.background().spawn(async move {
             check.refresh(doubt).await;
             while let Some(copies) = check.take_copies() {
@@ -242,7 +243,9 @@ impl ColumnCheck {
     }
 
     fn store(&self, target: Option<Arc<Target>>) {
-        let (replaced, age, is_declared) = (CancellationToken::new(), self.age.clone(), target.is_some());
+        let replaced = CancellationToken::new();
+        let age = self.age.clone();
+        let is_declared = target.is_some();
         *self.known.lock() =
             KnownColumns { target, fitter: None, _timer: Some(replaced.clone().drop_guard()) };
         self.is_declared.store(is_declared, SeqCst);

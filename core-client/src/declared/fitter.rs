@@ -127,7 +127,8 @@ impl Fitter {
 
     /// Updates the layout, and leaves only its misfits.
     fn match_columns(&mut self, fields: &Fields<'_>) {
-        let (names, columns) = (fields.iter().map(|(name, _)| *name), &self.target.columns);
+        let names = fields.iter().map(|(name, _)| *name);
+        let columns = &self.target.columns;
         if !self.layout.pairs.is_empty() && names.clone().eq(self.layout.names.iter().map(Vec::as_slice)) {
             self.misfits.truncate(self.layout.unknown_fields);
             return;
@@ -154,7 +155,8 @@ impl Fitter {
         column: &DeclaredColumn,
         field: Option<(&'r [u8], &'r [u8])>,
     ) -> Result<Option<Value<'r>>, Misfit> {
-        let (name, data_type) = (&column.name, column.data_type.unwrap_or(Scalar::Json.into()));
+        let name = &column.name;
+        let data_type = column.data_type.unwrap_or(Scalar::Json.into());
         let misfit = |reason: &str| Misfit::of_layout(name, format!("column {name}: {reason}"));
         let mut value = match field {
             Some((_, stored)) => struct_codec::read(stored).ok_or_else(|| misfit("the value is damaged"))?,
@@ -174,7 +176,8 @@ impl Fitter {
                 (None, false) => {}
             }
         }
-        let (is_null, kind) = (value.is_null(), value.kind().name());
+        let is_null = value.is_null();
+        let kind = value.kind().name();
         column.fit(value).map(Some).or_else(|why| {
             let takes_nan = self.target.is_table() && !self.target.is_key(column);
             column.read_non_finite(field.into_iter()).filter(|_| takes_nan).map(Some).ok_or_else(|| {

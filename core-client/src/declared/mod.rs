@@ -72,7 +72,8 @@ fn columns_of(description: &Json, list: &str) -> Vec<DeclaredColumn> {
 /// Runs a `DESCRIBE` of a stream's columns. They do not depend on the client's options for statements.
 async fn describe(cluster: &Cluster, stmt_text: String) -> Result<Json> {
     let rows = async {
-        let (operation, request) = (Operation::sql_read(lookup::OPERATION), CommandQuery { stmt_text });
+        let operation = Operation::sql_read(lookup::OPERATION);
+        let request = CommandQuery { stmt_text };
         let response = unary!(cluster, execute_query(request), operation, None).await?;
         Ok(response.result_set.into_iter().map(row_from_wire).collect())
     };

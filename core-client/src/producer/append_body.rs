@@ -48,7 +48,8 @@ impl SplitMessage {
 
 /// Encodes the request of `Append`.
 pub(super) fn append_body(mut request: AppendRequest) -> ZeroCopyBody {
-    let (records, head) = (request.records.take(), request.encode_to_vec());
+    let records = request.records.take();
+    let head = request.encode_to_vec();
     match records {
         Some(records) => {
             SplitMessage::of_batch(records, &BatchAnnotations::default()).nested(RECORDS, head).into_body()

@@ -89,7 +89,8 @@ impl ClusterTransport {
                 None => self.permit(shard, bytes, Sending::Again).await?,
             };
         permit.shrink_to(bytes);
-        let (node, started) = (permit.node().clone(), Instant::now());
+        let node = permit.node().clone();
+        let started = Instant::now();
         tracing::Span::current().record("node", tracing::field::display(&node));
         let policy = if repeatable { SilencePolicy::FailOver } else { SilencePolicy::WaitForDeadline };
         let answer = if !attempt.annotations.is_empty() || attempt.skipped_sequences > 0 {
@@ -200,8 +201,8 @@ impl ClusterTransport {
         let Attempt { request, annotations, stamp, skipped_sequences } = attempt;
         let _permit = self.cluster.admission_permit(node, AdmissionKind::Append).await?;
         let node_client = self.cluster.channel_for_append(node, self.request_timeout).await?;
-        let (target, records) =
-            (target(request.shard_id, stamp), request.records.clone().unwrap_or_default());
+        let target = target(request.shard_id, stamp);
+        let records = request.records.clone().unwrap_or_default();
         let mut message = Request::new(());
         message.extensions_mut().insert(annotated_body(&target, skipped_sequences, records, &annotations));
         let mut calls = Grpc::new(node_client.channel.clone());
@@ -212,7 +213,8 @@ impl ClusterTransport {
             let response =
                 calls.server_streaming(message, PathAndQuery::from_static(APPEND_ANNOTATED), codec).await?;
             self.cluster.note_capabilities(node, response.metadata());
-            let (mut messages, mut first) = (response.into_inner(), None);
+            let mut messages = response.into_inner();
+            let mut first = None;
             while let Some(AppendAnnotatedResponse { outcomes }) = messages.message().await? {
                 first = first.or(outcomes.into_iter().next());
             }

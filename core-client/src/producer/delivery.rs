@@ -188,7 +188,9 @@ impl Delivery {
             if !unclear && !unclear_before {
                 self.batch_progress.mark_not_stored();
             }
-            let (so_far, since, error_kind) = (*tries, self.since, error.kind());
+            let so_far = *tries;
+            let since = self.since;
+            let error_kind = error.kind();
             let final_error = |error: Error| error.with_tries(so_far, since.elapsed());
             match class {
                 FailureClass::Refused | FailureClass::Lost => return Delivered::Failed(final_error(error)),

@@ -230,7 +230,8 @@ impl DirectProducers {
         let started = Instant::now();
         let end = end.unwrap_or(started + DELIVERY_TIMEOUT);
         let mut delays = cluster.retry_policy().unlimited().backoff(|| cluster.random_unit());
-        let (mut tries, mut cause) = (0_u32, None);
+        let mut tries = 0_u32;
+        let mut cause = None;
         while let Ok(opened) = timeout_at(end, self.open(cluster, stream, options)).await {
             let error = match opened {
                 Err(error) if retries && is_outage(&error) => error,

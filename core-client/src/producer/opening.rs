@@ -32,7 +32,8 @@ pub(super) async fn open(
         instance: cluster.random_u128() as u64,
     };
     let attempt = |node_client: &NodeClient| {
-        let (mut calls, request) = (Grpc::new(node_client.channel.clone()), Request::new(request.clone()));
+        let mut calls = Grpc::new(node_client.channel.clone());
+        let request = Request::new(request.clone());
         async move {
             calls.ready().await.map_err(Status::from_error)?;
             let codec = ProstCodec::<OpenProducerRequest, OpenProducerResponse>::default();

@@ -42,7 +42,9 @@ impl Pacing {
             Some(first_record_bytes) => Sending::Divisible { first_record_bytes },
             None => Sending::Whole,
         };
-        let (transport, shard_id, bytes) = (shared.transport.clone(), batch.shard_id, batch.bytes);
+        let transport = shared.transport.clone();
+        let shard_id = batch.shard_id;
+        let bytes = batch.bytes;
         let mut waiting = async move { transport.reserve(shard_id, bytes, sending).await }.boxed();
         if let Some(permit) = (&mut waiting).now_or_never() {
             return Poll::Ready(permit);

@@ -298,7 +298,8 @@ impl Pipeline {
     }
 
     fn pack(&mut self, mut batch: Batch) -> Option<ReadyBatch> {
-        let (content_bytes, is_annotated) = (batch.bytes, !batch.annotations.is_empty());
+        let content_bytes = batch.bytes;
+        let is_annotated = !batch.annotations.is_empty();
         match batch.pack(&self.shared.settings, self.shared.instance.clone()) {
             Ok(outgoing) => {
                 self.pacing.packed(content_bytes, batch.bytes);

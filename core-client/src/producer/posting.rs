@@ -112,8 +112,8 @@ impl Producer {
     fn post_later(&self, error: Error, batch: RecordBatch, doubt: Option<Doubt>, done: Completion) -> Posted {
         let shared = self.shared();
         let counts = sequencing::check_counts(shared.instance.as_deref(), &batch);
-        let (is_valid, error) =
-            (counts.is_ok(), counts.map_or_else(|invalid| self.named(invalid), |()| error));
+        let is_valid = counts.is_ok();
+        let error = counts.map_or_else(|invalid| self.named(invalid), |()| error);
         let telling = shared.intake().telling();
         let call = Call::new(batch.len(), batch.tag(), done);
         let handle = Arc::downgrade(&call);
@@ -154,7 +154,8 @@ impl Producer {
 
     /// Accepts parts while capacity lasts. All parts after a rejected one are rejected too, to avoid a gap.
     fn append_parts_now(&self, parts: Vec<Part>, refused: &mut Vec<Refusal>) -> Result<()> {
-        let (mut is_begun, mut outcome) = (false, Ok(()));
+        let mut is_begun = false;
+        let mut outcome = Ok(());
         for part in parts {
             let room = outcome
                 .clone()
@@ -181,10 +182,14 @@ impl Producer {
     /// alone.
     fn split(&self, batch: &RecordBatch, call: &Arc<Call>) -> (Vec<Part>, Vec<Refusal>) {
         let flow = &self.shared().flow;
-        let (mut parts, mut refused, mut offset) = (Vec::new(), Vec::new(), 0);
-        let (mut views, mut sequences) = (batch.views().peekable(), batch.sequences().iter().copied());
+        let mut parts = Vec::new();
+        let mut refused = Vec::new();
+        let mut offset = 0;
+        let mut views = batch.views().peekable();
+        let mut sequences = batch.sequences().iter().copied();
         while views.peek().is_some() {
-            let (mut records, mut bytes) = (0, 0);
+            let mut records = 0;
+            let mut bytes = 0;
             let next = || {
                 views.next_if(|view| {
                     records += 1;
@@ -196,7 +201,8 @@ impl Producer {
             part.copy_annotations_at(batch, offset..offset + part.len());
             let sequences = sequences.by_ref().take(part.len());
             let batch = part.with_sequences(sequences);
-            let (end, admitted) = (offset + batch.len(), flow.check(batch.len(), batch.flow_bytes()));
+            let end = offset + batch.len();
+            let admitted = flow.check(batch.len(), batch.flow_bytes());
             let part = Part::new(batch, offset, call.clone());
             match admitted {
                 Ok(()) => parts.push(part),

@@ -120,7 +120,8 @@ pub(super) fn check_counts(
     instance: Option<&NamedInstance>,
     records: &(impl Records + ?Sized),
 ) -> Result<()> {
-    let (count, sequences) = (records.count(), records.sequences().len());
+    let count = records.count();
+    let sequences = records.sequences().len();
     match instance {
         None if sequences == 0 => Ok(()),
         None => Err(unexpected()),

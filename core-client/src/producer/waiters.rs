@@ -93,7 +93,8 @@ impl Waiters {
 
     /// Keeps the waiters of the first `records` records, and returns the others.
     pub fn split_off(&mut self, mut records: usize) -> Waiters {
-        let (mut others, mut kept) = (Vec::new(), 0);
+        let mut others = Vec::new();
+        let mut kept = 0;
         for waiter in &mut self.0 {
             if records == 0 {
                 break;
@@ -156,7 +157,8 @@ impl Waiters {
 
     /// Omits the withdrawn records, and returns the position of the first.
     pub fn omit_withdrawn(&self, omissions: &mut Omissions) -> Option<usize> {
-        let (mut start, mut first) = (0, None);
+        let mut start = 0;
+        let mut first = None;
         for waiter in &self.0 {
             let omit = |index: usize| {
                 let (_, error) = first.get_or_insert_with(|| (start + index, withdrawn()));

@@ -61,7 +61,8 @@ fn plain_digits(text: &str) -> Option<String> {
         return None;
     }
     let zeros = "0".repeat(exponent.max(0).unsigned_abs().saturating_sub(fraction.len()));
-    let (coefficient, scale) = (coefficient + &zeros, fraction.len().saturating_add_signed(-exponent));
+    let coefficient = coefficient + &zeros;
+    let scale = fraction.len().saturating_add_signed(-exponent);
     let digits =
         format!("{:0>width$}", coefficient.trim_start_matches('0'), width = (scale + 1).min(u16::MAX.into()));
     let (whole, fraction) = digits.split_at(digits.len().checked_sub(scale).filter(|whole| *whole > 0)?);

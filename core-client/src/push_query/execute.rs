@@ -129,7 +129,8 @@ impl Client {
         Defaults { wait, needs_outcome, strict }: Defaults,
         needs_edition: bool,
     ) -> Result<ExecuteResponse> {
-        let (cluster, change) = (&self.cluster, RowChange::of(sql));
+        let cluster = &self.cluster;
+        let change = RowChange::of(sql);
         if change.is_some() {
             cluster.write_barriers().pass().await;
             // The choice of the call depends on the capabilities.

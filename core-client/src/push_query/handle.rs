@@ -281,7 +281,8 @@ impl Running {
             }
             // Only the server knows whether the source is a view.
             if client.cluster.any_node_has(|capabilities| capabilities.select).await? {
-                let (sql, json) = (statement.select().to_owned(), parameters.json().to_owned());
+                let sql = statement.select().to_owned();
+                let json = parameters.json().to_owned();
                 let request = SelectRequest { sql, parameters: json, credit: 0, detect_push_query: follows };
                 match select::open(&client.cluster, request, statement.needs_edition).await {
                     Ok(Some((results, info))) => return Ok(Running::new(client, results, info)),
@@ -322,7 +323,8 @@ impl Running {
                     received: Some(received.clone()),
                     ..Running::new(client, results, Arc::default())
                 };
-                let (background, until) = (client.cluster.background(), &running.keep_attached);
+                let background = client.cluster.background();
+                let until = &running.keep_attached;
                 background.spawn(temporary::keep_attached(client.clone(), names.subscription, until.clone()));
                 background.spawn(temporary::trim_received(
                     client.clone(),

@@ -61,7 +61,8 @@ impl Parameters {
     #[doc(hidden)]
     #[must_use]
     pub fn with_wall_clock(self, wall_clock: &Parameters) -> Self {
-        let (mut values, mut times) = (self.by_name(), wall_clock.by_name());
+        let mut values = self.by_name();
+        let mut times = wall_clock.by_name();
         times.retain(|name, time| values.get(name) != Some(time));
         if times.is_empty() {
             return self;

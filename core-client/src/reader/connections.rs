@@ -256,7 +256,8 @@ impl ReadConnection {
         let answer = client.echo(EchoRequest { msg: String::new() });
         let answer =
             self.cluster.await_response(&self.node, &self.node_client, SilencePolicy::FailOver, answer);
-        let (download, timeout) = (self.node_client.state.download(), self.cluster.request_timeout());
+        let download = self.node_client.state.download();
+        let timeout = self.cluster.request_timeout();
         let is_there = match download.await_response(Duration::ZERO, timeout, answer).await {
             Some(Ok(Ok(_))) => true,
             Some(Ok(Err(status))) => !Error::from_status("echo", &status).is_transport(),

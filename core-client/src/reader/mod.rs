@@ -176,7 +176,8 @@ impl Reader {
         let gathering = batch_limits.map(|limits| Gathering::new(limits).into());
         queue.repeat_error();
         let position = Mutex::new(position);
-        let (runtime, outage_cause) = (cluster.background().runtime().clone(), cluster.outage_cause());
+        let runtime = cluster.background().runtime().clone();
+        let outage_cause = cluster.outage_cause();
         let is_closed = AtomicBool::new(false);
         let inner = Inner {
             resource,

@@ -76,7 +76,8 @@ impl Progress {
     pub fn check_repeat(&mut self, batch: &api::ReceivedRecord) -> Result<()> {
         let time = batch.record.as_ref().and_then(|record| record.publish_time);
         let (Some(id), Some(time)) = (batch.record_ids.first(), time) else { return Ok(()) };
-        let (batch_id, time) = (id.batch_id, (time.seconds, time.nanos));
+        let batch_id = id.batch_id;
+        let time = (time.seconds, time.nanos);
         match self.newest {
             Some((newest, known)) if newest == batch_id && known != time => {
                 Err(Error::new(ErrorKind::FailedPrecondition, "read").with_message(format!(

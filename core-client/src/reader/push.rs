@@ -50,7 +50,8 @@ impl PushCalls {
     /// The server's error for an invalid statement; `Unimplemented` if the cluster has nodes of an earlier
     /// release.
     pub async fn start(&self, select: &str, parameters: &str, needs_edition: bool) -> Result<Vec<String>> {
-        let (select, parameters) = (select.to_owned(), parameters.to_owned());
+        let select = select.to_owned();
+        let parameters = parameters.to_owned();
         let request = PushQueryRequest { select, parameters, ..self.request() };
         let attempt = |node_client: &NodeClient| {
             let call = self.call(node_client, stream::iter([request.clone()]).boxed());

@@ -144,9 +144,11 @@ impl Pages {
 
     /// Receives the remaining pages, and grants credit while the buffer has space.
     async fn receive(&mut self, cluster: &Cluster, node: &NodeAddress, mut call: Call) -> Result<()> {
-        let (mut window, mut credit) = (MIN_WINDOW, MIN_WINDOW);
+        let mut window = MIN_WINDOW;
+        let mut credit = MIN_WINDOW;
         // The pages that have arrived since the window was last checked, and that time.
-        let (mut arrived, mut since) = (0, Instant::now());
+        let mut arrived = 0;
+        let mut since = Instant::now();
         loop {
             if credit == 0 && !self.queue.room(0).await {
                 return Ok(());

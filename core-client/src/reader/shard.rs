@@ -151,7 +151,8 @@ impl Source for ShardSource {
             Err(error) => return Step::Lost(error),
         };
         self.progress.begin_call();
-        let (mut batches, began) = (self.call(&connection, self.shares_calls(&connection)), Instant::now());
+        let mut batches = self.call(&connection, self.shares_calls(&connection));
+        let began = Instant::now();
         loop {
             if !connection.room(&self.queue, self.queue_index).await {
                 return Step::Done;

@@ -110,7 +110,8 @@ impl Undecoded {
 
     /// Decodes the batches, which keep the result.
     pub fn decode(self) {
-        let (mut last, mut bytes) = (self.first.content(), 0);
+        let mut last = self.first.content();
+        let mut bytes = 0;
         for batch in &self.further {
             bytes += last.map_or(0, BatchContent::size);
             if bytes > self.bytes {

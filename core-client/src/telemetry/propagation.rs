@@ -66,10 +66,14 @@ fn parse(traceparent: &str) -> Option<(TraceId, SpanId, TraceFlags)> {
         let is_hex = |part: &&str| part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         u128::from_str_radix(parts.next().filter(|part| part.len() == digits).filter(is_hex)?, 16).ok()
     };
-    let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
+    let version = hex(2)?;
+    let trace = hex(32)?;
+    let span = hex(16)?;
+    let flags = hex(2)?;
     // Later versions may add parts.
     let is_valid = version != 0xff && trace != 0 && span != 0 && (version > 0 || parts.next().is_none());
-    let (span, flags) = (u64::try_from(span).ok()?, u8::try_from(flags).ok()?);
+    let span = u64::try_from(span).ok()?;
+    let flags = u8::try_from(flags).ok()?;
     is_valid.then(|| (trace.into(), span.into(), TraceFlags::new(flags)))
 }
 

@@ -93,7 +93,8 @@ fn check<T: Serialize + DeserializeOwned>(value: &T, payload: &[u8], rule: Rule)
     let (written, _) = structured::encode_labelled(value, Style::Exact)?;
     let (read, _) = structured::encode_labelled(&decoded, Style::Exact).map_err(unreadable)?;
     if written != read {
-        let (written, read) = (json_of(PayloadKind::HRecord, &written), json_of(PayloadKind::HRecord, &read));
+        let written = json_of(PayloadKind::HRecord, &written);
+        let read = json_of(PayloadKind::HRecord, &read);
         match find_change(&written, &read) {
             Some(refused) if rule == Rule::Equal => return Err(refused),
             Some(changed) => {

@@ -178,7 +178,8 @@ fn signature(call: &CallSpec) -> String {
         });
         names.collect::<Vec<_>>().join(", ")
     };
-    let (placed, named) = (names(false), names(true));
+    let placed = names(false);
+    let named = names(true);
     let between = if named.is_empty() { "" } else { "; " };
     format!("{}({placed}{between}{named})", call.name)
 }

@@ -37,7 +37,8 @@ No resource stores the edition, so programs with and without one can share a ser
 "#;
 
 pub fn file() -> GeneratedFile {
-    let (mut page, mut last) = (HEAD.to_owned(), None);
+    let mut page = HEAD.to_owned();
+    let mut last = None;
     let mut entries: Vec<_> = EDITION.entries().collect();
     entries.sort_by_key(|entry| entry.scope as u8);
     for entry in entries {

@@ -35,7 +35,9 @@ const ANSWERS: &[(&str, Answer)] = &[
 const PREFIXED: &[&str] = &["list_streams", "list_subscriptions"];
 
 pub fn files() -> Vec<GeneratedFile> {
-    let (mut exports, mut types, mut functions) = (String::new(), String::new(), String::new());
+    let mut exports = String::new();
+    let mut types = String::new();
+    let mut functions = String::new();
     let mut structs = Vec::new();
     let mut group = None;
     for call in call_table() {

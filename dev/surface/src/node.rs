@@ -185,7 +185,8 @@ fn method(file: &mut String, call: &CallSpec) {
     let mut parameters: Vec<_> = placed.iter().map(|argument| parameter(argument)).collect();
     parameters.push(format!("options?: {last}"));
 
-    let (name, answer) = (camel(call.name), given(call.answer));
+    let name = camel(call.name);
+    let answer = given(call.answer);
     let line = format!("  {name}({}): Promise<{answer}> {{", parameters.join(", "));
     if line.chars().count() <= WIDTH {
         let _ = writeln!(file, "{line}");

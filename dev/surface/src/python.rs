@@ -291,7 +291,8 @@ fn option_text(option: &OptionSpec) -> Vec<String> {
         OptionKind::Text | OptionKind::Choice(_) => format!("{value:?}"),
         _ => literal(value).to_owned(),
     });
-    let (name, doc) = (keyword(option), option.doc);
+    let name = keyword(option);
+    let doc = option.doc;
     let mut text = match value_of(option) {
         Some(_) => format!("`{name}`: {doc} Default: {default}."),
         None if default.is_empty() => format!("`{name}`: {doc}"),
@@ -354,7 +355,8 @@ fn parameter(kind: ArgumentKind) -> &'static str {
 }
 
 fn stub_file() -> String {
-    let (asynchronous, blocking) = (stubs(|result| format!("Future[{result}]")), stubs(str::to_owned));
+    let asynchronous = stubs(|result| format!("Future[{result}]"));
+    let blocking = stubs(str::to_owned);
     format!("{STUBS_HEAD}\nclass ClientCalls:\n{asynchronous}\nclass SyncClientCalls:\n{blocking}")
 }
 

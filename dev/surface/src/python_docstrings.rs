@@ -49,7 +49,9 @@ pub fn docstring(lines: &[String], indent: &str) -> String {
 
 /// Adds the doc comments of the classes, methods and functions that a Rust source file exports to Python.
 fn collect(source: &str, docs: &mut Docs) {
-    let (mut class, mut comment, mut is_exported) = ("", Vec::new(), false);
+    let mut class = "";
+    let mut comment = Vec::new();
+    let mut is_exported = false;
     for line in source.lines() {
         let code = line.trim_start();
         if let Some(text) = code.strip_prefix("///") {
@@ -78,8 +80,11 @@ fn name_after<'a>(code: &'a str, keywords: &[&str]) -> Option<&'a str> {
 
 /// Inserts or replaces the docstring of every public definition in `stub` that `docs` describes.
 fn with_docstrings(stub: &str, docs: &Docs) -> String {
-    let (mut file, mut class, mut pending) = (String::new(), "", None);
-    let (mut lines, mut method) = (stub.lines().peekable(), "");
+    let mut file = String::new();
+    let mut class = "";
+    let mut pending = None;
+    let mut lines = stub.lines().peekable();
+    let mut method = "";
     while let Some(line) = lines.next() {
         let find = |class: &str, name: &str| docs.get(&(class.to_owned(), name.to_owned()));
         if let Some(name) = name_after(line, &["class ", "def "]) {

@@ -192,7 +192,8 @@ fn report(names: &[&str], appended: &[Done], received: &[Done], replayed: &Tally
 fn report_view(airports: &Airports, expected: &Airports) -> Result<()> {
     let mut origins = airports.keys().chain(expected.keys());
     if let Some(origin) = origins.find(|origin| airports.get(*origin) != expected.get(*origin)) {
-        let (found, right) = (airports.get(origin), expected.get(origin));
+        let found = airports.get(origin);
+        let right = expected.get(origin);
         bail!(
             "after the SIGKILL, the view has flights and delay {found:?} for {origin}, but the rows have {right:?}"
         );

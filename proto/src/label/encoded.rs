@@ -69,7 +69,8 @@ impl<'a> Message<'a> {
 
     /// Reads the message as a map entry.
     fn entry(mut self) -> Result<(&'a str, Node<'a>), Malformed> {
-        let (mut name, mut value) = ("", Node::Null);
+        let mut name = "";
+        let mut value = Node::Null;
         while let Some(field) = self.field()? {
             match field {
                 (FIRST_FIELD, Field::Bytes(bytes)) => name = text(bytes)?,

@@ -37,7 +37,8 @@ impl fmt::Display for Interval {
                 .filter(|(count, _)| *count != 0)
                 .try_for_each(|(count, unit)| write!(f, "{count}{unit}"))
         };
-        let (months, micros) = (i64::from(self.months), self.micros);
+        let months = i64::from(self.months);
+        let micros = self.micros;
         f.write_str("P")?;
         write_parts(f, &[(months / 12, 'Y'), (months % 12, 'M'), (self.days.into(), 'D')])?;
         if micros != 0 {
@@ -63,7 +64,9 @@ impl FromStr for Interval {
 fn parse(text: &str) -> Option<Interval> {
     let parts = text.strip_prefix('P').filter(|parts| !parts.is_empty() && !parts.ends_with('T'))?;
     let (date, time) = parts.split_once('T').unwrap_or((parts, ""));
-    let (mut months, mut days, mut micros) = (0_i64, 0_i64, 0_i64);
+    let mut months = 0_i64;
+    let mut days = 0_i64;
+    let mut micros = 0_i64;
     for (is_time, parts) in [(false, date), (true, time)] {
         for part in parts.split_inclusive(|letter: char| letter.is_ascii_alphabetic()) {
             let (number, unit) = part.split_at_checked(part.len() - 1)?;

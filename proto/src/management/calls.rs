@@ -41,7 +41,8 @@ pub async fn call<T: Transport, C: ManagementCall>(
     mut grpc: Grpc<T>,
     request: Request<C>,
 ) -> Result<Response<C::Response>> {
-    let (metadata, message) = (request.metadata().clone(), request.get_ref().clone());
+    let metadata = request.metadata().clone();
+    let message = request.get_ref().clone();
     match call_unary(&mut grpc, C::PATH, request).await {
         Err(status) if is_missing_call(&status) || is_refused_by_proxy(&status) => {}
         response => return response,

@@ -64,8 +64,8 @@ pub struct ChosenSubscriptionSettings {
 impl ChosenSubscriptionSettings {
     /// Compares the settings of a subscription to `stream` with an existing one.
     pub fn compare(&self, stream: &str, existing: &Subscription, policy: &SubscriptionPolicy) -> Comparison {
-        let (redelivery, queue) =
-            (policy.redelivery.clone().unwrap_or_default(), policy.queue.unwrap_or_default());
+        let redelivery = policy.redelivery.clone().unwrap_or_default();
+        let queue = policy.queue.unwrap_or_default();
         let fixed = [
             difference("stream", Some(stream), &existing.stream_name),
             difference("strict_order", self.strict_order, queue.strict_order),
@@ -115,7 +115,8 @@ fn comparison(
     let list = |differences: &[Option<String>]| {
         differences.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ")
     };
-    let (fixed, others) = (list(fixed), list(others));
+    let fixed = list(fixed);
+    let others = list(others);
     if !fixed.is_empty() {
         Comparison::Conflicts(format!("{kind} {name:?} exists with {fixed}, {remedy}"))
     } else if !others.is_empty() {

@@ -54,7 +54,8 @@ impl BadEscapes {
 
     /// Replaces each with U+FFFD, and adds their number to `replaced`.
     pub fn replace<'a>(self, json: &'a str, replaced: &mut u64) -> Cow<'a, str> {
-        let (mut repaired, mut rest) = (String::new(), json);
+        let mut repaired = String::new();
+        let mut rest = json;
         while let Some(at) = self.find(rest) {
             repaired.extend([rest.get(..at).unwrap_or_default(), REPLACEMENT]);
             rest = rest.get(at + REPLACEMENT.len()..).unwrap_or_default();

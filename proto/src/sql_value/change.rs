@@ -90,7 +90,9 @@ impl<'r> Change<'r> {
             }
             _ => Ok(None),
         };
-        let (value, update, delete) = (part(field::VALUE)?, part(field::UPDATE)?, part(field::DELETE)?);
+        let value = part(field::VALUE)?;
+        let update = part(field::UPDATE)?;
+        let delete = part(field::DELETE)?;
         if table.follows_stream() && update.or(delete).is_some() {
             return Err("\"update\" and \"delete\" are only for the stream of a table".into());
         }
@@ -135,7 +137,8 @@ pub(crate) fn detect<'r>(fields: &[(&'r [u8], &'r [u8])], input: Input) -> Detec
 
 /// Whether a record removes all rows. In a table whose key is that field, it is an ordinary row.
 pub fn is_truncation(table: &impl Table, record: &[u8]) -> bool {
-    let (mut fields, name) = (struct_codec::entries(record), field::CHANGE.as_bytes());
+    let mut fields = struct_codec::entries(record);
+    let name = field::CHANGE.as_bytes();
     let Some(Some(first)) = fields.next() else { return false };
     detect(&[first], table.input()).change() == payload::Change::Truncate
         && fields.next().is_none()

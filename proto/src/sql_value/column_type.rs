@@ -33,7 +33,8 @@ impl ColumnType {
     /// Parses any accepted spelling, such as `numeric(12, 2)`, `INT[]` or `ARRAY<STRING>`.
     pub fn parse(text: &str) -> Result<ColumnType, Fault> {
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_uppercase();
-        let (mut name, mut levels) = (text.as_str(), 0);
+        let mut name = text.as_str();
+        let mut levels = 0;
         while let Some(element) = element_name(name) {
             if levels == MAX_ARRAY_LEVELS {
                 return Err(format!("an array type has at most {MAX_ARRAY_LEVELS} levels").into());

@@ -129,7 +129,8 @@ impl DeclaredColumn {
 /// A value does not fit, or the Struct is damaged. Nothing is written in that case.
 pub fn conform(columns: &[DeclaredColumn], fields: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {
     let fields: Option<smallvec::SmallVec<[_; 32]>> = struct_codec::entries(fields).collect();
-    let (fields, start) = (fields.ok_or("the record is damaged")?, out.len());
+    let fields = fields.ok_or("the record is damaged")?;
+    let start = out.len();
     let written = columns.iter().try_for_each(|column| {
         let value = column.read(fields.iter().copied())?;
         struct_codec::write_field(out, &column.name, &value)

@@ -77,7 +77,8 @@ impl Interval {
 
     /// The difference of two timestamps: whole days, and the rest.
     pub fn of_difference(micros: i128) -> Option<Interval> {
-        let (days, micros) = (micros / i128::from(DAY), micros % i128::from(DAY));
+        let days = micros / i128::from(DAY);
+        let micros = micros % i128::from(DAY);
         Some(Interval { months: 0, days: days.try_into().ok()?, micros: micros.try_into().ok()? })
     }
 
@@ -90,7 +91,8 @@ impl Interval {
         if let Some(text) = text.strip_suffix(" ago").filter(|text| !text.ends_with("ago")) {
             return Interval::parse(text)?.negative();
         }
-        let (mut sum, mut rest) = (None, text);
+        let mut sum = None;
+        let mut rest = text;
         while !rest.is_empty() {
             let after = rest.trim_start_matches(|c: char| c.is_ascii_digit() || "+-.:".contains(c));
             let number = &rest[..rest.len() - after.len()];
@@ -110,8 +112,8 @@ impl Interval {
     /// Parses `-01:30` or `01:30:00.5`.
     fn of_clock(text: &str) -> Option<Interval> {
         let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
-        let (mut units, mut sum) =
-            ([Unit::Hour, Unit::Minute, Unit::Second].into_iter(), Interval::default());
+        let mut units = [Unit::Hour, Unit::Minute, Unit::Second].into_iter();
+        let mut sum = Interval::default();
         for part in digits.split(':') {
             let count = part.parse().ok().filter(|_| !part.starts_with(['-', '+']))?;
             sum = sum.plus(units.next()?.interval().times(count)?)?;
@@ -182,8 +184,10 @@ impl fmt::Display for Interval {
             0 => Ok(()),
             _ => write!(f, "{count}{unit}"),
         };
-        let (hours, rest) = (self.micros / (3600 * SECOND), self.micros % (3600 * SECOND));
-        let (minutes, micros) = (rest / (60 * SECOND), rest % (60 * SECOND));
+        let hours = self.micros / (3600 * SECOND);
+        let rest = self.micros % (3600 * SECOND);
+        let minutes = rest / (60 * SECOND);
+        let micros = rest % (60 * SECOND);
         f.write_str("P")?;
         part(f, (self.months / 12).into(), "Y")?;
         part(f, (self.months % 12).into(), "M")?;
@@ -216,7 +220,8 @@ impl FromStr for Interval {
                 (rest, in_time) = (time, true);
             }
             let end = rest.find(|c: char| c.is_ascii_alphabetic()).ok_or(())?;
-            let (number, unit) = (&rest[..end], &rest[end..=end]);
+            let number = &rest[..end];
+            let unit = &rest[end..=end];
             rest = &rest[end + 1..];
             let unit = match (in_time, unit) {
                 (false, "Y") => "YEAR",

@@ -47,7 +47,8 @@ pub fn field<'a>(json: &'a str, name: &str) -> Option<&'a str> {
 
 /// The offset of the comma or colon that follows the first value.
 fn value_length(json: &[u8]) -> usize {
-    let (mut offset, mut depth) = (0, 0_usize);
+    let mut offset = 0;
+    let mut depth = 0_usize;
     while let Some(byte) = json.get(offset) {
         match byte {
             b'"' => offset = closing_quote(json, offset + 1),

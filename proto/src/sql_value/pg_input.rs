@@ -11,7 +11,8 @@ use std::borrow::Cow;
 
 /// Reads `bytea` in the hex format or the escape format.
 pub fn bytea(text: &str) -> Option<Vec<u8>> {
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
+    let mut bytes = Vec::new();
+    let mut rest = text.as_bytes();
     if let Some(digits) = text.strip_prefix("\\x") {
         for group in digits.split_ascii_whitespace() {
             bytes.extend(from_hex(group)?);
@@ -68,7 +69,10 @@ pub fn json(text: &str) -> Result<Cow<'_, str>, Fault> {
 /// Like [`json()`], for a value that becomes part of a document, and so can be `null`.
 pub fn json_part(text: &str) -> Result<Cow<'_, str>, Fault> {
     check_unlabelled(text)?;
-    let (mut exact, mut copied, mut at, mut is_in_string) = (String::new(), 0, 0, false);
+    let mut exact = String::new();
+    let mut copied = 0;
+    let mut at = 0;
+    let mut is_in_string = false;
     while let Some(byte) = text.as_bytes().get(at) {
         is_in_string ^= *byte == b'"';
         at += match byte {

@@ -104,7 +104,9 @@ impl Cursor<'_> {
         if self.one_of(b"Tt ").is_none() && (separator.is_some() || self.0.len() != 6) {
             return None;
         }
-        let (hour, minute, second) = (self.digits(2)?, self.sixtieths()?, self.sixtieths()?);
+        let hour = self.digits(2)?;
+        let minute = self.sixtieths()?;
+        let second = self.sixtieths()?;
         let micros = if second.is_some() { self.fraction()? } else { 0 };
         let time = date.and_hms_micro_opt(hour, minute.unwrap_or(0), second.unwrap_or(0), micros)?.and_utc();
         match self.offset().filter(|_| self.0.is_empty())? {
@@ -126,7 +128,8 @@ impl Cursor<'_> {
         if self.one_of(b".,").is_none() {
             return Some(0);
         }
-        let (mut micros, mut weight) = (self.digits(1)? * 100_000, 10_000);
+        let mut micros = self.digits(1)? * 100_000;
+        let mut weight = 10_000;
         while let Some(digit) = self.digits(1) {
             micros += digit * weight;
             weight /= 10;

@@ -173,7 +173,8 @@ pub fn entry(entry: &[u8]) -> Option<(&[u8], &[u8])> {
 
 #[inline]
 fn any_entry(mut entry: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (mut name, mut value) = (&entry[..0], &entry[..0]);
+    let mut name = &entry[..0];
+    let mut value = &entry[..0];
     while !entry.is_empty() {
         match field(&mut entry)? {
             (number::FIRST_FIELD, Field::Bytes(found)) => name = found,

@@ -101,7 +101,8 @@ fn outcome(index: u32, appended: Result<Appended>) -> AppendOutcome {
         },
         Err(error) => {
             let status = status(error);
-            let (code, message) = (status.code() as i32, status.message().to_owned());
+            let code = status.code() as i32;
+            let message = status.message().to_owned();
             AppendOutcome { batch: index, code, message, ..Default::default() }
         }
     }

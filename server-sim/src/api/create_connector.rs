@@ -16,7 +16,8 @@ pub(super) async fn create(
     node: &Access,
     mut request: Request<CreateConnectorRequest>,
 ) -> Result<Response<Connector>, Status> {
-    let (call, settings) = (Call::of(&request), settings(node, &request).map_err(status)?);
+    let call = Call::of(&request);
+    let settings = settings(node, &request).map_err(status)?;
     let given = request.get_ref().clone();
     if let Some(config) = connector::config_with_defaults(node, &given, settings) {
         request.get_mut().config = config;

@@ -134,7 +134,8 @@ impl TableRows for ForwardedCalls {
             calls: &ForwardedCalls,
             request: Request<TableRowsRequest>,
         ) -> Result<Response<TableRowsPages>, Status> {
-            let (node, request) = (calls.check(&request)?, request.into_inner());
+            let node = calls.check(&request)?;
+            let request = request.into_inner();
             let opened = async {
                 let table = query::queries(&node)?.view(&request.table).await?;
                 node.view_rows(&table.id).await?.table_pages(request).await

@@ -29,7 +29,8 @@ pub(super) async fn push_query(
     node: &Access,
     request: Request<Streaming<PushQueryRequest>>,
 ) -> Result<Responses<PushQueryResponse>> {
-    let (tell_gaps, short_ids) = (asks(&request, metadata::READ_GAPS), asks(&request, metadata::ID_RUNS));
+    let tell_gaps = asks(&request, metadata::READ_GAPS);
+    let short_ids = asks(&request, metadata::ID_RUNS);
     let settings = Settings { is_push: true, ..settings(node, &request)? };
     let mut requests = request.into_inner();
     let PushQueryRequest { resume_token, select, received, close, parameters } =
@@ -55,7 +56,8 @@ pub(super) async fn push_query(
     let columns = if starts { Some(results.columns()?) } else { None };
     let first = columns.map(|columns| Ok(PushQueryResponse { columns, ..PushQueryResponse::default() }));
     let plan = ReadPlan { shards: vec![results.unreceived()?], max_batches: 0, tell_gaps };
-    let (node, (sender, receiver)) = (node.clone(), mpsc::channel(BUFFERED_RESPONSES));
+    let node = node.clone();
+    let (sender, receiver) = mpsc::channel(BUFFERED_RESPONSES);
     background::spawn(async move {
         let ended = async {
             tokio::select! {
@@ -67,7 +69,8 @@ pub(super) async fn push_query(
             received_records: with_ids(received, short_ids),
             ..PushQueryResponse::default()
         };
-        let (log, memory) = (node.as_server().uncounted_log.clone(), node.responses.clone());
+        let log = node.as_server().uncounted_log.clone();
+        let memory = node.responses.clone();
         let closes = tokio::select! {
             () = run(log, plan, memory, ended, sender.clone(), respond) => return,
             closes = acknowledgements(&mut requests, &results) => closes,
@@ -89,7 +92,8 @@ async fn report_progress(
     results: &PushResults,
     sender: &reader::Responses<PushQueryResponse>,
 ) -> Result<()> {
-    let (mut finished, mut warnings) = (pin!(results.finished()), Vec::new());
+    let mut finished = pin!(results.finished());
+    let mut warnings = Vec::new();
     loop {
         let (current, end) = tokio::select! {
             outcome = &mut finished => outcome.map(|()| (results.warnings(), true))?,

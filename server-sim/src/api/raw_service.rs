@@ -100,7 +100,8 @@ impl RawService {
         R: Message + 'static,
         F: Future<Output = Result<Response<R>, Status>> + Send + 'static,
     {
-        let (mut grpc, api) = (self.grpc(), self.api.clone());
+        let mut grpc = self.grpc();
+        let api = self.api.clone();
         let service = service_fn(move |request| audited(&api, handler, request));
         Box::pin(async move { Ok(grpc.unary(service, request).await) })
     }
@@ -142,7 +143,8 @@ impl Service<http::Request<Body>> for RawService {
             EXECUTE_VIEW_QUERY | EXECUTE_VIEW_QUERY_WITH_NAMESPACE => self
                 .unary(request, |node, request| async move { sql::read_view_encoded(&node, request).await }),
             SELECT => {
-                let (mut grpc, api) = (self.grpc(), self.api.clone());
+                let mut grpc = self.grpc();
+                let api = self.api.clone();
                 let handler = |node, request| async move { select(&node, request).await };
                 let service = service_fn(move |request| audited(&api, handler, request));
                 Box::pin(async move { Ok(with_encoded_body(grpc.streaming(service, request).await)) })

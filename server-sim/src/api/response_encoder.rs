@@ -58,7 +58,8 @@ impl<T: Message> http_body::Body for Encoder<T> {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let (mut ready, mut bytes) = (Vec::new(), 0);
+        let mut ready = Vec::new();
+        let mut bytes = 0;
         while bytes < MAX_SHARED_BYTES
             && let Some(Poll::Ready(next)) = self.messages.as_mut().map(|all| all.poll_next_unpin(context))
         {

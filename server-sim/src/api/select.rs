@@ -29,7 +29,8 @@ pub(super) async fn select(
     node: &Access,
     request: Request<Streaming<SelectRequest>>,
 ) -> Result<Response<Responses>, Status> {
-    let (call, options) = (Call::of(&request), options(&request));
+    let call = Call::of(&request);
+    let options = options(&request);
     let settings = settings(node, &request).map_err(status)?;
     let mut requests = request.into_inner();
     let SelectRequest { sql, parameters, credit, detect_push_query, .. } =
@@ -106,7 +107,8 @@ async fn send_rest(
         };
         let permit = pages.wait_for(ready).await.map_err(status)??;
         let page = pages.next().await.map_err(status)?;
-        let (is_last, charge) = (page.end, node.responses.reserve(page.encoded_len()).await);
+        let is_last = page.end;
+        let charge = node.responses.reserve(page.encoded_len()).await;
         permit.send(Ok((page, charge)));
         if is_last {
             return Ok(());

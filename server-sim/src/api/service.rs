@@ -120,7 +120,8 @@ macro_rules! service {
                     api: &Api,
                     request: Request<wire::$forwarding_request>,
                 ) -> Result<Response<$forwarding_response>, Status> {
-                    let (node, call) = (api.of(&request), Call::of(&request));
+                    let node = api.of(&request);
+                    let call = Call::of(&request);
                     let entry = audit::begin(&node, &request);
                     entry.end(routed!(node, request, $forwarding, {
                         call.respond($forwarding_handler(&node, &call, request.into_inner()).await)

@@ -61,7 +61,8 @@ pub(super) async fn execute_encoded(
     node: &Access,
     request: Request<wire::CommandQuery>,
 ) -> Result<Response<EncodedRows>, Status> {
-    let (call, options) = (Call::of(&request), options(&request));
+    let call = Call::of(&request);
+    let options = options(&request);
     let text = SqlText::new(&request.get_ref().stmt_text, settings(node, &request).map_err(status)?);
     let statement = Prepared::new(node, text).await.map_err(status)?;
     if statement.kind() == OutcomeKind::Changes {
@@ -81,7 +82,8 @@ pub(super) async fn execute_with_parameters(
     node: &Access,
     request: Request<ExecuteWithParametersRequest>,
 ) -> Result<Response<wire::CommandQueryResponse>, Status> {
-    let (call, options) = (Call::of(&request), options(&request));
+    let call = Call::of(&request);
+    let options = options(&request);
     let ExecuteWithParametersRequest { sql, parameters } = request.get_ref();
     let text = SqlText { parameters, ..SqlText::new(sql, settings(node, &request).map_err(status)?) };
     let statement = Prepared::new(node, text).await.map_err(status)?;
@@ -98,7 +100,8 @@ pub(super) async fn execute_with_defaults(
     node: &Access,
     request: Request<ExecuteRequest>,
 ) -> Result<Response<ExecuteResponse>, Status> {
-    let (call, options) = (Call::of(&request), options(&request));
+    let call = Call::of(&request);
+    let options = options(&request);
     let ExecuteRequest { sql, parameters, wait, strict } = request.get_ref();
     let text = SqlText {
         parameters,
@@ -154,7 +157,8 @@ pub(super) async fn read_view_encoded(
     node: &Access,
     request: Request<wire::ExecuteViewQueryWithNamespaceRequest>,
 ) -> Result<Response<EncodedRows>, Status> {
-    let (call, options) = (Call::of(&request), Options { streams: Streams::Ignore, ..options(&request) });
+    let call = Call::of(&request);
+    let options = Options { streams: Streams::Ignore, ..options(&request) };
     let wire::ExecuteViewQueryWithNamespaceRequest { sql, namespace } = request.get_ref();
     let text = SqlText { namespace, ..SqlText::new(sql, settings(node, &request).map_err(status)?) };
     let statement = Prepared::new(node, text).await.map_err(status)?;
@@ -179,7 +183,8 @@ pub(super) async fn create_query_in_namespace(
     node: &Access,
     request: Request<wire::CreateQueryWithNamespaceRequest>,
 ) -> Result<Response<wire::Query>, Status> {
-    let (call, settings) = (Call::of(&request), settings(node, &request).map_err(status)?);
+    let call = Call::of(&request);
+    let settings = settings(node, &request).map_err(status)?;
     let wire::CreateQueryWithNamespaceRequest { sql, query_name: id, namespace } = request.into_inner();
     let text =
         SqlText { namespace: &namespace, ..SqlText::new(&sql, Settings { creates_query: true, ..settings }) };

@@ -31,7 +31,8 @@ pub(super) async fn shard(
     node: &Access,
     request: Request<wire::ReadShardStreamRequest>,
 ) -> Result<Responses<wire::ReadShardStreamResponse>> {
-    let (tell_gaps, short_ids) = (asks(&request, metadata::READ_GAPS), asks(&request, metadata::ID_RUNS));
+    let tell_gaps = asks(&request, metadata::READ_GAPS);
+    let short_ids = asks(&request, metadata::ID_RUNS);
     let request = request.into_inner();
     let (from, until) = (Offset::of_shard(request.from)?, Offset::of_shard(request.until)?);
     let Resources { log, .. } = node.shard(Right::Read, request.shard_id)?;
@@ -48,7 +49,8 @@ pub(super) async fn single_shard(
     node: &Access,
     request: Request<wire::ReadSingleShardStreamRequest>,
 ) -> Result<Responses<wire::ReadSingleShardStreamResponse>> {
-    let (tell_gaps, short_ids) = (asks(&request, metadata::READ_GAPS), asks(&request, metadata::ID_RUNS));
+    let tell_gaps = asks(&request, metadata::READ_GAPS);
+    let short_ids = asks(&request, metadata::ID_RUNS);
     let request = request.into_inner();
     let (stream, log) = named(node, &request.stream_name).await?;
     let [shard] = &stream.shards[..] else {
@@ -67,7 +69,8 @@ pub(super) async fn stream(
     node: &Access,
     request: Request<wire::ReadStreamRequest>,
 ) -> Result<Responses<wire::ReadStreamResponse>> {
-    let (tell_gaps, short_ids) = (asks(&request, metadata::READ_GAPS), asks(&request, metadata::ID_RUNS));
+    let tell_gaps = asks(&request, metadata::READ_GAPS);
+    let short_ids = asks(&request, metadata::ID_RUNS);
     let request = request.into_inner();
     let (stream, log) = named(node, &request.stream_name).await?;
     let (from, until) = (Offset::of_stream(request.from)?, Offset::of_stream(request.until)?);
@@ -82,7 +85,8 @@ pub(super) async fn shards(
     node: &Access,
     request: Request<ReadShardsRequest>,
 ) -> Result<Responses<wire::ReadStreamResponse>> {
-    let (tell_gaps, short_ids) = (asks(&request, metadata::READ_GAPS), asks(&request, metadata::ID_RUNS));
+    let tell_gaps = asks(&request, metadata::READ_GAPS);
+    let short_ids = asks(&request, metadata::ID_RUNS);
     let reads = request.into_inner().reads;
     if reads.len() > MAX_READS {
         let text = format!("{} shards in one call; this server takes at most {MAX_READS}", reads.len());
@@ -111,7 +115,8 @@ pub(super) async fn by_key(
     let tell_gaps = asks(&request, metadata::READ_GAPS);
     let requests = request.into_inner();
     // The first message names the stream.
-    let (reader, named) = (node.clone(), Arc::new(OnceLock::<String>::new()));
+    let reader = node.clone();
+    let named = Arc::new(OnceLock::<String>::new());
     let ended = node.ends_read({
         let named = named.clone();
         move |node| named.get().map_or(Ok(()), |name| node.stream(Right::Read, name).map(drop))

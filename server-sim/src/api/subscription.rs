@@ -63,7 +63,9 @@ pub(super) async fn create_at(
     request: Request<Subscription>,
 ) -> Result<Response<Subscription>> {
     let (keys, _, request) = request.into_parts();
-    let (policy, holds, settings) = (policy(&keys)?, holds_records(&keys)?, queue_settings(&keys)?);
+    let policy = policy(&keys)?;
+    let holds = holds_records(&keys)?;
+    let settings = queue_settings(&keys)?;
     let subscriptions =
         subscription_catalog::check_creation(node, &request.stream_name, &policy, settings, holds)?;
     create_as(node.caller(), subscriptions, &keys, request).await.map(Response::new).map(with_capabilities)

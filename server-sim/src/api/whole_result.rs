@@ -38,7 +38,9 @@ pub(super) async fn whole_result(
     if pages.scan().is_none() {
         charge = Some(pages.wait_for(node.responses.reserve(2 * MAX_RESPONSE_BYTES)).await?);
     }
-    let (mut rows, mut bytes, mut held) = (Vec::new(), 0, 0);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
+    let mut held = 0;
     loop {
         let first_new = rows.len();
         bytes += page.rows.iter().map(Bytes::len).sum::<usize>();

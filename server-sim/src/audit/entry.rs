@@ -106,8 +106,8 @@ impl Call {
     fn write(&self, outcome: Code) {
         let Call { caller, change: Change { operation, resource, .. }, .. } = self;
         let parameters = self.change.parameters(outcome == Code::Ok);
-        let (token, client) =
-            (caller.name(), caller.address().map(|address| address.to_string()).unwrap_or_default());
+        let token = caller.name();
+        let client = caller.address().map(|address| address.to_string()).unwrap_or_default();
         tracing::info!(target: TARGET, token, %operation, resource, ?outcome, %parameters, client, "audit");
     }
 }

@@ -15,7 +15,8 @@ pub(super) fn print_line(text: &str) {
 }
 
 pub(super) fn print_progress(progress: &Progress) {
-    let (copied, total) = (progress.copied(), progress.total());
+    let copied = progress.copied();
+    let total = progress.total();
     print_line(&format!("copied {} of {}", format_bytes(copied), format_bytes(total.max(copied))));
 }
 

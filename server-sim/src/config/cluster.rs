@@ -80,7 +80,8 @@ pub(super) fn cluster(
     }
     let lease_ms = flags.lease_ms.or(file.lease_ms);
     if let Some(ms) = lease_ms.filter(|ms| !LEASE_MS.contains(ms)) {
-        let (least, max) = (LEASE_MS.start(), LEASE_MS.end());
+        let least = LEASE_MS.start();
+        let max = LEASE_MS.end();
         return Err(format!("--lease-ms: {ms} is not between {least} and {max} milliseconds"));
     }
     let gossip = settings(file.gossip.take().unwrap_or_default());

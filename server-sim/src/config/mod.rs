@@ -181,7 +181,8 @@ impl Arguments {
         let (stores, mut meaningless): (Vec<_>, Vec<_>) = meaningless
             .into_iter()
             .partition(|name| FOREIGN_STORES.iter().any(|store| name.ends_with(store)));
-        let (mut server, embedded) = (file.hserver, file.hstore);
+        let mut server = file.hserver;
+        let embedded = file.hstore;
         let default = NodeConfig::default();
 
         let port = self.test.supervised.or(self.port).or(server.port).unwrap_or(default.port);

@@ -96,7 +96,8 @@ pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamO
     let copies: Vec<(&str, usize)> =
         copies.into_iter().filter_map(|(name, number)| Some((name, number?))).collect();
     if let Some((name, number)) = copies.iter().find(|(_, number)| !REPLICAS.contains(number)) {
-        let (least, max) = (REPLICAS.start(), REPLICAS.end());
+        let least = REPLICAS.start();
+        let max = REPLICAS.end();
         return Err(format!("{name}: {number} is not between {least} and {max}"));
     }
     if let Some(((name, number), (other, less))) =
@@ -108,7 +109,8 @@ pub(super) fn store(flags: StoreFlags, file: Shared) -> Result<Option<JetStreamO
         |name: &str, given: Option<u64>, range: std::ops::RangeInclusive<u64>, default: Duration| match given
         {
             Some(ms) if !range.contains(&ms) => {
-                let (least, max) = (range.start(), range.end());
+                let least = range.start();
+                let max = range.end();
                 Err(format!("{name}: {ms} is not between {least} and {max} milliseconds"))
             }
             given => Ok(given.map_or(default, Duration::from_millis)),

@@ -64,7 +64,8 @@ pub(crate) struct HttpPort {
 impl HttpPort {
     /// Starts serving.
     pub(crate) fn open(socket: HttpSocket, context: HttpContext, stop: CancellationToken) -> HttpPort {
-        let (address, is_secure) = (socket.address, socket.tls.is_some());
+        let address = socket.address;
+        let is_secure = socket.tls.is_some();
         HttpPort { address, is_secure, server: background::spawn(serve(socket, router(context), stop)) }
     }
 
@@ -93,7 +94,8 @@ impl Drop for HttpPort {
 
 async fn serve(listener: HttpSocket, router: Router, stop: CancellationToken) {
     let HttpSocket { socket, address, tls } = listener;
-    let (room, full) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), LogThrottle::default());
+    let room = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let full = LogThrottle::default();
     let is_local = address.ip().is_loopback();
     let mut connections = JoinSet::new();
     loop {
@@ -110,7 +112,9 @@ async fn serve(listener: HttpSocket, router: Router, stop: CancellationToken) {
             }
             continue;
         };
-        let (router, tls, stop) = (router.clone(), tls.clone(), stop.clone());
+        let router = router.clone();
+        let tls = tls.clone();
+        let stop = stop.clone();
         let info = ConnectionInfo { is_local, transport: Transport::Plain, from: Some(from) };
         connections.spawn(async move {
             // Connection errors concern only the client.

@@ -27,7 +27,8 @@ pub(super) fn router(context: HttpContext) -> Router {
 
 /// Counts a request when its response begins.
 async fn count(State(context): State<HttpContext>, request: Request, next: Next) -> Response {
-    let (method, route) = (request.method().clone(), request.extensions().get::<MatchedPath>().cloned());
+    let method = request.method().clone();
+    let route = request.extensions().get::<MatchedPath>().cloned();
     let response = next.run(request).await;
     // The REST API has its own router, which reports its route in the response.
     let route = response.extensions().get::<MatchedPath>().or(route.as_ref());

@@ -71,7 +71,8 @@ fn with_text(head: &[u8]) -> Option<Bytes> {
     head.windows(WITHOUT_TEXT.len()).find(|part| *part == WITHOUT_TEXT)?;
     let body = serde_json::to_string(&Problem::new(*status, text)).ok()?;
     let reason = status.canonical_reason().unwrap_or_default();
-    let (status, length) = (status.as_u16(), body.len());
+    let status = status.as_u16();
+    let length = body.len();
     let answer = format!(
         "HTTP/1.1 {status} {reason}\r\ncontent-type: application/json\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}"
     );
@@ -84,7 +85,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedSocket<S> {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (this, before) = (&mut *self, into.filled().len());
+        let this = &mut *self;
+        let before = into.filled().len();
         let outcome = Pin::new(&mut this.inner).poll_read(context, into);
         let Some((rest, deadline)) = &mut this.preface else { return outcome };
         if outcome.is_pending() {

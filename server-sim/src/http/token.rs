@@ -33,7 +33,8 @@ pub(super) async fn check(State(context): State<HttpContext>, mut request: Reque
 /// tools can only send `Bearer <token>`, and browsers send Basic credentials with the token as the password.
 fn accepted(tokens: &Tokens, header: Option<&str>) -> Option<(Option<String>, Principal)> {
     let (kind, token) = header.and_then(|header| header.split_once(' ')).unwrap_or_default();
-    let (kind, token) = (kind.to_ascii_lowercase(), token.trim());
+    let kind = kind.to_ascii_lowercase();
+    let token = token.trim();
     if !["basic", "bearer"].contains(&kind.as_str()) {
         return Some((None, tokens.accept(None)?));
     }

@@ -160,7 +160,8 @@ impl TestClusterBuilder {
 
     async fn start_all(self) -> Result<TestCluster, TestClusterError> {
         let threads = Threads::start("hstream-cluster".into(), WORKERS, None)?;
-        let (founded, ready_within) = (self.config.cluster.auto_init || self.nodes == 1, self.ready_within);
+        let founded = self.config.cluster.auto_init || self.nodes == 1;
+        let ready_within = self.ready_within;
         let died = |reason: String| TestClusterError::Died { what: "the start of a test cluster", reason };
         let runtime = threads.handle().cloned().ok_or_else(|| died("there is no runtime".into()))?;
         let inner = runtime.spawn(self.open()).await.map_err(|error| died(error.to_string()))?;

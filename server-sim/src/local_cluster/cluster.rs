@@ -301,7 +301,8 @@ impl TestCluster {
     fn end(&mut self) -> Option<ShutdownSignal> {
         let threads = self.threads.take()?;
         let inner = self.inner.clone();
-        let ((done, ended), (done_too, ended_too)) = (tokio::sync::oneshot::channel(), mpsc::channel());
+        let (done, ended) = tokio::sync::oneshot::channel();
+        let (done_too, ended_too) = mpsc::channel();
         let end = move || {
             if let Some(runtime) = threads.handle() {
                 runtime.block_on(async {

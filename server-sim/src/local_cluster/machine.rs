@@ -51,7 +51,8 @@ impl Machine {
         let threads = Threads::start(format!("hstream-node-{node}"), 1, Some(node))?;
         let net = Net::new();
         let sockets = {
-            let (config, net) = (config.clone(), net.clone());
+            let config = config.clone();
+            let net = net.clone();
             run(&threads, async move { NodeSockets::open(&config, postgres, &net) }).await?
         };
         let sockets = sockets.map_err(|source| TestClusterError::Start { node, source })?;
@@ -62,7 +63,8 @@ impl Machine {
         let internal = sockets.internal.as_ref().map_or(client, |internal| internal.address);
         let link = FaultLink::new(store.log.clone(), store.meta.clone(), None);
         let stores = Stores { log: link.log(), meta: link.meta() };
-        let (pause, node) = (Pause::default(), None);
+        let pause = Pause::default();
+        let node = None;
         Ok(Machine {
             net,
             link,
@@ -81,7 +83,8 @@ impl Machine {
     pub(super) async fn start(&mut self, config: NodeConfig) -> Result<(), TestClusterError> {
         let node = config.server_id;
         let Some(sockets) = self.sockets.take() else { return Ok(()) };
-        let (net, stores) = (self.net.clone(), self.stores.clone());
+        let net = self.net.clone();
+        let stores = self.stores.clone();
         let started = run(&self.threads, Node::open(config, net, sockets, stores, None)).await?;
         self.node = Some(started.map_err(|source| TestClusterError::Start { node, source })?);
         Ok(())

@@ -108,7 +108,8 @@ impl NodeSlot {
     /// Changes the configuration of the next run, except for the id and the ports.
     pub(super) fn reconfigure(&self, change: impl FnOnce(&mut NodeConfig)) {
         let mut config = self.config.lock();
-        let (port, internal_port) = (config.port, config.internal_port);
+        let port = config.port;
+        let internal_port = config.internal_port;
         change(&mut config);
         (config.server_id, config.port, config.internal_port) = (self.id, port, internal_port);
     }

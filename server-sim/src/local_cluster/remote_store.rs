@@ -95,17 +95,20 @@ impl RemoteMeta {
 #[async_trait]
 impl MetaStore for RemoteMeta {
     async fn get(&self, key: &str) -> Result<Option<Versioned>> {
-        let (meta, key) = (self.meta.clone(), key.to_owned());
+        let meta = self.meta.clone();
+        let key = key.to_owned();
         self.remote.run(async move { meta.get(&key).await }).await
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<(String, Versioned)>> {
-        let (meta, prefix) = (self.meta.clone(), prefix.to_owned());
+        let meta = self.meta.clone();
+        let prefix = prefix.to_owned();
         self.remote.run(async move { meta.list(&prefix).await }).await
     }
 
     async fn put(&self, key: &str, value: Bytes, expect: Expect) -> Result<u64> {
-        let (meta, key) = (self.meta.clone(), key.to_owned());
+        let meta = self.meta.clone();
+        let key = key.to_owned();
         self.remote.run(async move { meta.put(&key, value, expect).await }).await
     }
 
@@ -115,7 +118,8 @@ impl MetaStore for RemoteMeta {
     }
 
     async fn delete(&self, key: &str, expect: Expect) -> Result<()> {
-        let (meta, key) = (self.meta.clone(), key.to_owned());
+        let meta = self.meta.clone();
+        let key = key.to_owned();
         self.remote.run(async move { meta.delete(&key, expect).await }).await
     }
 

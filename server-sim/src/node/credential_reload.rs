@@ -26,7 +26,8 @@ impl CredentialReload {
             return;
         }
         self.warn_of_tokens();
-        let (mut of_certificates, mut of_tokens) = (LastError::default(), LastError::default());
+        let mut of_certificates = LastError::default();
+        let mut of_tokens = LastError::default();
         let mut requests = signals::reloads();
         loop {
             tokio::select! {
@@ -35,7 +36,8 @@ impl CredentialReload {
                 // The operator expects an answer, so a known error is logged again.
                 Ok(()) = requests.changed() => (of_certificates, of_tokens) = Default::default(),
             }
-            let (certificates, tokens) = (self.certificates.clone(), self.tokens.clone());
+            let certificates = self.certificates.clone();
+            let tokens = self.tokens.clone();
             let read = move || {
                 (certificates.map_or(Ok(false), |certificates| certificates.renew()), tokens.reload())
             };

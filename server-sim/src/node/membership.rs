@@ -102,8 +102,9 @@ impl Membership {
                     let alone = check_alone(meta, node, config.cluster.lease);
                     progress.wait("checking whether other nodes use its store", max_wait, alone).await??;
                     let Address { host, port } = &advertised.main;
-                    let (meta, address, lease) =
-                        (meta.clone(), format!("{host}:{port}"), config.cluster.lease);
+                    let meta = meta.clone();
+                    let address = format!("{host}:{port}");
+                    let lease = config.cluster.lease;
                     let start = SessionStart { meta, node, address, lease };
                     progress.wait(LEASE, max_wait, Session::begin_with(start, features)).await??
                 }
@@ -111,7 +112,8 @@ impl Membership {
             let internal = SocketAddr::new(config.bind_address, config.internal_port);
             let alone = Members::alone(describe(session.generation(), internal));
             let alone = Arc::new(watch::Sender::new(alone));
-            let (session, members) = (Arc::new(session), alone.subscribe());
+            let session = Arc::new(session);
+            let members = alone.subscribe();
             return Ok(Membership { session, members, link: Link::Alone(alone) });
         };
         let cluster = &config.cluster;
@@ -193,7 +195,8 @@ impl Membership {
             Link::Alone(members) => PhaseObserver::Alone(members.clone()),
             Link::Cluster { gossip, .. } => PhaseObserver::Gossip(gossip.clone()),
         };
-        let (health, stop) = (health.clone(), stop.clone());
+        let health = health.clone();
+        let stop = stop.clone();
         background::spawn(publish_phase(
             observer,
             health,

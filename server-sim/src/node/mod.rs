@@ -229,7 +229,8 @@ impl Node {
         exclusive: bool,
         membership: &mut Membership,
     ) -> Result<(Arc<NodeContext>, Option<InternalServer>), StartError> {
-        let (progress, lease) = (&client_server.progress, config.cluster.lease);
+        let progress = &client_server.progress;
+        let lease = config.cluster.lease;
         let pauses = || pause_before_start(&*stores.meta, config.copy_name.as_deref());
         let pauses = progress.read("checking which connectors may start", lease, pauses).await?;
         pauses.map_err(StartError::Metadata)?;

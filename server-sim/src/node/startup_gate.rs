@@ -74,8 +74,10 @@ pub(super) struct ClientServer {
 impl ClientServer {
     /// Starts accepting client connections.
     pub(super) async fn open(config: &NodeConfig, sockets: &mut NodeSockets) -> ClientServer {
-        let (progress, health) = (Arc::new(Progress::new()), Health::new().await);
-        let (opened, stop) = (Arc::new(SetOnce::new()), CancellationToken::new());
+        let progress = Arc::new(Progress::new());
+        let health = Health::new().await;
+        let opened = Arc::new(SetOnce::new());
+        let stop = CancellationToken::new();
         let max_request_bytes = MAX_REQUEST_BYTES.max(config.max_record_size as usize + REQUEST_SLACK);
         let identity = Identity::default();
         let gate =
@@ -86,7 +88,8 @@ impl ClientServer {
         let (sender, connections) = mpsc::channel(ACCEPT_QUEUE_LEN);
         let node = Arc::new(SetOnce::new());
         background::spawn(sockets.renewal(config).watch(stop.clone()));
-        let (call_counts, expiry) = (CallCounts::new(), sockets.expiry(config));
+        let call_counts = CallCounts::new();
+        let expiry = sockets.expiry(config);
         background::spawn(expiry.clone().warn(stop.clone()));
         let hosts = Arc::new(Hosts::new(config, &sockets.advertised));
         let http = sockets.http().map(|socket| {
@@ -105,7 +108,8 @@ impl ClientServer {
             HttpPort::open(socket, context, stop.clone())
         });
         let threshold = Acceptor::new(&config.limits, sender.clone());
-        let (permits, calls) = (threshold.permits(), CallLimits::new(&config.limits, max_request_bytes));
+        let permits = threshold.permits();
+        let calls = CallLimits::new(&config.limits, max_request_bytes);
         let postgres = sockets.postgres.take().map(|socket| {
             let context = PostgresContext {
                 node: node.clone(),
@@ -165,7 +169,8 @@ struct StartupGate<S> {
 
 impl<S> Clone for StartupGate<S> {
     fn clone(&self) -> Self {
-        let (opened, progress) = (self.opened.clone(), self.progress.clone());
+        let opened = self.opened.clone();
+        let progress = self.progress.clone();
         StartupGate { opened, progress, identity: self.identity.clone() }
     }
 }

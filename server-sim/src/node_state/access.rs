@@ -93,7 +93,8 @@ impl Access {
     where
         C: Fn(&Access) -> Result<()> + Send + Sync,
     {
-        let (revoked, stopped) = (self.revoked(check), self.node.clone().ends_reads());
+        let revoked = self.revoked(check);
+        let stopped = self.node.clone().ends_reads();
         async move {
             tokio::select! {
                 error = revoked => error,

@@ -14,7 +14,8 @@ pub(crate) async fn get(node: &Access, name: &str) -> Result<wire::ConnectorHeal
 
 /// Reports on the connectors that the caller may see.
 pub(crate) async fn check(node: &Access) -> Result<wire::CheckConnectorsResponse> {
-    let (connectors, visible) = (&node.as_server().connectors, node.visible_connectors().await?);
+    let connectors = &node.as_server().connectors;
+    let visible = node.visible_connectors().await?;
     let described = concurrently::try_all(visible.into_iter().map(|shown| describe(connectors, shown)));
     Ok(wire::CheckConnectorsResponse { connectors: described.await? })
 }

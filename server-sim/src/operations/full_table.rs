@@ -28,7 +28,8 @@ pub(super) async fn check_append(node: &Access, shard: ShardId, batch: &Bytes) -
     // The owner knows of new room before the store does.
     let Some(full) = queries.report_of(&table.id).full else { return Ok(()) };
     let Some(classifier) = queries.context().classifier(&table) else { return Ok(()) };
-    let (permit, batch) = (EXAMINING.acquire().await, batch.clone());
+    let permit = EXAMINING.acquire().await;
+    let batch = batch.clone();
     let examined = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         may_grow(&classifier, batch)

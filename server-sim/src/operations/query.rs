@@ -66,7 +66,9 @@ pub(crate) async fn create(
             created => return created.map(|shown| to_wire(&shown)),
         },
     };
-    let (query_name, sql, namespace) = (new.id, text.text.to_owned(), text.namespace.to_owned());
+    let query_name = new.id;
+    let sql = text.text.to_owned();
+    let namespace = text.namespace.to_owned();
     if namespace.is_empty() {
         return call
             .forward(node, owner, paths::CREATE_QUERY, wire::CreateQueryRequest { sql, query_name })
@@ -105,7 +107,8 @@ pub(crate) async fn create_named(node: &Access, mut new: NewQuery) -> Result<Que
     // Concurrent repetitions of a statement with `IF_NOT_EXISTS` must compete for the same name.
     let once =
         new.statement.as_ref().ok().filter(|statement| statement.server_options.if_not_exists == Some(true));
-    let (result, of_text) = (new.id.clone(), once.map(|statement| key_hash(&statement.sql) as u32));
+    let result = new.id.clone();
+    let of_text = once.map(|statement| key_hash(&statement.sql) as u32);
     for suffix in of_text.into_iter().chain([rand::random()]) {
         if queries.get(&new.id).await.is_err() {
             break;
@@ -213,7 +216,8 @@ fn to_wire(shown: &QueryDetails) -> wire::Query {
 
 /// Converts a query to JSON, with progress fields that the protobuf message lacks.
 pub(crate) fn to_json(shown: &QueryDetails) -> Value {
-    let (query, report) = (to_wire(shown), &shown.report);
+    let query = to_wire(shown);
+    let report = &shown.report;
     let dropped = report.dropped.iter().map(|(reason, dropped)| {
         serde_json::json!({"reason": reason, "rows": dropped.rows, "last": dropped.last, "why": dropped.why})
     });

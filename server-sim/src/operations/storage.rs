@@ -57,7 +57,8 @@ pub(super) fn wire_holder(node: &Access, holder: &Holder) -> wire::StreamHolder 
 /// Reports the losses and the holds that the caller may see.
 pub(crate) async fn check_retention(node: &Access) -> Result<wire::RetentionReport> {
     let streams = &node.cluster()?.as_server().streams;
-    let (mut losses, mut held) = (Vec::new(), HashSet::new());
+    let mut losses = Vec::new();
+    let mut held = HashSet::new();
     for reader in streams.readers() {
         held.extend(reader.held);
         let removed = streams.known_removed_unread(&reader.id);

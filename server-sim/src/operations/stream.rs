@@ -89,7 +89,8 @@ pub(crate) async fn delete(node: &Access, request: wire::DeleteStreamRequest) ->
         let Resources { streams, subscriptions, queries, .. } =
             node.stream(Right::Manage, &request.stream_name)?;
         queries.check_not_table_stream(node.caller(), &request.stream_name).await?;
-        let (node, request) = (&node, &request);
+        let node = &node;
+        let request = &request;
         let is_read = |stream| {
             async move {
                 let is_read = subscriptions.is_read(stream).await?;

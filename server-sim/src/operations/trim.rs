@@ -23,7 +23,8 @@ pub(crate) async fn stream(node: &Access, request: wire::TrimStreamRequest, forc
 }
 
 pub(crate) async fn shard(node: &Access, request: wire::TrimShardRequest, force: bool) -> Result<()> {
-    let (shard, point) = (request.shard_id, Offset::of_shard(request.trim_point)?.ok_or_else(no_point)?);
+    let shard = request.shard_id;
+    let point = Offset::of_shard(request.trim_point)?.ok_or_else(no_point)?;
     let Resources { log, streams, .. } = node.shard(Right::Manage, shard)?;
     log.tail(shard)?;
     let points = resolve(&**log, vec![shard], point).await?;

@@ -39,7 +39,9 @@ struct CancelRequest {
 pub(super) async fn forward(node: &Arc<NodeContext>, CancelKey { process_id, secret }: CancelKey) {
     // The client has sent no token, so it must not be able to use up the calls between nodes.
     let Ok(_permit) = timeout(TIMEOUT, node.postgres.cancels.acquire()).await else { return };
-    let (members, access, call) = (node.members(), node.for_caller(Principal::anonymous()), Call::default());
+    let members = node.members();
+    let access = node.for_caller(Principal::anonymous());
+    let call = Call::default();
     let mut calls = FuturesUnordered::new();
     for &id in members.nodes.keys().filter(|id| **id != members.me) {
         let to = Destination { node: id, role: Role::Named };

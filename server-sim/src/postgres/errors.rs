@@ -10,7 +10,8 @@ pub(super) fn pg_error(error: &ServerError, sql: &str) -> Error {
     let diagnosis = error.diagnosis();
     let missing_relation = if diagnosis.state == SqlState::UndefinedTable { error.subject() } else { None };
     let offset = diagnosis.offset_in(sql).or_else(|| relation_offset(sql, &missing_relation?));
-    let (hint, has_written) = (error.hint().map(Box::from), error.has_written());
+    let hint = error.hint().map(Box::from);
+    let has_written = error.has_written();
     let converted = Error { offset, hint, has_written, ..Error::new(diagnosis.state.code(), message(error)) };
     error.violation().into_iter().fold(converted, Error::with_violation)
 }

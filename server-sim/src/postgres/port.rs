@@ -123,7 +123,8 @@ async fn serve(
     service: Arc<Service>,
     stop: CancellationToken,
 ) {
-    let (surplus, mut connections) = (Arc::new(Semaphore::new(MAX_SURPLUS_CONNECTIONS)), JoinSet::new());
+    let surplus = Arc::new(Semaphore::new(MAX_SURPLUS_CONNECTIONS));
+    let mut connections = JoinSet::new();
     loop {
         let (socket, client) = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -135,7 +136,8 @@ async fn serve(
         let Some(permit) = permit.or_else(|| surplus.clone().try_acquire_owned().ok()) else { continue };
         // This fails only for a connection that is already broken.
         let _ = socket.set_keepalive(KEEPALIVE);
-        let (admission, service) = (admission.clone(), service.clone());
+        let admission = admission.clone();
+        let service = service.clone();
         connections.spawn(async move {
             let mut handshake = Handshake::begin(admission, client, is_surplus).await;
             service.serve(Box::new(socket), &mut handshake).await;

@@ -49,7 +49,8 @@ impl Read {
         let page = reported.page(first);
         let Some(pages) = rest else { return Ok(self.single(page).await) };
         let (page, charge) = self.charged(page).await;
-        let ((sender, receiver), sql) = (mpsc::channel(1), self.sql.clone());
+        let (sender, receiver) = mpsc::channel(1);
+        let sql = self.sql.clone();
         let task = background::spawn(self.send_pages(pages, reported, sender));
         Ok(Outcome { count: None, page, more: Some(Box::new(ReadAhead { sql, receiver, task, charge })) })
     }
@@ -61,7 +62,8 @@ impl Read {
     }
 
     pub(super) fn changes(self, changes: Box<Changes>) -> Outcome {
-        let ((sender, receiver), sql) = (mpsc::channel(1), self.sql.clone());
+        let (sender, receiver) = mpsc::channel(1);
+        let sql = self.sql.clone();
         let task = background::spawn(self.send_changes(changes, sender));
         Outcome {
             more: Some(Box::new(ReadAhead { sql, receiver, task, charge: None })),
@@ -102,7 +104,8 @@ impl Read {
 
     async fn send_changes(self, changes: Box<Changes>, sender: mpsc::Sender<ChargedPage>) -> Result<()> {
         let Changes { mut query, warnings, ended } = *changes;
-        let (mut reported, mut warnings_due) = (Reported::default(), Instant::now());
+        let mut reported = Reported::default();
+        let mut warnings_due = Instant::now();
         let checked_warnings = || {
             let all = warnings();
             if self.is_strict { check_unbroken(&all).map(|()| all) } else { Ok(all) }

@@ -82,7 +82,8 @@ impl SessionStatement {
         if !settings.hides_public() {
             return Ok(());
         }
-        let (node, sql) = (self.caller.access()?, &*self.described.sql);
+        let node = self.caller.access()?;
+        let sql = &*self.described.sql;
         let engine = queries(&node)
             .and_then(|queries| queries.context().engine())
             .map_err(|error| pg_error(&error, ""))?;
@@ -126,14 +127,16 @@ impl SessionStatement {
 
     async fn read(&self, parameters: &TypedParameters, settings: &Settings) -> Result<Outcome> {
         let (node, _permit) = self.caller.begin(Kind::Read)?;
-        let (mut prepared, mut session) = (self.bind(&node, parameters, settings).await?, None);
+        let mut prepared = self.bind(&node, parameters, settings).await?;
+        let mut session = None;
         if self.described.session_use != SessionUse::None {
             prepared =
                 prepared.with_session(session.insert(Box::pin(self.session(&node, settings)).await?).clone());
         }
         let is_strict = prepared.is_strict();
         let outcome = prepared.run(&Call::default(), Options::default()).await;
-        let (budget, stalled) = (node.responses.clone(), self.caller.stalled.clone());
+        let budget = node.responses.clone();
+        let stalled = self.caller.stalled.clone();
         let read = Read { sql: self.sql.clone(), session, is_strict, budget, stalled, _permit };
         match outcome.map_err(|error| pg_error(&error, &self.sql))? {
             // Previous rows have the described types. For `*`, they can lack a column, which is then NULL.

@@ -43,7 +43,8 @@ pub(super) async fn drop_cascade(
         Err(error) if if_exists && is_missing(&error) => return Ok(Reply::default()),
         cascade => cascade?,
     };
-    let (mut dropped, mut has_begun) = (Vec::new(), false);
+    let mut dropped = Vec::new();
+    let mut has_begun = false;
     for query in &cascade.queries {
         let (kind, name) = match query.is_view {
             true if query.is_table() => ("table", &query.result.name),
@@ -72,7 +73,8 @@ pub(super) async fn drop_cascade(
 impl Cascade {
     async fn of(node: &Access, kind: Kind, name: &str, names_table: bool) -> Result<Cascade> {
         check_name(if kind == Kind::Stream { Class::InvalidStreamName } else { Class::InvalidViewId }, name)?;
-        let (streams, queries) = (&node.stream(Right::Manage, name)?.streams, queries(node)?);
+        let streams = &node.stream(Right::Manage, name)?.streams;
+        let queries = queries(node)?;
         let table = queries.table_with_stream(name).await?;
         if kind == Kind::Stream && table.is_some() {
             let text = format!(
@@ -103,7 +105,8 @@ impl Cascade {
             if query.result.name != name
                 && streams.by_id(query.result.stream).is_some_and(|result| !result.archived)
             {
-                let (result, id) = (&query.result.name, &query.id);
+                let result = &query.result.name;
+                let id = &query.id;
                 cascade.warnings.push(format!(
                     "stream {result} keeps its records, and query {id} no longer writes to it"
                 ));

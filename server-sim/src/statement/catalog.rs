@@ -190,7 +190,8 @@ fn view_json(shown: &QueryDetails) -> Value {
 }
 
 fn connector_json(shown: ConnectorInfo) -> Value {
-    let (owner, connector) = (json!(shown.definition.owner()), connector::to_wire(shown));
+    let owner = json!(shown.definition.owner());
+    let connector = connector::to_wire(shown);
     json!({
         "name": connector.name,
         "type": connector.r#type,

@@ -76,8 +76,8 @@ impl Inputs {
         let selection = Selection { query, parsed };
         // The read begins on this node, even if another has forwarded the statement.
         let origin = ReadOrigin::new(&Call::default(), None);
-        let ((mut page, mut rest), mut rows) =
-            (selection.open(node, &origin, Streams::Scan).await?, Vec::new());
+        let (mut page, mut rest) = selection.open(node, &origin, Streams::Scan).await?;
+        let mut rows = Vec::new();
         loop {
             if let Some(previous) = page.warnings.iter().find(|warning| warning.effect() == Effect::Previous)
             {

@@ -9,7 +9,8 @@ use hstream_query::engine::{Command, Statement};
 
 /// Creates a query that is named after its result.
 pub(super) async fn create_query(node: &Access, statement: &Statement, parsed: &Parsed) -> Result<Reply> {
-    let (queries, statement) = (queries(node)?, parsed.new_statement(Command::Statement(statement.clone()))?);
+    let queries = queries(node)?;
+    let statement = parsed.new_statement(Command::Statement(statement.clone()))?;
     let chose_start = parsed.outline.has_start || queries.replaced(&statement).is_some();
     let other = queries.earlier_writer(&statement).filter(|other| {
         parsed.accepts_existing() && !other.terminated && other.check_see(node.caller()).is_ok()

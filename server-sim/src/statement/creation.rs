@@ -33,7 +33,8 @@ async fn create_missing_query(
     command: Command,
     parsed: &Parsed,
 ) -> Result<Reply> {
-    let (queries, new) = (queries(node)?, parsed.new_statement(command.clone()).ok());
+    let queries = queries(node)?;
+    let new = parsed.new_statement(command.clone()).ok();
     // The clause `IF NOT EXISTS` returns a row only for a new resource.
     let has_row = !matches!(command, Command::IfNotExists(_));
     let find = || {

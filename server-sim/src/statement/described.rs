@@ -112,8 +112,8 @@ impl Described {
             (Command::ChangeTable(change), [Some(table)]) => table.sql == change.definition,
             _ => false,
         };
-        let (sql, uses_zone) =
-            (parsed.text.clone(), !zone_uses.is_empty() && !settings.session.zone.is_utc());
+        let sql = parsed.text.clone();
+        let uses_zone = !zone_uses.is_empty() && !settings.session.zone.is_utc();
         let basis = Mutex::new(Arc::new(Basis { settings, parsed, views, has_plan, uses_zone }));
         let parameters = types.iter().map(|known| known.unwrap_or(PgType::TEXT)).collect();
         Ok(Described {
@@ -158,7 +158,8 @@ impl Described {
         }
         let is_current = |command| basis.has_views(&queries.views_of(command));
         if basis.has_plan && basis.settings == settings && is_current(&self.command) {
-            let (engine, mut parsed) = (queries.context().engine()?.internals(), basis.parsed.clone());
+            let engine = queries.context().engine()?.internals();
+            let mut parsed = basis.parsed.clone();
             parsed.context.typed_parameters = Some(values.clone());
             let command = match &self.command {
                 Command::ChangeTable(_) => {

@@ -171,7 +171,8 @@ async fn alter_stream(node: &Access, request: AlterStreamRequest) -> Result<Repl
 async fn drop_resource(node: &Access, kind: Kind, name: String, names_table: bool) -> Result<()> {
     match kind {
         Kind::Stream => {
-            let (ignore_non_exist, force) = (false, false);
+            let ignore_non_exist = false;
+            let force = false;
             stream::delete(node, wire::DeleteStreamRequest { stream_name: name, ignore_non_exist, force })
                 .await
         }

@@ -25,7 +25,8 @@ pub(crate) fn is_skipped_index(node: &Access, command: &Command) -> bool {
 
 /// Returns the query whose owner creates an index. Without one, any node can answer.
 pub(super) fn creating_query(node: &Access, new: &CreateIndex) -> Result<Option<String>> {
-    let (queries, caller) = (queries(node)?, node.caller());
+    let queries = queries(node)?;
+    let caller = node.caller();
     caller.check(Right::Manage, &new.relation)?;
     let is_free = new.name.as_ref().is_none_or(|name| !queries.is_relation_name(caller, name));
     let view = view_named(node, &new.relation).filter(|_| is_free);
@@ -81,7 +82,8 @@ pub(super) async fn create(node: &Access, new: CreateIndex, parsed: &Parsed) -> 
 /// Answers for a stream. pandas indexes a table without a key before it sends the rows, so a refusal would leave a
 /// replaced table empty.
 fn skip(node: &Access, CreateIndex { relation, columns, .. }: &CreateIndex) -> Result<Reply> {
-    let (streams, refused) = (&node.as_server().streams, |fault| Err(invalid_sql(&Cause::Bind.error(fault))));
+    let streams = &node.as_server().streams;
+    let refused = |fault| Err(invalid_sql(&Cause::Bind.error(fault)));
     let stream =
         streams.by_name(relation).ok_or_else(|| ServerError::new(Class::ViewNotFound, relation.as_str()))?;
     let Some(schema) = streams.schema(&stream).filter(|_| is_keyless_table(node, relation)) else {

@@ -27,7 +27,8 @@ pub(crate) struct InsertTarget {
 impl InsertTarget {
     /// `relation` is SQL text. A refusal is audited like that of an `INSERT`.
     pub(crate) async fn find(node: &Access, relation: &str) -> Result<InsertTarget> {
-        let (queries, sql) = (queries(node)?, format!("INSERT INTO {relation}"));
+        let queries = queries(node)?;
+        let sql = format!("INSERT INTO {relation}");
         let is_public = code(relation).nth(1).is_none()
             || code(relation).next().and_then(|first| first.name()).is_some_and(|schema| schema == "public");
         let change = RowChange::of(&sql).filter(|_| is_public && code(relation).count() <= 3);
@@ -58,7 +59,8 @@ async fn session_target(node: &Access, name: &str) -> Result<Arc<Stream>> {
 /// Appends the rows of `VALUES`. Returns their record ids in statement order, or only their number to a PostgreSQL
 /// session.
 pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: &Context) -> Result<Reply> {
-    let (streams, stream) = (&node.stream(Right::Write, name)?.streams, writable(node, name).await?);
+    let streams = &node.stream(Right::Write, name)?.streams;
+    let stream = writable(node, name).await?;
     // The first dialect knows no columns, so the engine has not checked the values.
     if !context.rules().knows_columns
         && let Some(schema) = streams.schema(&stream).filter(|schema| schema.kind == SchemaKind::Stream)
@@ -99,10 +101,11 @@ fn are_deletions(node: &Access, name: &str, rows: &[Output]) -> Result<bool> {
 
 /// Appends the results of a `SELECT`, once all of them are known to fit.
 pub(super) async fn insert_selected(node: &Access, statement: &TableStatement) -> Result<Reply> {
-    let (queries, mut batches) =
-        (queries(node)?, RowBatches::new(node, session_target(node, &statement.table).await?));
-    let (engine, mut read, mut fields) =
-        (queries.context().engine()?, read_inputs(node, statement, true).await?, Vec::new());
+    let queries = queries(node)?;
+    let mut batches = RowBatches::new(node, session_target(node, &statement.table).await?);
+    let engine = queries.context().engine()?;
+    let mut read = read_inputs(node, statement, true).await?;
+    let mut fields = Vec::new();
     for result in std::mem::take(&mut read.rows).into_iter().flatten() {
         fields.clear();
         let key = engine

@@ -21,7 +21,8 @@ const MAX_ATTEMPTS: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &Parsed) -> Result<Reply> {
-    let (target, created) = (target(node, &command, parsed).await?, created_query(&command));
+    let target = target(node, &command, parsed).await?;
+    let created = created_query(&command);
     if target.is_none() && created.is_none() {
         return dispatch::run(node, call, command, parsed).await;
     }

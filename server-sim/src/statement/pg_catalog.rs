@@ -63,7 +63,8 @@ fn with_own_names(node: &Access, sql: &str) -> Option<String> {
     // Only in this spelling is every string one token.
     let plain = engine.plain_spelling(sql);
     let sql = plain.as_deref().unwrap_or(sql);
-    let (mut marked, mut end) = (String::new(), 0);
+    let mut marked = String::new();
+    let mut end = 0;
     for token in code(sql) {
         if let Some(name) = own_name(&token) {
             marked.extend([&sql[end..token.start], "`", &name, "`"]);
@@ -93,11 +94,13 @@ pub(crate) async fn session(node: &Access, needs: SessionUse, facts: SessionFact
 
 /// A table or a view hides the stream of the same name, as it does in a `SELECT`.
 fn with_relations(node: &Access, session: Session) -> Result<Session> {
-    let (queries, caller) = (queries(node)?, node.caller());
+    let queries = queries(node)?;
+    let caller = node.caller();
     let may = |right, name: &str| caller.check(right, name).is_ok();
     let streams = node.as_server().streams.with_prefix("");
     let definitions = Vec::from_iter(queries.context().catalog.read().definitions().cloned());
-    let (mut indexes, mut all) = (Vec::new(), Vec::new());
+    let mut indexes = Vec::new();
+    let mut all = Vec::new();
     for stream in &streams {
         let name = stream.name.as_str();
         let visible = node.can_see(name).then(|| {

@@ -177,7 +177,8 @@ impl Prepared {
         let Prepared { node, command, parsed, .. } = self;
         let _running = has_reply.then(|| node.statements.track());
         let change = audit::change(&node, &command, &parsed);
-        let (has_entry, mut entry) = (change.is_some(), Entry::begin(&node, change));
+        let has_entry = change.is_some();
+        let mut entry = Entry::begin(&node, change);
         let read = ReadOrigin::new(call, options.read_deadline);
         let outcome = match command {
             Command::Statement(Statement::Select { query, emits: true, options }) => {
@@ -236,7 +237,8 @@ impl Prepared {
     /// Runs a definition with its checks. The future is boxed, because it runs the statement again without them.
     fn run_checked(mut self, call: &Call) -> BoxFuture<'_, Result<Reply>> {
         Box::pin(async move {
-            let (node, warning) = (self.node.clone(), self.warning.take());
+            let node = self.node.clone();
+            let warning = self.warning.take();
             let readers =
                 definitions::check(&node, &mut self.command, &mut self.parsed).await.inspect_err(|_| {
                     let entry = Entry::begin(&node, audit::change(&node, &self.command, &self.parsed));

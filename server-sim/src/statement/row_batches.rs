@@ -63,7 +63,8 @@ impl RowBatches {
     /// # Errors
     /// [`Class::InvalidRecordSize`].
     pub(super) fn push(&mut self, key: &str, record: &[u8]) -> Result<()> {
-        let (bytes, shard) = (added_len(&record), self.stream.shard_of_key(key).ok_or_else(|| no_shard(0))?);
+        let bytes = added_len(&record);
+        let shard = self.stream.shard_of_key(key).ok_or_else(|| no_shard(0))?;
         if Batch::len_alone(bytes) > self.max_bytes {
             return Err(ServerError::new(Class::InvalidRecordSize, Batch::len_alone(bytes)));
         }

@@ -32,7 +32,8 @@ fn statement(sql: String) -> Reply {
 
 async fn of_stream(node: &Access, name: &str) -> Result<Reply> {
     check_name(Class::InvalidStreamName, name)?;
-    let (streams, queries) = (&node.stream(Right::Describe, name)?.streams, queries(node)?);
+    let streams = &node.stream(Right::Describe, name)?.streams;
+    let queries = queries(node)?;
     let schema = streams.current_schema(name).await?;
     let stream = streams.by_name(name).ok_or_else(|| ServerError::new(Class::StreamNotFound, name))?;
     if let Some(table) = queries.table_with_stream(name).await? {
@@ -87,13 +88,15 @@ fn changed_settings(node: &Access, query: &Definition) -> Option<String> {
     let stream = streams.by_id(id).filter(|stream| !stream.archived)?;
     let further = further_options(streams, &stream);
     (stream.backlog_secs != secs || !further.is_empty()).then(|| {
-        let (name, duration) = (quoted_name(&stream.name), duration(stream.backlog_secs));
+        let name = quoted_name(&stream.name);
+        let duration = duration(stream.backlog_secs);
         format!("ALTER STREAM {name} SET (DURATION = {duration}{further});")
     })
 }
 
 fn of_query(node: &Access, query: &Definition) -> Result<Reply> {
-    let (queries, context) = (queries(node)?, query.context());
+    let queries = queries(node)?;
+    let context = query.context();
     let last = code(&query.sql).filter(|token| !token.is(";")).last();
     let sql = last
         .and_then(|last| query.sql.get(..last.start + last.text.len()))
@@ -107,7 +110,8 @@ fn of_query(node: &Access, query: &Definition) -> Result<Reply> {
     let mut reply = statement(format!("{sql}{kept}{hold}{strict}{skips}{option};"));
     reply.values.extend(changed_settings(node, query).map(Value::from));
     for index in query.indexes.iter().filter(|_| query.check_see_columns(node.caller()).is_ok()) {
-        let (name, view) = (quoted_name(&index.name), quoted_name(&query.result.name));
+        let name = quoted_name(&index.name);
+        let view = quoted_name(&query.result.name);
         reply
             .values
             .push(format!("CREATE INDEX {name} ON {view} ({});", index.column_list(quoted_name)).into());

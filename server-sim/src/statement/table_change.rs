@@ -75,7 +75,8 @@ async fn attempt(
         let request = ExecuteRequest { sql, parameters: parameters?, ..ExecuteRequest::default() };
         return call.forward(node, owner, EXECUTE, request).await.map(Reply::from_response).map(Some);
     }
-    let (columns, reads_begun) = (statement.returning.clone(), Instant::now());
+    let columns = statement.returning.clone();
+    let reads_begun = Instant::now();
     let read = draining
         .run_until_cancelled(read_inputs(node, &statement, parsed.settings.session.complete_reads))
         .await;

@@ -52,7 +52,9 @@ impl Supervised {
         match timeout(START_TIMEOUT, receiver).await {
             Ok(Ok(lines)) if !lines.is_empty() => {
                 self.child = Some(child);
-                let (port, data_dir, log) = (self.port, self.data_dir.display(), self.log.display());
+                let port = self.port;
+                let data_dir = self.data_dir.display();
+                let log = self.log.display();
                 Ok(format!("{}\nport {port}\npid {pid}\ndata-dir {data_dir}\nlog {log}\n", lines.join("\n")))
             }
             Ok(_) => {

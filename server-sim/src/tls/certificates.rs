@@ -85,7 +85,8 @@ impl Certificates {
         if *contents == new {
             return Ok(false);
         }
-        let (key, authorities) = (new.key(&self.files)?, new.authorities(&self.files)?);
+        let key = new.key(&self.files)?;
+        let authorities = new.authorities(&self.files)?;
         self.key.set(key);
         if let (Some(current), Some(authorities)) = (&self.authorities, authorities) {
             current.set(authorities);

@@ -117,7 +117,9 @@ impl Buffer {
 
     /// Adds a batch that has at least one record.
     pub fn push(&mut self, batch: ReceivedBatch, now: Instant) {
-        let (shard, arrival, mut waiting) = (batch.shard_id(), self.arrivals, Ranges::default());
+        let shard = batch.shard_id();
+        let arrival = self.arrivals;
+        let mut waiting = Ranges::default();
         self.arrivals += 1;
         self.batches += 1;
         self.bytes += batch.buffered_bytes();

@@ -48,7 +48,8 @@ impl Deliveries {
         now: Instant,
     ) -> Begin {
         self.signal_if_lapsed(now);
-        let (is_fenced, has_lapsed) = (self.is_fenced(), self.has_lapsed(now));
+        let is_fenced = self.is_fenced();
+        let has_lapsed = self.has_lapsed(now);
         let Some(job) = self.started.handled.get_mut(&key) else { return Begin::Never };
         // Without extensions, another consumer gets the records after the ack timeout.
         let has_expired = self.ack_timeout.is_some_and(|timeout| match job.max_extension.is_zero() {
@@ -106,8 +107,9 @@ impl Deliveries {
 
     /// Applies the time limits, and extends the deadlines of the records that calls keep.
     pub(super) fn check_calls(&mut self, now: Instant) {
-        let (interval, extends_deadlines, can_extend) =
-            (self.extension_interval(), self.kind().extends_deadlines(), self.can_extend());
+        let interval = self.extension_interval();
+        let extends_deadlines = self.kind().extends_deadlines();
+        let can_extend = self.can_extend();
         let has_strict_order = self.terms.is_some_and(|terms| terms.has_strict_order);
         for job in self.started.handled.values_mut() {
             let Some(handler) = &mut job.handler else { continue };

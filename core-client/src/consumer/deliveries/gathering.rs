@@ -121,7 +121,8 @@ impl Deliveries {
         if may_wait && records < space.records.min(self.waits.batch_records) && bytes < space.bytes {
             return Some(Gathered::Wait(due));
         }
-        let (mut parts, mut undecoded) = (Vec::new(), None::<Undecoded>);
+        let mut parts = Vec::new();
+        let mut undecoded = None::<Undecoded>;
         let is_shared = self.terms.is_some_and(|terms| terms.is_shared);
         for shard in shards {
             for (candidate, batch, _) in self.buffer.queued(*shard) {

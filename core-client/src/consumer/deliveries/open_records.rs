@@ -62,7 +62,8 @@ impl OpenRecords {
             return OpenRecords { first: OfBatch::new(ids), further: Box::default(), total: 1 };
         }
         // Scheduled records are not in id order. The job's key names the first batch, so that stays first.
-        let (named, mut ids) = (ids.first().map(batch_of), Cow::Borrowed(ids));
+        let named = ids.first().map(batch_of);
+        let mut ids = Cow::Borrowed(ids);
         if !ids.is_sorted_by_key(batch_of) {
             ids.to_mut().sort_unstable_by_key(|id| (Some(batch_of(id)) != named, *id));
         }

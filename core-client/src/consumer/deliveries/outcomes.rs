@@ -152,7 +152,8 @@ impl Deliveries {
             self.is_current(id) && self.released.may_release(id, delivery) && !self.pending_acks.has(id)
         };
         let ids: Vec<RecordId> = ids.iter().filter(applies).copied().collect();
-        let (runs, is_full) = (runs_of(&ids), self.reports.is_full());
+        let runs = runs_of(&ids);
+        let is_full = self.reports.is_full();
         self.notices.has_outcome = true;
         let mut kind_of = |run| match release {
             Release::Nack { delay_ms, .. } => {

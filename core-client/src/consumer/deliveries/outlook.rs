@@ -66,7 +66,8 @@ impl Deliveries {
 
     /// Returns the lead time, the wait of a further record, and the wait of the oldest one so far.
     fn waiting_times(&self, call: &Call, now: Instant) -> [Duration; 3] {
-        let (outlook, fill_wait) = (&call.outlook, self.waits.fill_wait);
+        let outlook = &call.outlook;
+        let fill_wait = self.waits.fill_wait;
         let transfer_time = outlook.transfer_time.max(elapsed(outlook.receiving_since, now));
         let queued = elapsed(outlook.queued_since, now);
         let waited = elapsed(self.buffer.oldest_since(), now).saturating_sub(fill_wait).max(queued);

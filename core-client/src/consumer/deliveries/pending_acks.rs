@@ -122,7 +122,8 @@ impl PendingAcks {
             Some(newest) if *newest.key() == batch_id => newest.into_mut(),
             _ => batches.entry(batch_id).or_default(),
         };
-        let (before, was_dirty) = (entry.ranges(), !entry.unsent.is_empty());
+        let before = entry.ranges();
+        let was_dirty = !entry.unsent.is_empty();
         if entry.sent.is_empty() {
             self.unsent += entry.unsent.insert(first, last);
         } else {
@@ -140,7 +141,8 @@ impl PendingAcks {
 
     /// Takes up to `limit` unsent acknowledgements, oldest batches of the lowest shard first, and counts them as sent.
     pub fn take_unsent_runs(&mut self, limit: usize) -> Vec<Run> {
-        let (mut runs, mut taken) = (Vec::new(), 0);
+        let mut runs = Vec::new();
+        let mut taken = 0;
         while taken < limit {
             let Some(&(shard_id, batch_id)) = self.dirty.first() else { break };
             let entry = self.shards.get_mut(&shard_id).and_then(|batches| batches.get_mut(&batch_id));
@@ -325,8 +327,8 @@ pub(super) fn runs_of(ids: &[RecordId]) -> Vec<Run> {
             == (next.shard_id, next.batch_id, Some(next.batch_index))
     };
     let run = |ids: &[RecordId]| {
-        let (&RecordId { shard_id, batch_id, batch_index: first }, last) =
-            (ids.first()?, ids.last()?.batch_index);
+        let &RecordId { shard_id, batch_id, batch_index: first } = ids.first()?;
+        let last = ids.last()?.batch_index;
         Some(Run { shard_id, batch_id, first, last })
     };
     ids.chunk_by(follows).filter_map(run).collect()

@@ -66,7 +66,8 @@ impl Deliveries {
 
     /// Returns the records that have waited for too long, and lets the jobs expire that have nothing left to extend.
     pub(super) fn expire_queued(&mut self, now: Instant) {
-        let (limit, auto_extend) = (self.queue_time(), self.auto_extend());
+        let limit = self.queue_time();
+        let auto_extend = self.auto_extend();
         self.return_queued(|since| now >= since + limit);
         for job in self.started.pulled.values_mut().filter(|job| !job.begun.is_empty()) {
             if job.extended(auto_extend).is_empty() {

@@ -83,7 +83,9 @@ impl Ranges {
         // Merge all ranges that overlap or adjoin the new one.
         let first = self.as_slice().partition_point(|&(_, e)| e.saturating_add(1) < start);
         let last = self.as_slice().partition_point(|&(s, _)| s <= end.saturating_add(1));
-        let (mut low, mut high, mut known) = (start, end, 0);
+        let mut low = start;
+        let mut high = end;
+        let mut known = 0;
         for &(s, e) in self.as_slice().get(first..last).unwrap_or_default() {
             let (from, to) = (s.max(start), e.min(end));
             if from <= to {

@@ -60,8 +60,8 @@ pub(in crate::consumer) struct NewestBatch {
 impl NewestBatch {
     /// Returns `None` for a batch without records or without a time.
     pub fn of(batch: &ReceivedBatch) -> Option<NewestBatch> {
-        let (&RecordId { shard_id, batch_id, .. }, publish_time_ms) =
-            (batch.ids().first()?, batch.publish_time_ms());
+        let &RecordId { shard_id, batch_id, .. } = batch.ids().first()?;
+        let publish_time_ms = batch.publish_time_ms();
         (publish_time_ms != 0).then_some(NewestBatch { publish_time_ms, batch_id, shard_id })
     }
 }
@@ -329,15 +329,17 @@ impl Deliveries {
         watch: Weak<dyn DecodeWatch>,
         now: Instant,
     ) -> Option<u64> {
-        let (call, ids) = (self.call.as_mut()?, batch.ids());
+        let call = self.call.as_mut()?;
+        let ids = batch.ids();
         let &RecordId { shard_id, batch_id, .. } = ids.first()?;
         call.batches.count(1);
         call.outlook.batch_arrived(now);
         call.count_bytes((batch.buffered_bytes() as u64).saturating_sub(call.piece_bytes), now);
         (call.piece_bytes, call.awaited_bytes) = (0, 0);
         call.records.count(ids.len() as u64);
-        let (is_behind, is_behind_in_call, terms) =
-            (self.seen.note(ids), call.seen.note(ids), call.terms.unwrap_or_default());
+        let is_behind = self.seen.note(ids);
+        let is_behind_in_call = call.seen.note(ids);
+        let terms = call.terms.unwrap_or_default();
         self.notice_arrival(ids[0], arrival.delivery_count, now);
         self.has_scheduled |= arrival.is_counted && arrival.delivery_count == Some(1);
         self.newest = self.newest.max(NewestBatch::of(&batch));
@@ -403,9 +405,11 @@ impl Deliveries {
 
     /// Returns the indexes among `ids` that the application still has. Their running attempt continues as this one.
     fn merge_with_started(&mut self, ids: &[RecordId], now: Instant) -> Ranges {
-        let (mut known, mut merged) = (Ranges::default(), Vec::new());
+        let mut known = Ranges::default();
+        let mut merged = Vec::new();
         let Some(&RecordId { shard_id, batch_id, .. }) = ids.first() else { return known };
-        let (timeout, resumes) = (self.pulled_timeout(), self.kind().resumes());
+        let timeout = self.pulled_timeout();
+        let resumes = self.kind().resumes();
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
             if job.handler.as_ref().is_some_and(Handler::is_abandoned) {
                 // The handler blocks its worker. Its attempt has failed, and its late outcome must not end the next

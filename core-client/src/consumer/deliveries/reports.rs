@@ -147,7 +147,9 @@ impl Reports {
     /// Takes the reports for one message, except those for records that `is_acked` accepts. A message has at most one
     /// reason. With `is_numbered`, or if a receipt is awaited, it asks for a receipt.
     pub fn take(&mut self, is_numbered: bool, is_acked: impl Fn(Run) -> bool, now: Instant) -> Bundle {
-        let (mut bundle, mut last_kind, mut reports) = (Bundle::default(), None, 0);
+        let mut bundle = Bundle::default();
+        let mut last_kind = None;
+        let mut reports = 0;
         let needs_receipt = is_numbered || self.awaited > self.taken;
         while reports < MAX_REPORTS_PER_MESSAGE
             && self.queue.front().is_some_and(|next| {
@@ -170,7 +172,9 @@ impl Reports {
         if needs_receipt {
             self.last_number += 1;
             bundle.entries.push(Directive::Receipt(self.last_number).entry());
-            let (number, sent_at, taken) = (self.last_number, Some(now), self.taken);
+            let number = self.last_number;
+            let sent_at = Some(now);
+            let taken = self.taken;
             self.unconfirmed.push_back(Unconfirmed {
                 number,
                 sent_at,

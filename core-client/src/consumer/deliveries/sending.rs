@@ -137,7 +137,8 @@ impl Deliveries {
     }
 
     fn batch_space(&self) -> Space {
-        let (least, paced) = (self.settings.min_prefetch_batches() as u64, self.paced_batches());
+        let least = self.settings.min_prefetch_batches() as u64;
+        let paced = self.paced_batches();
         // Each demanded record may have been appended alone.
         let demanded = self.waits.limits.map_or(0, |_| self.demanded_records());
         let least = least.max(demanded.min((self.settings.prefetch_bytes / BATCH_OVERHEAD_BYTES) as u64));
@@ -228,7 +229,8 @@ impl Deliveries {
 
     /// Returns whether the pending acknowledgements are due because of their number.
     pub(super) fn has_enough_acks(&self) -> bool {
-        let (unsent, max) = (self.pending_acks.unsent(), self.settings.ack_max_records);
+        let unsent = self.pending_acks.unsent();
+        let max = self.settings.ack_max_records;
         // By default, the next message follows within a moment anyway. Quick record handlers would otherwise spend much
         // of their time on messages. While they have a backlog, the server's ack window does not hold them up.
         let is_default = self.settings.ack_max_age.is_zero() && max.is_none();
@@ -239,8 +241,9 @@ impl Deliveries {
     /// Returns when the pending acknowledgements are due. `is_urgent` skips their batching.
     fn acks_due(&mut self, is_urgent: bool, now: Instant) -> Option<Instant> {
         let is_urgent = is_urgent || self.has_enough_acks();
-        let (unsent, age, call) =
-            (self.pending_acks.unsent(), self.settings.ack_max_age, self.call.as_mut()?);
+        let unsent = self.pending_acks.unsent();
+        let age = self.settings.ack_max_age;
+        let call = self.call.as_mut()?;
         let apart = call.acked_at.filter(|_| age.is_zero()).map(|before| before + MIN_ACK_MESSAGE_INTERVAL);
         call.acks_due = (unsent > 0).then(|| call.acks_due.unwrap_or(apart.unwrap_or(now + age)));
         call.acks_due.map(|due| if is_urgent { now } else { due })

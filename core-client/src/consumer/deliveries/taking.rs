@@ -280,7 +280,8 @@ impl Deliveries {
             return Take::Wait;
         }
         let demand = handler.map(|(demand, _)| demand);
-        let (order, was_unread) = (demand.map_or(Order::None, |demand| demand.order), !self.may_read());
+        let order = demand.map_or(Order::None, |demand| demand.order);
+        let was_unread = !self.may_read();
         self.waits.order = order;
         let taken = loop {
             let has_lapsed = self.has_lapsed(now);
@@ -337,7 +338,8 @@ impl Deliveries {
         now: Instant,
     ) -> Option<Take> {
         let (batch, since) = self.buffer.batch_of(candidate)?;
-        let (order, demand) = (self.waits.order, handler.map(|(demand, _)| demand));
+        let order = self.waits.order;
+        let demand = handler.map(|(demand, _)| demand);
         if self.is_overdue(since, now) {
             let (_, positions, _) = self.buffer.take(candidate, usize::MAX, Order::None)?;
             self.overdue += positions.len() as u64;

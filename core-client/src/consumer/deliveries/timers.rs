@@ -101,8 +101,10 @@ impl Deliveries {
 
     /// Extends the deadlines of pulled records if the consumer is set to, and forgets those whose deadline has passed.
     fn extend_pulled(&mut self, now: Instant) {
-        let (interval, can_extend) = (self.extension_interval(), self.can_extend());
-        let (timeout, auto_extend) = (self.pulled_timeout(), self.auto_extend());
+        let interval = self.extension_interval();
+        let can_extend = self.can_extend();
+        let timeout = self.pulled_timeout();
+        let auto_extend = self.auto_extend();
         self.expire_queued(now);
         let expired = self.started.remove_pulled(|job| {
             let is_extended = now < job.since + job.max_extension;

@@ -160,7 +160,8 @@ impl Deliveries {
         if self.unended.barred.is_empty() {
             return batch;
         }
-        let (mut postponed, mut abandoned_at) = (Vec::new(), None);
+        let mut postponed = Vec::new();
+        let mut abandoned_at = None;
         for (position, id) in batch.ids().iter().enumerate() {
             match self.unended.barred.get(id) {
                 Some(call) if self.kind().can_postpone() => {

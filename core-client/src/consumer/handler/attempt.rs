@@ -74,7 +74,8 @@ impl Work for (ReceivedBatch, usize) {
     const IS_SINGLE: bool = true;
 
     fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
-        let (batch, position) = (&job.taken.batch, job.taken.positions.start);
+        let batch = &job.taken.batch;
+        let position = job.taken.positions.start;
         let content =
             batch.content().map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error))?;
         if let Some((id, record)) = batch.ids().get(position).zip(content.records().get(position)) {
@@ -122,7 +123,9 @@ impl Job<'_> {
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
-        let (mut tries, mut backoff, mut last_failure) = (1_u32, None, None);
+        let mut tries = 1_u32;
+        let mut backoff = None;
+        let mut last_failure = None;
         let mut has_begun = match is_queued {
             true => Box::pin(self.begin(&self.signal)).await,
             false => !self.shared.handlers.is_stop_requested(),
@@ -201,8 +204,10 @@ impl Job<'_> {
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
-        let (shared, ids, signal, limits) =
-            (self.shared, self.taken.ids(), &self.signal, &self.options.limits);
+        let shared = self.shared;
+        let ids = self.taken.ids();
+        let signal = &self.signal;
+        let limits = &self.options.limits;
         let scope = HandlerScope { consumer: Arc::downgrade(shared), signal: Arc::clone(signal) };
         let context = HandlerContext {
             acker: OnceLock::new(),
@@ -396,7 +401,8 @@ impl Job<'_> {
 
     /// Nacks or rejects the records that have no outcome.
     fn release(&self, failure: &Failure, is_rejection: bool, delay: Option<Duration>) -> Outcome {
-        let (shared, operation) = (self.shared, if is_rejection { "reject" } else { "nack" });
+        let shared = self.shared;
+        let operation = if is_rejection { "reject" } else { "nack" };
         if !is_rejection && delay.is_none() && failure.reason != FailureReason::Timeout {
             warnings::check(shared, Usage::Nack);
         }

@@ -293,7 +293,8 @@ impl<H> Worker<H> {
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
         let run = Arc::clone(&self.run);
-        let (shared, options) = (&run.shared, &run.options);
+        let shared = &run.shared;
+        let options = &run.options;
         loop {
             let next = if self.deferred.is_empty() {
                 self.next().await
@@ -356,7 +357,9 @@ impl<H> Worker<H> {
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
         let run = Arc::clone(&self.run);
-        let (shared, options, mut is_idle) = (&run.shared, &run.options, false);
+        let shared = &run.shared;
+        let options = &run.options;
+        let mut is_idle = false;
         loop {
             if let Some((key, Some(ending))) = self.job.take() {
                 shared.with(|deliveries| deliveries.finish_or_leave(key, ending));
@@ -365,7 +368,8 @@ impl<H> Worker<H> {
             if let Some((DeferredJob { taken, signal, tries, .. }, error)) = self.deferred.settle(waits).await
             {
                 self.job = Some((taken.key, None));
-                let (has_failed, failed_append) = (&self.has_failed, Some(Arc::new(error)));
+                let has_failed = &self.has_failed;
+                let failed_append = Some(Arc::new(error));
                 let mut job = Job { shared, options, taken: &taken, signal, has_failed, failed_append };
                 let outcome = job.report_failed_append(&run.handler, tries).await;
                 let signal = job.signal;
@@ -428,7 +432,8 @@ impl<H> Drop for Worker<H> {
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             // A stop waits for these jobs as for a run.
-            let (open, timeout) = (self.run.shared.handlers.begin_run(), self.run.options.stop_timeout);
+            let open = self.run.shared.handlers.begin_run();
+            let timeout = self.run.options.stop_timeout;
             let jobs = std::mem::replace(&mut self.deferred, DeferredJobs::new(&self.run.shared));
             runtime.spawn(async move {
                 let _open = open;

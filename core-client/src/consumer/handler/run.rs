@@ -69,7 +69,8 @@ where
             warn_of_stalls(shared, &options, W::IS_SINGLE)
         )
     });
-    let (mut finished, mut outcome) = (pin!(finished), None);
+    let mut finished = pin!(finished);
+    let mut outcome = None;
     let mut end: Option<Result<Option<Error>>> = None;
     // Deadline for running handlers, set when no `stop` call provides one.
     let mut until: Option<Instant> = None;

@@ -345,7 +345,8 @@ impl Intake {
         let batch = match &mut queue_index.open {
             Some(batch) => batch,
             none => {
-                let (generation, observer) = (queue_index.generations.current(), self.observer.clone());
+                let generation = queue_index.generations.current();
+                let observer = self.observer.clone();
                 let encoder = BatchEncoder::with_capacity(with_headroom(queue_index.last_batch_len));
                 let waiters = Waiters::with_capacity(with_headroom(queue_index.last_batch_waiters));
                 none.insert(Batch::open(

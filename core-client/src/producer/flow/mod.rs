@@ -237,7 +237,8 @@ impl FlowControl {
             let is_closed = queue.stage == Stage::Closed;
             match queue.appends.get_mut(&number) {
                 Some(append) if append.has_room => {
-                    let (records, bytes) = (mem::take(&mut append.records), mem::take(&mut append.bytes));
+                    let records = mem::take(&mut append.records);
+                    let bytes = mem::take(&mut append.bytes);
                     Poll::Ready(Ok(Permit { flow: self.clone(), bytes, records }))
                 }
                 Some(append) if !is_closed => {
@@ -332,7 +333,8 @@ impl Permit {
 
     /// Releases all capacity.
     pub fn release(&mut self) {
-        let (records, bytes) = (mem::take(&mut self.records), mem::take(&mut self.bytes));
+        let records = mem::take(&mut self.records);
+        let bytes = mem::take(&mut self.bytes);
         if records > 0 || bytes > 0 {
             self.flow.change(|queue| {
                 queue.free_records += records;

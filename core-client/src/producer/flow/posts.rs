@@ -68,7 +68,8 @@ impl FlowControl {
             if queue.stage != Stage::Open {
                 return Err((closed(), parts));
             }
-            let (waiting, waiting_bytes) = (queue.posted.records.max(queue.posted.parts), queue.posted.bytes);
+            let waiting = queue.posted.records.max(queue.posted.parts);
+            let waiting_bytes = queue.posted.bytes;
             let is_full =
                 waiting + records.max(parts.len()) > MAX_RECORDS || waiting_bytes + bytes > MAX_BYTES;
             if waiting > 0 && is_full {
@@ -83,7 +84,8 @@ impl FlowControl {
             queue.posted.bytes += bytes;
             let ticket = Arc::new(Ticket::new(queue.next..queue.next + parts.len() as u64));
             for part in parts {
-                let (records, bytes) = (part.batch.len(), part.batch.flow_bytes());
+                let records = part.batch.len();
+                let bytes = part.batch.flow_bytes();
                 let post = WaitingPost { part: Some(part), ticket: ticket.clone(), deadline };
                 queue.push(Append { records, bytes, post: Some(Box::new(post)), ..Append::default() });
             }

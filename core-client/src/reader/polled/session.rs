@@ -231,7 +231,8 @@ impl Session {
         if ids.is_empty() {
             return;
         }
-        let (cluster, orphans) = (self.cluster.clone(), self.orphans.clone());
+        let cluster = self.cluster.clone();
+        let orphans = self.orphans.clone();
         let limit = self.cluster.request_timeout();
         self.cluster.background().spawn(async move {
             // Failed deletions are retried on close.
@@ -257,7 +258,9 @@ impl Session {
         let started = Instant::now();
         let deadline = started + self.spec.timeout;
         let mut delays = self.cluster.backoff();
-        let (mut tries, mut gaps, mut unknown_gaps) = (0, 0, 0);
+        let mut tries = 0;
+        let mut gaps = 0;
+        let mut unknown_gaps = 0;
         let mut was_replaced = false;
         loop {
             let reader = match self.on_server.take() {

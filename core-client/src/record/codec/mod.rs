@@ -104,7 +104,8 @@ impl BatchEncoder {
 
     /// Keeps the first records that fit into `bytes`, at least one. Returns the others, if there are any.
     pub fn split_off(&mut self, bytes: usize) -> Option<BatchEncoder> {
-        let (mut kept, mut end) = (0, 0);
+        let mut kept = 0;
+        let mut end = 0;
         while let Some(next) = self.record_end(end) {
             if next > bytes && kept > 0 {
                 let others =
@@ -177,7 +178,8 @@ pub(crate) fn select(
     let content = compression::decompress(kind, &encoded.payload, i32::MAX as usize)
         .map_err(|error| Error::new(ErrorKind::Internal, "unpack batch").with_message(error.to_string()))?;
     let mut selected = BatchEncoder::with_capacity(content.len());
-    let (mut wanted, mut start) = (positions.iter().peekable(), 0);
+    let mut wanted = positions.iter().peekable();
+    let mut start = 0;
     for position in 0..encoded.batch_size as usize {
         let Some(end) = record_end(&content, start) else { break };
         if wanted.next_if_eq(&&position).is_some() {

@@ -47,11 +47,13 @@ impl BatchContent {
     /// Returns the records at some positions of several contents, whose buffers it shares. These are not merged
     /// themselves, and are together smaller than 4 GiB.
     pub(in crate::record) fn merge(sources: &[(&BatchContent, Range<usize>)]) -> Self {
-        let (mut segments, mut attributes) = (Segments::default(), Vec::new());
+        let mut segments = Segments::default();
+        let mut attributes = Vec::new();
         let mut records = Vec::with_capacity(sources.iter().map(|(_, positions)| positions.len()).sum());
         for (source, positions) in sources {
             let chosen = source.records.get(positions.clone()).unwrap_or_default();
-            let (span, offset) = (source.span_of(chosen), segments.size() as u32);
+            let span = source.span_of(chosen);
+            let offset = segments.size() as u32;
             let moved = |part: Part| match part.start < part.end {
                 true => Part { start: part.start - span.start + offset, end: part.end - span.start + offset },
                 false => Part::default(),

@@ -58,7 +58,8 @@ impl ReceivedBatch {
             (merged.shard_id, merged.publish_time_ms) = (first.id.shard_id, first.publish_time_ms);
         }
         for appended in records.chunk_by(|one, next| one.publish_time_ms == next.publish_time_ms) {
-            let (mut part, mut encoder) = (empty.derive(), BatchEncoder::default());
+            let mut part = empty.derive();
+            let mut encoder = BatchEncoder::default();
             for ReceivedRecord { id, key, attributes, publish_time_ms, kind, payload } in appended {
                 let view = RecordView { key, payload, kind: *kind, attributes };
                 encoder.push(&view, RecordLayout::of(&view));

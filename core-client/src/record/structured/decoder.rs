@@ -112,7 +112,9 @@ fn read_object<'a, const SORTED: bool>(
     levels: usize,
     tokens: &mut Vec<Token<'a>>,
 ) -> Option<()> {
-    let (levels, start, mut count) = (levels.checked_sub(1)?, tokens.len(), 0);
+    let levels = levels.checked_sub(1)?;
+    let start = tokens.len();
+    let mut count = 0;
     let mut previous = "";
     tokens.push(Token::Object(0));
     while !bytes.is_empty() {
@@ -135,7 +137,9 @@ fn read_list<'a, const SORTED: bool>(
     levels: usize,
     tokens: &mut Vec<Token<'a>>,
 ) -> Option<()> {
-    let (levels, start, mut count) = (levels.checked_sub(1)?, tokens.len(), 0);
+    let levels = levels.checked_sub(1)?;
+    let start = tokens.len();
+    let mut count = 0;
     tokens.push(Token::List(0));
     while !bytes.is_empty() {
         read_value::<SORTED>(tagged(&mut bytes, FIRST_FIELD)?, levels, tokens)?;

@@ -145,7 +145,8 @@ impl StructEncoder {
     }
 
     fn sort_fields(&mut self, object: &Container) {
-        let (bytes, fields) = (&mut self.bytes, &mut self.fields[object.first_field..]);
+        let bytes = &mut self.bytes;
+        let fields = &mut self.fields[object.first_field..];
         let name = |field: &Field| &bytes[field.name.clone()];
         let by_name = |a: &Field, b: &Field| a.prefix.cmp(&b.prefix).then_with(|| name(a).cmp(name(b)));
         if !fields.is_sorted_by(|a, b| by_name(a, b).is_lt()) {
@@ -189,7 +190,8 @@ impl StructEncoder {
     }
 
     fn begin_container(&mut self, tag: u8) {
-        let (value, content) = (self.begin_value(), self.begin_message(tag));
+        let value = self.begin_value();
+        let content = self.begin_message(tag);
         self.open.push(Container {
             is_object: tag == OBJECT,
             value,
@@ -257,7 +259,8 @@ impl StructEncoder {
 
     #[cold]
     fn end_long_message(&mut self, start: usize) -> usize {
-        let (end, length) = (self.bytes.len(), self.bytes.len() - start);
+        let end = self.bytes.len();
+        let length = self.bytes.len() - start;
         let shift = length.ilog2() as usize / 7;
         self.bytes.resize(end + shift, 0);
         self.bytes.copy_within(start..end, start + shift);

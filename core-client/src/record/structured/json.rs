@@ -108,7 +108,8 @@ impl Visitor<'_> for Name<'_> {
 
 /// Formats the tokens of a payload as JSON.
 pub(super) fn text(tokens: &[Token<'_>], is_pretty: bool, capacity: usize) -> Result<String> {
-    let (object, mut text) = (NextValue(Cell::new(tokens)), Vec::with_capacity(capacity));
+    let object = NextValue(Cell::new(tokens));
+    let mut text = Vec::with_capacity(capacity);
     let written = match is_pretty {
         true => serde_json::to_writer_pretty(&mut text, &object),
         false => serde_json::to_writer(&mut text, &object),

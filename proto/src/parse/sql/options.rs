@@ -23,7 +23,8 @@ pub fn with_option(sql: &str, name: &str, value: &str) -> String {
 /// Whether a `WITH (…)` outside of other parentheses sets the option. Its name may be quoted, as for a connector.
 pub fn sets_option(sql: &str, name: &str) -> bool {
     let tokens: Vec<Token<'_>> = code(sql).collect();
-    let (mut depth, mut in_options) = (0_i64, false);
+    let mut depth = 0_i64;
+    let mut in_options = false;
     tokens.iter().zip(tokens.iter().skip(1)).any(|(token, next)| {
         depth += i64::from(token.is("(")) - i64::from(token.is(")"));
         if depth == 0 {

@@ -24,10 +24,14 @@ enum Clause {
 /// Returns the names in all `FROM` clauses. Named queries and functions that give rows are left out.
 pub fn sources(sql: &str) -> Vec<String> {
     use Clause::{AfterName, AfterSource, BeforeName, BeforeSource, Expression, Statement};
-    let (mut names, mut outer, mut clause) = (Vec::new(), Vec::new(), Expression);
-    let (mut tokens, mut follows_distinct) = (code(sql).peekable(), false);
+    let mut names = Vec::new();
+    let mut outer = Vec::new();
+    let mut clause = Expression;
+    let mut tokens = code(sql).peekable();
+    let mut follows_distinct = false;
     // Within its own text, the name of a query still means a source.
-    let (mut unfinished, mut named) = (Vec::new(), Vec::new());
+    let mut unfinished = Vec::new();
+    let mut named = Vec::new();
     while let Some(token) = tokens.next() {
         let is = |words: &[&str]| words.iter().any(|word| token.is(word));
         let precedes = |next: Option<&Token<'_>>, symbol| next.is_some_and(|next| next.is(symbol));

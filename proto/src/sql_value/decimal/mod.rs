@@ -66,7 +66,8 @@ impl Decimal {
     #[inline]
     pub fn has_at_most(self, digits: u8) -> bool {
         const POWERS: [u128; MAX_DIGITS as usize] = {
-            let (mut powers, mut exponent) = ([1; MAX_DIGITS as usize], 1);
+            let mut powers = [1; MAX_DIGITS as usize];
+            let mut exponent = 1;
             while exponent < MAX_DIGITS as usize {
                 powers[exponent] = powers[exponent - 1] * 10;
                 exponent += 1;

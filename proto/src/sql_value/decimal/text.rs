@@ -18,7 +18,8 @@ impl Decimal {
     /// Passes the text to `write` in parts, which is faster than formatting it.
     #[inline]
     pub fn write_text(self, mut write: impl FnMut(&str)) {
-        let (mut buffer, magnitude) = (itoa::Buffer::new(), self.mantissa().unsigned_abs());
+        let mut buffer = itoa::Buffer::new();
+        let magnitude = self.mantissa().unsigned_abs();
         let digits = match u64::try_from(magnitude) {
             Ok(short) => buffer.format(short),
             Err(_) => buffer.format(magnitude),
@@ -53,7 +54,8 @@ fn read_short(text: &str) -> Option<Decimal> {
     if !(1..=18).contains(&digits.len()) {
         return None;
     }
-    let (mut mantissa, mut scale) = (0_i64, None);
+    let mut mantissa = 0_i64;
+    let mut scale = None;
     for (index, byte) in digits.bytes().enumerate() {
         match byte {
             b'0'..=b'9' => mantissa = mantissa * 10 + i64::from(byte - b'0'),
@@ -68,8 +70,12 @@ fn read_any(text: &str, max_scale: u32) -> Option<(Decimal, bool)> {
     const FULL: i128 = 10_i128.pow(MAX_DIGITS - 1);
     let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let sign = if digits.starts_with('-') { -1 } else { 1 };
-    let (mut mantissa, mut scale) = (0_i128, -i64::from(exponent.parse::<i32>().ok()?));
-    let (mut has_digit, mut has_point, mut is_exact, mut first_dropped) = (false, false, true, None);
+    let mut mantissa = 0_i128;
+    let mut scale = -i64::from(exponent.parse::<i32>().ok()?);
+    let mut has_digit = false;
+    let mut has_point = false;
+    let mut is_exact = true;
+    let mut first_dropped = None;
     for byte in digits.strip_prefix(['-', '+']).unwrap_or(digits).bytes() {
         match byte {
             b'0'..=b'9' if mantissa < FULL => {

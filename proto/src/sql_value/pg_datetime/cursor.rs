@@ -46,7 +46,8 @@ impl<'a> Cursor<'a> {
     /// Reads `1:02:03` or `010203`, or a prefix. Also returns the number of parts.
     fn sexagesimal(&mut self) -> Option<([i32; 3], usize)> {
         let is_basic = matches!(self.digits(), 4 | 6);
-        let (mut parts, mut count) = ([self.number(2)?, 0, 0], 1);
+        let mut parts = [self.number(2)?, 0, 0];
+        let mut count = 1;
         while count < 3 && if is_basic { self.digits() > 0 } else { self.one_of(b":").is_some() } {
             parts[count] = self.number(2)?;
             count += 1;

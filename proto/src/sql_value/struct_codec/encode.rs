@@ -67,7 +67,8 @@ pub fn write_plain_field(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Re
 }
 
 fn write_json(out: &mut Vec<u8>, json: &str, form: Form) -> Result<(), serde_json::Error> {
-    let (start, mut scanner) = (out.len(), Scanner::new(json.as_bytes()));
+    let start = out.len();
+    let mut scanner = Scanner::new(json.as_bytes());
     if write_scanned_tree(out, &mut scanner, 0, form).is_some() {
         return Ok(());
     }
@@ -188,7 +189,8 @@ fn write_members(
     form: Form,
     is_wanted: &impl Fn(&[u8]) -> bool,
 ) -> Result<bool, serde_json::Error> {
-    let (start, mut scanner) = (out.len(), Scanner::new(json));
+    let start = out.len();
+    let mut scanner = Scanner::new(json);
     if write_scanned_fields(out, &mut scanner, 0, form, is_wanted).and_then(|()| scanner.end()).is_some() {
         return Ok(scanner.has_long_number);
     }
@@ -358,7 +360,8 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
-        let (depth, form) = (deeper(self.depth)?, self.form);
+        let depth = deeper(self.depth)?;
+        let form = self.form;
         nested(self.out, 6, |out| {
             while nested(out, 1, |out| elements.next_element_seed(Tree { out, depth, form }))?.is_some() {}
             // Remove the empty element that was opened after the last one.
@@ -368,7 +371,8 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, members: A) -> Result<(), A::Error> {
-        let (depth, form) = (deeper(self.depth)?, self.form);
+        let depth = deeper(self.depth)?;
+        let form = self.form;
         nested(self.out, 5, |out| Fields { out, depth, form, is_wanted: &|_| true }.visit_map(members))
     }
 }

@@ -40,7 +40,8 @@ pub fn write_exact_parts(out: &mut Vec<u8>, json: &[u8], parts: &[&str], is_exac
         json.starts_with(b"{").then_some((name, *json))
     });
     for (name, json) in objects {
-        let (mut object, mut replaced) = (Vec::new(), Vec::new());
+        let mut object = Vec::new();
+        let mut replaced = Vec::new();
         write_exact_fields(&mut replaced, json, is_exact);
         if !replaced.is_empty() && write_wanted(&mut object, json, &|_| true).is_ok() {
             object.extend(replaced);
@@ -72,7 +73,8 @@ pub fn exact(json: &str, depth: usize) -> Option<Value<'_>> {
     if !json.starts_with('[') || depth == MAX_DEPTH {
         return None;
     }
-    let (elements, mut has_long_number) = (serde_json::from_str::<Vec<&RawValue>>(json).ok()?, false);
+    let elements = serde_json::from_str::<Vec<&RawValue>>(json).ok()?;
+    let mut has_long_number = false;
     let array = Value::array(elements.into_iter().map(|element| {
         let value = exact(element.get(), depth + 1);
         has_long_number |= value.is_some();

@@ -177,7 +177,8 @@ impl<'a> Scanner<'a> {
     /// Reads digits. Returns their value, which may have overflowed, and their number.
     #[inline(always)]
     fn digits(&mut self) -> (i64, usize) {
-        let (mut value, before) = (0_i64, self.unread.len());
+        let mut value = 0_i64;
+        let before = self.unread.len();
         while let [digit @ b'0'..=b'9', rest @ ..] = self.unread {
             value = value.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
             self.unread = rest;

@@ -53,7 +53,8 @@ fn put_long_length(out: &mut Vec<u8>, at: usize, length: usize) {
     // The varint is appended for now, which makes room to move the content.
     let end = out.len();
     write_varint(out, length as u64);
-    let (mut varint, size) = ([0; 10], out.len() - end);
+    let mut varint = [0; 10];
+    let size = out.len() - end;
     varint[..size].copy_from_slice(&out[end..]);
     out.copy_within(at + 1..end, at + size);
     out[at..at + size].copy_from_slice(&varint[..size]);

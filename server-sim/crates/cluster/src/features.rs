@@ -48,7 +48,8 @@ impl Shortfall {
 
 impl fmt::Display for Shortfall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (features, nodes) = (listed(&self.features), self.listed_nodes());
+        let features = listed(&self.features);
+        let nodes = self.listed_nodes();
         write!(f, "{features}; upgrade these nodes, which run an earlier release: {nodes}")
     }
 }

@@ -93,7 +93,8 @@ pub fn apply_protocols(listeners: &mut [ExtraListener], text: &str) -> Result<()
     for entry in entries(text) {
         let wrong = |reason: String| format!("{entry:?} {reason}; write key:plaintext or key:tls");
         let (key, protocol) = entry.split_once(':').ok_or_else(|| wrong("has no protocol".to_owned()))?;
-        let (key, protocol) = (key.trim(), protocol.trim());
+        let key = key.trim();
+        let protocol = protocol.trim();
         let tls = match protocol.to_ascii_lowercase().as_str() {
             "tls" => true,
             "plaintext" => false,

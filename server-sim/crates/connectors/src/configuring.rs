@@ -229,7 +229,8 @@ impl Connectors {
 
     /// Returns the program for the type that a request names.
     pub(super) fn requested_program(&self, kind: &str, target: &str) -> Result<Arc<Program>> {
-        let (kind, registry) = (parse_kind(kind)?, &self.context.registry);
+        let kind = parse_kind(kind)?;
+        let registry = &self.context.registry;
         // The internal name would bypass a program that the operator has registered for the type.
         if registry::is_included(target) {
             return Err(unavailable(registry.unknown(kind, target.chars().take(80).collect())));
@@ -245,7 +246,8 @@ impl Connectors {
     /// [`Class::ConnectorProgramFailed`] if the program could not be run.
     pub async fn spec(&self, kind: &str, target: &str) -> Result<String> {
         if target == "*" {
-            let (kind, context) = (parse_kind(kind)?, &self.context);
+            let kind = parse_kind(kind)?;
+            let context = &self.context;
             let NoProgram::Unknown { known, .. } = context.registry.unknown(kind, String::new()) else {
                 return Err(failed("the programs cannot be listed"));
             };
@@ -280,7 +282,8 @@ impl Connectors {
         let program = self.program(before.kind.name(), &before.target)?;
         let spec = self.spec_of(&program).await?;
         let changed = |before: &Definition| {
-            let (mut after, mut change) = (before.clone(), change.clone());
+            let mut after = before.clone();
+            let mut change = change.clone();
             after.describe(&spec);
             let seen = before.secrets.masked(&before.config.own);
             let own = std::mem::take(&mut change.own);

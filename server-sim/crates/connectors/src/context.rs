@@ -71,9 +71,11 @@ impl Deref for ConnectorContext {
 
 impl ConnectorContext {
     pub fn new(start: ConnectorsStart, catalog: Arc<MetaMirror<Catalog>>) -> ConnectorContext {
-        let (run_slots, specs, launcher) =
-            (RunSlots::new(&start.registry), Specs::default(), Mutex::default());
-        let (is_swept, view_feeds) = (CancellationToken::new(), OnceLock::new());
+        let run_slots = RunSlots::new(&start.registry);
+        let specs = Specs::default();
+        let launcher = Mutex::default();
+        let is_swept = CancellationToken::new();
+        let view_feeds = OnceLock::new();
         let webhook_traffic = Traffic::default();
         ConnectorContext { start, catalog, run_slots, specs, webhook_traffic, launcher, is_swept, view_feeds }
     }

@@ -104,13 +104,15 @@ impl ErrorStream {
         let stream = self.find(name).await.map_err(&unwritten)?;
         let shard =
             stream.shard_of_key(&self.connector).ok_or_else(|| unwritten("it has no shard".into()))?;
-        let (header, mut batch) = (Header::new(), Batch::default());
+        let header = Header::new();
+        let mut batch = Batch::default();
         let mut notes = notes.into_iter().peekable();
         while let Some(mut note) = notes.next() {
             note.insert("connector".to_owned(), json!(self.connector));
             note.insert("reason".to_owned(), json!(reason));
             let text = Value::Object(note).to_string();
-            let (attributes, key) = ([("", None); 2], self.connector.as_str());
+            let attributes = [("", None); 2];
+            let key = self.connector.as_str();
             batch.push(&NewRecord { header: &header, attributes, key, payload: text.as_bytes() });
             let is_full = batch.records() == MAX_NOTES || batch.content_len() >= MAX_BYTES;
             if is_full || notes.peek().is_none() {

@@ -138,7 +138,8 @@ impl Connectors {
         let link = self.link_of(stream).await?;
         let commit = last_commit(&*self.context.records, link.log).await.ok()??;
         let found = commit.table(link.stream_id).filter(|table| table.is_dropped)?;
-        let (table, reason) = (found.table.clone(), found.reason.clone());
+        let table = found.table.clone();
+        let reason = found.reason.clone();
         Some(TableHealth { table, stream: stream.to_owned(), state: found.state, reason })
     }
 }
@@ -181,7 +182,8 @@ fn behind_reason(source: &str) -> String {
 /// Returns the table of a stream, which is added under `name` if it is missing.
 fn table_of<'a>(health: &'a mut Health, stream: &str, name: &str) -> &'a mut TableHealth {
     let index = health.tables.iter().position(|table| table.stream == stream).unwrap_or_else(|| {
-        let (table, stream) = (name.to_owned(), stream.to_owned());
+        let table = name.to_owned();
+        let stream = stream.to_owned();
         health.tables.push(TableHealth { table, stream, state: TableState::InSync, reason: String::new() });
         health.tables.len() - 1
     });

@@ -169,8 +169,8 @@ impl Connectors {
                 (program, definition)
             }
         };
-        let (settings, is_stored) =
-            (definition.settings().map_err(refused)?, matches!(subject, Subject::Connector(_)));
+        let settings = definition.settings().map_err(refused)?;
+        let is_stored = matches!(subject, Subject::Connector(_));
         Ok(Inspection { program, definition, settings, is_stored, warnings: Vec::new() })
     }
 
@@ -204,7 +204,8 @@ impl Connectors {
             return Ok(());
         }
         if *is_stored {
-            let (connector, claim) = (self.manager.entry(&used.name), self.manager.claim(&used.name).await?);
+            let connector = self.manager.entry(&used.name);
+            let claim = self.manager.claim(&used.name).await?;
             let stored = connector.change(&claim, |current| {
                 if current.task != used.task {
                     return Err(not_found(&used.name));

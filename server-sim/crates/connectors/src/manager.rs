@@ -233,7 +233,8 @@ impl Connectors {
     }
 
     async fn show(&self, definition: Arc<Definition>) -> Result<ConnectorInfo> {
-        let (name, mut status) = (&definition.name, self.current_status(&definition));
+        let name = &definition.name;
+        let mut status = self.current_status(&definition);
         let health = self.health_with_inputs(&definition, status.activity).await;
         let mut warnings = self.retention_notes(&definition, status.activity).await;
         if status.activity == Activity::Completed && definition.intent.wanted == DesiredState::Paused {

@@ -21,7 +21,8 @@ const PUBLISH_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// # Errors
 /// An error of the store.
 pub(super) async fn publish_capabilities(context: &Arc<ConnectorContext>) -> Result<(), StoreError> {
-    let (session, me) = (context.ownership.session(), context.ownership.me());
+    let session = context.ownership.session();
+    let me = context.ownership.me();
     let term = session.term();
     if session.is_exclusive() || !term.is_valid() {
         return Ok(());
@@ -107,7 +108,8 @@ impl ConnectorContext {
         if let Err(why) = self.check_features(definition) {
             return self.ownership.is_here(Kind::Connector, &definition.name).then_some(why);
         }
-        let (kind, target) = (definition.kind, &definition.target);
+        let kind = definition.kind;
+        let target = &definition.target;
         let error = self.registry.program(kind, target).err()?;
         if self.ownership.session().is_exclusive() {
             return Some(error.to_string());

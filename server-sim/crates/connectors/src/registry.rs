@@ -257,7 +257,8 @@ fn known_programs_hint(kind: ConnectorKind, target: &str, known: &[String]) -> S
 }
 
 fn missing_text(kind: ConnectorKind, target: &str, path: &Path) -> String {
-    let (name, path) = (type_name(target), path.display());
+    let name = type_name(target);
+    let path = path.display();
     if !is_included(target) {
         return format!("the command of the {kind} {name:?}, {path}, is not on this node or cannot be run");
     }

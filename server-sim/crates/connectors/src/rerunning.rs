@@ -90,7 +90,8 @@ impl Connectors {
         sink: &Definition,
         stream: &str,
     ) -> Result<()> {
-        let (mut streams, tables) = (self.context.input_streams(sink), self.context.mirrored_tables(sink));
+        let mut streams = self.context.input_streams(sink);
+        let tables = self.context.mirrored_tables(sink);
         let of_table = tables.iter().find(|(table, _)| table == stream);
         let stream = of_table.map_or(stream, |(_, stream)| stream);
         if !stream.is_empty() && sink.view() != Some(stream) {

@@ -112,7 +112,8 @@ impl Connectors {
 
     /// Runs `status` and stores the outcome, if this node owns the source.
     async fn ask_status(&self, definition: &Definition) -> Result<()> {
-        let (context, name) = (&self.context, &definition.name);
+        let context = &self.context;
+        let name = &definition.name;
         let Some(program) = context.runnable_program(definition) else {
             return Ok(());
         };
@@ -163,7 +164,8 @@ pub(super) async fn keep_asking(connectors: Weak<Connectors>, closed: Cancellati
     let asking = async {
         while let Some(mut sources) = connectors.upgrade().map(|connectors| connectors.manager.definitions())
         {
-            let (now, before) = (Instant::now(), std::mem::take(&mut schedule));
+            let now = Instant::now();
+            let before = std::mem::take(&mut schedule);
             sources.retain(|source| has_status(source) && source.intent.wanted != DesiredState::Deleted);
             sources.retain(|source| {
                 let key = (source.task.clone(), source.intent.revision);

@@ -39,7 +39,9 @@ impl Definition {
         if !self.is_included() || caller.rights().allow_connectors() {
             return Ok(());
         }
-        let (token, kind, name) = (caller.name(), self.kind, self.type_name());
+        let token = caller.name();
+        let kind = self.kind;
+        let name = self.type_name();
         let text =
             format!("{token} may not use the included {kind} {name:?}, which needs the right \"connectors\"");
         Err(ServerError::new(Class::PermissionDenied, text))

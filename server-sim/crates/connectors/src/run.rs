@@ -76,7 +76,8 @@ impl Run {
     /// # Errors
     /// A later run has started, or a store fails.
     pub(super) async fn take_over(&self) -> Result<Arc<Fencing>, Failure> {
-        let (log, saved) = (self.records.clone(), self.saved.clone());
+        let log = self.records.clone();
+        let saved = self.saved.clone();
         Ok(Arc::new(Fencing::take_over(log, saved, self.producer, self.number).await?))
     }
 }

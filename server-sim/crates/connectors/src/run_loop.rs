@@ -53,7 +53,9 @@ impl Connector {
         progress.set_health(self.health());
         let before = self.runner().filter(|runner| !runner.has_ended());
         let runs = |stop_signal| {
-            let (connector, claim, progress) = (self.clone(), claim.clone(), progress.clone());
+            let connector = self.clone();
+            let claim = claim.clone();
+            let progress = progress.clone();
             RunLoop { connector, claim, progress, stop_signal, before }.run_all(pause)
         };
         let runner = Runner::start(claim.clone(), progress.clone(), runs);
@@ -90,7 +92,8 @@ impl RunLoop {
     async fn run_all(mut self, mut pause: Duration) {
         self.follow().await;
         let status = self.progress.status();
-        let (mut failures, mut last_failed) = (status.failures, status.activity == Activity::Failed);
+        let mut failures = status.failures;
+        let mut last_failed = status.activity == Activity::Failed;
         // Set if the connector's token lacked a right after the last run.
         let mut denied: Option<Arc<Definition>> = None;
         let mut slot = None;
@@ -260,14 +263,16 @@ impl RunLoop {
             progress: self.progress.clone(),
             controls,
         };
-        let (kind, sources) = (definition.kind, SourceSchemas::new(&self.connector.context, definition));
+        let kind = definition.kind;
+        let sources = SourceSchemas::new(&self.connector.context, definition);
         let run = async move {
             match kind {
                 ConnectorKind::Source if webhook::is(&run.program) => {
                     webhook::run(self.context(), definition, run).await
                 }
                 ConnectorKind::Source => {
-                    let (meta, catalog) = (self.context().meta.clone(), self.context().catalog.clone());
+                    let meta = self.context().meta.clone();
+                    let catalog = self.context().catalog.clone();
                     let ownership = self.context().ownership.clone();
                     let context = source::SourceContext { meta, catalog, ownership };
                     let context = definition.extension.is_declared().then_some(context);
@@ -374,7 +379,8 @@ impl RunLoop {
 
     /// Writes the status periodically while the run lasts, and when its health changes.
     async fn keep_writing(&self) -> std::convert::Infallible {
-        let (mut written, mut health) = (None, self.progress.watch_health());
+        let mut written = None;
+        let mut health = self.progress.watch_health();
         loop {
             let status = self.progress.status();
             if written.as_ref() != Some(&status) {
@@ -388,7 +394,8 @@ impl RunLoop {
     }
 
     async fn write(&self) -> bool {
-        let (status, health) = (self.progress.status(), self.connector.masked_health(&self.progress));
+        let status = self.progress.status();
+        let health = self.connector.masked_health(&self.progress);
         match self.context().write_status(&self.claim, self.name(), &status, &health).await {
             Ok(()) | Err(StoreError::Conflict { .. }) => true,
             Err(error) => {

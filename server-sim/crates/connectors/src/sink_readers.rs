@@ -18,7 +18,8 @@ impl ConnectorContext {
 
     /// Describes the records that a sink has lost, and those that its hold does not protect, for its status line.
     pub async fn reader_notes(&self, definition: &Definition) -> Vec<String> {
-        let (reader, mut notes) = (self.reader(definition), Vec::new());
+        let reader = self.reader(definition);
+        let mut notes = Vec::new();
         let removed = self.streams.known_removed_unread(&reader.id);
         if removed.records > 0 {
             let advice = if reader.held.is_empty() { "; \"hold_records\" prevents that" } else { "" };

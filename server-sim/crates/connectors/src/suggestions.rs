@@ -12,7 +12,8 @@ pub(super) fn similarity(asked: &str, name: &str) -> Option<f64> {
     if asked.len().max(name.len()) > MAX_NAME_BYTES {
         return None;
     }
-    let (wanted, name) = (asked.to_lowercase(), name.to_lowercase());
+    let wanted = asked.to_lowercase();
+    let name = name.to_lowercase();
     let within = wanted.len() > 2 && name.contains(&wanted) || name.len() > 2 && wanted.contains(&name);
     let similarity = if within { 1.0 } else { strsim::normalized_damerau_levenshtein(&wanted, &name) };
     Some(similarity).filter(|similarity| *similarity >= MIN_SIMILARITY)

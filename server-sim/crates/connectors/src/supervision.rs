@@ -19,7 +19,8 @@ impl Connectors {
     pub fn start(self: &Arc<Self>) {
         let left = std::mem::take(&mut *self.left.lock());
         background::spawn(keep_publishing(self.context.clone(), self.manager.closed()));
-        let (supervisor, context) = (self.manager.supervise(Arc::downgrade(self)), self.context.clone());
+        let supervisor = self.manager.supervise(Arc::downgrade(self));
+        let context = self.context.clone();
         let statuses = keep_asking(Arc::downgrade(self), self.manager.closed());
         background::spawn(async move {
             sweep(&context, left).await;

@@ -50,7 +50,8 @@ fn apply_errors(own: &mut Members, ours: &mut Members) -> Result<(), String> {
             "{MAX_RETRIES:?} is not supported, because a sink retries temporary errors without limit; remove it"
         ));
     }
-    let (strategy, count) = (take(own, SKIP_STRATEGY), take(own, SKIP_COUNT));
+    let strategy = take(own, SKIP_STRATEGY);
+    let count = take(own, SKIP_COUNT);
     if count.is_some() || strategy.as_deref() == Some("skipsome") {
         return Err(format!(
             "SkipSome and {SKIP_COUNT:?} are not supported; use NeverSkip, or SkipAll with {ERROR_STREAM:?}"

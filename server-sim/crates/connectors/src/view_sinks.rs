@@ -108,7 +108,8 @@ impl ConnectorContext {
     /// Checks the view or the source of a sink, if it has one, and describes it in the definition.
     pub async fn resolve_view(&self, caller: &Principal, definition: &mut Definition) -> Result<()> {
         let Some(view) = definition.view() else { return self.resolve_source(caller, definition).await };
-        let (key, columns) = (self.feeds()?.key(caller, view).await?, self.feeds()?.columns(view).await?);
+        let key = self.feeds()?.key(caller, view).await?;
+        let columns = self.feeds()?.columns(view).await?;
         (definition.view_key, definition.view_columns) = (key, columns);
         definition.check_view_key()
     }
@@ -190,7 +191,8 @@ impl ConnectorContext {
     /// Explains why the table of a sink does not follow its view.
     pub async fn feed_warning(&self, definition: &Definition) -> Option<String> {
         let view = definition.view()?;
-        let (feeds, feed) = (self.feeds().ok()?, feed_name(&definition.name));
+        let feeds = self.feeds().ok()?;
+        let feed = feed_name(&definition.name);
         let mut of_feed = feeds.warning(&feed, view).await;
         if let (None, Some(key)) = (&of_feed, definition.own_key())
             && feeds.has_other_key(&feed, &key).await

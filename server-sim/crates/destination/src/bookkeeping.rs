@@ -46,7 +46,8 @@ pub struct Position {
 
 impl Position {
     pub fn read(database: &mut dyn Bookkeeping, stream: &str) -> Result<Position> {
-        let (table, connector_id) = (database.own_table(POSITIONS, COLUMNS)?, connector_id());
+        let table = database.own_table(POSITIONS, COLUMNS)?;
+        let connector_id = connector_id();
         // The update waits for a commit of the previous run that is still under way.
         let sql = format!(
             "INSERT INTO {table} (connector, connector_id, stream, state, updated_at) VALUES ($1, $2, $3, 'null', '')

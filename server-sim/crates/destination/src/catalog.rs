@@ -250,8 +250,11 @@ impl Stream {
             let object = declared.iter().find(|(field, _)| field == name);
             object.and_then(|(_, schema)| properties(schema).ok()).unwrap_or_default()
         };
-        let (key, value) = (inside("key"), inside("value"));
-        let (fields, key_fields, value_fields) = (kinds(&declared), kinds(&key), kinds(&value));
+        let key = inside("key");
+        let value = inside("value");
+        let fields = kinds(&declared);
+        let key_fields = kinds(&key);
+        let value_fields = kinds(&value);
         let having = |property: fn(&Value) -> bool| -> Vec<String> {
             let all = declared.iter().chain(&key).chain(&value);
             let found = all.filter(|(_, schema)| property(&serde_json::from_str(schema).unwrap_or_default()));
@@ -276,7 +279,8 @@ impl Stream {
 
 /// Returns the name and the schema of each property, in their order.
 fn properties(schema: &str) -> serde_json::Result<Vec<(String, &str)>> {
-    let (mut object, mut properties) = ("{}", Vec::new());
+    let mut object = "{}";
+    let mut properties = Vec::new();
     json::members(schema, |name, value| {
         if name == "properties" {
             object = value;

@@ -168,7 +168,8 @@ impl Columns {
         self.cells.clear();
         self.cells.resize(self.names.len(), Cell::Missing);
         self.current = Current::default();
-        let (mut unknown, mut has_change) = (Vec::new(), false);
+        let mut unknown = Vec::new();
+        let mut has_change = false;
         let mut detector = Detector::new(Reader::Destination, self.input);
         json::members(record, |field, value| {
             if !detector.field(field.as_bytes(), value) {

@@ -48,8 +48,8 @@ impl Target {
 
 impl Config {
     fn included(place: Target, settings: &Settings) -> Result<Config> {
-        let (table, extra_fields) =
-            (settings.text("table")?, settings.choice("extra_fields", &EXTRA_FIELDS)?);
+        let table = settings.text("table")?;
+        let extra_fields = settings.choice("extra_fields", &EXTRA_FIELDS)?;
         let has_fixed_types = settings.boolean("fixed_types")? == Some(true);
         Ok(Config {
             place,
@@ -97,8 +97,8 @@ impl Destination for Config {
             }
             _ => return Err(Failure::config("\"type\" must be postgresql, sqlite or jsonl")),
         };
-        let (table, follows_catalog_only) =
-            (settings.text("table")?, settings.boolean("infer_changes")? == Some(false));
+        let table = settings.text("table")?;
+        let follows_catalog_only = settings.boolean("infer_changes")? == Some(false);
         Ok(Config { place, options: Options { table, follows_catalog_only, ..Options::default() } })
     }
 

@@ -52,7 +52,9 @@ pub fn plain(value: &str) -> &str {
     if !is_marked {
         return value;
     }
-    let (mut number, mut count, mut is_integer) = (None, 0, false);
+    let mut number = None;
+    let mut count = 0;
+    let mut is_integer = false;
     let read = members(value, |name, text| {
         count += 1;
         is_integer = name == "$numberInt" || name == INTEGER;

@@ -122,7 +122,8 @@ impl Declared {
 /// Whether `key` has fields, and `row` has all of them with the same values.
 fn is_repeated(key: &str, row: &str) -> bool {
     let parsed = |text: &str| serde_json::from_str::<Value>(text).ok();
-    let (mut fields, mut found) = (0, 0);
+    let mut fields = 0;
+    let mut found = 0;
     let read = json::members(key, |field, expected| {
         let mut is_same = false;
         let read = json::members(row, |name, text| {

@@ -113,7 +113,8 @@ fn named(name: &str, schema: &Value) -> Option<ColumnKind> {
 /// Parses `decimal(12,2)`.
 fn decimal(name: &str) -> Option<ColumnKind> {
     let (precision, scale) = name.strip_prefix("decimal(")?.strip_suffix(')')?.split_once(',')?;
-    let (precision, scale) = (precision.parse().ok()?, scale.parse().ok()?);
+    let precision = precision.parse().ok()?;
+    let scale = scale.parse().ok()?;
     (precision > 0 && scale <= precision).then_some(ColumnKind::Decimal(precision, scale))
 }
 

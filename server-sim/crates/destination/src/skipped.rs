@@ -35,7 +35,8 @@ impl Defects {
         if let Some(lasting) = &self.lasting {
             return Some(format!("{lasting}; {NEW_SNAPSHOT}"));
         }
-        let (example, count) = (self.rows.values().next()?, self.rows.len());
+        let example = self.rows.values().next()?;
+        let count = self.rows.len();
         let rows = if count == 1 { "1 row is wrong".to_owned() } else { format!("{count} rows are wrong") };
         Some(format!(
             "{rows}: {example}; once that cause is gone, write such rows again in the source, including their large values, or {NEW_SNAPSHOT}"

@@ -62,7 +62,8 @@ pub(crate) fn reserve(limit: u64) -> u64 {
 #[must_use]
 pub fn format_bytes(bytes: u64) -> String {
     let units = ["KiB", "MiB", "GiB", "TiB"];
-    let (mut size, mut unit) = (bytes as f64 / 1024.0, 0);
+    let mut size = bytes as f64 / 1024.0;
+    let mut unit = 0;
     while size >= 1024.0 && unit + 1 < units.len() {
         (size, unit) = (size / 1024.0, unit + 1);
     }

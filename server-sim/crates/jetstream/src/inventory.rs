@@ -54,8 +54,8 @@ impl Inventory {
     pub async fn read(connection: &Connection) -> Result<Inventory, ApiFailure> {
         let mut names = Vec::new();
         loop {
-            let (request, deadline) =
-                (json!({ "offset": names.len() }), Instant::now() + connection.timeout());
+            let request = json!({ "offset": names.len() });
+            let deadline = Instant::now() + connection.timeout();
             let Page { total, streams } = connection.api("STREAM.NAMES", &request, deadline).await?;
             let streams = streams.unwrap_or_default();
             let is_last = streams.is_empty() || names.len() + streams.len() >= total;

@@ -35,7 +35,8 @@ async fn lower(
     connection: &Arc<Connection>,
     step: &OpenStep,
 ) -> Result<BTreeSet<String>, StoreError> {
-    let (name, found) = (connection.name(), Inventory::read(connection).await);
+    let name = connection.name();
+    let found = Inventory::read(connection).await;
     let found =
         found.map_err(|failure| StoreError::Unreachable(format!("listing the streams: {failure}")))?;
     if found.metadata.is_none() {

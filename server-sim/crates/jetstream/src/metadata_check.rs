@@ -51,7 +51,8 @@ pub(crate) async fn check_content(connection: &Connection, meta: &dyn MetaStore)
 
 /// Returns the error for these streams without metadata, or `None` if a cluster may be created over them.
 fn refusal(connection: &Connection, found: &Inventory) -> Option<OpenError> {
-    let (url, streams) = (connection.url().to_string(), found.names());
+    let url = connection.url().to_string();
+    let streams = found.names();
     if found.marker.is_some() {
         return Some(OpenError::Restoring { url });
     }

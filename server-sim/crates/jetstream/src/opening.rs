@@ -136,7 +136,8 @@ pub(crate) async fn retry_open<T, F: Future<Output = Result<T, AttemptError>>>(
         }
         let delay = backoff.next_delay();
         if began.elapsed() + delay >= options.open_within {
-            let (url, within) = (options.url.to_string(), options.open_within);
+            let url = options.url.to_string();
+            let within = options.open_within;
             let (last, error) = last.unwrap_or_default();
             return Err(error.unwrap_or(OpenError::NoAnswer { url, within, last }));
         }

@@ -23,7 +23,9 @@ pub(crate) enum Opening {
 }
 
 pub(crate) async fn open(wire: &mut Wire, acceptor: &mut dyn Acceptor, key: CancelKey) -> Result<Opening> {
-    let (mut may_ask_tls, mut may_ask_gss, mut uses_tls) = (true, true, false);
+    let mut may_ask_tls = true;
+    let mut may_ask_gss = true;
+    let mut uses_tls = false;
     loop {
         let packet = wire.receive_startup().await?;
         let mut fields = &packet[..];

@@ -58,13 +58,17 @@ pub(crate) fn compute_now(
     input: &StepInput,
     errors: &ErrorPolicy,
 ) -> Result<Computed, SqlError> {
-    let (mut rows, mut unreadable) = (Vec::with_capacity(input.slices.len()), Vec::new());
+    let mut rows = Vec::with_capacity(input.slices.len());
+    let mut unreadable = Vec::new();
     for Slice { source, fetched, records } in input.slices.iter().filter(|slice| !slice.records.is_empty()) {
-        let (source, shard, lsn, time_ms) =
-            (*source, fetched.shard, fetched.batch.lsn, fetched.batch.time_ms);
+        let source = *source;
+        let shard = fetched.shard;
+        let lsn = fetched.batch.lsn;
+        let time_ms = fetched.batch.time_ms;
         match fetched.records() {
             Ok(unpacked) => {
-                let (first, range) = (records.start, records.start as usize..records.end as usize);
+                let first = records.start;
+                let range = records.start as usize..records.end as usize;
                 let records = unpacked.get(range).unwrap_or_default();
                 rows.push(Rows { source, shard, lsn, time_ms, first, records });
             }

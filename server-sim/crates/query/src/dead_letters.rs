@@ -95,7 +95,8 @@ fn of_change(
         let table_error = Some(reason.clone());
         return Some(DeadLetter { table_error, ..of_record(query, change.slice_ref(record), place, reason) });
     }
-    let (reason, place) = (reason?, input.map_or(in_log, |input| input.place));
+    let reason = reason?;
+    let place = input.map_or(in_log, |input| input.place);
     let RowChange { key, new, .. } = RowChange::parse(change)?;
     let row = new_record(Flag::Json, operator.partition_key(key).unwrap_or_default(), change.slice_ref(new?));
     Some(DeadLetter {
@@ -125,7 +126,9 @@ pub(crate) async fn with_input_records(
     query: &str,
     letters: Vec<DeadLetter>,
 ) -> Result<Vec<Output>, Failure> {
-    let (mut outputs, mut batch, mut bytes) = (Vec::with_capacity(letters.len()), ((0, 0), None), 0);
+    let mut outputs = Vec::with_capacity(letters.len());
+    let mut batch = ((0, 0), None);
+    let mut bytes = 0;
     for DeadLetter { place: place @ (shard, lsn, index), mut output, unread, .. } in letters {
         if let Some(reason) = unread.filter(|_| bytes < step_limit(MAX_READ_BYTES)) {
             if batch.0 != (shard, lsn) {

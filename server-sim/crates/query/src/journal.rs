@@ -178,10 +178,8 @@ impl Journal {
         max_bytes: usize,
         stats: QueryStats,
     ) -> Journal {
-        let (stamp, max_bytes) = (
-            ProducerStamp { id: query, epoch: run, sequence: 0 },
-            max_bytes.saturating_sub(PIECE_OVERHEAD_BYTES).max(PIECE_OVERHEAD_BYTES),
-        );
+        let stamp = ProducerStamp { id: query, epoch: run, sequence: 0 };
+        let max_bytes = max_bytes.saturating_sub(PIECE_OVERHEAD_BYTES).max(PIECE_OVERHEAD_BYTES);
         Journal {
             log,
             shard,

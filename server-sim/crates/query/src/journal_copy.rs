@@ -37,7 +37,8 @@ pub async fn copy_journal_without_state(start: RunStart, to: ShardId) -> Result<
 async fn copy(start: RunStart, to: ShardId, mut filter: impl FnMut(&mut Entry)) -> Result<(), Failure> {
     let RunStart { log, query, number, journal, max_batch_bytes, figures, .. } = start;
     let open = |shard| Journal::new(log.clone(), shard, query, number, max_batch_bytes, figures.clone());
-    let (mut original, mut copy) = (open(journal), open(to));
+    let mut original = open(journal);
+    let mut copy = open(to);
     let opening = original.append(&Entry { opening: true, ..Entry::default() }).await?;
     let mut replay = original.begin_replay(opening)?;
     while !replay.is_complete() {

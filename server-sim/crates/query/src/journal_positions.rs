@@ -47,7 +47,8 @@ impl JournalPositions {
         let behind =
             self.positions.iter().filter(|(shard, next)| log.tail(**shard).is_ok_and(|last| last >= next.0));
         let mut missing: Vec<ShardId> = behind.map(|(shard, _)| *shard).collect();
-        let (first, mut length) = (log.trim_point(self.journal)?.max(self.next), 1);
+        let first = log.trim_point(self.journal)?.max(self.next);
+        let mut length = 1;
         while !missing.is_empty() {
             let from = tail.saturating_add(1).saturating_sub(length).max(first);
             let (found, next) = positions_in(log, self.journal, from, tail).await?;
@@ -78,8 +79,9 @@ async fn positions_in(
     from: Lsn,
     up_to: Lsn,
 ) -> Result<(Positions, Lsn), Failure> {
-    let (mut journal, mut table, mut next) =
-        (Journal::read_only(log.clone(), shard), StateTable::default(), 0);
+    let mut journal = Journal::read_only(log.clone(), shard);
+    let mut table = StateTable::default();
+    let mut next = 0;
     let mut replay = journal.begin_replay(up_to)?;
     replay.skip_to(from);
     while !replay.is_complete() {

@@ -90,7 +90,8 @@ pub struct MemoryUsage {
 impl MemoryUsage {
     /// Measures the process, which also updates the memory that ack windows and idempotency keys may use.
     pub fn now() -> MemoryUsage {
-        let (limit, held) = (memory::limit(), HELD_BYTES.load(Ordering::Relaxed));
+        let limit = memory::limit();
+        let held = HELD_BYTES.load(Ordering::Relaxed);
         let measured = memory::used_bytes(limit.counts_mappings).unwrap_or(held + held / 2);
         let used_bytes = measured + reserved_bytes(limit);
         let states = held

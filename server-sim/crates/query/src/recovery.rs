@@ -27,8 +27,9 @@ pub(crate) struct JournalState {
 
 impl JournalState {
     pub fn new() -> JournalState {
-        let (table, entries, memory) =
-            (StateTable::default(), RestoreBuffer::default(), StateMemory::new(Holder::Recovery));
+        let table = StateTable::default();
+        let entries = RestoreBuffer::default();
+        let memory = StateMemory::new(Holder::Recovery);
         JournalState { table, entries, memory, compacted_bytes: 0 }
     }
 
@@ -133,7 +134,8 @@ pub(crate) async fn recover(
     let mut replay = journal.begin_replay(up_to)?;
     while !replay.is_complete() {
         for packed in journal.continue_replay(&mut replay).await? {
-            let (lsn, mut entry) = (packed.lsn, journal.unpack(packed).await?);
+            let lsn = packed.lsn;
+            let mut entry = journal.unpack(packed).await?;
             match &mut target {
                 Target::Table(rows) => rows.apply(&mut entry).await?,
                 Target::View(rows, state) => {
@@ -176,7 +178,8 @@ async fn hand_over(
     Lane::Restore
         .unless_small(entries.bytes())
         .run(move || {
-            let (mut restorer, mut obsolete) = (Restorer::new(operator, memory), Vec::new());
+            let mut restorer = Restorer::new(operator, memory);
+            let mut obsolete = Vec::new();
             let counts = entries.hand_over(|key, state| {
                 if !restorer.restore(key, state)? {
                     obsolete.push(KeyKind::State.key(key));

@@ -56,7 +56,8 @@ impl Part {
     }
 
     fn split(&mut self, hasher: &RandomState) {
-        let (count, mut meter) = (self.buckets.len(), CopyMeter::default());
+        let count = self.buckets.len();
+        let mut meter = CopyMeter::default();
         let upper = self.buckets.iter_mut().map(|lower| {
             meter.add(lower.len());
             let mut upper = Vec::new();
@@ -141,7 +142,8 @@ impl RestoreBuffer {
     /// # Errors
     /// The first error from `each`.
     pub fn hand_over<E>(self, mut each: impl FnMut(&[u8], &[u8]) -> Result<(), E>) -> Result<Vec<usize>, E> {
-        let (mut buckets, mut counts) = (BinaryHeap::new(), Vec::new());
+        let mut buckets = BinaryHeap::new();
+        let mut counts = Vec::new();
         let mut meter = CopyMeter::default();
         for part in self.parts {
             let unsorted = part.buckets.into_iter().inspect(|bucket| meter.add(bucket.len()));
@@ -164,7 +166,8 @@ impl RestoreBuffer {
 
     /// Returns the latest state of every key, in key order, in pages of about `max_bytes`. [`entries`] decodes a page.
     pub fn into_pages(self, max_bytes: usize) -> Vec<Vec<u8>> {
-        let (mut pages, mut page) = (Vec::new(), Vec::new());
+        let mut pages = Vec::new();
+        let mut page = Vec::new();
         let mut meter = CopyMeter::default();
         let Ok(_) = self.hand_over(|key, state| {
             meter.add(key.len() + state.len());
@@ -254,7 +257,8 @@ fn latest(bucket: &[u8]) -> Vec<Live<'_>> {
 
 /// Returns the live entries of a bucket, if it has any, and their number.
 fn sort(bucket: Vec<u8>) -> (Option<SortedBucket>, usize) {
-    let (states, mut pages) = (latest(&bucket), Vec::<Vec<u8>>::new());
+    let states = latest(&bucket);
+    let mut pages = Vec::<Vec<u8>>::new();
     for ((_, key), state) in &states {
         let len = encoded_len(key, state);
         if pages.last().is_none_or(|page| page.capacity() - page.len() < len) {

@@ -126,7 +126,8 @@ impl ResultWriter {
         phase: u64,
         window: usize,
     ) -> Result<(), StoreError> {
-        let (append, mut appends) = (appender(log, shard, priority), Vec::new());
+        let append = appender(log, shard, priority);
+        let mut appends = Vec::new();
         for open in self.open.iter_mut().take(window).take_while(|open| open.phase == phase) {
             open.tried |= !appends.is_empty();
             let ResultBatch { epoch, sequence, records, batch, .. } = &open.batch;
@@ -156,7 +157,8 @@ impl ResultWriter {
     /// before them were stored too, even if they have been trimmed.
     pub async fn find_stored(&mut self, log: &dyn LogStore, shard: ShardId) -> Result<(), Failure> {
         log.catch_up(&[shard]).await?;
-        let (mut next, tail) = (self.sent.last + 1, log.tail(shard)?);
+        let mut next = self.sent.last + 1;
+        let tail = log.tail(shard)?;
         while next <= tail && !self.open.is_empty() {
             let chunk = log.read(shard, next, READ_LIMITS).await?;
             if chunk.next <= next {

@@ -124,7 +124,8 @@ impl Results {
             Kind::Results | Kind::Barrier | Kind::Feed { .. } => &self.shards,
             Kind::DeadLetters => &self.dead_letters,
         };
-        let (mut ready, mut too_large) = (Vec::new(), Vec::new());
+        let mut ready = Vec::new();
+        let mut too_large = Vec::new();
         let mut growing: BTreeMap<ShardId, Batch> = BTreeMap::new();
         let max_bytes = self.max_bytes.saturating_sub(BATCH_OVERHEAD_BYTES);
         let mut remaining: usize = outputs.iter().map(|output| added_len(&output.record.as_ref())).sum();
@@ -170,7 +171,8 @@ impl Results {
     ) -> (Vec<ResultBatch>, Vec<Change>) {
         let batches = Vec::from_iter(batches.map(|(shard, NewBatch { bytes, records, .. })| {
             let lane = self.lanes.entry(shard).or_default();
-            let (epoch, sequence) = (lane.sent.epoch, lane.sent.next);
+            let epoch = lane.sent.epoch;
+            let sequence = lane.sent.next;
             lane.sent.next += 1;
             let batch = marked(bytes, self.query, epoch, sequence);
             ResultBatch { shard, epoch, sequence, records, batch, is_barrier }
@@ -323,7 +325,10 @@ impl Results {
     }
 
     async fn send_phase(&mut self, phase: u64) -> Result<Vec<ShardId>, Failure> {
-        let (log, change_log, query, stats) = (&*self.log, &self.change_log, self.query, &self.stats);
+        let log = &*self.log;
+        let change_log = &self.change_log;
+        let query = self.query;
+        let stats = &self.stats;
         let priority = self.priority;
         let lanes = self.lanes.iter_mut().filter(|(_, lane)| !lane.open.is_empty());
         let sent = join_all(lanes.map(|(shard, lane)| async move {
@@ -381,6 +386,7 @@ fn marked(batch: Bytes, query: u128, epoch: u32, sequence: u64) -> Bytes {
 /// Returns the epoch and the sequence number in a batch's marker, if this query has marked it.
 fn marker(batch: &StoredBatch, query: u128) -> Option<(u32, u64)> {
     let mark = BatchedRecord::decode(batch.bytes.clone()).ok()?.publish_time?;
-    let (epoch, sequence) = (mark.seconds ^ (query as i64), u64::try_from(mark.nanos).ok()?);
+    let epoch = mark.seconds ^ (query as i64);
+    let sequence = u64::try_from(mark.nanos).ok()?;
     (epoch as u32 == 0 && sequence < MARKED_SEQUENCES).then_some(((epoch >> 32) as u32, sequence))
 }

@@ -95,7 +95,8 @@ async fn main_loop<R: Read>(
     hold: InputHold,
     hooks: RunHooks,
 ) -> Result<(), Failure> {
-    let (quiesce, stats) = (start.standstill.clone(), start.figures.clone());
+    let quiesce = start.standstill.clone();
+    let stats = start.figures.clone();
     // With a stale tail, a shard with a backlog would count as idle.
     start.log.catch_up(&Vec::from_iter(start.sources.keys().copied())).await?;
     let read_before = stats.status().read;
@@ -104,7 +105,8 @@ async fn main_loop<R: Read>(
     let mut permit = quiesce.step().await;
     let mut run = Box::pin(Run::begin_with(start, operator, hooks)).await?;
     drop(replay);
-    let (mut feed, link) = (run.feed()?, run.table_link().unwrap_or_default());
+    let mut feed = run.feed()?;
+    let link = run.table_link().unwrap_or_default();
     feed.obey(hold.clone());
     // The run is healthy once it has passed the row at which the previous run stopped, or has no work left.
     let mut unproven_until = Some(read_before.max(stats.status().read));

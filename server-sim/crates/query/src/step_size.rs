@@ -49,7 +49,8 @@ impl StepSize {
         let changes = step.changes.iter().map(|change @ (key, state)| {
             size_of_val(change) + key.len() + state.as_ref().map_or(0, Bytes::len)
         });
-        let (rows, bytes) = (rows as usize, results.chain(changes).sum::<usize>());
+        let rows = rows as usize;
+        let bytes = results.chain(changes).sum::<usize>();
         // A small step has a fixed overhead, and says little about a large one.
         if rows > 0 && (bytes > self.target_bytes || rows >= self.max_rows / 2) {
             let fitting = self.target_bytes / bytes.div_ceil(rows).max(1);

@@ -69,7 +69,8 @@ impl TableReplay {
     /// As [`TableReplay::apply`].
     pub async fn flush(&mut self) -> Result<Box<dyn Operator>, Failure> {
         let mut operator = self.operator.take().ok_or_else(step_cancelled)?;
-        let (chunk, mut counts) = (std::mem::take(&mut self.chunk), std::mem::take(&mut self.counts));
+        let chunk = std::mem::take(&mut self.chunk);
+        let mut counts = std::mem::take(&mut self.counts);
         // Tables come first after a restart, so views do not share their lane.
         let lane = if operator.table().is_some() { Lane::Long } else { Lane::Restore };
         let replayed = lane.unless_small(std::mem::take(&mut self.chunk_bytes)).run(move || {

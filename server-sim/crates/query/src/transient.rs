@@ -86,7 +86,8 @@ impl TransientQuery {
         seed: Seed,
         tables: Vec<FollowedTable>,
     ) -> Result<TransientQuery, Failure> {
-        let (mut input, stats) = (Input::new(log, sources, 0), QueryStats::default());
+        let mut input = Input::new(log, sources, 0);
+        let stats = QueryStats::default();
         input.seek(&seed.positions);
         input.follow(tables, seed.progress(), &stats).await?;
         let mut restorer = Restorer::new(operator, StateMemory::new(Holder::Query));
@@ -168,7 +169,8 @@ impl TransientQuery {
 
     async fn wait_for_work(&mut self) -> Result<(), Failure> {
         loop {
-            let (is_busy, due) = (self.is_busy(), self.due());
+            let is_busy = self.is_busy();
+            let due = self.due();
             let deleted = self.deleted.as_deref().filter(|_| !is_busy);
             if let Some(failure) = deleted.and_then(|shards| self.input.end_of(shards)) {
                 return Err(failure);

@@ -80,7 +80,8 @@ async fn follow(
     deadline: Instant,
 ) -> Result<JournalState, Failure> {
     log.catch_up(&[shard]).await?;
-    let (mut journal, mut state) = (Journal::read_only(log.clone(), shard), JournalState::new());
+    let mut journal = Journal::read_only(log.clone(), shard);
+    let mut state = JournalState::new();
     // The tail is read after the trim point, so the replay includes the rewrites that made the trim possible.
     let mut replay = journal.begin_replay(Lsn::MAX)?;
     let mut tail = log.watch_tail(shard)?;

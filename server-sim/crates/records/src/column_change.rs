@@ -48,7 +48,8 @@ pub fn changed_schema(
     changes: &[ColumnChange],
 ) -> Result<(Option<Schema>, Vec<String>), String> {
     let empty = || Schema { kind: SchemaKind::Stream, columns: Vec::new(), primary_key: Vec::new() };
-    let (mut schema, mut warnings) = (old.cloned().unwrap_or_else(empty), Vec::new());
+    let mut schema = old.cloned().unwrap_or_else(empty);
+    let mut warnings = Vec::new();
     // Without a declaration, statements follow other rules. Only `DROP ALL COLUMNS` asks for that.
     let mut may_be_empty = old.is_none();
     for change in changes {

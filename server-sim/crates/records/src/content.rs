@@ -42,7 +42,8 @@ impl<'a> Content<'a> {
 
 /// Returns whether the record has the JSON flag, and its payload, without copying.
 fn parse_record(record: &[u8]) -> Option<(bool, &[u8])> {
-    let (mut json_flag, mut payload) = (true, &record[..0]);
+    let mut json_flag = true;
+    let mut payload = &record[..0];
     let mut rest = record;
     while !rest.is_empty() {
         match field(&mut rest)? {

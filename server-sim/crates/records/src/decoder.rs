@@ -105,7 +105,8 @@ impl Unpacked {
 
     /// Creates an empty batch that reports a memory use of `bytes`, for tests.
     pub fn of_size(bytes: usize) -> Self {
-        let (envelope, kind) = (BatchedRecord::default(), CompressionType::None);
+        let envelope = BatchedRecord::default();
+        let kind = CompressionType::None;
         Unpacked { envelope, kind, records: Vec::new(), bytes }
     }
 

@@ -12,8 +12,10 @@ pub fn value_of(json: &str) -> Option<SqlValue> {
 
 /// Appends JSON text, with plain values instead of the labels at any depth.
 pub fn write_plain(json: &str, out: &mut String) {
-    let (mut copied, mut at) = (0, 0);
-    let (mut in_string, bytes) = (false, json.as_bytes());
+    let mut copied = 0;
+    let mut at = 0;
+    let mut in_string = false;
+    let bytes = json.as_bytes();
     while let Some(byte) = bytes.get(at) {
         match byte {
             b'\\' => at += 1,

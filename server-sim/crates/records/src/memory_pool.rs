@@ -81,7 +81,8 @@ impl MemoryPool {
         if let Some(reservation) = self.try_reserve(bytes) {
             return reservation;
         }
-        let (bytes, _waiter) = (bytes.min(self.total), Waiter::new(&self.waiters));
+        let bytes = bytes.min(self.total);
+        let _waiter = Waiter::new(&self.waiters);
         // The semaphore is never closed.
         if let Ok(permit) = self.free.acquire_many(bytes as u32).await {
             permit.forget();

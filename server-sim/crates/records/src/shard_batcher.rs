@@ -77,7 +77,9 @@ impl<S: Clone> ShardBatcher<S> {
     /// Creates a batcher for batches of up to `max_bytes`. With a producer id and epoch, it stamps each
     /// batch.
     pub fn new(max_bytes: usize, producer: Option<(u128, u32)>) -> Self {
-        let (queues, by_shard, idle) = (Vec::new(), HashMap::new(), Vec::new());
+        let queues = Vec::new();
+        let by_shard = HashMap::new();
+        let idle = Vec::new();
         ShardBatcher {
             queues,
             by_shard,

@@ -66,7 +66,8 @@ pub struct ForeignKey {
 impl Declaration<'_> {
     /// The members of a JSON object have no order, so each column gets its index as `hstream_position`.
     pub fn entry(&self) -> Value {
-        let (mut key, mut value) = (Map::new(), Map::new());
+        let mut key = Map::new();
+        let mut value = Map::new();
         for (position, column) in self.columns.iter().enumerate() {
             let mut schema = column.schema.clone();
             schema["hstream_position"] = json!(position);

@@ -56,7 +56,9 @@ fn watch<L: Locks>(
     policy: Policy,
     connect: impl Fn() -> Result<L>,
 ) -> Result<()> {
-    let (mut warnings, mut connected, mut failures) = (Warnings::default(), None, 0_u64);
+    let mut warnings = Warnings::default();
+    let mut connected = None;
+    let mut failures = 0_u64;
     loop {
         std::thread::sleep(if failures < 2 { INTERVAL } else { RETRY_INTERVAL });
         if Arc::strong_count(verdict) == 1 {

@@ -11,7 +11,8 @@ pub fn parents_first<T>(tables: Vec<T>, describe: impl Fn(&T) -> (StreamName, Ve
     let places: HashMap<&StreamName, usize> = described.iter().map(|(name, _)| name).zip(0..).collect();
     let mut waiting: Vec<Option<T>> = tables.into_iter().map(Some).collect();
     let mut enter = |place: usize| Some((waiting[place].take()?, described[place].1.iter()));
-    let (mut ordered, mut path) = (Vec::new(), Vec::new());
+    let mut ordered = Vec::new();
+    let mut path = Vec::new();
     for place in 0..described.len() {
         path.extend(enter(place));
         while let Some((_, parents)) = path.last_mut() {

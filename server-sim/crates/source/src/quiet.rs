@@ -26,7 +26,8 @@ struct Delay {
 impl QuietPeriod {
     /// Notes that a snapshot has given way.
     pub fn begin(&mut self) -> Result<()> {
-        let (now, period) = (Instant::now(), self.0.map_or(FIRST_PERIOD, |last| last.period * 2));
+        let now = Instant::now();
+        let period = self.0.map_or(FIRST_PERIOD, |last| last.period * 2);
         self.0 = Some(Delay { gave_way: now, last_migration: now, period: period.min(LAST_PERIOD) });
         let remedy = "if they never do, set \"on_blocking\" to warn, which lets them wait";
         output::warn(SUBJECT, &format!("{GAVE_WAY}; {remedy}"))

@@ -122,7 +122,8 @@ impl Failpoint {
     }
 
     fn late(self, now: bool) -> DelayedWrite {
-        let ((land, may_land), (landed, has_landed)) = (oneshot::channel(), oneshot::channel());
+        let (land, may_land) = oneshot::channel();
+        let (landed, has_landed) = oneshot::channel();
         let _ = self.resume_signal.send(Resume::DelayedWrite { now, land: may_land, landed });
         DelayedWrite { land, landed: has_landed }
     }
@@ -151,8 +152,8 @@ impl FailpointStore {
 
     /// Pauses the next call of this kind on a key that starts with `prefix`.
     pub fn stop(&self, when: When, call: Call, prefix: &str) -> Failpoint {
-        let ((reached, was_reached), (resume_signal, resume_receiver)) =
-            (oneshot::channel(), oneshot::channel());
+        let (reached, was_reached) = oneshot::channel();
+        let (resume_signal, resume_receiver) = oneshot::channel();
         let stop =
             ArmedFailpoint { when, call, prefix: prefix.to_owned(), reached, resume_signal: resume_receiver };
         self.stops.lock().push(stop);
@@ -214,7 +215,8 @@ impl MetaStore for FailpointStore {
             Resume::On => {}
             Resume::Unanswered => return Err(unanswered()),
             Resume::DelayedWrite { now, land, landed } => {
-                let (inner, again) = (self.inner.clone(), (values.clone(), guard.clone()));
+                let inner = self.inner.clone();
+                let again = (values.clone(), guard.clone());
                 background::spawn(async move {
                     if land.await.is_ok() {
                         let _ = landed.send(inner.put_many(again.0, again.1).await);

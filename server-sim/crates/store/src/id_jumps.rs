@@ -51,7 +51,8 @@ impl IdJumps {
         let first: Lsn = key.strip_prefix(PREFIX)?.split_once('/')?.0.parse().ok()?;
         for line in std::str::from_utf8(value).ok()?.lines() {
             let (shard, after) = line.split_once(' ')?;
-            let (jumps, after) = (self.0.entry(shard.parse().ok()?).or_default(), after.parse().ok()?);
+            let jumps = self.0.entry(shard.parse().ok()?).or_default();
+            let after = after.parse().ok()?;
             // The backup had no batch after these jumps.
             jumps.retain(|earlier| earlier.after < after);
             if first <= LsnMap(jumps).public(after) {

@@ -83,12 +83,14 @@ impl<L: Layer> Layered<L> {
 #[async_trait]
 impl<L: Layer> LogStore for Layered<L> {
     async fn create_shards(&self, shards: &[ShardSpec]) -> Result<()> {
-        let (log, shards) = (self.0.log().clone(), shards.to_vec());
+        let log = self.0.log().clone();
+        let shards = shards.to_vec();
         self.call(async move { log.create_shards(&shards).await }).await
     }
 
     async fn delete_shards(&self, shards: &[ShardId]) -> Result<()> {
-        let (log, shards) = (self.0.log().clone(), shards.to_vec());
+        let log = self.0.log().clone();
+        let shards = shards.to_vec();
         self.call(async move { log.delete_shards(&shards).await }).await
     }
 
@@ -97,7 +99,8 @@ impl<L: Layer> LogStore for Layered<L> {
     }
 
     async fn set_retention(&self, shards: &[ShardId], secs: u32, revision: u64) -> Result<Option<u32>> {
-        let (log, shards) = (self.0.log().clone(), shards.to_vec());
+        let log = self.0.log().clone();
+        let shards = shards.to_vec();
         self.call(async move { log.set_retention(&shards, secs, revision).await }).await
     }
 
@@ -110,12 +113,14 @@ impl<L: Layer> LogStore for Layered<L> {
     }
 
     async fn raise_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<()> {
-        let (log, shards) = (self.0.log().clone(), shards.to_vec());
+        let log = self.0.log().clone();
+        let shards = shards.to_vec();
         self.call(async move { log.raise_replicas(&shards, replicas).await }).await
     }
 
     async fn lower_replicas(&self, shards: &[ShardId], replicas: u32) -> Result<Vec<ShardId>> {
-        let (log, shards) = (self.0.log().clone(), shards.to_vec());
+        let log = self.0.log().clone();
+        let shards = shards.to_vec();
         self.call(async move { log.lower_replicas(&shards, replicas).await }).await
     }
 
@@ -200,7 +205,8 @@ impl<L: Layer> LogStore for Layered<L> {
     }
 
     fn watch_tail(&self, shard: ShardId) -> Result<TailWatch> {
-        let (watch, jumps) = (self.0.log().watch_tail(shard)?, self.0.lsn_map(shard).0.to_vec());
+        let watch = self.0.log().watch_tail(shard)?;
+        let jumps = self.0.lsn_map(shard).0.to_vec();
         Ok(if jumps.is_empty() { watch } else { watch.translated(move |tail| LsnMap(&jumps).public(tail)) })
     }
 
@@ -209,7 +215,8 @@ impl<L: Layer> LogStore for Layered<L> {
     }
 
     async fn trim(&self, shard: ShardId, up_to: Lsn) -> Result<()> {
-        let (log, up_to) = (self.0.log().clone(), self.0.lsn_map(shard).stored_up_to(up_to));
+        let log = self.0.log().clone();
+        let up_to = self.0.lsn_map(shard).stored_up_to(up_to);
         self.call(async move { log.trim(shard, up_to).await }).await
     }
 
@@ -248,13 +255,15 @@ impl<L: Layer> LogStore for Layered<L> {
     }
 
     async fn catch_up(&self, shards: &[ShardId]) -> Result<()> {
-        let (log, shards) = (self.0.log().clone(), shards.to_vec());
+        let log = self.0.log().clone();
+        let shards = shards.to_vec();
         self.call(async move { log.catch_up(&shards).await }).await
     }
 
     async fn outgrow(&self, given_out: &[(ShardId, Lsn)]) -> Result<()> {
         let stored = |&(shard, lsn): &(ShardId, Lsn)| (shard, self.0.lsn_map(shard).stored_up_to(lsn));
-        let (log, given_out) = (self.0.log().clone(), Vec::from_iter(given_out.iter().map(stored)));
+        let log = self.0.log().clone();
+        let given_out = Vec::from_iter(given_out.iter().map(stored));
         self.call(async move { log.outgrow(&given_out).await }).await
     }
 }

@@ -123,7 +123,8 @@ impl ProducerTable {
         limits: &ProducerLimits,
         now_ms: u64,
     ) -> Result<StampOutcome, StampError> {
-        let (epoch, sequence) = (stamp.epoch, stamp.sequence);
+        let epoch = stamp.epoch;
+        let sequence = stamp.sequence;
         let Some(producer) = self.producers.get(&stamp.producer()) else {
             return self.check_unknown(stamp, limits, now_ms);
         };
@@ -258,7 +259,9 @@ impl ProducerTable {
     /// Returns the last batch of each named producer, in no particular order.
     pub fn named_positions(&self) -> Vec<NamedPosition> {
         let position = |(id, producer): (&u128, &Arc<Producer>)| {
-            let (epoch, sequence, time_ms) = (producer.epoch, producer.record_sequence, producer.last_ms);
+            let epoch = producer.epoch;
+            let sequence = producer.record_sequence;
+            let time_ms = producer.last_ms;
             Some(NamedPosition { slot: named_producer::slot_of(*id)?, epoch, sequence, time_ms })
         };
         self.producers.iter().filter_map(position).collect()
@@ -285,7 +288,9 @@ impl ProducerTable {
             varint::put(out, producer.next);
             varint::put(out, producer.last_ms);
             varint::put(out, producer.window.len() as u64);
-            let (mut sequence, mut lsn, mut time_ms) = (producer.next, 0, producer.last_ms);
+            let mut sequence = producer.next;
+            let mut lsn = 0;
+            let mut time_ms = producer.last_ms;
             for known in producer.window.iter().rev() {
                 varint::put(out, sequence.wrapping_sub(known.sequence));
                 varint::put(out, lsn_step(lsn, known.lsn));
@@ -307,10 +312,13 @@ impl ProducerTable {
         let mut table = ProducerTable::default();
         for _ in 0..varint::take(input)? {
             let (id, record_sequence) = named_producer::split(u128::from_le_bytes(take(input)?));
-            let (epoch, next, last_ms) =
-                (varint::take_u32(input)?, varint::take(input)?, varint::take(input)?);
+            let epoch = varint::take_u32(input)?;
+            let next = varint::take(input)?;
+            let last_ms = varint::take(input)?;
             let mut window = VecDeque::new();
-            let (mut sequence, mut lsn, mut time_ms) = (next, 0, last_ms);
+            let mut sequence = next;
+            let mut lsn = 0;
+            let mut time_ms = last_ms;
             for _ in 0..varint::take(input)? {
                 sequence = sequence.wrapping_sub(varint::take(input)?);
                 lsn = lsn_step(lsn, varint::take(input)?);
@@ -321,13 +329,15 @@ impl ProducerTable {
             table.keep_newest(id, Producer { epoch, next, last_ms, record_sequence, window });
         }
         for _ in 0..varint::take(input)? {
-            let (id, epoch) = (u128::from_le_bytes(take(input)?), varint::take_u32(input)?);
+            let id = u128::from_le_bytes(take(input)?);
+            let epoch = varint::take_u32(input)?;
             if named_producer::slot_of(id).is_none() {
                 Arc::make_mut(&mut table.forgotten).push(id, epoch);
                 continue;
             }
             // An earlier release has evicted the entry. Its id still has the number, but the instance cannot continue.
-            let ((id, record_sequence), window) = (named_producer::split(id), VecDeque::new());
+            let (id, record_sequence) = named_producer::split(id);
+            let window = VecDeque::new();
             table.keep_newest(id, Producer { epoch, next: u64::MAX, last_ms: 0, record_sequence, window });
         }
         Some(table)

@@ -80,7 +80,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Heartbeats<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (this, before) = (self.get_mut(), buffer.filled().len());
+        let this = self.get_mut();
+        let before = buffer.filled().len();
         ready!(Pin::new(&mut this.socket).poll_read(context, buffer))?;
         this.received(context, buffer.filled().len() - before);
         Poll::Ready(Ok(()))

@@ -66,7 +66,8 @@ pub fn serve(
             .max_frame_size(MAX_FRAME_BYTES)
             .http2_keepalive_interval(Some(keepalive.interval))
             .http2_keepalive_timeout(Some(keepalive.timeout));
-        let (connections, stop) = (ReceiverStream::new(connections), stop.clone().cancelled_owned());
+        let connections = ReceiverStream::new(connections);
+        let stop = stop.clone().cancelled_owned();
         (sender, server.serve_with_incoming_shutdown(services.clone(), connections, stop))
     };
     let (standard, serve_standard) = serve_with_window(CONNECTION_WINDOW);

@@ -65,7 +65,8 @@ impl<T: ManagedTask> Manager<T> {
     ) -> Self {
         let closed = CancellationToken::new();
         let _close_on_drop = closed.clone().drop_guard();
-        let (registry, wake) = (TaskRegistry::default(), Arc::default());
+        let registry = TaskRegistry::default();
+        let wake = Arc::default();
         Manager { context, ownership, catalog, registry, wake, closed, _close_on_drop }
     }
 

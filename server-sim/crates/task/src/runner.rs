@@ -54,7 +54,8 @@ impl Runner {
         let stop_signal = StopSignal { stop: claim.lost().child_token(), cut: CancellationToken::new() };
         let ended = CancellationToken::new();
         // Without the box, the task would have room for this large future twice: as a capture, and while awaiting it.
-        let (runs, when_dropped) = (Box::pin(runs(stop_signal.clone())), ended.clone().drop_guard());
+        let runs = Box::pin(runs(stop_signal.clone()));
+        let when_dropped = ended.clone().drop_guard();
         background::spawn(async move {
             let _ended = when_dropped;
             runs.await;
@@ -92,7 +93,8 @@ impl Runner {
     pub fn wind_down(&self, grace: Duration) {
         self.stop_signal.stop.cancel();
         // Capture only the tokens, so that dropping the runner still aborts the run loop.
-        let (ended, cut) = (self.ended.clone(), self.stop_signal.cut.clone());
+        let ended = self.ended.clone();
+        let cut = self.stop_signal.cut.clone();
         background::spawn(async move {
             if timeout(grace, ended.cancelled()).await.is_err() {
                 cut.cancel();

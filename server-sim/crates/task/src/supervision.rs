@@ -45,7 +45,8 @@ pub async fn supervise<T: Tasks>(
 ) {
     // Takeovers run concurrently, because one may have to wait until the previous owner has
     // certainly stopped.
-    let (mut taking, room) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_CONCURRENT_TAKEOVERS)));
+    let mut taking = JoinSet::new();
+    let room = Arc::new(Semaphore::new(MAX_CONCURRENT_TAKEOVERS));
     let mut by_name: HashMap<String, AbortHandle> = HashMap::new();
     loop {
         changes.mark_unchanged();

@@ -97,7 +97,8 @@ impl Change {
 impl fmt::Display for Posix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let clock = |seconds: i32| {
-            let (sign, size) = (if seconds < 0 { '-' } else { '+' }, seconds.abs());
+            let sign = if seconds < 0 { '-' } else { '+' };
+            let size = seconds.abs();
             let text = format!("{sign}{:02}:{:02}:{:02}", size / HOUR, size / 60 % 60, size % 60);
             text.trim_end_matches(":00").to_owned()
         };
@@ -151,7 +152,8 @@ impl<'a> Cursor<'a> {
     }
 
     fn change(&mut self) -> Option<Change> {
-        let (month, week) = (self.number(",M", 1, 12)?, self.number(".", 1, 5)?);
+        let month = self.number(",M", 1, 12)?;
+        let week = self.number(".", 1, 5)?;
         let weekday = Weekday::try_from(self.number(".", 0, 6)?).ok()?.pred();
         let seconds = if self.skip("/").is_some() { self.seconds()? } else { 2 * HOUR };
         Some(Change { month, week, weekday, seconds })

@@ -184,7 +184,8 @@ fn names<'a>(connectors: impl Iterator<Item = &'a ConnectorInfo>) -> CommandOutp
 
 fn infos<'a>(connectors: impl Iterator<Item = &'a ConnectorInfo>) -> CommandOutput {
     let row = |ConnectorInfo { definition, status, .. }: &ConnectorInfo| {
-        let (kind, status) = (definition.kind.name().to_owned(), status.word().to_owned());
+        let kind = definition.kind.name().to_owned();
+        let status = status.word().to_owned();
         [definition.task.clone(), definition.name.clone(), kind, definition.type_name().to_owned(), status]
     };
     CommandOutput::table(["Task ID", "Connector Name", "Type", "Target", "Status"], connectors.map(row))

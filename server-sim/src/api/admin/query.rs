@@ -56,7 +56,8 @@ impl Query {
                 let definition = &shown.definition;
                 let sources: Vec<&str> =
                     definition.sources.iter().map(|source| source.name.as_str()).collect();
-                let (sources, result) = (sources.join(", "), definition.result.name.clone());
+                let sources = sources.join(", ");
+                let result = definition.result.name.clone();
                 let headers =
                     ["Query ID", "Type", "Status", "Source ID", "Result ID", "CreatedTime", "Node", "SQL"];
                 let row = [

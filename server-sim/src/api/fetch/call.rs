@@ -61,12 +61,17 @@ impl Call {
             reports: if may_report { self.origin.reports } else { 0 },
             memory: Some(node.deliveries.clone()),
         };
-        let (short_ids, reports) = (caller.short_ids, caller.reports);
+        let short_ids = caller.short_ids;
+        let reports = caller.reports;
         let fetch =
             serving.attach_with_lease(&self.first, self.rest, caller, self.origin.lease).map_err(status)?;
-        let (lease, is_shared, is_job_queue) = (fetch.lease(), fetch.is_shared(), fetch.is_job_queue());
-        let (incarnation, backoff_base_ms) = (fetch.incarnation(), fetch.backoff_base_ms());
-        let (has_dead_letters, is_strict) = (fetch.has_dead_letter_stream(), fetch.has_strict_order());
+        let lease = fetch.lease();
+        let is_shared = fetch.is_shared();
+        let is_job_queue = fetch.is_job_queue();
+        let incarnation = fetch.incarnation();
+        let backoff_base_ms = fetch.backoff_base_ms();
+        let has_dead_letters = fetch.has_dead_letter_stream();
+        let is_strict = fetch.has_strict_order();
         let mut response = with_capabilities(Response::new(fetch.boxed()));
         response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
         if short_ids {

@@ -41,7 +41,8 @@ impl Charts {
         names: [&'static str; N],
         values: impl Fn(&Sample) -> [f64; N],
     ) -> Charts {
-        let (mut times_ms, mut series) = (Vec::new(), names.map(|name| (name, Vec::new())));
+        let mut times_ms = Vec::new();
+        let mut series = names.map(|name| (name, Vec::new()));
         for sample in samples {
             times_ms.push(sample.time_ms);
             series.iter_mut().zip(values(sample)).for_each(|((_, all), value)| all.push(rounded(value)));

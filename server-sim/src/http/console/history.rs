@@ -36,8 +36,11 @@ struct Condition {
 impl History {
     /// Watches cluster membership until the returned value is dropped.
     pub(super) fn follow(context: &HttpContext) -> History {
-        let (seen, stop) = (Arc::new(Mutex::new(Conditions::default())), CancellationToken::new());
-        let (kept, ended, node) = (seen.clone(), stop.clone(), context.node.clone());
+        let seen = Arc::new(Mutex::new(Conditions::default()));
+        let stop = CancellationToken::new();
+        let kept = seen.clone();
+        let ended = stop.clone();
+        let node = context.node.clone();
         let follow = async move {
             let of = Arc::downgrade(node.wait().await);
             drop(node);

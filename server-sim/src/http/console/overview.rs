@@ -84,12 +84,14 @@ enum NodePhase {
 pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Overview>, Problem> {
     let members = node.members();
     let (connectors, queries) = tokio::join!(connectors::all(&node), queries::all(&node));
-    let (connectors, queries) = (connectors.ok(), queries.ok());
+    let connectors = connectors.ok();
+    let queries = queries.ok();
     let rows = queries.iter().flatten().map(|shown| Row::of(shown, &seen)).collect::<Vec<_>>();
     let streams: HashSet<u64> = node.visible_streams("").iter().map(|stream| stream.id.0).collect();
     let describe = |member: &Member| {
         let report = seen.nodes.get(&member.id);
-        let (mut shown, id) = (Node::of(member), member.id);
+        let mut shown = Node::of(member);
+        let id = member.id;
         match report {
             Some(NodeReport::Statistics(statistics)) => {
                 shown.fill(statistics);

@@ -53,7 +53,8 @@ pub(super) async fn list(
     calls: Calls,
     Query(listing): Query<Listing<Sort>>,
 ) -> Result<Json<List>, Problem> {
-    let (mut queues, matches) = (node.visible_subscriptions(""), listing.matcher());
+    let mut queues = node.visible_subscriptions("");
+    let matches = listing.matcher();
     let settings = with_store_timeout(node.as_server().subscriptions.all_queue_settings()).await?;
     queues.retain(|queue| settings.of(queue).job_queue && matches(&queue.id));
     let row = |queue: Arc<Definition>| {

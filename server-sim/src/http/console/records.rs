@@ -100,7 +100,8 @@ pub(super) async fn newest(
     let wanted = wanted.filter(|shard| asked.shard.is_none_or(|only| only == *shard));
     let mut ends = Vec::new();
     for shard in wanted {
-        let (first, tail) = (log.trim_point(shard).map_err(unread)?, log.tail(shard).map_err(unread)?);
+        let first = log.trim_point(shard).map_err(unread)?;
+        let tail = log.tail(shard).map_err(unread)?;
         if first <= tail {
             ends.push((shard, tail));
         }
@@ -190,7 +191,8 @@ pub(super) async fn by_id(
         return Err(Problem::new(StatusCode::BAD_REQUEST, &text));
     };
     let _guard = viewer.console.reads.acquire().await.ok();
-    let (context, log) = (&context, &*viewer.node.as_server().uncounted_log);
+    let context = &context;
+    let log = &*viewer.node.as_server().uncounted_log;
     let batches = ids.chunk_by(|one, next| (one.shard_id, one.batch_id) == (next.shard_id, next.batch_id));
     let batches: Vec<Vec<RecordId>> = batches.map(<[RecordId]>::to_vec).collect();
     let reads = stream::iter(batches).map(|ids| of_batch(context, log, ids, MAX_PREVIEW_BYTES));

@@ -25,8 +25,10 @@ pub(super) struct Sampler {
 impl Sampler {
     /// Takes samples until the node stops or the returned value is dropped.
     pub(super) fn start(context: &HttpContext) -> Sampler {
-        let (samples, stop) = (Arc::<Mutex<Samples>>::default(), CancellationToken::new());
-        let (taken, started) = (samples.clone(), context.node.clone());
+        let samples = Arc::<Mutex<Samples>>::default();
+        let stop = CancellationToken::new();
+        let taken = samples.clone();
+        let started = context.node.clone();
         let run = async move {
             let node = Arc::downgrade(started.wait().await);
             drop(started);

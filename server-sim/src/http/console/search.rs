@@ -134,7 +134,8 @@ async fn read(
     let tail = log.tail(shard)?;
     let chunk = log.read(shard, at.batch_id, limits).await?;
     let has_loss = chunk.gap.is_some_and(|gap| gap.kind == GapKind::DataLoss);
-    let (mut batches, mut is_last) = (chunk.batches, chunk.next > tail || chunk.next <= at.batch_id);
+    let mut batches = chunk.batches;
+    let mut is_last = chunk.next > tail || chunk.next <= at.batch_id;
     if let Some(end) = batches.iter().position(|batch| until_ms.is_some_and(|until| batch.time_ms > until)) {
         batches.truncate(end);
         is_last = true;

@@ -226,7 +226,8 @@ pub(super) async fn show(
     let part = |point: u128| point as f64 / u128::MAX as f64;
     let sizes = Sizes::measure(&node.as_server().log, std::slice::from_ref(&stream));
     let (sizes, holds) = tokio::join!(sizes, holds_of(&calls, &name));
-    let (held, all) = (|shard: &Shard| sizes.of_shard(shard), sizes.of_stream(&stream));
+    let held = |shard: &Shard| sizes.of_shard(shard);
+    let all = sizes.of_stream(&stream);
     let shards = cut(stream.shards.iter().collect(), asked.page).map(|shard: &Shard| ShardRow {
         id: shard.id.to_string(),
         from: part(shard.start),

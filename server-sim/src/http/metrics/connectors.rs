@@ -42,7 +42,8 @@ fn states(node: &NodeContext, connectors: &[ConnectorInfo], page: &mut Page<'_>)
         "hstream_connector_state",
         "1 for the current state of a connector. Reported by the node that runs it.",
         mine().flat_map(|one| {
-            let (name, now) = (one.definition.name.as_str(), one.status.activity);
+            let name = one.definition.name.as_str();
+            let now = one.status.activity;
             ACTIVITIES.map(|(state, word)| ([("connector", name), ("state", word)], i64::from(state == now)))
         }),
     )?;

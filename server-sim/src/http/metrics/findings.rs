@@ -33,7 +33,8 @@ impl RecentFindings {
             return;
         }
         *self.started.lock() = Some(Instant::now());
-        let (list, mut changes) = (self.list.clone(), self.list.subscribe());
+        let list = self.list.clone();
+        let mut changes = self.list.subscribe();
         let node = node.for_caller(Principal::new("metrics", Rights::ALL));
         background::spawn(async move {
             list.send_replace(node.stop.run_until_cancelled(findings::of_cluster(&node)).await);

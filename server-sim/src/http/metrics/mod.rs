@@ -81,7 +81,8 @@ async fn scrape(
     }
     // Serialise scrapes: concurrent ones would only slow each other down.
     let _guard = scrapes.lock.lock().await;
-    let (began, format) = (Instant::now(), Format::asked_for(&headers));
+    let began = Instant::now();
+    let format = Format::asked_for(&headers);
     let snapshot = Snapshot::take(node, context, scrapes.clone()).await;
     let text = tokio::task::spawn_blocking(move || {
         let mut registry = Registry::default();

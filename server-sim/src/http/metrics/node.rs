@@ -16,7 +16,8 @@ pub(super) const PHASES: [(Phase, &str); 4] = [
 
 pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     let node = &snapshot.node;
-    let (id, store) = (node.me().to_string(), node.config.store.as_ref().map_or("embedded", |_| "nats"));
+    let id = node.me().to_string();
+    let store = node.config.store.as_ref().map_or("embedded", |_| "nats");
     let build = [
         ("version", env!("CARGO_PKG_VERSION")),
         ("commit", crate::COMMIT),

@@ -30,7 +30,8 @@ struct ProcessStats {
 impl ProcessStats {
     fn read() -> ProcResult<ProcessStats> {
         let process = Process::myself()?;
-        let (stat, ticks) = (process.stat()?, ticks_per_second() as f64);
+        let stat = process.stat()?;
+        let ticks = ticks_per_second() as f64;
         let max_files = match process.limits()?.max_open_files.soft_limit {
             LimitValue::Value(most) => most as f64,
             LimitValue::Unlimited => f64::INFINITY,

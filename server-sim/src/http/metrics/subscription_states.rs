@@ -52,7 +52,8 @@ pub(super) fn write(node: &NodeContext, page: &mut Page<'_>) -> fmt::Result {
         page.gauges(name, help, values)?;
     }
     let dead_letters = subscriptions.stats().into_iter().filter_map(|(id, stats)| {
-        let (definition, records) = (subscriptions.get(&id).ok()?, stats.dead_letters());
+        let definition = subscriptions.get(&id).ok()?;
+        let records = stats.dead_letters();
         let is_reported = records > 0 || definition.policy.dead_letter.is_some();
         is_reported.then(|| (id, subscriptions.stream_name(&definition), records))
     });

@@ -136,7 +136,8 @@ impl Calls {
         statement: Prepared,
         timeout: Option<Duration>,
     ) -> Result<Reply, Problem> {
-        let (node, call) = (self.context.node()?, Call::default());
+        let node = self.context.node()?;
+        let call = Call::default();
         let run = node.calls.run_as(method, Box::pin(statement.run(&call, Options::default())));
         // The statement may have to wait for a connector program.
         let limit = timeout.unwrap_or(CONNECTOR_CALL_TIMEOUT);

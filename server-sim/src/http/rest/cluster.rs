@@ -148,7 +148,8 @@ async fn get_stats(
         calls.here((), |mut client, request| async move { client.describe_cluster(request).await }).await?;
     let nodes = reply.server_nodes_status.into_iter().filter(|status| status.state() != NodeState::Dead);
     let nodes: Vec<ServerNode> = nodes.filter_map(|status| status.node).collect();
-    let (calls, command) = (&calls, &command);
+    let calls = &calls;
+    let command = &command;
     let ask = |node: ServerNode| async move {
         let message = AdminCommandRequest { command: command.clone() };
         let call = |mut client: Client, request| async move { client.send_admin_command(request).await };
@@ -173,7 +174,9 @@ async fn get_stats(
 /// Builds the admin command for the query parameters.
 fn command(pairs: &[(String, String)]) -> Result<(Category, String), Problem> {
     let names = || CATEGORIES.map(|(name, _)| name).join(", ");
-    let (mut category, mut metrics, mut intervals) = (None, None, Vec::new());
+    let mut category = None;
+    let mut metrics = None;
+    let mut intervals = Vec::new();
     for (name, value) in pairs {
         match name.as_str() {
             "category" => {

@@ -151,7 +151,8 @@ async fn list_connectors(calls: Calls) -> Result<Json<Vec<ConnectorInfo>>, Probl
     let message = ListConnectorsRequest {};
     let listed =
         calls.here(message, |mut client, request| async move { client.list_connectors(request).await });
-    let (listed, losses) = (listed.await?.connectors, losses(&calls)?);
+    let listed = listed.await?.connectors;
+    let losses = losses(&calls)?;
     let checked = calls.manage(CheckConnectorsRequest {}).await?.connectors;
     let mut checked: HashMap<_, _> =
         checked.into_iter().map(|health| (health.name.clone(), health)).collect();
@@ -199,7 +200,8 @@ async fn get_connector(
 ) -> Result<Json<ConnectorInfo>, Problem> {
     let message = GetConnectorRequest { name: name.clone() };
     let found = calls.here(message, |mut client, request| async move { client.get_connector(request).await });
-    let (found, health) = (found.await?, calls.manage(GetConnectorHealthRequest { name }).await?);
+    let found = found.await?;
+    let health = calls.manage(GetConnectorHealthRequest { name }).await?;
     Ok(Json(ConnectorInfo::new(found, health, &losses(&calls)?)))
 }
 

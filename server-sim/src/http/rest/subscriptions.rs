@@ -183,7 +183,8 @@ async fn all(calls: &Calls) -> Result<Vec<Subscription>, Problem> {
 /// Lists all subscriptions.
 #[utoipa::path(get, path = "/v1/subscriptions", tag = "Subscriptions", responses((status = OK, body = [SubscriptionInfo])))]
 async fn list_subscriptions(calls: Calls) -> Result<Json<Vec<SubscriptionInfo>>, Problem> {
-    let (listed, node) = (all(&calls).await?, calls.access()?);
+    let listed = all(&calls).await?;
+    let node = calls.access()?;
     // The list call has checked the caller's rights, but its response has no room for the policies.
     let subscriptions = &node.as_server().subscriptions;
     let queues = subscriptions.all_queue_settings().await.map_err(problem)?;

@@ -56,7 +56,8 @@ impl Rows {
 
     /// Merges the tables of several nodes by summing the values of each resource.
     pub(super) fn sum(tables: impl IntoIterator<Item = Rows>) -> Table {
-        let (mut headers, mut sums) = (Vec::new(), BTreeMap::<String, Vec<Sum>>::new());
+        let mut headers = Vec::new();
+        let mut sums = BTreeMap::<String, Vec<Sum>>::new();
         for table in tables {
             for row in table.rows {
                 let mut row = row.into_iter();

@@ -160,7 +160,8 @@ async fn read(body: Body, limit: usize, charge: &mut WebhookCharge) -> Result<Ve
         false => Err(unavailable("other requests are using all of this node's memory for webhooks")),
     };
     cover(0)?;
-    let (mut chunks, mut bytes) = (body.into_data_stream(), Vec::new());
+    let mut chunks = body.into_data_stream();
+    let mut bytes = Vec::new();
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk.map_err(|_| bad_request("the body ended early"))?;
         if bytes.len() + chunk.len() > limit {

@@ -25,7 +25,8 @@ pub(super) fn span(time: Duration) -> String {
 
 /// Describes a lag, if its oldest record is older than `limit`.
 pub(super) fn lag_above(lag: Lag, is_estimate: bool, limit: Duration) -> Option<String> {
-    let (age, about) = (lag.age(now_ms()), if is_estimate { "about " } else { "" });
+    let age = lag.age(now_ms());
+    let about = if is_estimate { "about " } else { "" };
     (age > limit)
         .then(|| format!("{about}{} pending, for up to {}", counted(lag.records, "record"), span(age)))
 }

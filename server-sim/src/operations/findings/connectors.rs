@@ -16,14 +16,16 @@ const MAX_SINK_LAG: Duration = Duration::from_secs(15 * 60);
 const MAX_RETAINED_BYTES: u64 = 1 << 30;
 
 pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
-    let (connectors, visible) = (&node.as_server().connectors, node.visible_connectors().await?);
+    let connectors = &node.as_server().connectors;
+    let visible = node.visible_connectors().await?;
     let found = concurrently::all(visible.into_iter().map(|shown| of_connector(connectors, shown)));
     Ok(found.await.into_iter().flatten().collect())
 }
 
 async fn of_connector(connectors: &Connectors, shown: ConnectorInfo) -> Vec<Finding> {
     let ConnectorInfo { definition, status, .. } = &shown;
-    let (subject, mut found) = (Subject::new("connector", &definition.name), Vec::new());
+    let subject = Subject::new("connector", &definition.name);
+    let mut found = Vec::new();
     let mut add = |code, text: String, remedy: &str, verb: &str| {
         let remedy = Remedy::command(remedy, format!("connector {verb} {}", definition.name));
         found.push(subject.finding(code, format!("{subject}: {text}"), remedy));

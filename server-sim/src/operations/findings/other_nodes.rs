@@ -15,7 +15,8 @@ pub(super) async fn ask_all(node: &Access) -> Vec<Finding> {
     let others =
         Vec::from_iter(members.nodes.keys().copied().filter(|id| *id != node.me() && !members.is_gone(*id)));
     let answers = others.into_iter().map(|id| async move {
-        let (subject, topic) = (Subject::new("node", id), format!("node {id} and its subscriptions"));
+        let subject = Subject::new("node", id);
+        let topic = format!("node {id} and its subscriptions");
         match timeout(CHECK_TIMEOUT, ask(node, id)).await {
             Ok(Ok(found)) => found,
             Ok(Err(error)) => vec![incomplete(&subject, &topic, error)],

@@ -15,7 +15,8 @@ use std::time::Duration;
 const MAX_LAG: Duration = Duration::from_secs(60);
 
 pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
-    let (space, mut found) = (DiskSpace::of(&node.as_server().log.figures()), Vec::new());
+    let space = DiskSpace::of(&node.as_server().log.figures());
+    let mut found = Vec::new();
     for query in live_queries(node).await {
         let reader = query.definition.reader_id();
         let subject = Subject::new(reader.kind.as_str(), reader.name);

@@ -81,7 +81,8 @@ fn is_past_retention(stream: &Stream, holder: &Holder) -> bool {
 }
 
 async fn of_log(node: &Access, MeasuredLog { log, holds, .. }: MeasuredLog) -> Vec<Finding> {
-    let (stream, mut found) = (Subject::new("stream", &log.stream.name), Vec::new());
+    let stream = Subject::new("stream", &log.stream.name);
+    let mut found = Vec::new();
     if let Some((largest, text)) =
         holds.holders.first().filter(|largest| largest.scheduled.is_none()).zip(excess(node, &holds))
     {
@@ -97,7 +98,8 @@ async fn of_log(node: &Access, MeasuredLog { log, holds, .. }: MeasuredLog) -> V
         if let Some(hold) = &holder.scheduled
             && (holds.bytes_above_limit > 0 || is_past_retention(&log.stream, holder))
         {
-            let (text, remedy) = (format!("{subject}: {}", hold.text), release(node, holder).await);
+            let text = format!("{subject}: {}", hold.text);
+            let remedy = release(node, holder).await;
             found.push(Finding {
                 bytes: Some(holder.bytes),
                 ..subject.finding(ScheduleHoldsRecords, text, remedy)

@@ -86,7 +86,8 @@ pub(super) async fn explain_shortage(node: &Access, found: &mut Vec<Finding>) ->
 }
 
 fn of_files(Files { owner, bytes, are_exports }: &Files) -> (Loss, Finding) {
-    let (subject, amount) = (Subject::new(owner.kind, &owner.name), size(*bytes));
+    let subject = Subject::new(owner.kind, &owner.name);
+    let amount = size(*bytes);
     let (text, remedy) = match are_exports {
         true => (
             format!("{subject} has {amount} of exports on the store's volume"),

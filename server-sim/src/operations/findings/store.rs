@@ -13,7 +13,8 @@ const LOW_BYTES: u64 = 1_000_000_000;
 
 pub(super) fn check(node: &Access) -> Vec<Finding> {
     let log = &node.as_server().log;
-    let (figures, mut found) = (log.figures(), Vec::new());
+    let figures = log.figures();
+    let mut found = Vec::new();
     if let Some(free) =
         figures.free_bytes.filter(|free| *free < figures.bytes.min(LOW_BYTES).max(figures.bytes / 9))
     {

@@ -63,7 +63,8 @@ pub(super) async fn check(node: &Access) -> Vec<Finding> {
     owned.retain(|one| node.ownership.is_here(Kind::Subscription, &one.id));
     let lags = timeout_at(deadline, node.as_server().subscriptions.measured_lags()).await.unwrap_or_default();
     let mut lags: HashMap<_, _> = lags.into_iter().map(|lag| (lag.value.id.clone(), lag)).collect();
-    let (mut unchecked, mut found) = (owned.len() as u64, Vec::new());
+    let mut unchecked = owned.len() as u64;
+    let mut found = Vec::new();
     let checks = futures::stream::iter(owned).map(|one| {
         let lag = lags.remove(&one.id);
         of_subscription(node, one, lag)
@@ -93,7 +94,8 @@ async fn of_subscription(
     definition: Arc<Definition>,
     lag: Option<MeasuredLag<SubscriptionLag>>,
 ) -> Result<Vec<Finding>> {
-    let (id, subject) = (&definition.id, Subject::new("subscription", &definition.id));
+    let id = &definition.id;
+    let subject = Subject::new("subscription", &definition.id);
     let mut found = Vec::from_iter(lag.as_ref().and_then(|lag| of_lag(&subject, lag)));
     if !needs_status(node, &definition, lag.as_ref()).await? {
         return Ok(found);

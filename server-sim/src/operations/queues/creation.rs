@@ -18,7 +18,8 @@ use std::sync::Arc;
 
 /// Returns the current settings of the queue. If it exists, the right to see it is enough.
 pub(crate) async fn create(node: &Access, request: &CreateQueueRequest) -> Result<CreateQueueResponse> {
-    let (name, parts) = (&request.name, Parts::of(request)?);
+    let name = &request.name;
+    let parts = Parts::of(request)?;
     let resources = node.stream(Right::Describe, name)?;
     let definition = match find_subscription(resources, name).await? {
         Some(existing) => existing,

@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 /// Fails with `WrongServer`, before any change, on any node but the subscription's owner.
 pub(crate) async fn delete(node: &Access, request: &DeleteQueueRequest) -> Result<()> {
-    let (name, dead_letter_name) = (&request.name, dead_letter_name(&request.name)?);
+    let name = &request.name;
+    let dead_letter_name = dead_letter_name(&request.name)?;
     node.consuming(name)?;
     let resources = node.stream(Right::Manage, name)?;
     let Some(definition) = find_subscription(resources, name).await? else {
@@ -58,7 +59,8 @@ fn own_streams(node: &Access, definition: &Definition, dead_letter_name: &str) -
 }
 
 async fn check_unused(node: &Access, definition: &Definition, streams: &[Arc<Stream>]) -> Result<()> {
-    let (Resources { log, subscriptions, .. }, name) = (node.as_server(), &definition.id);
+    let Resources { log, subscriptions, .. } = node.as_server();
+    let name = &definition.id;
     DeadLetterUsers::check_none(node, name, definition.stream).await?;
     let shards: Vec<_> =
         streams.iter().flat_map(|stream| stream.shards.iter()).map(|shard| shard.id).collect();

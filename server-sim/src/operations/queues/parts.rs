@@ -31,7 +31,8 @@ pub(super) struct Parts {
 impl Parts {
     /// Fills in the defaults, and checks the name and the settings of the subscription.
     pub(super) fn of(request: &CreateQueueRequest) -> Result<Parts> {
-        let (name, dead_letter_name) = (&request.name, dead_letter_name(&request.name)?);
+        let name = &request.name;
+        let dead_letter_name = dead_letter_name(&request.name)?;
         let stream = |name: &str, backlog_duration_secs, shard_count| CreateLimitedStreamRequest {
             stream_name: name.to_owned(),
             replication_factor: request.replication_factor,

@@ -29,7 +29,8 @@ pub(crate) async fn measure_files(node: &Access) -> Vec<Files> {
     if node.config.store.is_some() || !node.sees_all_streams() {
         return Vec::new();
     }
-    let (data_dir, exports) = (node.config.data_dir.clone(), node.config.exports_beside_store());
+    let data_dir = node.config.data_dir.clone();
+    let exports = node.config.exports_beside_store();
     let log = node.as_server().log.figures();
     let measured = tokio::task::spawn_blocking(move || {
         let files =
@@ -56,8 +57,10 @@ fn foreign_bytes(data_dir: &Path, log: &LogStats) -> Option<u64> {
 
 /// Follows no links, and enters no other volumes.
 fn size_below(root: &Path) -> u64 {
-    let (deadline, device) = (Instant::now() + LIST_TIMEOUT, root.metadata().ok().map(|root| root.dev()));
-    let (mut folders, mut bytes) = (vec![root.to_owned()], 0);
+    let deadline = Instant::now() + LIST_TIMEOUT;
+    let device = root.metadata().ok().map(|root| root.dev());
+    let mut folders = vec![root.to_owned()];
+    let mut bytes = 0;
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             match entry.metadata().ok().filter(|found| Some(found.dev()) == device) {

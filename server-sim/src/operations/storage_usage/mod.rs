@@ -60,7 +60,8 @@ pub(crate) async fn measure(
         timeout(CATALOG_TIMEOUT, subscriptions.all_queue_settings()),
         timeout(CATALOG_TIMEOUT, node.visible_connectors())
     );
-    let (queues, connectors) = (queues.ok().and_then(Result::ok), connectors.ok().and_then(Result::ok));
+    let queues = queues.ok().and_then(Result::ok);
+    let connectors = connectors.ok().and_then(Result::ok);
     let mut holds = streams.holds_by_stream();
     let mut wanted = owners::visible_logs(node, queues.as_ref(), connectors.as_deref().unwrap_or_default());
     wanted.retain(|log| is_wanted(log, holds.contains_key(&log.stream.id)));
@@ -86,8 +87,10 @@ async fn measure_log(
     holds: BoxFuture<'_, Result<StreamHolds>>,
 ) -> Result<MeasuredLog> {
     let (storage, holds) = tokio::join!(streams.storage(&log.stream), timeout(HOLDS_TIMEOUT, holds));
-    let (storage, holds) = (storage?, holds.ok().and_then(Result::ok));
-    let (are_holds_known, mut holds) = (holds.is_some(), holds.unwrap_or_default());
+    let storage = storage?;
+    let holds = holds.ok().and_then(Result::ok);
+    let are_holds_known = holds.is_some();
+    let mut holds = holds.unwrap_or_default();
     let replicas = streams.replicas(&log.stream).unwrap_or(1);
     let mut bytes = storage.bytes;
     let sizes = holds.holders.iter_mut().map(|holder| &mut holder.bytes);
@@ -160,7 +163,8 @@ pub(crate) async fn list(node: &Access, request: wire::GetStorageUsageRequest) -
             bytes,
             parts: logs.into_iter().map(part).collect(),
         });
-    let (mut owners, figures) = (Vec::from_iter(owners), store.figures());
+    let mut owners = Vec::from_iter(owners);
+    let figures = store.figures();
     let used = figures.bytes + files.iter().map(|one| one.bytes).sum::<u64>();
     owners.extend(files.into_iter().filter(|one| is_named(&one.owner)).map(wire_files));
     owners.sort_by_key(|owner| Reverse(owner.bytes));

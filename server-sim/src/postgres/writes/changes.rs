@@ -100,16 +100,18 @@ fn outcomes(statement: &Described, reply: Reply) -> Vec<Result<Outcome>> {
             "the rows were changed, but cannot be returned, because the table was altered at the same time";
         return vec![Err(Error::new(code::STATEMENT_COMPLETION_UNKNOWN, text).after_write())];
     }
-    let (mut counts, mut all) = (reply.counts(), page(reply));
-    let (mut rows, mut outcomes) = (all.rows.into_iter(), Vec::new());
+    let mut counts = reply.counts();
+    let mut all = page(reply);
+    let mut rows = all.rows.into_iter();
+    let mut outcomes = Vec::new();
     if counts.is_empty() {
         counts.push(0);
     }
     let is_truncate =
         matches!(&statement.command, Command::ChangeTable(change) if change.verb == Verb::Truncate);
     for count in counts {
-        let (rows, warnings) =
-            (rows.by_ref().take(count as usize).collect(), std::mem::take(&mut all.warnings));
+        let rows = rows.by_ref().take(count as usize).collect();
+        let warnings = std::mem::take(&mut all.warnings);
         let page = Page { rows, warnings, ..Page::default() };
         outcomes.push(Ok(Outcome { count: (!is_truncate).then_some(count), page, more: None }));
     }

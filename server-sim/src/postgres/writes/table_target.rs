@@ -115,8 +115,11 @@ impl Target for TableTarget {
     }
 
     fn take(&mut self, node: Access, is_whole: bool) -> BoxFuture<'static, Result<Vec<String>, FailedPart>> {
-        let (insert, parts, prepared) = (self.insert.clone(), self.row_counts(), self.prepared.take());
-        let (mut rows, settings) = (std::mem::take(&mut self.rows), self.settings);
+        let insert = self.insert.clone();
+        let parts = self.row_counts();
+        let prepared = self.prepared.take();
+        let mut rows = std::mem::take(&mut self.rows);
+        let settings = self.settings;
         (self.parts, self.last_part, self.bytes) = Default::default();
         Box::pin(async move {
             let failed = |failure: Failure, leading| FailedPart {
@@ -145,7 +148,9 @@ impl Target for TableTarget {
                     }
                 }
             }
-            let (mut rows, mut stored, mut warnings) = (rows.into_iter(), 0, Vec::new());
+            let mut rows = rows.into_iter();
+            let mut stored = 0;
+            let mut warnings = Vec::new();
             for count in parts {
                 let part = TypedParameters::new(Repetition::Rows, Arc::from_iter(rows.by_ref().take(count)));
                 warnings.extend(

@@ -304,7 +304,8 @@ impl Catalog {
 
     /// Returns a query through which writes to `written` flow back to one of `sources`, if there is one.
     pub(in crate::query) fn cycle(&self, written: Vec<StreamId>, sources: &[StreamId]) -> Option<&str> {
-        let (mut reached, mut next) = (BTreeSet::from_iter(written.iter().copied()), written);
+        let mut reached = BTreeSet::from_iter(written.iter().copied());
+        let mut next = written;
         while let Some(stream) = next.pop() {
             let readers =
                 self.definitions().filter(|one| one.sources.iter().any(|from| from.stream == stream));

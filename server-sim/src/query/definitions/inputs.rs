@@ -233,8 +233,8 @@ impl SourceBuilder<'_> {
         if !is_followed {
             return Ok(Source::View { query, context });
         }
-        let (index, initial) =
-            (self.index(view.log.as_ref().map(|log| log.name.as_str())), initial_source(self.uses));
+        let index = self.index(view.log.as_ref().map(|log| log.name.as_str()));
+        let initial = initial_source(self.uses);
         self.uses += 1;
         let start = view.log.iter().map(|log| (log.shard, log.start.0, log.start.1)).collect();
         Ok(Source::TableLog { index, start, initial, query, context })

@@ -44,7 +44,8 @@ impl Catalog {
         if !can_remain || table.is_remnant() || self.demand_for(table) == DesiredState::Deleted {
             return None;
         }
-        let (mut remnant, name) = (table.clone(), remnant_name(&table.task));
+        let mut remnant = table.clone();
+        let name = remnant_name(&table.task);
         (remnant.id, remnant.result.name) = (name.clone(), name);
         (remnant.intent, remnant.terminated, remnant.holds_records) = (Intent::NEW, false, false);
         // Each follower runs with its own rights.

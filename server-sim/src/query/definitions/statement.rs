@@ -56,7 +56,8 @@ pub(crate) enum QueryTarget {
 /// Converts an error of the engine for the client. It gets the class of its cause.
 pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
     let with_stage = |default: SqlState| {
-        let (state, detail) = (error.fault().state.unwrap_or(default), error.to_string());
+        let state = error.fault().state.unwrap_or(default);
+        let detail = error.to_string();
         let diagnosis =
             Diagnosis { state, position: error.at, message_start: detail.len() - error.text.len() };
         ServerError::new(Class::InvalidQuerySql, detail).with_diagnosis(diagnosis)
@@ -141,7 +142,9 @@ impl NewStatement {
         for name in query.sources.iter_mut().chain([&mut result]).chain(&mut options.dead_letters) {
             name.insert_str(0, namespace);
         }
-        let (sql, context, namespace) = (sql.to_owned(), context.clone(), namespace.to_owned());
+        let sql = sql.to_owned();
+        let context = context.clone();
+        let namespace = namespace.to_owned();
         Some(NewStatement {
             sql,
             context,
@@ -158,7 +161,9 @@ impl NewStatement {
 
     /// The statement of a push query. Its result stream gets a hidden name later.
     pub fn of_push(query: Query, options: Options, sql: &str, context: Context) -> NewStatement {
-        let (sql, result, into) = (sql.to_owned(), String::new(), QueryTarget::NewStream);
+        let sql = sql.to_owned();
+        let result = String::new();
+        let into = QueryTarget::NewStream;
         NewStatement {
             sql,
             context,

@@ -127,13 +127,15 @@ impl Queries {
     /// Returns the warning for a paused or terminated query that suspends the retention of a stream, or for a table
     /// that does not.
     pub fn stop_warning(&self, id: &str) -> Option<String> {
-        let (query, streams) = (self.manager.definition(id)?, &self.context.streams);
+        let query = self.manager.definition(id)?;
+        let streams = &self.context.streams;
         let has_retention = |stream| {
             streams
                 .by_id(stream)
                 .is_some_and(|stream| stream.backlog_secs > 0 || streams.retention_bytes(&stream) > 0)
         };
-        let (subject, held) = (query.reader_id(), self.context.held_streams(&query));
+        let subject = query.reader_id();
+        let held = self.context.held_streams(&query);
         if held.iter().copied().any(has_retention) {
             return Some(format!(
                 "{subject} holds its unread records beyond their retention, until it is resumed or dropped"

@@ -175,7 +175,8 @@ impl Queries {
                 notice: notices.reduce(|first, second| format!("{first}; {second}")),
             });
         }
-        let (id, name) = (&before.id, &before.result.name);
+        let id = &before.id;
+        let name = &before.result.name;
         Err(refused(match before.is_view {
             true => format!(
                 "START = EARLIEST would rebuild view {name}, but its source no longer has all records that the view has \
@@ -209,7 +210,8 @@ impl Queries {
         // The live report is empty while the query restores its state.
         let stored = self.context.catalog.read().report(&query.id).map(|report| (**report).clone());
         let reports = [self.report_of(&query.id), stored.unwrap_or_default()];
-        let (log, starts) = (&self.context.journals, start_positions(&query.read_sources()));
+        let log = &self.context.journals;
+        let starts = start_positions(&query.read_sources());
         log.catch_up(&Vec::from_iter(starts.keys().copied())).await?;
         let is_behind = starts.iter().any(|(shard, (start, _))| {
             let positions = reports.iter().flat_map(|report| &report.positions);

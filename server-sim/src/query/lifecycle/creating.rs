@@ -83,7 +83,8 @@ impl Queries {
         let Some(table) = self.table_of(&read) else {
             return self.make(caller, id, read, query, claim).await;
         };
-        let (name, is_new) = (read.result.clone(), self.prepare_table(caller, &read, table).await?);
+        let name = read.result.clone();
+        let is_new = self.prepare_table(caller, &read, table).await?;
         let made = self.make(caller, id, read, query, claim).await;
         if made.is_err()
             && is_new

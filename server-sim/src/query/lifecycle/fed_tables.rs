@@ -90,7 +90,8 @@ impl Queries {
     }
 
     fn key_warning(&self, query: &Definition, table: &Definition) -> Option<String> {
-        let ((select, context), info) = (self.stored(query).ok()?, self.context.table_info(&table.sql)?);
+        let (select, context) = self.stored(query).ok()?;
+        let info = self.context.table_info(&table.sql)?;
         let changes = self.context.engine.as_deref()?.internals().withdrawal(&select, &context)?;
         // Such a table applies no deletions at all.
         if table.own_stream().is_none() && info.change_column.as_ref() != Some(&changes.column) {

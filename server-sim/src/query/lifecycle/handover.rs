@@ -47,7 +47,8 @@ impl Queries {
         let Some((old, new)) = self.withdrawals(before, after).filter(|_| has_same_stream) else {
             return Ok(OldResults::default());
         };
-        let (context, key) = (&self.context, self.key_of_readers(before, &old, new));
+        let context = &self.context;
+        let key = self.key_of_readers(before, &old, new);
         let listing = async move {
             let tables = context.followed_tables(&before.inputs());
             for (used, (table, _)) in tables.iter().zip(before.followed()) {
@@ -72,7 +73,8 @@ impl Queries {
                 Err(_) => ("listing them takes too long".to_owned(), true),
             },
         };
-        let (subject, stream) = (before.reader_id(), &before.result.name);
+        let subject = before.reader_id();
+        let stream = &before.result.name;
         let refusal = |remedy| {
             format!(
                 "{subject} was not replaced, because it cannot withdraw its earlier results ({why}); {remedy}add \

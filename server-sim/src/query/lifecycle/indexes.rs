@@ -63,7 +63,8 @@ impl Queries {
         });
         stored.await?;
         let Some(index) = created else { return Ok(None) };
-        let (name, relation) = (&index.name, &new.relation);
+        let name = &index.name;
+        let relation = &new.relation;
         let built = match self.manager.known(id).and_then(|query| query.stats()) {
             Some(stats) => timeout(BUILD_WAIT, stats.indexes().built(&index.key())).await.ok(),
             None => None,

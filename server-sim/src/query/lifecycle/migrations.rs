@@ -34,7 +34,8 @@ pub(super) async fn follow(queries: Weak<Queries>, closed: CancellationToken) {
     let rounds = async {
         let mut delayed = BTreeMap::new();
         while let Some(queries) = queries.upgrade() {
-            let (earlier, mut ready) = (std::mem::take(&mut delayed), Vec::new());
+            let earlier = std::mem::take(&mut delayed);
+            let mut ready = Vec::new();
             for (table, link) in queries.captured_tables() {
                 let since: Instant = earlier.get(&table.id).copied().unwrap_or_else(Instant::now);
                 if since.elapsed() < MAX_DELAY && queries.delays_migration(&table, &link).await {

@@ -90,7 +90,8 @@ impl Queries {
         else {
             return;
         };
-        let (queries, closed) = (self.clone(), self.manager.closed().clone());
+        let queries = self.clone();
+        let closed = self.manager.closed().clone();
         let rebuild = background::spawn(async move {
             slot.keep_until(&rows, closed.run_until_cancelled(queries.await_answer(&name))).await;
         });

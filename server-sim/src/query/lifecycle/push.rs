@@ -49,7 +49,9 @@ impl PushId {
     /// [`Class::InvalidRequest`] if the token is too short or too long.
     pub fn of(resume_token: &[u8]) -> Result<PushId> {
         if !TOKEN_BYTES.contains(&resume_token.len()) {
-            let (min, max, found) = (TOKEN_BYTES.start(), TOKEN_BYTES.end(), resume_token.len());
+            let min = TOKEN_BYTES.start();
+            let max = TOKEN_BYTES.end();
+            let found = resume_token.len();
             let text = format!("a resume token has {min} to {max} random bytes, not {found}");
             return Err(ServerError::new(Class::InvalidRequest, text));
         }

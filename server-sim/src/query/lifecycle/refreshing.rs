@@ -22,7 +22,8 @@ impl Definition {
 
     /// Returns the reason why a query cannot be refreshed, with the remedy.
     pub(crate) fn refresh_obstacle(&self) -> Option<String> {
-        let (subject, id) = (self.reader_id(), &self.id);
+        let subject = self.reader_id();
+        let id = &self.id;
         if self.copies().any(|copy| self.fed_view(&copy.name).is_some()) {
             return Some(format!(
                 "{subject} was not refreshed, because it feeds a sink; reset the sink, which replaces its rows"

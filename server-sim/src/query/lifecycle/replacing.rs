@@ -93,7 +93,8 @@ impl Queries {
         self.open_logs(&mut resolved, &after.features).await?;
         resolved.store_in(&mut after);
         self.begin_pending_hold(&after).await?;
-        let (mut kept, mut views) = (before.inputs(), BTreeMap::new());
+        let mut kept = before.inputs();
+        let mut views = BTreeMap::new();
         let notice = match continuation {
             Continuation::Resume { notice } => {
                 let copies = resolved.inputs.iter_mut().zip(&kept).filter(|(_, old)| old.as_view().is_some());

@@ -67,7 +67,8 @@ impl Queries {
             tracing::warn!(query = id, "--pause-queries has paused a query; RESUME QUERY continues it");
             return Ok(());
         }
-        let (earlier, revision) = (self.report_of(id).task, definition.intent.revision);
+        let earlier = self.report_of(id).task;
+        let revision = definition.intent.revision;
         if self.shortage_of(&definition).is_none() && self.due_rebuild(&definition).is_none() {
             self.manager.start_when_due(&query, claim, earlier, revision);
         } else if !self.stopped_views.is_loading() && !self.rebuild_awaits_commit(&definition).await? {

@@ -114,7 +114,9 @@ impl Queries {
                 by_statement.entry(&copy.sql).or_default().push(reader);
             }
         }
-        let (current, mut failing, mut lacking) = (self.schema_of(&table)?, BTreeMap::new(), BTreeSet::new());
+        let current = self.schema_of(&table)?;
+        let mut failing = BTreeMap::new();
+        let mut lacking = BTreeSet::new();
         for (statement, readers) in by_statement {
             let Some(old) = self.context.table_info(statement).map(|copy| copy.schema) else { continue };
             if changes.iter().any(|change| engine.internals().check_record(&old, &change.record).is_err()) {

@@ -20,11 +20,13 @@ impl Queries {
     /// Returns the warning for a new query that fills a table.
     pub(super) fn filling_warning(&self, query: &Definition) -> Option<String> {
         let engine = self.context.filled_table(query).and(self.context.engine.as_deref())?;
-        let (name, inputs, words) =
-            (&query.result.name, query.inputs(), engine.internals().words(&query.sql));
-        let (has_no_stream, skipped) =
-            (inputs.iter().all(|input| input.as_view().is_some()), self.skipping_streams(&inputs));
-        let (has_deletions, mut warnings) = (self.context.change_column(query).is_some(), Vec::new());
+        let name = &query.result.name;
+        let inputs = query.inputs();
+        let words = engine.internals().words(&query.sql);
+        let has_no_stream = inputs.iter().all(|input| input.as_view().is_some());
+        let skipped = self.skipping_streams(&inputs);
+        let has_deletions = self.context.change_column(query).is_some();
+        let mut warnings = Vec::new();
         if !has_deletions && (has_no_stream || WITHDRAWING_WORDS.iter().any(|word| words.has(word))) {
             warnings.push(format!(
                 "a row that leaves the result of the SELECT stays in table {name}; to delete it there, give the SELECT the option \

@@ -34,7 +34,8 @@ impl Queries {
         read: &NewStatement,
         table: TableInfo,
     ) -> Result<bool> {
-        let (name, streams) = (&read.result, &self.context.streams);
+        let name = &read.result;
+        let streams = &self.context.streams;
         check_name(Class::InvalidViewId, name)?;
         caller.check(Right::Manage, name)?;
         self.context.catalog.catch_up().await?;
@@ -235,7 +236,8 @@ impl Queries {
         self.catch_up_with_changes(caller, &table).await?;
         let query = self.manager.entry(&table.id);
         let _turn = query.turn.lock().await;
-        let (claim, mut report) = (self.manager.claim(&table.id).await?, self.report_of(&table.id));
+        let claim = self.manager.claim(&table.id).await?;
+        let mut report = self.report_of(&table.id);
         report.count_removed(self.context.streams.known_removed_unread(&table.reader_id()));
         let change = query.change(&claim, |stored| {
             stored.cleared_rows =
@@ -266,7 +268,8 @@ impl Queries {
 
     /// Waits until a table has applied all earlier changes, so that none of them is read with other columns.
     async fn catch_up_with_changes(&self, caller: &Principal, table: &Definition) -> Result<()> {
-        let (name, id) = (&table.result.name, &table.id);
+        let name = &table.result.name;
+        let id = &table.id;
         if self.await_view(caller, name).await? {
             return Ok(());
         }

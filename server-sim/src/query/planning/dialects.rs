@@ -59,7 +59,9 @@ impl Queries {
     /// Refuses to replace a query whose state this node cannot read, or to move a query to an earlier dialect.
     pub(in crate::query) fn check_replaceable(&self, query: &Definition, new: &Context) -> Result<()> {
         query.check_engine(&**self.context.engine()?).map_err(|error| invalid_sql(&error))?;
-        let (id, from, to) = (&query.id, query.dialect_number(), new.dialect.0);
+        let id = &query.id;
+        let from = query.dialect_number();
+        let to = new.dialect.0;
         if from <= to {
             return Ok(());
         }
@@ -85,7 +87,9 @@ impl Queries {
         outline: &Arc<Outline>,
         known: &KnownNames,
     ) -> Result<Parsed> {
-        let (engine, latest, settings) = (self.context.engine()?, self.dialect(), sql.settings);
+        let engine = self.context.engine()?;
+        let latest = self.dialect();
+        let settings = sql.settings;
         if let Some(dialect) = outline.dialect.filter(|dialect| *dialect > latest) {
             return Err(
                 self.sql_error(&Cause::Version.error(format!("this node lacks SQL dialect {}", dialect.0)))
@@ -128,7 +132,8 @@ impl Queries {
         let stored = forwarded.as_ref().filter(|forwarded| forwarded.options == options).unwrap_or(outline);
         let text = Arc::<str>::from(sql.text);
         let plain_text = stored.plain_text.as_deref().map_or_else(|| text.clone(), Arc::from);
-        let (namespace, outline) = (sql.namespace.to_owned(), outline.clone());
+        let namespace = sql.namespace.to_owned();
+        let outline = outline.clone();
         Ok(Parsed {
             text,
             plain_text,
@@ -143,7 +148,9 @@ impl Queries {
 
     /// Parses a statement in the dialect that it has got, or in the one that the table above prefers.
     pub(super) fn parse_in_dialect(&self, parsed: Parsed, known: &KnownNames) -> Result<(Command, Parsed)> {
-        let (engine, text, chosen) = (self.context.engine()?, &*parsed.plain_text, parsed.context.dialect);
+        let engine = self.context.engine()?;
+        let text = &*parsed.plain_text;
+        let chosen = parsed.context.dialect;
         if parsed.text.trim().is_empty() {
             return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
         }

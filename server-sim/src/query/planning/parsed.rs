@@ -75,7 +75,8 @@ impl Parsed {
     /// # Errors
     /// That node would ignore the time zone of the session.
     pub(crate) fn parameters_for(&self, owner: NodeId, ownership: &Ownership) -> Result<String> {
-        let (Context { parameters, typed_parameters, .. }, rules) = (&self.context, self.settings.session);
+        let Context { parameters, typed_parameters, .. } = &self.context;
+        let rules = self.settings.session;
         if !rules.zone.is_utc()
             && let Err(shortfall) = ownership.check_features(&[SESSION_ZONES.0.to_owned()].into())
             && shortfall.nodes.contains(&owner)

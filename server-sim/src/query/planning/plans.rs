@@ -60,7 +60,8 @@ impl Queries {
         if self.plan_with(definition, allowed.clone()).is_ok()
             && definition.needed_features().is_subset(&allowed)
         {
-            let (missing, nodes) = (listed(&shortfall.features), shortfall.listed_nodes());
+            let missing = listed(&shortfall.features);
+            let nodes = shortfall.listed_nodes();
             return Ok(Some(format!(
                 "the query is planned without {missing}, because these nodes run an earlier release: {nodes}; create it \
                  again once they are upgraded"

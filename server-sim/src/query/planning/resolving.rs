@@ -58,7 +58,8 @@ impl Resolved {
 
     /// Returns the distinct streams, each with the earliest start that any use needs.
     pub fn sources(&self) -> Vec<Source> {
-        let (all, starts) = (flatten(&self.inputs), earliest_starts(&self.inputs));
+        let all = flatten(&self.inputs);
+        let starts = earliest_starts(&self.inputs);
         let source = |name: &str| {
             let used = all.iter().filter_map(|input| input.as_stream()).find(|used| used.name == name)?;
             let start = used.start.iter().filter_map(|(shard, ..)| Some((*shard, starts.get(shard)?.0)));
@@ -164,7 +165,8 @@ impl Queries {
         for (slot, mut input) in (0..=u8::MAX).zip(view.inputs()) {
             let original = self.context.original_of(input.as_view()?)?;
             if !original.is_table {
-                let (current, engine) = (Input::View(original.to_copy()), self.context.engine.as_deref()?);
+                let current = Input::View(original.to_copy());
+                let engine = self.context.engine.as_deref()?;
                 input = current.is_same(&input, engine).then_some(current)?;
             }
             resolved.inputs.push(input);

@@ -40,7 +40,8 @@ impl Queries {
     /// Brings the streams and views of this node up to date. If the store does not answer, statements get the last
     /// known columns, and report the failure themselves as far as they need the store.
     pub async fn refresh_names(&self) {
-        let (streams, views) = (self.context.streams.catch_up(), self.context.catalog.catch_up());
+        let streams = self.context.streams.catch_up();
+        let views = self.context.catalog.catch_up();
         if !matches!(
             timeout(REFRESH_TIMEOUT, futures::future::join(streams, views)).await,
             Ok((Ok(()), Ok(())))

@@ -71,9 +71,12 @@ impl Queries {
 
     /// Returns the warnings of `CREATE TABLE` about the differences from the source's table.
     pub(in crate::query) async fn source_warnings(&self, table: &Definition) -> Option<Vec<String>> {
-        let (link, info) = (self.link_of(table).await.ok()??, self.context.table_info(&table.sql)?);
+        let link = self.link_of(table).await.ok()??;
+        let info = self.context.table_info(&table.sql)?;
         let source = self.context.engine().ok()?.internals().source_schema(link.latest()?).ok()?;
-        let (name, origin, connector) = (&table.result.name, link.table(), &link.connector);
+        let name = &table.result.name;
+        let origin = link.table();
+        let connector = &link.connector;
         let mut warnings = Vec::from_iter(differences(&info, &source).into_iter().map(|difference| {
             format!("table {name} differs from {origin}, which {difference}; without a column list, a table has the source's columns")
         }));

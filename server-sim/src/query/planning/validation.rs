@@ -25,7 +25,8 @@ impl Queries {
 
     /// A push query is stored as it is if its rules allow that, because `CREATE STREAM` refuses `LIMIT`.
     pub(super) fn parse_push(&self, parsed: Parsed) -> Result<(Command, Parsed)> {
-        let (engine, is_plain) = (self.context.engine()?, parsed.context.rules().stores_push_as_select);
+        let engine = self.context.engine()?;
+        let is_plain = parsed.context.rules().stores_push_as_select;
         let plain_error = match engine.parse(&parsed.plain_text, &parsed.context) {
             Ok(command @ Command::Statement(Statement::Select { emits: true, .. })) if is_plain => {
                 return Ok((command, parsed));

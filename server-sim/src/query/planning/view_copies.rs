@@ -42,7 +42,8 @@ impl Queries {
         &self,
         resolved: &mut Resolved,
     ) -> Result<BTreeMap<u8, ViewState>> {
-        let (mut states, deadline) = (BTreeMap::new(), Instant::now() + CATCH_UP_TIMEOUT);
+        let mut states = BTreeMap::new();
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         for (slot, view) in &resolved.views {
             let Some(input) = resolved.inputs.get_mut(usize::from(*slot)) else { continue };
             let is_followed = matches!(input, Input::View(ViewCopy { log: Some(_), .. }));
@@ -73,7 +74,8 @@ impl Queries {
     }
 
     async fn load_view(&self, view: &Definition, deadline: Instant) -> Result<ViewState, Failure> {
-        let (log, journal) = (&self.context.journals, self.context.journal_of(view)?);
+        let log = &self.context.journals;
+        let journal = self.context.journal_of(view)?;
         let mut awaited: Vec<(ShardId, Lsn)> = Vec::new();
         if view.intent.wanted == DesiredState::Running
             && !self.has_failed(view)
@@ -151,7 +153,8 @@ impl Queries {
 
     /// Returns the warning for a replaced view whose readers keep an earlier definition.
     pub(crate) fn outdated_readers(&self, caller: &Principal, view: &Definition) -> Option<String> {
-        let (name, current) = (&view.result.name, view.is_view.then(|| view.to_copy())?);
+        let name = &view.result.name;
+        let current = view.is_view.then(|| view.to_copy())?;
         let engine = self.context.engine.as_deref()?;
         let readers = self.readers_of(name, |reader, copy| {
             !copy.is_same(&current, engine) && !self.context.is_unaffected(reader, copy, view)

@@ -29,7 +29,8 @@ impl Queries {
         for table in self.context.tables_of(&query).into_values().chain(own) {
             for (reason, lost) in self.report_with_losses(&table).dropped {
                 let Some(warning) = uncleared_rows(&table, &reason, lost.rows, "") else { continue };
-                let (subject, rows) = (table.reader_id(), warning.rows);
+                let subject = table.reader_id();
+                let rows = warning.rows;
                 let text = format!(
                     "{subject} has dropped {rows} of its changes ({reason}); a SELECT from it has the details"
                 );

@@ -88,7 +88,8 @@ impl Queries {
                 guards.push(query.hold.begin().await);
             }
         }
-        let (tail, mut tails) = (|shard| Some((shard, log.tail(shard).ok()?)), Tails::new());
+        let tail = |shard| Some((shard, log.tail(shard).ok()?));
+        let mut tails = Tails::new();
         if !captured.is_empty() {
             let commit_logs = Vec::from_iter(captured.keys().copied());
             log.catch_up(&commit_logs).await?;

@@ -99,7 +99,8 @@ impl Queries {
                     _ => ServerError::plain(Code::Internal, failure.to_string()),
                 },
             )?;
-        let (notices, dropped) = (rows.notices().to_vec(), dropped_rows(view.status()));
+        let notices = rows.notices().to_vec();
+        let dropped = dropped_rows(view.status());
         self.finish_read(
             definition,
             &context,

@@ -58,7 +58,8 @@ fn observe(
     batches: &[StoredBatch],
 ) -> Option<Box<dyn Operator>> {
     for batch in batches {
-        let (unpacked, StoredBatch { lsn, time_ms, .. }) = (Unpacked::open(batch).ok()?, batch);
+        let unpacked = Unpacked::open(batch).ok()?;
+        let StoredBatch { lsn, time_ms, .. } = batch;
         let rows =
             Rows { source, shard, lsn: *lsn, time_ms: *time_ms, first: 0, records: unpacked.records() };
         operator.watcher()?.observe(&[rows]);

@@ -109,7 +109,8 @@ impl Queries {
         });
         let streams: Vec<(usize, Arc<Stream>)> = streams.collect();
         let (views, pins) = ScanViews::new(views, &mut *query);
-        let (log, max_bytes) = (&self.context.records, scans.memory.max_query_bytes());
+        let log = &self.context.records;
+        let max_bytes = scans.memory.max_query_bytes();
         let shards: Vec<ShardId> =
             streams.iter().flat_map(|(_, one)| &one.shards).map(|shard| shard.id).collect();
         if !shards.is_empty() {
@@ -139,7 +140,9 @@ impl Queries {
         }
         let total_records = spans.iter().flat_map(|(_, spans)| spans).map(ShardSpan::records).sum();
         let progress = ScanProgress { total_records, ..ScanProgress::default() };
-        let (log, placement, ordered) = (log.clone(), scans.placement.clone(), query.ordered_sources());
+        let log = log.clone();
+        let placement = scans.placement.clone();
+        let ordered = query.ordered_sources();
         let columns = query.columns().to_vec();
         let task = ScanTask {
             queries: self.clone(),
@@ -353,7 +356,8 @@ impl RunningScan {
     /// The scan has failed.
     pub async fn page(&mut self) -> Result<ResultPage> {
         let mut page = ResultPage { columns: std::mem::take(&mut self.columns), ..ResultPage::default() };
-        let (due, mut bytes) = (Instant::now() + PAGE_INTERVAL, 0);
+        let due = Instant::now() + PAGE_INTERVAL;
+        let mut bytes = 0;
         while !page.end
             && bytes < STEP_BYTES / 2
             && Instant::now() < due

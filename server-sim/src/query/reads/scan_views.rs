@@ -39,7 +39,8 @@ pub(super) struct ScanViews {
 impl ScanViews {
     /// Gives the pinned rows to the query, and keeps the other views.
     pub(super) fn new(all: BTreeMap<usize, ScanView>, query: &mut dyn FiniteQuery) -> (ScanViews, Pins) {
-        let (mut views, mut pinned) = (ScanViews::default(), Vec::new());
+        let mut views = ScanViews::default();
+        let mut pinned = Vec::new();
         for (source, view) in all {
             query.add_view(match view {
                 ScanView::Pinned((rows, warnings)) => {

@@ -28,8 +28,8 @@ impl Queries {
                 .into_keys()
                 .for_each(|log| *readers.entry(log).or_default() += 1);
         }
-        let (captured, mut shared) =
-            (self.context.captured_tables(views.iter().map(Arc::as_ref)), Vec::new());
+        let captured = self.context.captured_tables(views.iter().map(Arc::as_ref));
+        let mut shared = Vec::new();
         for (log, tables) in captured {
             if readers.get(&log) > Some(&1) {
                 shared.push(SharedSource { log, tables, before: self.newest_entry(log, true).await });

@@ -49,7 +49,8 @@ impl Queries {
     ) -> Result<Transient> {
         let engine = &**self.context.engine()?;
         let mut resolved = self.resolve(caller, query, context.rules()).await?;
-        let (schemas, features) = (resolved.schemas(""), self.common_features(&context.features));
+        let schemas = resolved.schemas("");
+        let features = self.common_features(&context.features);
         let plan = |inputs: &[Input]| {
             let mut context = context.clone();
             context.schemas.clone_from(&schemas);
@@ -69,7 +70,8 @@ impl Queries {
         let operator = plan(&resolved.inputs).map_err(|error| self.sql_error(&error))?;
         let copies: Vec<ViewCopy> = resolved.inputs.iter().filter_map(Input::as_view).cloned().collect();
         self.context.confirm_copies(&copies).await?;
-        let (logs, tables) = (logs(&resolved.inputs), self.context.followed_tables(&resolved.inputs));
+        let logs = logs(&resolved.inputs);
+        let tables = self.context.followed_tables(&resolved.inputs);
         let log = self.context.log(logs.iter().flat_map(Source::shards).collect());
         let starts = start_positions(&[resolved.sources(), logs].concat());
         let opened =
@@ -97,7 +99,8 @@ impl Queries {
         };
         let mut unstored = Definition::new(PUSH_QUERIES.to_owned(), String::new(), context, 0);
         resolved.store_in(&mut unstored);
-        let (queries, stats) = (self.clone(), opened.stats());
+        let queries = self.clone();
+        let stats = opened.stats();
         Ok(Transient {
             warnings: Box::new(move || {
                 [about_transient(&stats), queries.table_warnings(&unstored, &stats.notices())].concat()

@@ -106,8 +106,8 @@ impl Queries {
     ) -> Result<ViewRows> {
         let mut streaming = context.clone();
         streaming.streams_rows = true;
-        let (first, read) =
-            (self.view(view).await?, Read { select, context: &streaming, max_bytes, held_at });
+        let first = self.view(view).await?;
+        let read = Read { select, context: &streaming, max_bytes, held_at };
         let mut definition = first.clone();
         let attempts = async {
             loop {
@@ -201,7 +201,8 @@ impl Queries {
             return Ok(None);
         };
         let (answer, answered) = oneshot::channel();
-        let (select, context) = (read.select.clone(), read.context.clone());
+        let select = read.select.clone();
+        let context = read.context.clone();
         let max_bytes = read.limit_for(self.report_of(&definition.id).held_bytes as usize);
         let Awaited { batches, is_stale } = match read.held_at {
             Some(tails) => Awaited { batches: tails.clone(), is_stale: false },
@@ -271,7 +272,9 @@ impl Queries {
         state: TaskStatusPb,
         read: Read<'_>,
     ) -> Result<Option<ViewRows>> {
-        let (views, context, loaded) = (self.stopped_views.clone(), self.context.clone(), definition.clone());
+        let views = self.stopped_views.clone();
+        let context = self.context.clone();
+        let loaded = definition.clone();
         let (answer, answered) = oneshot::channel();
         // The replay outlasts a read that times out, so that the next read finds the view in the cache.
         background::spawn(async move {
@@ -284,7 +287,9 @@ impl Queries {
         };
         if !view.is_complete(definition.followed().count()) {
             let is_stalled = matches!(state, TaskStatusPb::TaskRunning | TaskStatusPb::TaskResuming);
-            let (subject, id, state) = (definition.reader_id(), &definition.id, state_name(state));
+            let subject = definition.reader_id();
+            let id = &definition.id;
+            let state = state_name(state);
             let report = self.report_of(id);
             let trouble = report.trouble();
             let (cause, remedy) = definition.cause_and_remedy(trouble.as_deref(), report.is_stopped_at_row());
@@ -360,7 +365,8 @@ fn unreadable(definition: &Definition, state: TaskStatusPb, failure: Failure) ->
     if let Failure::Store(error) = failure {
         return error.into();
     }
-    let (view, state) = (definition.reader_id(), state_name(state));
+    let view = definition.reader_id();
+    let state = state_name(state);
     let text = format!("{view} is {state}, and its last rows cannot be read: {failure}");
     ServerError::plain(Code::FailedPrecondition, text)
 }

@@ -125,7 +125,8 @@ pub(crate) type LiveWarnings = Box<dyn Fn() -> Vec<Warning> + Send + Sync>;
 
 /// Builds the warnings of a query that serves one request.
 pub(super) fn about_transient(stats: &QueryStats) -> Vec<Warning> {
-    let (dropped, warnings) = (report::dropped_rows(&stats.now()), stats.warnings());
+    let dropped = report::dropped_rows(&stats.now());
+    let warnings = stats.warnings();
     let mut report = Report { dropped, warnings, ..Report::default() };
     report.count_removed(RemovedUnread::default());
     about_query(&report)
@@ -233,7 +234,8 @@ impl Queries {
         }
         for table in self.context.tables_of(query).into_values() {
             warnings.extend(self.failing_writer(&table));
-            let (subject, report) = (table.reader_id().to_string(), self.report_of(&table.id));
+            let subject = table.reader_id().to_string();
+            let report = self.report_of(&table.id);
             // Removed records have a warning of their own.
             let dropped = report.dropped.iter().filter(|(reason, _)| *reason != GONE);
             warnings.extend(

@@ -77,7 +77,8 @@ impl QueryContext {
 
     /// Says which values of its source a table lacks, although it has all records. `query` is the table or a reader.
     fn lacking_values(&self, query: &Definition, (table, link): &CapturedTable) -> Option<String> {
-        let (source, name) = (link.latest()?, &table.result.name);
+        let source = link.latest()?;
+        let name = &table.result.name;
         if table.follows_source() {
             // The rows lack a column until the table has adopted the schema that captures it.
             let adopted = || link.schema(query.adopted_schema(link.log)?)?.missing_columns();
@@ -151,7 +152,8 @@ impl Queries {
 
     /// With `is_exact`, the entry is at least as new as any that another node has applied.
     pub(in crate::query) async fn newest_entry(&self, log: ShardId, is_exact: bool) -> Option<Arc<Commit>> {
-        let (store, cache) = (&*self.context.journals, &self.newest_entries.0);
+        let store = &*self.context.journals;
+        let cache = &self.newest_entries.0;
         let cached = cache.lock().get(&log).cloned();
         if let Some((read, entry)) = cached
             && !is_exact

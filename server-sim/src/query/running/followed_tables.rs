@@ -32,7 +32,9 @@ impl QueryContext {
     /// Describes the followed tables behind some inputs to the runtime.
     pub(in crate::query) fn followed_tables(self: &Arc<Self>, inputs: &[Input]) -> Vec<FollowedTable> {
         let described = uses(inputs).enumerate().map(|(number, (table, log))| {
-            let (context, copy, shard) = (self.clone(), table.clone(), log.shard);
+            let context = self.clone();
+            let copy = table.clone();
+            let shard = log.shard;
             let open: OpenSnapshot = Arc::new(move |after| {
                 let name = context
                     .original_of(&copy)
@@ -45,7 +47,8 @@ impl QueryContext {
                         .map_err(|error| error.detail().to_owned())
                 })
             });
-            let (context, followed) = (self.clone(), table.clone());
+            let context = self.clone();
+            let followed = table.clone();
             FollowedTable {
                 name: table.name.clone(),
                 shard,
@@ -187,7 +190,8 @@ impl Queries {
     /// # Errors
     /// Store errors.
     pub(in crate::query) async fn awaited_by(&self, view: &Definition) -> Result<Awaited> {
-        let (log, tables) = (&self.context.journals, self.context.tables_of(view));
+        let log = &self.context.journals;
+        let tables = self.context.tables_of(view);
         let sources = view.sources.iter().chain(tables.values().flat_map(|table| &table.sources));
         let shards = Vec::from_iter(sources.flat_map(Source::shards).chain(tables.keys().copied()));
         log.catch_up(&shards).await?;

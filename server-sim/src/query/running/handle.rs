@@ -116,15 +116,19 @@ impl QueryHandle {
 
     /// Starts the run loop after the delay `pause`. No run may be active, and the caller must hold `turn`.
     pub fn start(&self, claim: Claim, earlier: Status, pause: Duration) {
-        let (progress, stats) = (Arc::new(Progress::after(earlier)), QueryStats::default());
+        let progress = Arc::new(Progress::after(earlier));
+        let stats = QueryStats::default();
         let stored = self.context.catalog.read().report(&self.id).cloned().unwrap_or_default();
         stats.inherit(stored.held_bytes as usize, stored.full.as_ref().map(|full| full.limit()));
         let origin = Origin::note(&stored, progress.status().revision, self.context.ownership.me());
         let abort = Arc::new(OnceLock::new());
         let (view_reads, asked) = mpsc::channel(MAX_QUEUED_VIEW_READS);
         let runs = |stop_signal| {
-            let (id, context) = (self.id.clone(), self.context.clone());
-            let (claim, progress, stats) = (claim.clone(), progress.clone(), stats.clone());
+            let id = self.id.clone();
+            let context = self.context.clone();
+            let claim = claim.clone();
+            let progress = progress.clone();
+            let stats = stats.clone();
             RunLoop {
                 id,
                 context,

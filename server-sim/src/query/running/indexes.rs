@@ -49,7 +49,8 @@ impl QueryContext {
     pub(in crate::query) fn indexable_columns(&self, view: &Definition) -> Result<IndexableColumns> {
         let engine = &**self.engine()?;
         let columns = view.parse(engine).and_then(|(query, _)| {
-            let (context, engine) = (view.plan_context(engine)?, engine.internals());
+            let context = view.plan_context(engine)?;
+            let engine = engine.internals();
             Ok(IndexableColumns {
                 schema: engine.result_schema(&query, &context)?,
                 volatile: engine.volatile_columns(&query, &context)?,

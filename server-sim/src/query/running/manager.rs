@@ -172,7 +172,8 @@ impl Queries {
         start.journals.outgrow(&read).await?;
         let context = Arc::new(start);
         let manager = Manager::new(context.clone(), context.ownership.clone(), context.catalog.clone());
-        let (stopped_views, view_reads) = (Arc::default(), Mutex::default());
+        let stopped_views = Arc::default();
+        let view_reads = Mutex::default();
         let paused_start = PausedStart::of(&manager.definitions());
         let queries = Arc::new(Queries {
             context,
@@ -199,7 +200,8 @@ impl Queries {
     /// skips this.
     pub(in crate::query) async fn publish_capabilities(&self) -> Result<(), StoreError> {
         let QueryContext { ownership, catalog, engine, .. } = &*self.context;
-        let (session, me) = (ownership.session(), ownership.me());
+        let session = ownership.session();
+        let me = ownership.me();
         let term = session.term();
         if session.is_exclusive() || !term.is_valid() {
             return Ok(());
@@ -447,7 +449,8 @@ impl Queries {
 
     /// Removes this node's pending hold for a query, if it has one.
     pub(in crate::query) async fn end_pending_hold(&self, id: &str) {
-        let (catalog, me) = (&self.context.catalog, self.context.ownership.me());
+        let catalog = &self.context.catalog;
+        let me = self.context.ownership.me();
         let is_own = catalog.read().pending_holds().get(id).is_some_and(|hold| hold.node == me.0);
         if is_own && let Err(error) = catalog.delete(&PendingHold::key(id), Expect::Any).await {
             tracing::warn!(query = id, %error, "cannot remove the temporary hold of a new query; it expires by itself");

@@ -59,7 +59,8 @@ impl Outdated<'_> {
     }
 
     fn remedy(&self) -> String {
-        let (scheduled, order) = (self.scheduled.join(", then "), self.order.join(", then "));
+        let scheduled = self.scheduled.join(", then ");
+        let order = self.order.join(", then ");
         let wait = format!("the server is refreshing {scheduled}");
         let replace =
             format!("replace {order} (repeat the statement with CREATE OR REPLACE, or create it again)");

@@ -52,7 +52,9 @@ impl PreviousSlot {
         let Some(rows) = rows.filter(|rows| Evictable::is_large(rows.view.rows.status().held_bytes)) else {
             return;
         };
-        let (slot, id, rows) = (self.clone(), rows.view.definition.id.clone(), Arc::downgrade(&rows));
+        let slot = self.clone();
+        let id = rows.view.definition.id.clone();
+        let rows = Arc::downgrade(&rows);
         background::spawn(async move {
             slot.keep_until(&rows, async {
                 while !MemoryUsage::now().is_under_pressure() {

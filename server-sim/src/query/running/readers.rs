@@ -28,7 +28,8 @@ impl ReaderCatalog for Queries {
             generation: 0,
             is_here: false,
         }));
-        let (queries, views) = (Vec::from_iter(catalog.definitions().cloned()), HoldingViews::of(&catalog));
+        let queries = Vec::from_iter(catalog.definitions().cloned());
+        let views = HoldingViews::of(&catalog);
         self.positions.retain(|id| catalog.definition(id).is_some());
         drop(catalog);
         // A push query that has stopped never continues.

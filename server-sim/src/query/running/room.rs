@@ -59,7 +59,8 @@ impl Queries {
         if waiting.is_empty() {
             return Vec::new();
         }
-        let (usage, mut starting) = (MemoryUsage::now(), self.restoring());
+        let usage = MemoryUsage::now();
+        let mut starting = self.restoring();
         waiting.sort_by_cached_key(|query| {
             let bytes = self.report_of(&query.id).demand().bytes();
             (!query.is_table, self.shortage_of(query).is_some(), Reverse(bytes))
@@ -105,7 +106,8 @@ impl Queries {
     /// Other nodes place queries by this number. It is therefore high enough for the waiting queries that could resume
     /// here, and otherwise too low for those that could not, or that have failed here.
     pub(super) fn free_bytes_to_publish(&self, published: Option<u64>) -> u64 {
-        let (usage, restoring) = (MemoryUsage::now(), self.restoring());
+        let usage = MemoryUsage::now();
+        let restoring = self.restoring();
         let free = (usage.free_bytes() as u64).saturating_sub(cost(&usage, &restoring));
         let demand = |id: &str| Some(self.context.catalog.read().report(id)?.demand().bytes());
         let (mut least, mut most) = (0, MOVES.lock().max_offer(free, demand));

@@ -211,7 +211,8 @@ impl RunLoop {
         let operator = self.context.plan(definition)?;
         self.context.choose_indexes(&self.id, &self.stats);
         let start = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
-        let (streams, log) = (self.context.streams.clone(), start.log.clone());
+        let streams = self.context.streams.clone();
+        let log = start.log.clone();
         let reader = self.context.reader(definition, &self.context.holding_views());
         let inputs = definition.inputs();
         let source_log: SourceLog =

@@ -17,7 +17,9 @@ impl Queries {
     /// Returns the error for a query whose source stream was deleted, according to this node's catalog.
     pub fn deleted_source(&self, definition: &Definition) -> Option<ServerError> {
         let source = self.context.deleted_source(&definition.sources)?;
-        let (stream, view, id) = (&source.name, &definition.result.name, &definition.id);
+        let stream = &source.name;
+        let view = &definition.result.name;
+        let id = &definition.id;
         let text = match definition.is_view {
             true => format!(
                 "stream {stream}, the source of view {view}, was deleted; read the last rows after TERMINATE QUERY {id}, or \

@@ -25,7 +25,8 @@ pub(crate) fn resume_after_shortages() {
 /// Resolves when a table needs the memory of this query's state. It never does for a table.
 pub(super) async fn eviction(query: &Definition, stats: &QueryStats) -> Failure {
     let requested = Arc::new(Notify::new());
-    let (request, measured) = (requested.clone(), stats.clone());
+    let request = requested.clone();
+    let measured = stats.clone();
     let _offer = (!query.is_table)
         .then(|| Evictable::new(move || measured.now().held_bytes, move || request.notify_one()));
     requested.notified().await;
@@ -54,8 +55,8 @@ impl Origin {
     /// Notes the start of a query whose last report is `stored`. A user's request starts it at a new `revision`.
     pub fn note(stored: &Report, revision: u64, me: NodeId) -> Origin {
         let was_running = stored.task.revision == revision && stored.shortage.is_none();
-        let (moved_from, started) =
-            (stored.task.node.filter(|node| *node != me && was_running), Instant::now());
+        let moved_from = stored.task.node.filter(|node| *node != me && was_running);
+        let started = Instant::now();
         if moved_from.is_some() && stored.demand().is_large() {
             MOVES.lock().last_arrival = Some(started);
         }
@@ -89,9 +90,12 @@ pub(super) async fn shortage(
 ) -> Shortage {
     // It cannot panic, and the runtime cancels it only when it shuts down.
     let _ = tokio::task::spawn_blocking(memory::release_free_memory).await;
-    let (usage, status) = (MemoryUsage::now(), stats.now());
-    let (bytes, is_restored) = (status.held_bytes, !status.positions.is_empty());
-    let (cost, room) = (usage.cost(query.is_table, bytes), usage.room_to_resume(query.is_table, bytes));
+    let usage = MemoryUsage::now();
+    let status = stats.now();
+    let bytes = status.held_bytes;
+    let is_restored = !status.positions.is_empty();
+    let cost = usage.cost(query.is_table, bytes);
+    let room = usage.room_to_resume(query.is_table, bytes);
     let buffers = if is_restored { 0 } else { stats.unpack_bytes().min(room) };
     let mut shortage = Shortage::new(cost.max(buffers) as u64, room as u64, origin.shortage, now_ms());
     let can_return = origin.previous_room(context).is_some_and(|free| free >= shortage.needed_bytes);

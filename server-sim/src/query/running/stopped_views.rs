@@ -85,12 +85,15 @@ impl StoppedViews {
         self.make_room();
         check_room(context, definition)?;
         let load = StoppedView::load(context.journals.clone(), journal, context.plan(definition)?);
-        let (views, definition) = (self.views.clone(), definition.clone());
+        let views = self.views.clone();
+        let definition = definition.clone();
         let replay = background::spawn(async move {
             let _loading = loading;
             let view = Arc::new(load.await?);
             let id = definition.id.clone();
-            let (bytes, cache, key) = (view.status().held_bytes, Arc::downgrade(&views), id.clone());
+            let bytes = view.status().held_bytes;
+            let cache = Arc::downgrade(&views);
+            let key = id.clone();
             let evict = move || drop(cache.upgrade().and_then(|views| views.lock().remove(&key)));
             let _offer = Evictable::new(move || bytes, evict);
             views

@@ -37,8 +37,8 @@ impl QueryContext {
                 .as_deref()
                 .filter(|engine| !engine.internals().words(&reader.sql).reads_all_columns)?;
             let (old, new) = (self.table_info(&copy.sql)?, self.table_info(&table.sql)?);
-            let (used, words) =
-                (self.used_columns(reader, &copy.name)?, engine.internals().words(&reader.sql));
+            let used = self.used_columns(reader, &copy.name)?;
+            let words = engine.internals().words(&reader.sql);
             let is_same =
                 |before: &SchemaColumn, now: &SchemaColumn| now.name == new.lineage.current(&before.name);
             let mut changed = old.schema.columns.iter().filter(|before| {
@@ -69,7 +69,8 @@ impl QueryContext {
 
     /// Binds the statement of a table.
     pub(in crate::query) fn table_info(&self, statement: &str) -> Option<TableInfo> {
-        let (engine, context) = (self.engine.as_deref()?, Context::latest());
+        let engine = self.engine.as_deref()?;
+        let context = Context::latest();
         engine.internals().table(&parse_stored(engine, statement, &context).ok()?.0, &context)
     }
 
@@ -86,7 +87,8 @@ impl QueryContext {
         query: &Definition,
         table: &Definition,
     ) -> Option<String> {
-        let (name, table) = (self.change_column(query)?, self.table_info(&table.sql)?);
+        let name = self.change_column(query)?;
+        let table = self.table_info(&table.sql)?;
         (table.change_column.as_ref() != Some(&name) && table.schema.position(&name, false).is_none())
             .then_some(name)
     }
@@ -98,7 +100,8 @@ fn used(
     inputs: &[Input],
     table: &str,
 ) -> Option<BTreeSet<String>> {
-    let (copied, mut columns) = (engine.internals().copied_columns(query, context), BTreeSet::new());
+    let copied = engine.internals().copied_columns(query, context);
+    let mut columns = BTreeSet::new();
     for ((name, source), input) in query.sources.iter().zip(&context.sources).zip(inputs) {
         match (input.as_view(), source) {
             (Some(copy), _) if copy.is_table && copy.name == table => {

@@ -141,7 +141,8 @@ impl Queries {
 
     /// Returns an empty log. A stream that an interrupted call has left is adopted or replaced.
     async fn create_log(&self, table: &Definition) -> Result<ChangeLog> {
-        let (QueryContext { streams, journals, .. }, name) = (&*self.context, table.change_log_name());
+        let QueryContext { streams, journals, .. } = &*self.context;
+        let name = table.change_log_name();
         let left = streams.with_prefix(&name).into_iter().find(|stream| !stream.archived);
         let shards = Vec::from_iter(left.iter().flat_map(|stream| &stream.shards).map(|shard| shard.id));
         journals.catch_up(&shards).await?;

@@ -37,7 +37,8 @@ impl Queries {
         draining: &CancellationToken,
         sees: &(dyn Fn(&ReaderId) -> bool + Sync),
     ) -> Result<Option<Applied>> {
-        let (mut request, name) = (Arc::new(request), &table.result.name);
+        let mut request = Arc::new(request);
+        let name = &table.result.name;
         let refused = |class, why: &str| {
             ServerError::new(class, format!("the statement was not applied, because table {name} {why}"))
         };

@@ -34,7 +34,9 @@ enum LogJob {
 /// Runs until `closed` is cancelled. Each table has at most one job of each kind, and no job waits for another table.
 pub(crate) async fn keep_up(queries: Weak<Queries>, closed: CancellationToken) {
     let Some(mut changes) = queries.upgrade().map(|own| own.context.catalog.changes()) else { return };
-    let (mut ticks, mut unread_since, mut active) = (interval(INTERVAL), BTreeMap::new(), BTreeSet::new());
+    let mut ticks = interval(INTERVAL);
+    let mut unread_since = BTreeMap::new();
+    let mut active = BTreeSet::new();
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut jobs = FuturesUnordered::<BoxFuture<'static, (String, LogJob)>>::new();
     loop {
@@ -97,7 +99,8 @@ impl Queries {
         tables: &[Arc<Definition>],
         unread_since: &mut BTreeMap<StreamId, Instant>,
     ) -> Vec<(Arc<Definition>, LogJob)> {
-        let (earlier, mut jobs) = (std::mem::take(unread_since), Vec::new());
+        let earlier = std::mem::take(unread_since);
+        let mut jobs = Vec::new();
         // A backup copies the ends of the logs after its snapshot point.
         if tables.is_empty() || self.context.quiesce.keeps_journals() {
             return jobs;
@@ -128,7 +131,8 @@ impl Queries {
         if first >= log.tail(shard)? {
             return Ok(());
         }
-        let (mut kept, readers) = (log.tail(shard)?, self.log_readers(stream));
+        let mut kept = log.tail(shard)?;
+        let readers = self.log_readers(stream);
         for reader in &readers {
             kept = kept.min(self.positions(&reader.id).await?.get(&shard).map_or(FIRST_LSN, |next| next.0));
         }

@@ -29,7 +29,8 @@ pub(super) async fn check(
     command: &mut Command,
     parsed: &mut Parsed,
 ) -> Result<Vec<Arc<Definition>>> {
-    let (queries, names_table) = (queries(node)?, parsed.outline.names_table);
+    let queries = queries(node)?;
+    let names_table = parsed.outline.names_table;
     let may_manage = |name: &str| node.caller().check(Right::Manage, name).is_ok();
     queries.refresh_names().await;
     match command {

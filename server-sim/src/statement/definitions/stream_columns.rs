@@ -93,7 +93,8 @@ async fn read_all(node: &Access, queries: &Queries, name: &str, schema: Schema) 
         return Err(ServerError::new(Class::StreamNotFound, name));
     };
     parsed.context.schemas.insert(name.to_owned(), Arc::new(schema));
-    let (selection, origin) = (Selection { query, parsed }, ReadOrigin::new(&Call::default(), None));
+    let selection = Selection { query, parsed };
+    let origin = ReadOrigin::new(&Call::default(), None);
     if let (_, Some(mut pages)) = selection.open(node, &origin, Streams::Scan).await? {
         while !pages.next().await?.end {}
     }

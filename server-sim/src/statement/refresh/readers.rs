@@ -46,7 +46,8 @@ impl Readers {
             (Command::Statement(_), None) if is_online => Scope::Views,
             _ => return Ok(None),
         };
-        let (queries, caller) = (queries(node)?, node.caller());
+        let queries = queries(node)?;
+        let caller = node.caller();
         let view = match command {
             Command::Refresh(Kind::Query, _) => queries.named(name).await,
             _ => queries.view(name).await,
@@ -74,7 +75,8 @@ impl Readers {
         readers.retain(|reader| scope.includes(caller, reader));
         let views = [&view].into_iter().chain(&readers).filter(|one| one.is_view);
         let views = Vec::from_iter(views.map(|one| one.result.name.clone()));
-        let (mut exported, mut partly_refreshed) = (Vec::new(), Vec::new());
+        let mut exported = Vec::new();
+        let mut partly_refreshed = Vec::new();
         if scope == Scope::All {
             let sinks = ViewSink::of(node, &Vec::from_iter(views.iter().map(String::as_str))).await?;
             if let Some(dry_run) = &checked {
@@ -114,7 +116,8 @@ impl Readers {
 
     /// Returns the warnings about the readers that the statement has not refreshed.
     pub(super) async fn left_outdated(&self, node: &Access) -> Result<Vec<String>> {
-        let (queries, mut warnings) = (queries(node)?, Vec::new());
+        let queries = queries(node)?;
+        let mut warnings = Vec::new();
         queries.refresh_names().await;
         for name in &self.partly_refreshed {
             if let Ok(view) = queries.view(name).await {
@@ -128,7 +131,8 @@ impl Readers {
 impl Scope<'_> {
     /// Lists the readers to check. Each follows the views that it reads.
     async fn readers(self, node: &Access, view: &Definition) -> Result<Vec<Arc<Definition>>> {
-        let (queries, name) = (queries(node)?, &view.result.name);
+        let queries = queries(node)?;
+        let name = &view.result.name;
         let views = match self {
             Scope::All => return queries.readers_in_order(node.caller(), view).await,
             Scope::Views => return queries.readers_in_order(&Principal::anonymous(), view).await,

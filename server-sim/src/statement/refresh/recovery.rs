@@ -27,7 +27,8 @@ const EXPIRES_AFTER_MS: u64 = 900_000;
 
 /// Starts the work. It ends when the node stops.
 pub(in crate::statement) fn finish_interrupted(node: &Arc<NodeContext>, run_step: RunStep) {
-    let (stop, node) = (node.stop.clone(), Arc::downgrade(node));
+    let stop = node.stop.clone();
+    let node = Arc::downgrade(node);
     let rounds = async move {
         // The number of failures of each cascade, and the time of its next attempt.
         let mut retries = BTreeMap::<String, (u32, Instant)>::new();

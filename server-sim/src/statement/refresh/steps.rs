@@ -13,7 +13,8 @@ use hstreamdb_proto::parse::sql::with_option;
 
 /// Returns the warnings of the readers.
 pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> Result<Vec<String>> {
-    let (queries, mut warnings) = (queries(node)?, Vec::new());
+    let queries = queries(node)?;
+    let mut warnings = Vec::new();
     for (id, state) in &cascade.queries {
         let query = async {
             if queries.is_outdated(id).await? { queries.named(id).await.map(Some) } else { Ok(None) }
@@ -24,8 +25,8 @@ pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> 
             warnings.push(obstacle);
             continue;
         }
-        let (reader, mut sql) =
-            (query.reader_id().to_string(), format!("REFRESH QUERY {};", quoted_name(id)));
+        let reader = query.reader_id().to_string();
+        let mut sql = format!("REFRESH QUERY {};", quoted_name(id));
         if let Some(state) = state {
             sql = with_option(&sql, "STATE", state);
         }
@@ -50,7 +51,8 @@ pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> 
 
 /// The result has no JSON body, because a body tells clients that nothing was applied.
 fn interrupted(cascade: &Cascade, reader: &str, error: ServerError) -> ServerError {
-    let (error, view) = (without_redirect(error), quoted_name(&cascade.view));
+    let error = without_redirect(error);
+    let view = quoted_name(&cascade.view);
     let outlook = match is_temporary(&error) {
         true => "the server tries again by itself".to_owned(),
         false => format!("REFRESH VIEW {view} WITH (CASCADE = TRUE) continues once this is corrected"),

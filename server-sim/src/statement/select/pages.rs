@@ -101,7 +101,8 @@ impl Pages {
     /// # Errors
     /// The client takes too long, the caller has lost its right, or this node stops.
     pub(crate) async fn wait_for<T>(&mut self, client: impl Future<Output = T>) -> Result<T> {
-        let (node, began) = (&self.node, Instant::now());
+        let node = &self.node;
+        let began = Instant::now();
         let budgets = match self.source {
             Source::Local(_) => vec![&node.snapshots],
             Source::Remote(_) => Vec::new(),

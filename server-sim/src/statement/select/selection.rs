@@ -154,8 +154,8 @@ impl Selection {
             let text = format!("its node {owner} is down, and no other node has taken it over yet");
             ServerError::new(Class::ServerNotAvailable, text)
         })?;
-        let (sql, parameters) =
-            (self.parsed.rendered(), self.parsed.parameters_for(owner.id, &node.ownership)?);
+        let sql = self.parsed.rendered();
+        let parameters = self.parsed.parameters_for(owner.id, &node.ownership)?;
         let remote =
             RemoteResult::open(&owner, SelectRequest { sql, parameters, ..Default::default() }).await?;
         Pages::open(node, check, Source::Remote(Box::new(remote))).await

@@ -41,8 +41,9 @@ impl Snapshot {
     /// Evaluates a `SELECT` without `FROM`.
     pub(super) async fn evaluate(node: &Access, select: &Query, context: &Context) -> Result<Snapshot> {
         let queries = queries(node)?;
-        let (engine, select, context) =
-            (queries.context().engine()?.clone(), select.clone(), context.clone());
+        let engine = queries.context().engine()?.clone();
+        let select = select.clone();
+        let context = context.clone();
         // The semaphore is never closed. An evaluation keeps its permit even if the caller is cancelled.
         let permit = EVALUATIONS.acquire().await.ok();
         let evaluated = tokio::task::spawn_blocking(move || {
@@ -97,7 +98,8 @@ impl Snapshot {
     }
 
     fn new(rows: Box<dyn RowSet>, view_warnings: Vec<Warning>, charge: Option<Charge>) -> Snapshot {
-        let (columns, charges) = (rows.columns().to_vec(), Vec::from_iter(charge));
+        let columns = rows.columns().to_vec();
+        let charges = Vec::from_iter(charge);
         Snapshot { rows: Some(rows), next: None, columns, view_warnings, charges }
     }
 

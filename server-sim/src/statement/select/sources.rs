@@ -81,7 +81,8 @@ impl Selection {
 
     /// Returns `None` unless the statement reads one table whose columns have changed, and is valid for the new ones.
     fn bound_again(&self, node: &Access) -> Option<Selection> {
-        let (queries, context) = (queries(node).ok()?, &self.parsed.context);
+        let queries = queries(node).ok()?;
+        let context = &self.parsed.context;
         // A PostgreSQL session has already described the columns of the result.
         let ([name], None) = (&self.query.sources[..], &context.typed_parameters) else { return None };
         let table = queries.view_as_source(&self.view()?).filter(|view| view.is_table())?;
@@ -102,7 +103,8 @@ impl Selection {
             ScanSource::View(view) => Some((index, view.clone())),
             ScanSource::Stream(_) => None,
         });
-        let (views, engine) = (views.collect(), queries.context().engine()?);
+        let views = views.collect();
+        let engine = queries.context().engine()?;
         let views = open_all(node, call, views, context.skips_errors(), || {
             engine.internals().view_fetches(&self.query, &context)
         })

@@ -30,7 +30,8 @@ const NO_COMMON_SNAPSHOT: &str = "the views of this SELECT were read at differen
 
 /// Prepares the read of a part of a view, with a statement that a client could send.
 fn selection(node: &Access, view: &Definition, fetch: ViewFetch, skips_errors: bool) -> Result<Selection> {
-    let (queries, name) = (queries(node)?, &view.result.name);
+    let queries = queries(node)?;
+    let name = &view.result.name;
     let ViewFetch { items, filter, parameters } = fetch;
     let option = queries.dialect_option(&Context::latest());
     let sql = format!("SELECT {items} FROM \"{}\"{filter}{option};", name.replace('"', "\"\""));
@@ -52,7 +53,8 @@ pub(super) async fn open_all(
     skips_errors: bool,
     fetches: impl FnOnce() -> Vec<ViewFetch>,
 ) -> Result<BTreeMap<usize, ScanView>> {
-    let (queries, deadline) = (queries(node)?, Instant::now() + MAX_HOLD);
+    let queries = queries(node)?;
+    let deadline = Instant::now() + MAX_HOLD;
     let (sources, local): (Vec<usize>, Vec<Arc<Definition>>) = views
         .clone()
         .into_iter()
@@ -60,13 +62,15 @@ pub(super) async fn open_all(
         .unzip();
     let all = Vec::from_iter(views.values().cloned());
     let shared = Arc::new(queries.shared_sources(&all).await);
-    let (mut opened, mut held) = (BTreeMap::new(), None);
+    let mut opened = BTreeMap::new();
+    let mut held = None;
     if local.iter().all(|view| view.is_table())
         && let Ok(Some(pinned)) = timeout_at(deadline, queries.pin_tables(&local)).await
     {
         opened.extend(sources.iter().copied().zip(pinned.into_iter().map(ScanView::Pinned)));
     } else if local.len() > 1 {
-        let (fetches, mut reads) = (fetches(), Vec::new());
+        let fetches = fetches();
+        let mut reads = Vec::new();
         for (source, view) in sources.iter().zip(&local) {
             reads.push((
                 view,
@@ -87,7 +91,9 @@ pub(super) async fn open_all(
         opened.entry(source).or_insert_with(|| {
             let held = (sources.len() > 1 && sources.contains(&source)).then(|| held.clone());
             let bytes = (queries.report_of(&view.id).held_bytes as usize).max(MIN_REPORTED_BYTES);
-            let (node, call, shared) = (node.clone(), call.clone(), shared.clone());
+            let node = node.clone();
+            let call = call.clone();
+            let shared = shared.clone();
             let read = move |fetch| {
                 // Only the read that begins last gets the sources and the hold.
                 let shared = Arc::into_inner(shared).unwrap_or_default();
@@ -114,7 +120,8 @@ async fn read_alone(
     shared: Vec<SharedSource>,
     skips_errors: bool,
 ) -> Result<ViewPages> {
-    let (call, whole) = (call.renewed(), (fetch.items == "*").then(|| fetch.clone()));
+    let call = call.renewed();
+    let whole = (fetch.items == "*").then(|| fetch.clone());
     let mut opened = selection(&node, &view, fetch, skips_errors)?.read_view(&node, &call).await?;
     // The scan would take a column that previous rows lack for NULL. A read that names it waits for the new rows.
     if let Some(fetch) = whole.filter(|_| opened.0.has_previous_rows()) {
@@ -146,7 +153,8 @@ async fn read_held(
     reads: &[(&Arc<Definition>, Selection)],
     tails: &Tails,
 ) -> Option<Vec<ScanView>> {
-    let (lacks_memory, mut all) = (Notify::new(), Vec::new());
+    let lacks_memory = Notify::new();
+    let mut all = Vec::new();
     for (view, Selection { query, parsed }) in reads {
         all.push(Snapshot::of_view(node, view, query, &parsed.context, Some(tails), || {
             lacks_memory.notify_one()
@@ -161,7 +169,9 @@ async fn read_held(
         if let Some(pinned) = rows.unread_rows() {
             return ScanView::Pinned(pinned);
         }
-        let (node, view, bytes) = (node.clone(), Arc::clone(view), rows.held_bytes());
+        let node = node.clone();
+        let view = Arc::clone(view);
+        let bytes = rows.held_bytes();
         let check = move |node: &Access| view.check_select(node.caller());
         let pages = pages(async move { Pages::open(&node, check, Source::Local(rows)).await });
         ScanView::Fetched { bytes, read: Box::new(|_| pages) }

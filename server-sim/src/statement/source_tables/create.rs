@@ -95,7 +95,8 @@ pub(super) async fn current_links(
     log: ShardId,
     mut streams: BTreeSet<u64>,
 ) -> Result<Vec<Link>> {
-    let (context, mut links) = (queries(node)?.context(), Vec::new());
+    let context = queries(node)?.context();
+    let mut links = Vec::new();
     for table in last_commit(&*context.journals, log).await?.unwrap_or_default().tables {
         _ = if table.is_dropped { streams.remove(&table.stream_id) } else { streams.insert(table.stream_id) };
     }
@@ -149,7 +150,9 @@ async fn create_all(node: &Access, mut set: TableSet, run_step: RunStep) -> Resu
     names.iter().try_for_each(|name| node.caller().check(Right::Manage, name))?;
     // The owner of the connector creates the tables that the set lacks, also if this request ends early.
     set.tables.retain(|_, name| has_table(node, name));
-    let (mut created, mut warnings, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    let mut created = Vec::new();
+    let mut warnings = Vec::new();
+    let mut failures = Vec::new();
     for (link, name) in links.iter().zip(names) {
         set.attend(meta).await?;
         match add(node, &mut set, &name, link, run_step).await {

@@ -52,7 +52,9 @@ pub(in crate::statement) fn follow_sources(node: &Arc<NodeContext>, run_step: Ru
     if context.engine.is_none() {
         return;
     }
-    let (meta, stop, node) = (context.meta.clone(), node.stop.clone(), Arc::downgrade(node));
+    let meta = context.meta.clone();
+    let stop = node.stop.clone();
+    let node = Arc::downgrade(node);
     background::spawn(async move {
         let work = async {
             loop {
@@ -152,7 +154,8 @@ async fn complete(
     streams: &[(u64, u32)],
     run_step: RunStep,
 ) -> Result<()> {
-    let (server, context) = (node.for_caller(Principal::anonymous()), node.as_server().queries.context());
+    let server = node.for_caller(Principal::anonymous());
+    let context = node.as_server().queries.context();
     context.catalog.catch_up().await?;
     let is_abandoned =
         !stored.tables.is_empty() && !stored.tables.values().any(|name| has_table(&server, name));
@@ -162,7 +165,8 @@ async fn complete(
         return Ok(context.meta.delete(&stored.key(), Expect::Version(version)).await?);
     }
     let links = current_links(&server, stored.log, streams.iter().map(|(id, _)| *id).collect()).await?;
-    let (mut set, mut outcome) = (stored.clone(), Ok(()));
+    let mut set = stored.clone();
+    let mut outcome = Ok(());
     set.failures.clear();
     for link in &links {
         if set.tables.contains_key(&link.stream_id) {

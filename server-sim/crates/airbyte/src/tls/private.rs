@@ -40,7 +40,8 @@ impl GivenCertificates {
         let content = &certificate.tbs_certificate;
         if !self.0.iter().any(|given| given.as_ref() == encoded.as_ref()) {
             (content.version == Version::V1 && content.extensions.is_none()).then_some(())?;
-            let (message, signature) = (content.to_der().ok()?, certificate.signature.as_bytes()?);
+            let message = content.to_der().ok()?;
+            let signature = certificate.signature.as_bytes()?;
             let has_signed = |issuer: Certificate| {
                 issuer.tbs_certificate.subject == content.issuer
                     && !has::<NameConstraints>(&issuer)

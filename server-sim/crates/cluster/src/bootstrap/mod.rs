@@ -50,7 +50,8 @@ impl Bootstrap {
         if delay.is_zero() {
             progress.admit();
         } else {
-            let (progress, stop) = (progress.clone(), stop.clone());
+            let progress = progress.clone();
+            let stop = stop.clone();
             background::spawn(async move {
                 markers::delaying(me, delay);
                 tokio::select! {

@@ -44,7 +44,8 @@ impl NodeAddress {
     /// Returns the node's role and whether the role is certain. A seed name that does not resolve yet, or that still
     /// resolves to the node's address before a restart, may be the node's own.
     pub(super) async fn role(self, seeds: &[Seed]) -> (Role, bool) {
-        let (mut here, mut is_certain) = (0, true);
+        let mut here = 0;
+        let mut is_certain = true;
         for seed in seeds {
             match seed.resolve().await {
                 Ok(addresses) if addresses.iter().any(|address| self.is_at(*address)) => here += 1,

@@ -184,7 +184,8 @@ impl EnvelopeCodec {
         if flags & !AUTHENTICATED != kind as u8 {
             return Err(Refusal::Alien);
         }
-        let (cluster, store) = (u64::from_be_bytes(header.take()?), u128::from_be_bytes(header.take()?));
+        let cluster = u64::from_be_bytes(header.take()?);
+        let store = u128::from_be_bytes(header.take()?);
         let (from, to) = (header.run()?, header.run()?);
         let counter = u64::from_be_bytes(header.take()?);
         *sender = Some(from.id);

@@ -249,7 +249,8 @@ impl EventLoop {
 
     fn sync(&self, address: SocketAddr) {
         let Ok(permit) = self.sync_permits.clone().try_acquire_owned() else { return };
-        let (sync_client, stop) = (self.sync_client.clone(), self.stop.clone());
+        let sync_client = self.sync_client.clone();
+        let stop = self.stop.clone();
         background::spawn(async move {
             let _permit = permit;
             tokio::select! {

@@ -151,7 +151,9 @@ impl SeedSearch {
     /// Contacts the seed. Returns true if a node is there.
     async fn poll_seed(&mut self) -> bool {
         let mut nodes = Vec::new();
-        let (mut trouble, mut fatal_error, mut predecessor) = (None, None, None);
+        let mut trouble = None;
+        let mut fatal_error = None;
+        let mut predecessor = None;
         match self.resolve().await {
             Err(reason) => trouble = Some(reason),
             Ok(addresses) => {

@@ -96,7 +96,8 @@ pub(super) struct SyncClient {
 
 impl SyncClient {
     pub(super) fn new(net: Net, me: Arc<LocalIdentity>, inbox: Inbox, nonces: StdRng) -> Self {
-        let (visits, failed) = (AtomicU64::new(0), AtomicU64::new(0));
+        let visits = AtomicU64::new(0);
+        let failed = AtomicU64::new(0);
         SyncClient { net, me, inbox, nonces: Mutex::new(nonces), visits, failed }
     }
 

@@ -79,7 +79,8 @@ impl ReplayWindow {
         if counter == 0 || self.highest.saturating_sub(counter) >= WINDOW_WIDTH {
             return false;
         }
-        let (block, top) = (counter / 64, self.highest / 64);
+        let block = counter / 64;
+        let top = self.highest / 64;
         if counter > self.highest {
             // Clear the reused blocks: their counters have left the window.
             for passed in 1..=(block - top).min(BLOCKS as u64) {

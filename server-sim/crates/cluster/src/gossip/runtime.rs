@@ -134,7 +134,8 @@ impl Gossip {
         let nonces = StdRng::seed_from_u64(rng.random());
         let sync_client = Arc::new(SyncClient::new(net, myself.clone(), inbox.clone(), nonces));
         let (sender, members) = watch::channel(Members::alone(me));
-        let (stats, refusals) = (Arc::new(Mutex::new(SwimStats::default())), Arc::new(Refusals::default()));
+        let stats = Arc::new(Mutex::new(SwimStats::default()));
+        let refusals = Arc::new(Refusals::default());
         let stop = CancellationToken::new();
         let owner = EventLoop {
             membership,
@@ -155,8 +156,8 @@ impl Gossip {
         };
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
-        let (touch, stopped) =
-            (isolation_probe::probe_peers(session, sync_client.clone(), members.clone()), stop.clone());
+        let touch = isolation_probe::probe_peers(session, sync_client.clone(), members.clone());
+        let stopped = stop.clone();
         background::spawn(async move {
             tokio::select! {
                 () = stopped.cancelled() => {}

@@ -80,7 +80,8 @@ impl Ownership {
             return Ok(Ownership::alone(session));
         }
         let stop = CancellationToken::new();
-        let (leases, owners) = (meta.watch(LEASE_PREFIX), meta.watch(OWNER_PREFIX));
+        let leases = meta.watch(LEASE_PREFIX);
+        let owners = meta.watch(OWNER_PREFIX);
         let state = Arc::new(OwnershipState {
             leases: Leases::new(session.node(), session.term().lease()),
             table: MetaMirror::open(meta.clone(), &[OWNER_PREFIX], Table::default()).await?,
@@ -95,7 +96,9 @@ impl Ownership {
         });
         state.leases.list(&*state.meta).await?;
         state.note_leases();
-        let (follower, spreader, stopped) = (state.clone(), state.clone(), stop.clone());
+        let follower = state.clone();
+        let spreader = state.clone();
+        let stopped = stop.clone();
         background::spawn(async move {
             tokio::select! {
                 () = stopped.cancelled() => {}
@@ -115,7 +118,8 @@ impl Ownership {
     /// If the store fails.
     pub async fn sharing(meta: Arc<dyn MetaStore>, node: NodeId) -> Arc<Ownership> {
         use crate::Member;
-        let (address, lease) = ("here".into(), Duration::from_secs(60));
+        let address = "here".into();
+        let lease = Duration::from_secs(60);
         let start = super::SessionStart { meta: meta.clone(), node, address, lease };
         let session = Session::begin(start).await.expect("its session begins");
         let me = Member::alive(node, ([127, 0, 0, 1], 6571).into(), Phase::Running);

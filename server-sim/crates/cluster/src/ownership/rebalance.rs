@@ -220,7 +220,8 @@ impl OwnershipState {
     /// Chooses the nodes that take over resources which cannot stay here. The largest resources choose first.
     fn with_successors(&self, mut resources: Vec<Resource>) -> Vec<(Resource, NodeId)> {
         resources.sort_by_cached_key(|resource| Reverse(self.needed_bytes(resource)));
-        let (others, mut free) = (self.other_takers(), BTreeMap::new());
+        let others = self.other_takers();
+        let mut free = BTreeMap::new();
         let with_successor = |resource: Resource| {
             let free = free.entry(resource.kind).or_insert_with(|| self.free_memory(resource.kind, &others));
             let to = free.place_anyway(

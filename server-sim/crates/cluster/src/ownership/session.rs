@@ -91,8 +91,10 @@ impl Session {
         check_free(&start).await?;
         let (term, held) = take(&start, &features).await?;
         let (sender, terms) = watch::channel(term);
-        let (release, abandon) = (CancellationToken::new(), CancellationToken::new());
-        let (node, time_limit) = (start.node, start.lease);
+        let release = CancellationToken::new();
+        let abandon = CancellationToken::new();
+        let node = start.node;
+        let time_limit = start.lease;
         // Assume that there are other nodes until the leases have been read.
         let others = Arc::new(AtomicBool::new(true));
         let renewer = LeaseRenewer {

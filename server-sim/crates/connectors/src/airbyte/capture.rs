@@ -127,7 +127,9 @@ impl<'a> Event<'a> {
             if !is_valid_json {
                 serde_json::from_str::<IgnoredAny>(data).ok()?;
             }
-            let (name, old, rejected) = (name.into(), None, None);
+            let name = name.into();
+            let old = None;
+            let rejected = None;
             return Some(Event::Row(ChangedRow {
                 name,
                 namespace,

@@ -67,7 +67,8 @@ fn string_end(bytes: &[u8], start: usize) -> Option<usize> {
 
 /// Returns the position after the object or array at the start.
 fn container_end(bytes: &[u8]) -> Option<usize> {
-    let (mut position, mut depth) = (1, 1_usize);
+    let mut position = 1;
+    let mut depth = 1_usize;
     while depth > 0 {
         match bytes.get(position)? {
             b'"' => position = string_end(bytes, position)? - 1,

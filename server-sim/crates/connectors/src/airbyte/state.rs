@@ -165,7 +165,8 @@ impl State {
             }
             StateKind::Legacy => Scope::Legacy(wire.data.map(slice)),
         };
-        let (source, destination) = (wire.source.unwrap_or_default(), wire.destination.unwrap_or_default());
+        let source = wire.source.unwrap_or_default();
+        let destination = wire.destination.unwrap_or_default();
         let source_records = source.records.and_then(number);
         let rejected_records = destination.rejected.and_then(number);
         Ok(State { scope, text, source_records, rejected_records })

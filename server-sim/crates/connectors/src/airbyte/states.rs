@@ -45,7 +45,8 @@ impl States {
     /// state applies. The type may change between runs, for example with a new release of the
     /// program.
     pub fn check(&mut self, state: &State) -> Result<StateUsability, String> {
-        let (worth, now) = (state.worth(), state.kind());
+        let worth = state.worth();
+        let now = state.kind();
         match self.kind {
             _ if worth == StateUsability::Empty => {}
             Some(before) if before != now => {

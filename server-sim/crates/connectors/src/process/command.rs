@@ -46,7 +46,8 @@ pub(super) fn command(program: &Program, arguments: &[OsString], folder: &RunFol
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    let (server, descriptor_bound) = (getpid(), portable::is_used().then(portable::descriptor_bound));
+    let server = getpid();
+    let descriptor_bound = portable::is_used().then(portable::descriptor_bound);
     // The included programs write exports, which other accounts may have to collect.
     let is_private = !program.is_included();
     // SAFETY: `prepare` runs between fork and exec, in a single-threaded process. It makes only

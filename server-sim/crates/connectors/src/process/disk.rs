@@ -27,7 +27,8 @@ const MIB: u64 = 1 << 20;
 /// separate thread that a hung disk may block.
 pub(super) fn watch(group: &Group, folder: &Path, limit: u64) -> mpsc::Sender<()> {
     let (end, ended) = mpsc::channel();
-    let (group, folder) = (group.clone(), folder.to_owned());
+    let group = group.clone();
+    let folder = folder.to_owned();
     let log = group.state.log.clone();
     let look = move || {
         let mut pause = MIN_CHECK_INTERVAL;

@@ -74,7 +74,9 @@ impl Launcher {
         log: &TaskLog,
     ) -> io::Result<Process> {
         let (stderr_end, stderr) = watch::channel(None);
-        let (program, task, log) = (program.clone(), folder.clone(), log.clone());
+        let program = program.clone();
+        let task = folder.clone();
+        let log = log.clone();
         let path = program.path.clone();
         let reaper =
             Reaper { program, arguments, task, log: log.clone(), launcher: self.requests.clone(), stderr };

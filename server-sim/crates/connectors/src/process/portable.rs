@@ -57,7 +57,8 @@ pub(super) fn list(only: Option<Pid>) -> io::Result<Vec<Listed>> {
 
 fn parse(line: &str) -> Option<Listed> {
     let mut words = line.split_whitespace();
-    let (pid, group) = (Pid::from_raw(words.next()?.parse().ok()?)?, words.next()?.parse().ok()?);
+    let pid = Pid::from_raw(words.next()?.parse().ok()?)?;
+    let group = words.next()?.parse().ok()?;
     let is_dead = words.next()?.starts_with('Z');
     let resident_bytes = words.next()?.parse::<u64>().unwrap_or_default().saturating_mul(1024);
     let started =

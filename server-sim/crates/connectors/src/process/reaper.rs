@@ -172,7 +172,8 @@ fn wait(id: Pid) -> Exit {
     loop {
         match waitid(WaitId::Pid(id), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) {
             Ok(Some(status)) => {
-                let (code, signal) = (status.exit_status(), status.terminating_signal());
+                let code = status.exit_status();
+                let signal = status.terminating_signal();
                 return Exit { code, signal, exceeded: None };
             }
             Err(Errno::INTR) => {}

@@ -71,7 +71,8 @@ impl RunFolder {
         };
         let mut file =
             OpenOptions::new().write(true).create_new(true).mode(0o600).open(self.path.join(PROCESS))?;
-        let (boot, part) = (system::boot()?, part.unwrap_or_default());
+        let boot = system::boot()?;
+        let part = part.unwrap_or_default();
         file.write_all(format!("{pid} {started} {boot} {part}\n").as_bytes())
     }
 
@@ -105,7 +106,8 @@ impl Record {
     pub fn read(run: &Path) -> Option<Record> {
         let text = fs::read_to_string(run.join(PROCESS)).ok()?;
         let mut words = text.strip_suffix('\n')?.splitn(4, ' ');
-        let (pid, started) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let pid = words.next()?.parse().ok()?;
+        let started = words.next()?.parse().ok()?;
         Some(Record { pid, started, boot: words.next()?.to_owned(), part: words.next()?.to_owned() })
     }
 }

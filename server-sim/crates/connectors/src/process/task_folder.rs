@@ -26,7 +26,8 @@ impl TaskFolder {
     /// # Errors
     /// `InvalidInput` if `task` is not a valid file name, or an I/O error.
     pub async fn open(root: &Path, task: &str) -> io::Result<TaskFolder> {
-        let (root, task) = (root.to_owned(), file_name(task)?);
+        let root = root.to_owned();
+        let task = file_name(task)?;
         blocking(move || {
             DirBuilder::new().recursive(true).mode(0o700).create(&root)?;
             // Canonicalise, because later server processes match this path against the environment
@@ -89,7 +90,9 @@ impl TaskFolder {
     /// # Errors
     /// `InvalidInput` if `name` is not a valid file name, or an I/O error.
     pub async fn write(&self, name: &str, content: &[u8]) -> io::Result<PathBuf> {
-        let (folder, name, content) = (self.files(), file_name(name)?, content.to_vec());
+        let folder = self.files();
+        let name = file_name(name)?;
+        let content = content.to_vec();
         blocking(move || {
             let path = folder.join(name);
             // No fsync: every run rewrites its files.

@@ -83,7 +83,9 @@ impl Decoded {
 /// are none.
 fn decode(text: &[u8], sign: u8, one: fn(&[u8]) -> Option<(Unescaped, usize)>) -> Option<Decoded> {
     memchr(sign, text)?;
-    let (mut decoded, mut at, mut found) = (Decoded::default(), 0, false);
+    let mut decoded = Decoded::default();
+    let mut at = 0;
+    let mut found = false;
     while let Some((first, _)) = text.get(at..).and_then(<[u8]>::split_first) {
         let letter = if *first == sign { text.get(at..).and_then(one) } else { None };
         found |= letter.is_some();

@@ -228,7 +228,8 @@ impl<'a> PathMatch<'a> {
         let leads_on = |first: &str| {
             paths.iter().any(|path| path.len() > 1 && path.first().is_some_and(|name| name == first))
         };
-        let (has_secrets, may_have_secrets) = (leads_on(name), leads_on(ANY));
+        let has_secrets = leads_on(name);
+        let may_have_secrets = leads_on(ANY);
         let paths: Vec<&[String]> = paths.iter().filter_map(fits).collect();
         PathMatch {
             is_secret: paths.iter().any(|path| path.is_empty()),

@@ -45,7 +45,8 @@ impl fmt::Debug for Secrets {
 
 impl Secrets {
     pub(super) fn new(plain: Vec<String>) -> Secrets {
-        let (mut known, mut left) = (HashSet::new(), MAX_BYTES);
+        let mut known = HashSet::new();
+        let mut left = MAX_BYTES;
         let mut is_new = |form: &Vec<u8>| {
             // Skip substrings of the mask, which would be masked again on every pass.
             let is_new = !is_in_mask(form) && form.len() <= left && known.insert(form.clone());
@@ -85,7 +86,8 @@ impl Secrets {
             return Cow::Borrowed(text);
         }
         found.sort_by_key(|span| span.start);
-        let (mut masked, mut end) = (String::with_capacity(text.len()), None);
+        let mut masked = String::with_capacity(text.len());
+        let mut end = None;
         for Range { start, end: stop } in found {
             let start = text.floor_char_boundary(start);
             // Overlapping and adjacent matches share one mask.

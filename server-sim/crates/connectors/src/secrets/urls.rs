@@ -69,7 +69,8 @@ pub(super) fn has_mask(value: &str) -> bool {
 
 /// Masks every URL password in a configuration value.
 pub(super) fn masked(value: &str) -> Cow<'_, str> {
-    let (mut masked, mut end) = (String::new(), 0);
+    let mut masked = String::new();
+    let mut end = 0;
     for span in passwords(value.as_bytes(), ends_in_value) {
         masked.push_str(value.get(end..span.start).unwrap_or_default());
         masked.push_str(MASK);

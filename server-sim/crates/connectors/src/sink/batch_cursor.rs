@@ -26,7 +26,9 @@ impl BatchCursor {
     /// # Errors
     /// The batch cannot be decoded. The failure is permanent.
     pub async fn open(shard: ShardId, batch: StoredBatch, skip: u32) -> Result<BatchCursor, String> {
-        let (lsn, time_ms, is_continued) = (batch.lsn, batch.time_ms, is_continued(&batch));
+        let lsn = batch.lsn;
+        let time_ms = batch.time_ms;
+        let is_continued = is_continued(&batch);
         let batch = decoder::Unpacked::open_aside(batch).await?;
         Ok(BatchCursor { shard, lsn, time_ms, latest_ms: time_ms, is_continued, batch, next: skip })
     }

@@ -57,7 +57,8 @@ impl Part {
     }
 
     fn covers(&self, object: &str, scope: Scope) -> bool {
-        let (mut lookup, mut covered) = (self.inferred.lookup(scope), true);
+        let mut lookup = self.inferred.lookup(scope);
+        let mut covered = true;
         // The object was validated earlier, and `null` has no fields.
         let _ = members(object, |name, value| {
             covered = covered

@@ -59,13 +59,15 @@ impl StreamContext {
             (Renewal::None, Some(defect)) => (TableState::Stale, defect),
             _ => (TableState::Copying, "a snapshot is being written".to_owned()),
         };
-        let (table, stream) = (self.exported_name().name, self.stream.name.clone());
+        let table = self.exported_name().name;
+        let stream = self.stream.name.clone();
         self.keeps_table().then_some(TableHealth { table, stream, state, reason })
     }
 
     /// Warns of a truncate record, unless the stream is known to have changes.
     pub fn report_truncation(&self) {
-        let (settings, name) = (&self.run.settings, &self.stream.name);
+        let settings = &self.run.settings;
+        let name = &self.stream.name;
         if self.keeps_table() && !self.is_copy() && settings.view.is_none() && settings.input == Input::Auto {
             let text = format!(
                 "stream {name:?} has a truncate record, with which any producer can empty the table; set \"input\" to \
@@ -154,7 +156,8 @@ impl StreamContext {
     /// The next run replaces the rows, the sink may not do so, or the store fails.
     pub async fn writes_to(&self, mut target: Target) -> Result<(), Failure> {
         self.run.progress.resolve(&self.watch_subject());
-        let (known, keeps_position) = (self.generation(), self.run.settings.keep_position);
+        let known = self.generation();
+        let keeps_position = self.run.settings.keep_position;
         // Nothing identifies a filled SQLite table of the user.
         if target.id.as_deref() == Some("") && known.target.is_some() {
             target.id.clone_from(&known.target);

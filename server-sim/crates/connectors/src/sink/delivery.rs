@@ -85,7 +85,8 @@ impl StreamContext {
             if self.stop.is_cancelled() {
                 return Ok(());
             }
-            let (blank, shards) = (schema.blank(), self.shards(log, BULK_READ_LIMITS)?);
+            let blank = schema.blank();
+            let shards = self.shards(log, BULK_READ_LIMITS)?;
             let start = self.confirmed.pending_states().offsets().clone();
             let end = match session(self, blank.as_ref().unwrap_or(&schema), shards, replacement).await {
                 Err(failure) if is_watch_optional => {
@@ -187,7 +188,8 @@ impl StreamContext {
     /// other.
     async fn suggest_key(&self) {
         let Some(sources) = self.sources() else { return };
-        let (hint, subject) = (sources.key_hint(&self.stream.name).await, hint_subject(&self.stream.name));
+        let hint = sources.key_hint(&self.stream.name).await;
+        let subject = hint_subject(&self.stream.name);
         self.run.progress.begin(Activity::Running, |status| {
             status.notes.retain(|note| !note.starts_with(&subject));
             status.notes.splice(..0, hint);
@@ -279,8 +281,9 @@ impl StreamContext {
 
     /// Infers the schema from the first `records` records of a feed, which it has written or is about to write.
     async fn learn_all(&self, schema: &mut Schema, mut records: u64) -> Result<(), Failure> {
-        let (mut shards, reading, mut scratch) =
-            (self.shards(&self.run.records, BULK_READ_LIMITS)?, self.reading(), Scratch::default());
+        let mut shards = self.shards(&self.run.records, BULK_READ_LIMITS)?;
+        let reading = self.reading();
+        let mut scratch = Scratch::default();
         while records > 0 && !self.stop.is_cancelled() {
             match shards.try_next().await.map_err(|error| self.unreadable(error))? {
                 None => tokio::select! {
@@ -312,7 +315,9 @@ impl StreamContext {
         }
         let mut shards = self.shards(&self.run.records, SAMPLE_READ_LIMITS)?;
         let began = Instant::now();
-        let (mut records, reading, mut scratch) = (0, self.reading(), Scratch::default());
+        let mut records = 0;
+        let reading = self.reading();
+        let mut scratch = Scratch::default();
         while records < sample
             && (records <= repeated || began.elapsed() < MAX_SAMPLE_TIME)
             && !self.stop.is_cancelled()

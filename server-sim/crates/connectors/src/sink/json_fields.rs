@@ -47,8 +47,10 @@ pub(super) fn replace_unpaired_surrogates(json: &str, out: &mut String) -> bool 
 }
 
 fn depth(json: &str) -> usize {
-    let (mut depth, mut deepest) = (0_usize, 0);
-    let (mut text, mut escaped) = (false, false);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+    let mut text = false;
+    let mut escaped = false;
     for byte in json.bytes() {
         match byte {
             _ if escaped => escaped = false,

@@ -29,7 +29,8 @@ pub(crate) async fn lags(services: &ConnectorContext, sink: &Definition) -> Vec<
     let stored = checkpoint::list(&*services.meta, &sink.saved(), &key("")).await;
     let Ok(stored) = stored else { return Vec::new() };
     let parsed = stored.into_iter().map(|(key, text)| (key, serde_json::from_slice::<Offsets>(&text).ok()));
-    let (stored, none): (&HashMap<_, _>, _) = (&parsed.collect(), &Offsets::new());
+    let stored: &HashMap<_, _> = &parsed.collect();
+    let none = &Offsets::new();
     let lags = services.input_streams(sink).into_iter().map(|name| async move {
         let stream = services.streams.find(&name).await.ok()??;
         let offsets = stored.get(&key(ALL_STREAMS)).or_else(|| stored.get(&key(&name)));

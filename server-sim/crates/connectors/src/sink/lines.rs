@@ -137,7 +137,8 @@ impl Lines {
         if *omits_deletions && deleted_ms.is_some() {
             return Ok(());
         }
-        let (envelope, id) = (head.get(..*data).unwrap_or_default(), head.get(*id..).unwrap_or_default());
+        let envelope = head.get(..*data).unwrap_or_default();
+        let id = head.get(*id..).unwrap_or_default();
         if let Form::Object(text, Some(position)) = form {
             out.extend_from_slice(envelope);
             // Copy the text before the old id, including any leading whitespace.

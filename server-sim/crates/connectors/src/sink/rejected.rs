@@ -40,7 +40,8 @@ impl StreamContext {
     /// stream.
     pub async fn leave_out(&self, rejected: Vec<Rejected>) -> Result<(), Failure> {
         let Some(first) = rejected.first() else { return Ok(()) };
-        let (text, count) = (self.rejections().shown(&first.reason), rejected.len() as u64);
+        let text = self.rejections().shown(&first.reason);
+        let count = rejected.len() as u64;
         if !self.keeps_notes() {
             return Err(Failure::lasting(format!("the destination fails: {text}")));
         }
@@ -111,7 +112,9 @@ impl Rejections<'_> {
         rejected: Vec<Rejected>,
         stream_of: impl Fn(ShardId) -> Option<&'s str>,
     ) -> Result<(), Failure> {
-        let (mut notes, mut bytes, mut batch) = (Vec::new(), 0, None);
+        let mut notes = Vec::new();
+        let mut bytes = 0;
+        let mut batch = None;
         for Rejected { record, reason: why } in rejected {
             let Some(stream) = stream_of(record.shard_id) else {
                 return Err(Failure::passing(format!(
@@ -154,7 +157,9 @@ impl Rejections<'_> {
             };
         }
         let Some(stored) = batch.as_ref().and_then(|batch| batch.get(batch_index)) else { return 0 };
-        let (reading, mut scratch, mut plain) = (self.reading, Scratch::default(), String::new());
+        let reading = self.reading;
+        let mut scratch = Scratch::default();
+        let mut plain = String::new();
         let payload = Reading { repairs_text: false, ..reading }.read(stored, &mut scratch);
         let content = match payload.content {
             // The entry has the values that the destination got.

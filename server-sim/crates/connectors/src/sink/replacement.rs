@@ -87,7 +87,8 @@ impl StreamContext {
     /// # Errors
     /// The setting `replace_rows` forbids that, or the store fails.
     pub async fn take_table(&self, has_rows: bool) -> Result<(), Failure> {
-        let (generation, name) = (self.generation(), self.exported_name().name);
+        let generation = self.generation();
+        let name = self.exported_name().name;
         if !self.mirrors_view()
             || self.run.settings.keep_deleted_rows
             || generation.owns_rows

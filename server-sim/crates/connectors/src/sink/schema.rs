@@ -254,7 +254,8 @@ impl Schema {
             return form;
         }
         plain.clear();
-        let (mut copied, mut own) = (0, None);
+        let mut copied = 0;
+        let mut own = None;
         // The object was validated earlier.
         let _ = members(text, |name, value| {
             let range = range_in(text, value);

@@ -112,7 +112,8 @@ async fn exchange_messages(
 ) -> Result<Exchanged, Failure> {
     let Process { input, output, .. } = process;
     let run = &stream_context.run;
-    let (stall_timer, output_ended) = (StallTimer::default(), CancellationToken::new());
+    let stall_timer = StallTimer::default();
+    let output_ended = CancellationToken::new();
     let mut feeding = pin!(Feed::new(stream_context, schema, shards, replacement, &stall_timer).run(input));
     let mut listening = pin!(listen(stream_context, output, &stall_timer));
     let mut keeping = pin!(stream_context.confirmed.keep(
@@ -121,7 +122,9 @@ async fn exchange_messages(
         &run.progress,
         output_ended.cancelled()
     ));
-    let (mut feed_end, mut stopping, mut due) = (None, false, None);
+    let mut feed_end = None;
+    let mut stopping = false;
+    let mut due = None;
     let reported_failure = loop {
         tokio::select! {
             reported_failure = &mut listening => break reported_failure,

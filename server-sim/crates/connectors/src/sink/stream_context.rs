@@ -260,7 +260,8 @@ impl StreamContext {
     /// Adds to the count of rejected records in the status.
     pub fn count_rejected(&self, records: u64) {
         let all = self.rejected.fetch_add(records, Ordering::Relaxed) + records;
-        let (begins, name) = ("the destination has rejected ", &self.stream.name);
+        let begins = "the destination has rejected ";
+        let name = &self.stream.name;
         let ends = format!(" of stream {name:?} in this run");
         let is_older = |note: &str| note.starts_with(begins) && note.ends_with(&ends);
         let records = if all == 1 { "1 record".to_owned() } else { format!("{all} records") };

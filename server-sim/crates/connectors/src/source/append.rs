@@ -42,8 +42,9 @@ impl<'r> Appender<'r> {
     pub fn start(&mut self) {
         while let Some(ReadyBatch { lane, owner: stream, shard, batch }) = self.batcher.next_ready() {
             let first = self.batcher.first_in_flight(lane).unwrap_or_default();
-            let (log, claim, progress) =
-                (self.run.records.clone(), self.run.claim.clone(), self.run.progress.clone());
+            let log = self.run.records.clone();
+            let claim = self.run.claim.clone();
+            let progress = self.run.progress.clone();
             self.appends.spawn(async move {
                 let Appended { lsn, time_ms, .. } =
                     append(&*log, &claim, &stream.name, shard, &batch).await?;

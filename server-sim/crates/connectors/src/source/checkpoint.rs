@@ -100,7 +100,8 @@ impl DiscoveredStreams {
     /// Encodes the original catalog with the two extra fields.
     fn text(&self) -> String {
         let streams: Vec<&str> = self.catalog.streams.iter().map(|stream| stream.text.as_str()).collect();
-        let (at_ms, streams) = (self.at_ms, streams.join(","));
+        let at_ms = self.at_ms;
+        let streams = streams.join(",");
         format!(r#"{{"asked":"{}","at_ms":{at_ms},"streams":[{streams}]}}"#, self.asked)
     }
 

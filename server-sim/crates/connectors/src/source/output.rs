@@ -50,7 +50,8 @@ pub(super) struct Output<'r> {
 
 impl<'r> Output<'r> {
     pub fn new(run: &'r Run, fencing: Arc<Fencing>, targets: Targets) -> Output<'r> {
-        let (streams, name) = (run.streams.clone(), run.settings.error_stream.clone());
+        let streams = run.streams.clone();
+        let name = run.settings.error_stream.clone();
         let notes = ErrorStream::open(fencing.clone(), streams, name, run.name.as_str(), run.claim.clone());
         Output { run, targets, appender: Appender::new(run), fencing, notes, declared: BTreeMap::new() }
     }
@@ -95,7 +96,8 @@ impl<'r> Output<'r> {
     ///
     /// `continues` is the setting `on_table_error` of a capture source, and `None` for other sources.
     pub async fn skip(&self, record: BadRecord<'_>, continues: Option<bool>) -> Result<(), Failure> {
-        let (run, stream) = (self.run, record.stream);
+        let run = self.run;
+        let stream = record.stream;
         let key: String = record.key.chars().take(MAX_KEY_CHARS).collect();
         let subject = format!("a record of stream {stream} with the key {:?}", run.log.mask(&key));
         let with_notes = "an \"error_stream\" for the connector, which gets a note in place of such records";

@@ -154,7 +154,8 @@ impl<'r> Reading<'r> {
     /// in batches.
     async fn round(&mut self, first: Line, lines: &mut Lines) -> Result<(), Failure> {
         self.idle_timer.broken();
-        let (mut line, mut left) = (first, MAX_ROUND_BYTES);
+        let mut line = first;
+        let mut left = MAX_ROUND_BYTES;
         let is_included = self.run.program.is_included();
         loop {
             // A killed program can leave half a line at the end.
@@ -235,7 +236,8 @@ impl<'r> Reading<'r> {
         match Message::log(message, &line, &self.run.log) {
             Some(Message::Record(record)) => {
                 if let Err(TooLarge { bytes }) = self.record(&line, &record)? {
-                    let (stream, defect) = (record.stream(), Defect::TooLarge(bytes));
+                    let stream = record.stream();
+                    let defect = Defect::TooLarge(bytes);
                     self.output
                         .skip(BadRecord { stream, key: &self.key, data: record.text(), defect }, None)
                         .await?;

@@ -30,7 +30,8 @@ pub(super) struct Saver {
 
 impl Saver {
     pub fn new(saved: CheckpointStore) -> Saver {
-        let (changes, streams) = (Changes::new(), BTreeSet::new());
+        let changes = Changes::new();
+        let streams = BTreeSet::new();
         Saver { saved, changes, streams, held: 0, writing: None, due: Instant::now() }
     }
 
@@ -74,7 +75,8 @@ impl Saver {
         }
         let writing = self.writing.get_or_insert_with(|| {
             self.due = Instant::now() + SAVE_INTERVAL;
-            let (changes, streams) = (std::mem::take(&mut self.changes), std::mem::take(&mut self.streams));
+            let changes = std::mem::take(&mut self.changes);
+            let streams = std::mem::take(&mut self.streams);
             Box::pin(save(self.saved.clone(), changes, streams))
         });
         let outcome = writing.await;

@@ -176,7 +176,8 @@ impl Targets {
         configured: &ConfiguredStream,
         name: &str,
     ) -> Result<&Target, Failure> {
-        let (stream, position) = (open(&run.streams, &run.settings, name).await?, self.all.len());
+        let stream = open(&run.streams, &run.settings, name).await?;
+        let position = self.all.len();
         self.all.push(Target::new(configured, stream, position, true));
         *self = Targets::new(std::mem::take(&mut self.all));
         Ok(&self[position])

@@ -112,7 +112,8 @@ impl Config {
             Some(status) if status == 401 || status == "401" => true,
             Some(_) => return Err("\"refusal_status\" must be 401 or 403".to_owned()),
         };
-        let (changes, splits_arrays) = (fields.flag("changes")?, fields.flag("split_arrays")?);
+        let changes = fields.flag("changes")?;
+        let splits_arrays = fields.flag("split_arrays")?;
         Ok(Config {
             verifier,
             headers,

@@ -29,7 +29,9 @@ pub(super) fn escape(body: &[u8], declaration: Option<&Schema>) -> Option<Vec<u8
             && names().any(|name| ACTIONS.contains(&name.as_str()))
     });
     let mut insertions = Vec::new();
-    let (mut key, mut has_action, mut has_others) = (None, false, false);
+    let mut key = None;
+    let mut has_action = false;
+    let mut has_others = false;
     let each = |quoted: &str| {
         let start = quoted.as_ptr().addr() - body.as_ptr().addr();
         // A name with half of a surrogate pair is an ordinary one.
@@ -51,7 +53,8 @@ pub(super) fn escape(body: &[u8], declaration: Option<&Schema>) -> Option<Vec<u8
     if insertions.is_empty() {
         insertions.push((key.filter(|_| has_action && !has_others)?, EXTRA_FIELD));
     }
-    let (mut escaped, mut copied) = (Vec::with_capacity(body.len() + EXTRA_FIELD.len()), 0);
+    let mut escaped = Vec::with_capacity(body.len() + EXTRA_FIELD.len());
+    let mut copied = 0;
     for (position, text) in insertions.into_iter().chain([(body.len(), "")]) {
         escaped.extend_from_slice(body.get(copied..position).unwrap_or_default());
         escaped.extend_from_slice(text.as_bytes());

@@ -31,7 +31,8 @@ pub(super) fn report(context: &ConnectorContext, definition: &Definition, why: S
     if counter.loss_writes.due().is_none() {
         return;
     }
-    let (meta, key) = (context.meta.clone(), key(definition));
+    let meta = context.meta.clone();
+    let key = key(definition);
     let value = serde_json::to_vec(&Loss { at_ms: now_ms(), why }).unwrap_or_default();
     tokio::spawn(async move {
         match meta.put(&key, value.into(), Expect::Any).await {

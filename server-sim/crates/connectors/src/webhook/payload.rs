@@ -98,14 +98,15 @@ pub(super) fn form(body: &[u8], charset: Option<&[u8]>) -> Result<String, String
         let spaced: Vec<u8> = encoded.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
         decode(&Cow::from(percent_decode(&spaced)), charset).map(Cow::into_owned)
     };
-    let (mut fields, mut positions) = (Vec::<(String, Vec<String>)>::new(), HashMap::new());
+    let mut fields = Vec::<(String, Vec<String>)>::new();
+    let mut positions = HashMap::new();
     for (index, pair) in pairs.enumerate() {
         if index == MAX_FIELDS {
             return Err(format!("the form has more than {MAX_FIELDS} fields"));
         }
         let mut halves = pair.splitn(2, |byte| *byte == b'=');
-        let (name, value) =
-            (text(halves.next().unwrap_or_default())?, text(halves.next().unwrap_or_default())?);
+        let name = text(halves.next().unwrap_or_default())?;
+        let value = text(halves.next().unwrap_or_default())?;
         let position = *positions.entry(name.clone()).or_insert(fields.len());
         match fields.get_mut(position) {
             Some((_, values)) => values.push(value),

@@ -42,9 +42,14 @@ pub(crate) async fn run(
     run.progress.waits(Some((address, None)));
     // A webhook has no position to lose, so the status must not warn of starting over.
     run.progress.state_saved(&stream);
-    let (counter, warnings, mut all_refused) = (counter(context, definition), LogThrottle::default(), 0);
-    let (mut all_escaped, mut all_duplicates, mut all_without_id) = (0, 0, 0);
-    let (mut all_arrays, mut losses) = (0, pin!(show_losses(context, definition, &run)));
+    let counter = counter(context, definition);
+    let warnings = LogThrottle::default();
+    let mut all_refused = 0;
+    let mut all_escaped = 0;
+    let mut all_duplicates = 0;
+    let mut all_without_id = 0;
+    let mut all_arrays = 0;
+    let mut losses = pin!(show_losses(context, definition, &run));
     loop {
         let is_stopped = tokio::select! {
             () = counter.changed.notified() => false,
@@ -89,7 +94,8 @@ pub(crate) async fn run(
 }
 
 async fn show_losses(context: &ConnectorContext, definition: &Definition, run: &Run) -> Infallible {
-    let (counter, mut shown) = (counter(context, definition), None);
+    let counter = counter(context, definition);
+    let mut shown = None;
     loop {
         if let Ok(warning) = loss::warning(context, definition).await
             && warning != shown

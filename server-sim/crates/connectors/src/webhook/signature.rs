@@ -120,7 +120,8 @@ impl Scheme {
                 (name, format!("{time}."), seconds(time, name)?, signatures)
             }
             Scheme::Slack => {
-                let (name, time_name) = ("x-slack-signature", "x-slack-request-timestamp");
+                let name = "x-slack-signature";
+                let time_name = "x-slack-request-timestamp";
                 let signatures = Encoding::Hex.decode_all(text(name)?.strip_prefix("v0=").into_iter());
                 let time = text(time_name)?;
                 (name, format!("v0:{time}:"), seconds(time, time_name)?, signatures)
@@ -128,7 +129,8 @@ impl Scheme {
             Scheme::Standard => {
                 let [id_name, time_name, name] = standard_headers(headers);
                 let versions = text(name)?.split(' ').filter_map(|part| part.strip_prefix("v1,"));
-                let (id, time) = (text(id_name)?, text(time_name)?);
+                let id = text(id_name)?;
+                let time = text(time_name)?;
                 (
                     name,
                     format!("{id}.{time}."),

@@ -49,7 +49,8 @@ impl Delivery<'_> {
     ) -> Result<Option<(RecordId, bool)>, Refusal> {
         let elements = self.config.splits_arrays.then(|| body.elements()).flatten();
         let elements = elements.transpose().map_err(Refusal::TooLarge)?;
-        let (mut first, mut is_repeated) = (None, true);
+        let mut first = None;
+        let mut is_repeated = true;
         for mut append in self.build(elements.as_deref().unwrap_or(std::slice::from_ref(&body))).await? {
             let lacks_id = self.config.delivery_id.is_some() && append.key_digests.is_empty();
             let payloads = std::mem::take(&mut append.payloads);
@@ -73,19 +74,24 @@ impl Delivery<'_> {
 
     /// Encodes all records before the first is stored, so that a request that is too large stores none.
     async fn build(&self, payloads: &[Payload<'_>]) -> Result<Vec<Append>, Refusal> {
-        let (streams, config, limit) = (&self.context.streams, self.config, self.context.max_record_size);
+        let streams = &self.context.streams;
+        let config = self.config;
+        let limit = self.context.max_record_size;
         let stream = open_stream(streams, &config.settings, &config.stream).await;
         let stream = stream.map_err(|failure| Refusal::Unavailable(failure.why))?;
-        let (schema, header) =
-            (streams.schema(&stream), self.attributes(matches!(payloads, [Payload::Raw(_)])));
-        let (mut appends, mut last_of_shard, mut total) =
-            (Vec::<Append>::new(), HashMap::<ShardId, usize>::new(), 0);
+        let schema = streams.schema(&stream);
+        let header = self.attributes(matches!(payloads, [Payload::Raw(_)]));
+        let mut appends = Vec::<Append>::new();
+        let mut last_of_shard = HashMap::<ShardId, usize>::new();
+        let mut total = 0;
         for (index, payload) in payloads.iter().enumerate() {
             let escaped = (!config.changes).then(|| escape(payload.bytes(), schema.as_deref())).flatten();
-            let (key, id) = (self.partition_key(payload), self.idempotency_key(payload, index));
+            let key = self.partition_key(payload);
+            let id = self.idempotency_key(payload, index);
             let text = escaped.as_deref().unwrap_or(payload.bytes());
             let record = NewRecord { header: &header, attributes: [("", None); 2], key: &key, payload: text };
-            let (bytes, annotation) = (added_len(&record), id.as_ref().map_or(0, |_| MAX_BYTES_PER_RECORD));
+            let bytes = added_len(&record);
+            let annotation = id.as_ref().map_or(0, |_| MAX_BYTES_PER_RECORD);
             total += bytes;
             check_size(Batch::len_alone(bytes) + annotation, total, limit)?;
             let shard = stream.shard_of_key(&key).map(|shard| shard.id);
@@ -140,7 +146,9 @@ impl Delivery<'_> {
 
     /// Returns the id of each record, and whether it was stored before.
     async fn append(&self, append: Append) -> Result<Vec<(RecordId, bool)>, String> {
-        let (log, shard_id, batch) = (&*self.context.records, append.shard, append.batch.finish());
+        let log = &*self.context.records;
+        let shard_id = append.shard;
+        let batch = append.batch.finish();
         if append.key_digests.is_empty() {
             let indexes = 0..batch.records;
             let batch_id = log.append(shard_id, batch).await.map_err(|error| error.to_string())?.lsn;

@@ -225,7 +225,8 @@ impl<'a> Export<'a> {
         }
         let history = self.committer.history();
         let change = self.layout.as_ref().and_then(|layout| history.record(layout, self.options));
-        let (schema_folder, mut finished) = (history.folder(self.options), Vec::new());
+        let schema_folder = history.folder(self.options);
+        let mut finished = Vec::new();
         for (partition, file) in std::mem::take(&mut self.files) {
             finished.push((file.finish()?, self.folder(&schema_folder, partition)));
         }

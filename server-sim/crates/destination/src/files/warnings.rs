@@ -24,7 +24,8 @@ impl<'a> Warnings<'a> {
 
     /// Warns of names that conflict with the partition folders. Only Parquet files have a layout.
     pub fn about_names(&mut self, layout: Option<&Layout>) -> Result<()> {
-        let (stream, partitioning) = (self.stream, &self.options.partitioning);
+        let stream = self.stream;
+        let partitioning = &self.options.partitioning;
         if partitioning.period.is_some() && partitioning.prefix.starts_with('_') {
             let text = "pyarrow and pandas skip folders that start with _; set another \"partition_prefix\"";
             self.send("prefix", text)?;

@@ -109,7 +109,9 @@ impl Batcher {
             Some(item) => item,
             None => self.items.recv().await?,
         };
-        let (mut batch, mut bytes, due) = (Batch::default(), 1, Instant::now() + self.wait);
+        let mut batch = Batch::default();
+        let mut bytes = 1;
+        let due = Instant::now() + self.wait;
         loop {
             let is_first = batch.records.is_empty();
             match item {

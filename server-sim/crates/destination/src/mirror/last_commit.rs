@@ -34,7 +34,8 @@ impl LastCommit {
         let time = time.filter(|time| is_urgent || *time != self.stored);
         let Some(time) = time.and_then(DateTime::from_timestamp_micros) else { return Ok(()) };
         self.stored = time.timestamp_micros();
-        let (table, time) = (&self.table, time.format("%Y-%m-%dT%H:%M:%S%.6fZ"));
+        let table = &self.table;
+        let time = time.format("%Y-%m-%dT%H:%M:%S%.6fZ");
         let sql = format!(
             "UPDATE {table} SET last_commit = '{time}'
              WHERE connector = $1 AND state = 'in_sync' AND (last_commit IS NULL OR last_commit <> '{time}')"

@@ -128,7 +128,8 @@ pub struct Ledger {
 impl Ledger {
     /// Also removes the rows of an earlier connector with the same name.
     pub fn read(database: &mut dyn Bookkeeping) -> Result<Ledger> {
-        let (table, name) = (database.own_table(TABLES, COLUMNS)?, connector_name());
+        let table = database.own_table(TABLES, COLUMNS)?;
+        let name = connector_name();
         let last_commit = LastCommit::open(database, &table)?;
         let doing = format!("read the table {table}");
         let earlier = format!("DELETE FROM {table} WHERE connector = $1 AND connector_id <> $2");

@@ -46,7 +46,8 @@ pub struct Owner {
 impl Owner {
     /// Reads the entries of all other mirrors.
     pub fn all(database: &mut dyn Bookkeeping) -> Result<Vec<Owner>> {
-        let (mut owners, own_name) = (Vec::new(), connector_name());
+        let mut owners = Vec::new();
+        let own_name = connector_name();
         for (ledger, shares_ledger) in database.tables_named(TABLES)? {
             let sql = format!(
                 "SELECT connector, connector_id, table_name, details FROM {ledger} WHERE connector_id <> $1"

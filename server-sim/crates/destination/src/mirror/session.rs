@@ -151,7 +151,8 @@ impl<E: Engine> Session<E> {
         let Some(index) = self.members.iter().position(|member| member.name == name) else {
             let entry = self.ledger.entry(&name);
             entry.is_uncaptured = false;
-            let (has_failed, has_table) = (entry.outage.is_some(), entry.table_id.is_some());
+            let has_failed = entry.outage.is_some();
+            let has_table = entry.table_id.is_some();
             self.members.push(Member::new(stream, name, self.continues));
             let index = self.members.len() - 1;
             // No other member may take its table meanwhile.
@@ -250,7 +251,8 @@ impl<E: Engine> Session<E> {
         }
         entry.declaration.clone_from(&member.stream.declaration);
         entry.claim.get_or_insert_with(|| Claim::new(&member.target, &self.peers));
-        let (name, was_lacking) = (&member.name, !std::mem::replace(&mut entry.lacking, lacking).is_empty());
+        let name = &member.name;
+        let was_lacking = !std::mem::replace(&mut entry.lacking, lacking).is_empty();
         let subject = format!("missing columns of {name}");
         // The table of a copy is stale instead.
         match entry.lacking_reason().filter(|_| !entry.declaration.is_in_place) {

@@ -36,8 +36,8 @@ impl Plan {
         let unknown = unknown.map_err(|_| {
             Failure::system(format!("a record for the table {} is not a JSON object", self.table))
         })?;
-        let (change, key) =
-            (self.columns.current().change, self.columns.current().key.and_then(|key| key.text(record)));
+        let change = self.columns.current().change;
+        let key = self.columns.current().key.and_then(|key| key.text(record));
         let is_data = self.policy.follows_catalog_only && change != Change::Marked(CHANGE);
         let change = if is_data { Change::Upsert } else { change };
         if change == Change::Truncate && !self.is_change_log() {
@@ -149,7 +149,8 @@ fn fields_of(object: &str) -> Vec<String> {
 
 /// Whether an object has exactly these fields, in this order.
 fn has_fields(object: &str, fields: &[String]) -> bool {
-    let (mut expected, mut is_equal) = (fields.iter(), true);
+    let mut expected = fields.iter();
+    let mut is_equal = true;
     let _ = json::members(object, |name, _| is_equal &= expected.next().is_some_and(|field| *field == name));
     is_equal && expected.next().is_none()
 }

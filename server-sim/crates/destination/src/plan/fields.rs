@@ -52,8 +52,8 @@ impl Plan {
             fields.sort_by_key(|field| is_metadata(&field.name));
         }
         let has_changes = policy.input != Input::Rows && stream.fields.iter().any(|(name, _)| name == CHANGE);
-        let (columns, identity) =
-            (Columns::new(unwrapping, policy.input, later, !policy.is_included), Identity::None);
+        let columns = Columns::new(unwrapping, policy.input, later, !policy.is_included);
+        let identity = Identity::None;
         (
             Plan {
                 columns,

@@ -30,7 +30,8 @@ impl Batch {
         width: usize,
         mut cell: impl FnMut(usize, &mut String) -> Result<Cell, E>,
     ) -> Result<(), E> {
-        let (text, cells) = (self.text.len(), self.cells.len());
+        let text = self.text.len();
+        let cells = self.cells.len();
         let pushed =
             (0..width).try_for_each(|column| cell(column, &mut self.text).map(|cell| self.cells.push(cell)));
         if pushed.is_err() {

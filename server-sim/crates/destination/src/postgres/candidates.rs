@@ -54,7 +54,9 @@ impl Candidates {
     /// Starts with all rows in the phase of copying, and with none in that of sweeping.
     pub fn create(connection: &mut Connection, layout: &Layout, phase: Phase) -> Result<Candidates> {
         let candidates = Candidates::new(layout, phase, layout.plan.key_names());
-        let (own, table, key) = (&candidates.sql, &layout.sql, quoted_list(&candidates.key));
+        let own = &candidates.sql;
+        let table = &layout.sql;
+        let key = quoted_list(&candidates.key);
         let sql = format!(
             "CREATE TABLE {own} AS SELECT {key} FROM {table} WHERE ROW({key}) IS NOT NULL AND {};
              ALTER TABLE {own} ADD PRIMARY KEY ({key}); ANALYZE {own}",
@@ -122,7 +124,8 @@ pub fn note_versions(connection: &mut Connection, layout: &Layout) -> Result<()>
 
 /// Deletes the rows that have not been written since [`note_versions`].
 pub fn sweep_versions(connection: &mut Connection, layout: &Layout) -> Result<()> {
-    let (fetch, doing) = (format!("FETCH {VERSIONS_PER_STATEMENT} FROM {}", cursor(layout)), doing(layout));
+    let fetch = format!("FETCH {VERSIONS_PER_STATEMENT} FROM {}", cursor(layout));
+    let doing = doing(layout);
     let delete = format!(
         "DELETE FROM {} WHERE tableoid = $1::oid AND ctid = ANY(string_to_array($2, ' ')::tid[])",
         layout.sql

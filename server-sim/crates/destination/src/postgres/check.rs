@@ -129,8 +129,10 @@ fn may_create(connection: &mut Connection, schema: &str) -> Result<()> {
 }
 
 fn may_write(connection: &mut Connection, layout: &Layout, stream: &Stream) -> Result<()> {
-    let (user, location, plan, oid) =
-        (connection.server.user.clone(), &layout.location, &layout.plan, &*layout.relation.oid);
+    let user = connection.server.user.clone();
+    let location = &layout.location;
+    let plan = &layout.plan;
+    let oid = &*layout.relation.oid;
     if connection.value("SELECT has_schema_privilege($1, 'USAGE')", &[&location.schema], DOING)? != Some(true)
     {
         let schema = &location.schema;
@@ -138,7 +140,8 @@ fn may_write(connection: &mut Connection, layout: &Layout, stream: &Stream) -> R
             "the user {user:?} may not use the schema {schema:?}; GRANT USAGE ON SCHEMA allows it"
         )));
     }
-    let (upserts, deletes) = (plan.identity != Identity::None, plan.expects_deletions(stream));
+    let upserts = plan.identity != Identity::None;
+    let deletes = plan.expects_deletions(stream);
     let needed = format!(
         "SELECT INSERT{}{}",
         if upserts { " UPDATE" } else { "" },
@@ -154,7 +157,8 @@ fn may_write(connection: &mut Connection, layout: &Layout, stream: &Stream) -> R
         layout.check_deletions()?;
     }
     for row in connection.rows(DENIED_SEQUENCES, &[oid], DOING)?.iter().filter(|_| plan.knows_fields()) {
-        let (column, sequence): (&str, &str) = (row.try_get(0).reason(DOING)?, row.try_get(1).reason(DOING)?);
+        let column: &str = row.try_get(0).reason(DOING)?;
+        let sequence: &str = row.try_get(1).reason(DOING)?;
         if plan.columns.of_name(column).is_none() {
             return Err(Failure::config(format!(
                 "the user {user:?} may not use the default of the column {column:?}; GRANT USAGE ON SEQUENCE {sequence} allows it"

@@ -85,14 +85,16 @@ impl Column {
     }
 
     fn of(row: &Row) -> std::result::Result<(String, Column), Error> {
-        let (sql_type, comment, is_earlier): (String, &str, bool) =
-            (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?);
+        let sql_type: String = row.try_get(1)?;
+        let comment: &str = row.try_get(2)?;
+        let is_earlier: bool = row.try_get(3)?;
         let creator = match comment.strip_prefix(COMMENT) {
             Some(added) if added == sql_type => Creator::Destination,
             None if is_earlier => Creator::EarlierRelease,
             _ => Creator::User,
         };
-        let (identity, is_generated): (&str, bool) = (row.try_get(8)?, row.try_get(9)?);
+        let identity: &str = row.try_get(8)?;
+        let is_generated: bool = row.try_get(9)?;
         let default = match row.try_get::<_, Option<String>>(10)? {
             _ if is_generated => ColumnDefault::Generated,
             _ if !identity.is_empty() => ColumnDefault::Sequence,

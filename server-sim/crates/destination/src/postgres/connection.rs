@@ -182,7 +182,8 @@ impl Connection {
 
     /// Creates a table and its schema, which other sinks may be creating too.
     pub fn create_table(&mut self, location: &Location, columns: &str) -> Result<()> {
-        let (table, schema) = (location.sql(), self.schema_creation(&location.schema)?.unwrap_or_default());
+        let table = location.sql();
+        let schema = self.schema_creation(&location.schema)?.unwrap_or_default();
         let sql = format!("{CREATION_LOCK}; {schema}; CREATE TABLE IF NOT EXISTS {table} ({columns})");
         self.execute(&sql, &format!("create the table {table}"))
     }

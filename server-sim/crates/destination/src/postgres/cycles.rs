@@ -55,7 +55,8 @@ fn is_closed(client: &mut Client, tables: &[&Table]) -> std::result::Result<bool
 /// Tries the tables for as long as one succeeds, because a key that is not deferrable still needs its order.
 fn apply(client: &mut Client, mut waiting: Vec<&Table>, deletes: bool) -> std::result::Result<(), Error> {
     loop {
-        let (tried, mut refusal) = (std::mem::take(&mut waiting), None);
+        let tried = std::mem::take(&mut waiting);
+        let mut refusal = None;
         for table in &tried {
             let rows: Vec<usize> =
                 (0..table.batch.len()).filter(|row| deletes || !table.batch.is_deletion(*row)).collect();

@@ -35,7 +35,8 @@ pub fn warn_of_parents(connection: &mut Connection, layout: &Layout) -> Result<(
 
 /// For a sink without a stored position, if its records fill several unique keys.
 pub fn warn_of_repeats(layout: &Layout) -> Result<()> {
-    let (plan, table) = (&layout.plan, &layout.sql);
+    let plan = &layout.plan;
+    let table = &layout.sql;
     let filled = plan
         .constraints
         .unique
@@ -79,7 +80,8 @@ pub fn report_columns(
             }
         }
     }
-    let (table, subject) = (&layout.sql, format!("columns of {}", layout.sql));
+    let table = &layout.sql;
+    let subject = format!("columns of {}", layout.sql);
     if !problems.is_empty() {
         output::warn(
             &subject,
@@ -138,7 +140,8 @@ fn warn(connection: &Connection, subject: &str, problem: &str, names: &[String])
 
 /// For the existing tables of a mirror.
 pub fn warn_of_mirrored(connection: &mut Connection, layouts: &[Layout]) -> Result<()> {
-    let (mut triggers, mut keys) = (Vec::new(), Vec::new());
+    let mut triggers = Vec::new();
+    let mut keys = Vec::new();
     for layout in layouts {
         triggers.extend(firing_triggers(connection, layout)?);
         keys.push(ForeignKey::of_table(connection, &layout.relation.oid)?.1);
@@ -148,7 +151,8 @@ pub fn warn_of_mirrored(connection: &mut Connection, layouts: &[Layout]) -> Resu
         |key: &ForeignKey| layouts.iter().position(|layout| layout.relation.oid == key.parent_oid);
     let parents: Vec<Vec<usize>> =
         keys.iter().map(|keys| keys.iter().filter_map(parent_of).collect()).collect();
-    let (mut outside, mut cyclic) = (Vec::new(), Vec::new());
+    let mut outside = Vec::new();
+    let mut cyclic = Vec::new();
     for (child, key) in
         keys.iter().enumerate().flat_map(|(child, keys)| keys.iter().map(move |key| (child, key)))
     {

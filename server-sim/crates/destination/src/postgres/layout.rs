@@ -61,7 +61,8 @@ impl Mapped {
 
     /// Returns a constant expression for a value in JSON text, unless the column would alter it.
     pub fn constant(&self, json: &str) -> Option<String> {
-        let (mut text, mut replaced) = (String::new(), 0);
+        let mut text = String::new();
+        let mut replaced = 0;
         let push = if self.column.is_array { ColumnType::push_array } else { ColumnType::push };
         push(self.encoding, &mut text, json, &mut replaced).ok()?;
         (replaced == 0).then(|| self.column.cast(&format!("'{}'", text.replace('\'', "''"))))
@@ -100,7 +101,8 @@ impl Layout {
     /// Reads the table of a stream, and maps the declared fields. It changes nothing before [`Layout::apply`].
     pub fn read(connection: &mut Connection, options: &Options, stream: &Stream) -> Result<Layout> {
         let location = Location::find(connection, options, stream)?;
-        let (sql, found) = (location.sql(), Relation::read(connection, &location)?);
+        let sql = location.sql();
+        let found = Relation::read(connection, &location)?;
         let is_new = found.is_none();
         let mut relation =
             found.unwrap_or_else(|| Relation { is_owner: true, may_read: true, ..Relation::default() });
@@ -155,7 +157,8 @@ impl Layout {
     }
 
     fn create(&mut self, connection: &mut Connection, origin: Origin) -> Result<()> {
-        let (schema, sql) = (&self.location.schema, &self.sql);
+        let schema = &self.location.schema;
+        let sql = &self.sql;
         let doing = format!("create the schema {schema:?}");
         self.pending.extend(connection.schema_creation(schema)?.map(|sql| (sql, doing)));
         let mark = if origin == Origin::Included {
@@ -183,7 +186,8 @@ impl Layout {
     /// Maps fields to columns, and plans the missing columns and the unique key.
     pub fn grow(&mut self, fields: &[Field]) -> Result<()> {
         let is_blank = self.relation.columns.is_empty() && self.mapped.is_empty();
-        let (mut added, mut comments) = (Vec::new(), String::new());
+        let mut added = Vec::new();
+        let mut comments = String::new();
         for field in fields {
             if self.plan.columns.of_field(&field.name).is_some() {
                 continue;
@@ -302,8 +306,8 @@ impl Layout {
 
     /// A table that the user may not read counts as filled.
     pub fn is_empty(&self, connection: &mut Connection) -> Result<bool> {
-        let (sql, doing) =
-            (format!("SELECT FROM {} LIMIT 1", self.sql), format!("look at the table {}", self.sql));
+        let sql = format!("SELECT FROM {} LIMIT 1", self.sql);
+        let doing = format!("look at the table {}", self.sql);
         Ok(self.relation.may_read
             && connection.atomically(|connection| connection.rows(&sql, &[], &doing))?.is_empty())
     }

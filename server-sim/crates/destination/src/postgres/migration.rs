@@ -43,7 +43,8 @@ pub fn migrate(
     migration: &Migration<'_>,
     rejections: &Rejections,
 ) -> Result<Recreated> {
-    let (location, declaration) = (Location::find(connection, options, stream)?, &stream.declaration);
+    let location = Location::find(connection, options, stream)?;
+    let declaration = &stream.declaration;
     // Reading the definition would wait for a lock too. The later steps explain any other error.
     let lock = format!("LOCK TABLE {} IN ACCESS SHARE MODE", location.sql());
     let _ = connection.in_savepoint(|client| client.batch_execute(&lock))?;
@@ -137,7 +138,8 @@ fn create(connection: &mut Connection, location: &Location, declaration: &Declar
 impl Migrator<'_> {
     /// Finds the column of a field by its exact name, or else by one that differs in letter case.
     fn column(&self, field: &str) -> Option<(&String, &Column)> {
-        let (columns, name) = (&self.relation.columns, new_column_name(field));
+        let columns = &self.relation.columns;
+        let name = new_column_name(field);
         let is_alike = |other: &str| {
             other.to_lowercase() == name.to_lowercase() && self.declaration.column(other).is_none()
         };
@@ -227,9 +229,10 @@ impl Migrator<'_> {
         if column.sql_type == to || !chosen.contains(&column.sql_type) {
             return Ok(());
         }
-        let (table, quoted_name) = (&self.table, quoted(name));
-        let (alter, retype) =
-            (format!("ALTER COLUMN {quoted_name}"), format!("ALTER COLUMN {quoted_name} TYPE {to}"));
+        let table = &self.table;
+        let quoted_name = quoted(name);
+        let alter = format!("ALTER COLUMN {quoted_name}");
+        let retype = format!("ALTER COLUMN {quoted_name} TYPE {to}");
         let plain = format!("ALTER TABLE {table} {retype}");
         let parsing =
             format!("ALTER TABLE {table} {alter} DROP DEFAULT, {retype} USING {quoted_name}::text::{to}");

@@ -77,7 +77,8 @@ impl<'a> Mirror<'a> {
 
     /// Sends every table's rows once. Returns whether another round may apply more.
     fn round(&mut self, members: &mut [Member<Table>], sweeps: bool) -> Result<bool> {
-        let (connection, before) = (&mut self.connection, buffered_rows(members));
+        let connection = &mut self.connection;
+        let before = buffered_rows(members);
         for index in self.order.iter().rev() {
             members[*index].attempt(|table| table.sender(connection).send_deletions())?;
         }
@@ -98,7 +99,8 @@ impl<'a> Mirror<'a> {
                 table.sender(connection).send()
             })?;
         }
-        let (after, mut has_swept) = (buffered_rows(members), false);
+        let after = buffered_rows(members);
+        let mut has_swept = false;
         for index in self.order.iter().rev().filter(|_| sweeps || after > 0) {
             has_swept |= members[*index].attempt(|table| table.sweep(connection))?;
         }

@@ -94,7 +94,8 @@ impl<'a> Database<'a> {
         if options.is_included {
             connection.watch_timeline()?;
         }
-        let (mut tables, mut replacing) = (Vec::new(), Vec::new());
+        let mut tables = Vec::new();
+        let mut replacing = Vec::new();
         for stream in &catalog.streams {
             let table = Table::open(&mut connection, options, stream, None)?;
             if options.is_included && !options.runtime.keep_position {
@@ -155,7 +156,8 @@ impl<'a> Database<'a> {
 
 /// Repeats the rows that a foreign key refuses, if they would otherwise fail the run.
 fn await_references(connection: &mut Connection, table: &mut Table) -> Result<()> {
-    let (start, mut attempts) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut attempts = 0;
     while let Some(conflict) = table.conflicts.iter().find(|conflict| conflict.is_of_reference) {
         if table.layout.rejections.policy == RejectionPolicy::IsReported || start.elapsed() > REFERENCE_WAIT {
             return Ok(());

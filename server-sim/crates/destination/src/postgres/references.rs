@@ -94,7 +94,8 @@ pub fn is_referenced_by<'a>(keys: impl Iterator<Item = &'a ForeignKey>, conditio
 
 /// Returns the tables that `table` refers to, also indirectly. `parents` has the direct ones of each table.
 pub fn ancestors(parents: &[Vec<usize>], table: usize) -> Vec<usize> {
-    let (mut is_found, mut open) = (vec![false; parents.len()], parents[table].clone());
+    let mut is_found = vec![false; parents.len()];
+    let mut open = parents[table].clone();
     while let Some(next) = open.pop() {
         if !std::mem::replace(&mut is_found[next], true) {
             open.extend(&parents[next]);

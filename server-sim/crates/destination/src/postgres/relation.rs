@@ -96,7 +96,8 @@ impl Relation {
     }
 
     fn of(row: &Row) -> std::result::Result<Relation, Error> {
-        let (oid, database): (String, &str) = (row.try_get(0)?, row.try_get(1)?);
+        let oid: String = row.try_get(0)?;
+        let database: &str = row.try_get(1)?;
         let other_kind = match row.try_get(2)? {
             "r" | "p" => None,
             "v" => Some("a view"),

@@ -23,7 +23,8 @@ impl Layout {
             if !mapped.column.differs_from(mapped.kind) || !self.plan.follows_source(index) {
                 continue;
             }
-            let (name, mut column) = (&self.plan.columns.names()[index], Column::new(mapped.kind));
+            let name = &self.plan.columns.names()[index];
+            let mut column = Column::new(mapped.kind);
             (column.is_not_null, column.default) = (mapped.column.is_not_null, mapped.column.default.clone());
             let doing = format!(
                 "make the column {name:?} of the table {table} {}, as in the source",
@@ -53,7 +54,8 @@ impl Layout {
     /// Returns whether a value that does not fit makes its column `text`. The catalog must allow strings in the field,
     /// and a user who has an error stream gets the record there instead. A captured column needs only one of the two.
     pub fn may_become_text(&self, column: usize) -> bool {
-        let (identity, mapped) = (&self.plan.identity, &self.mapped[column]);
+        let identity = &self.plan.identity;
+        let mapped = &self.mapped[column];
         let allows_strings = mapped.kind == ColumnKind::Text || mapped.is_document;
         let would_fail = self.rejections.policy == RejectionPolicy::EndsTheRun;
         let is_wanted = if self.plan.follows_source(column) {
@@ -70,7 +72,9 @@ impl Layout {
 
     /// Changes the type of a column. Rows that were converted for the previous type still fit.
     pub fn widen(&mut self, connection: &mut Connection, column: usize, to: &str) -> Result<()> {
-        let (table, name, mapped) = (&self.sql, &self.plan.columns.names()[column], &mut self.mapped[column]);
+        let table = &self.sql;
+        let name = &self.plan.columns.names()[column];
+        let mapped = &mut self.mapped[column];
         let from = mapped.column.sql_type.clone();
         if from != to {
             mapped.column.widen(connection, table, name, to)?;
@@ -93,8 +97,9 @@ impl Layout {
     /// Names the record but not the value, because a user who may see the connector's status may
     /// lack the right to read the stream.
     pub fn conversion_error(&self, column: usize, id: Option<&str>, wider: &str) -> Failure {
-        let (table, field, name) =
-            (&self.sql, self.plan.columns.field(column), &self.plan.columns.names()[column]);
+        let table = &self.sql;
+        let field = self.plan.columns.field(column);
+        let name = &self.plan.columns.names()[column];
         let record = id.map_or_else(|| "a record".to_owned(), |id| format!("the record {id}"));
         let change =
             format!("change the column: ALTER TABLE {table} ALTER COLUMN {} TYPE {wider}", quoted(name));

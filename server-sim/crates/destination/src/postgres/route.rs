@@ -142,7 +142,8 @@ impl<'a> Route<'a> {
                 self.typed(cursor)
             )
         });
-        let (sent, matches) = (statement.sent(), self.matches("kept", columns));
+        let sent = statement.sent();
+        let matches = self.matches("kept", columns);
         statement.sql = format!("DELETE FROM {} AS kept USING {sent} WHERE {matches}{not_older}", self.table);
         statement
     }
@@ -156,8 +157,8 @@ impl<'a> Route<'a> {
     pub fn insert_keys(&self, rows: &[usize]) -> Statement<'a> {
         let key = || self.identity.columns().iter().copied();
         let mut statement = self.with_values(rows, key());
-        let (names, values) =
-            (list(key().map(|column| self.name(column))), list(key().map(|column| self.typed(column))));
+        let names = list(key().map(|column| self.name(column)));
+        let values = list(key().map(|column| self.typed(column)));
         statement.sql = format!(
             "INSERT INTO {} ({names}) SELECT {values} FROM {} ON CONFLICT DO NOTHING",
             self.table,
@@ -230,7 +231,8 @@ impl<'a> Route<'a> {
     pub fn touch(&self, rows: &[usize]) -> Option<Statement<'a>> {
         let key = self.identity.columns();
         let mut statement = self.with_values(rows, key.iter().copied());
-        let (set, sent) = (self.idle_assignment()?, statement.sent());
+        let set = self.idle_assignment()?;
+        let sent = statement.sent();
         statement.sql = format!(
             "UPDATE {} AS kept SET {set} FROM {sent} WHERE {}",
             self.table,
@@ -271,7 +273,9 @@ impl<'a> Route<'a> {
             statement.arrays.push((name, Array::Flags(rows.iter().map(|row| is_set(*row)).collect())));
         };
         flag("gone".to_owned(), &|row| self.batch.is_deletion(row));
-        let (mut written, mut values, mut conditions) = (Vec::new(), Vec::new(), String::new());
+        let mut written = Vec::new();
+        let mut values = Vec::new();
+        let mut conditions = String::new();
         for (index, column) in self.columns.iter().enumerate() {
             let mut cases = String::new();
             match &column.default {
@@ -351,7 +355,8 @@ impl<'a> Route<'a> {
             return format!("{target} DO NOTHING");
         }
         let newer = self.identity.cursor().map_or_else(String::new, |cursor| {
-            let (name, order) = (self.name(cursor), self.order(cursor));
+            let name = self.name(cursor);
+            let order = self.order(cursor);
             format!("(kept.{name} IS NULL OR excluded.{name}{order} >= kept.{name}{order}) AND ")
         });
         let row =

@@ -142,7 +142,8 @@ impl Sender<'_> {
 
     /// Tries to load all rows with COPY, and returns whether that has worked.
     fn copy(&mut self, rows: &[usize]) -> Result<bool> {
-        let (identity, relation) = (&self.layout.plan.identity, &self.layout.relation);
+        let identity = &self.layout.plan.identity;
+        let relation = &self.layout.relation;
         let is_promising = rows.len() >= MIN_COPIED_ROWS
             && (*self.expects_new_rows || *identity == Identity::None)
             && !relation.has_hooks
@@ -174,7 +175,9 @@ impl Sender<'_> {
     /// Applies rows and rejects those that do not fit. Returns the rows that conflict with another row, except those
     /// that a later change of their key supersedes.
     pub(super) fn apply(&mut self, rows: &[usize]) -> Result<Refused> {
-        let (mut parts, mut conflicts, mut rejected) = (vec![rows], Vec::new(), HashSet::new());
+        let mut parts = vec![rows];
+        let mut conflicts = Vec::new();
+        let mut rejected = HashSet::new();
         while let Some(part) = parts.pop() {
             let error = match self.attempt(|client, route| change(client, route, part))? {
                 Ok(Counts { written, without_row }) => {
@@ -214,7 +217,8 @@ impl Sender<'_> {
             }
         }
         if !conflicts.is_empty() {
-            let (batch, identity) = (&*self.batch, &self.layout.plan.identity);
+            let batch = &*self.batch;
+            let identity = &self.layout.plan.identity;
             let key = |row: usize| batch.key(row, identity.columns());
             let mut last = HashMap::new();
             for (key, row) in

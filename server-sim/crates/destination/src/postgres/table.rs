@@ -159,7 +159,8 @@ impl Table {
     }
 
     fn delete(&mut self, connection: &mut Connection, record: &str) -> Result<()> {
-        let (plan, last) = (&self.layout.plan, self.batch.len().checked_sub(1));
+        let plan = &self.layout.plan;
+        let last = self.batch.len().checked_sub(1);
         // Without a cursor value, the deletion would sort before the buffered rows of its key.
         if let (Some(cursor), Some(last)) = (plan.identity.cursor(), last)
             && plan.columns.value(record, cursor).is_none()
@@ -208,8 +209,10 @@ impl Table {
         record: &str,
         deleted_by: Option<&[usize]>,
     ) -> std::result::Result<(), (usize, ConversionError)> {
-        let (layout, replaced) = (&self.layout, &mut self.notices.replaced);
-        let (columns, identity) = (&layout.plan.columns, &layout.plan.identity);
+        let layout = &self.layout;
+        let replaced = &mut self.notices.replaced;
+        let columns = &layout.plan.columns;
+        let identity = &layout.plan.identity;
         let identifies =
             |column: usize| identity.columns().contains(&column) || identity.cursor() == Some(column);
         self.batch.push(columns.id(record), deleted_by.is_some(), layout.width(), |column, text| {

@@ -78,7 +78,8 @@ impl Sender<'_> {
                     .map(|row| Ok((row.try_get(0)?, row.try_get(1)?)))
                     .collect()
             })?;
-        let (mut deletions, mut remaining) = (Vec::new(), Vec::new());
+        let mut deletions = Vec::new();
+        let mut remaining = Vec::new();
         for (row, (is_blocked, _)) in fates.iter().enumerate() {
             // The updates of a blocked row stay too, because they may release the rows that block it.
             if *is_blocked != Some(false) {

@@ -81,7 +81,9 @@ impl<'a> Layout<'a> {
 
     /// Maps fields to columns, and plans the missing columns and the unique key.
     pub fn grow(&mut self, fields: &[Field]) -> Result<()> {
-        let (table, is_new, mut added) = (quoted(&self.name), !self.exists(), Vec::new());
+        let table = quoted(&self.name);
+        let is_new = !self.exists();
+        let mut added = Vec::new();
         for field in fields {
             if self.plan.columns.of_field(&field.name).is_some() {
                 continue;
@@ -225,7 +227,8 @@ impl<'a> Layout<'a> {
         let Some(value) = convert(self.mapped[column].affinity, Some(json), &mut replaced) else {
             return Ok(false);
         };
-        let (table, name) = (quoted(&self.name), quoted(&self.plan.columns.names()[column]));
+        let table = quoted(&self.name);
+        let name = quoted(&self.plan.columns.names()[column]);
         let sql = format!("UPDATE {table} SET {name} = ?1 WHERE {name} IS NOT ?1");
         self.connection
             .execute(&sql, [value])
@@ -241,11 +244,13 @@ impl<'a> Layout<'a> {
 
     /// Gives a table that this program has created the declared key and types. Returns whether all rows have fitted.
     pub fn follow_source_with_rows(&mut self) -> Result<bool> {
-        let (changes, key) = (self.type_changes(), self.key_names());
+        let changes = self.type_changes();
+        let key = self.key_names();
         if changes.is_empty() && !self.plan.awaits_key() {
             return Ok(true);
         }
-        let (connection, table) = (self.connection, quoted(&self.name));
+        let connection = self.connection;
+        let table = quoted(&self.name);
         let stored = self.existing.iter().filter(|column| !column.is_generated);
         let names = quoted_list(&stored.map(|column| column.name.clone()).collect::<Vec<_>>());
         let doing = format!("copy the rows of the table {table}");
@@ -264,7 +269,8 @@ impl<'a> Layout<'a> {
     /// Returns the current and the declared definition of the captured columns in which they differ.
     pub fn type_changes(&self) -> Vec<(String, String)> {
         let change = |index: usize| {
-            let (column, wanted) = (self.column(index)?, declared(self.mapped[index].kind));
+            let column = self.column(index)?;
+            let wanted = declared(self.mapped[index].kind);
             // An untyped column stores every value unchanged.
             let differs = !column.declared.is_empty() && column.declared != wanted;
             let typed = |declared: &str| format!("{} {declared}", quoted(&column.name));
@@ -348,7 +354,8 @@ impl<'a> Layout<'a> {
     /// Replaces a column with an untyped one, which stores every value unchanged. SQLite cannot
     /// change a type in place.
     pub fn untype(&mut self, column: usize) -> Result<()> {
-        let (table, name) = (quoted(&self.name), self.plan.columns.names()[column].clone());
+        let table = quoted(&self.name);
+        let name = self.plan.columns.names()[column].clone();
         let own = with_checksum(&name, MAX_NAME);
         let (old, new) = (quoted(&name), quoted(&own));
         let doing =

@@ -56,7 +56,8 @@ impl<'a> Mirror<'a> {
         migration: &Migration<'_>,
         rejections: &Rejections,
     ) -> Result<Opened<Table<'a>>> {
-        let (connection, name) = (self.file.connection, table_name(self.options, stream));
+        let connection = self.file.connection;
+        let name = table_name(self.options, stream);
         let relation = Relation::read(connection, &name)?;
         // SQLite drops no column of the primary key, so such a column stays until the key has changed.
         let mut former_key = Vec::new();

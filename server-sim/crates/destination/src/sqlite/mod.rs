@@ -237,8 +237,10 @@ impl Store for Database<'_> {
 /// Returns the SQL that deletes older records, if any must be deleted.
 fn replace(written: &Table<'_>, older: EarlierRecords) -> Result<Option<String>> {
     const OPERATION: &str = "find out which generation the records are of";
-    let (connection, name) = (written.layout.connection, &*written.layout.name);
-    let (table, generations) = (quoted(name), quoted(GENERATIONS));
+    let connection = written.layout.connection;
+    let name = &*written.layout.name;
+    let table = quoted(name);
+    let generations = quoted(GENERATIONS);
     let mark = match older {
         EarlierRecords::Stay => return Ok(None),
         EarlierRecords::Go => String::new(),

@@ -79,8 +79,10 @@ impl Table<'_> {
             return self.delete_all();
         }
         self.forget_rows()?;
-        let (name, key) = (Phase::Copying.table_for(&self.layout.name), self.layout.plan.key_names());
-        let (table, names) = (quoted(&self.layout.name), quoted_list(&key));
+        let name = Phase::Copying.table_for(&self.layout.name);
+        let key = self.layout.plan.key_names();
+        let table = quoted(&self.layout.name);
+        let names = quoted_list(&key);
         self.execute(&format!(
             "CREATE TABLE {name} AS SELECT {names} FROM {table}; CREATE INDEX {name}_key ON {name} ({names})"
         ))?;
@@ -157,7 +159,8 @@ impl Table<'_> {
     /// Deletes the rows that a finished snapshot has lacked, unless a foreign key refuses that.
     pub fn sweep(&mut self) -> Result<()> {
         let Some(sql) = self.deletion().filter(|_| self.is_sweep_due()) else { return Ok(()) };
-        let (connection, start) = (self.layout.connection, Instant::now());
+        let connection = self.layout.connection;
+        let start = Instant::now();
         match connection.execute_batch(&sql) {
             Err(error)
                 if error.sqlite_error_code() == Some(ErrorCode::ConstraintViolation)
@@ -181,7 +184,8 @@ impl Table<'_> {
     pub(super) fn evict(&mut self, sources: &[Source]) -> Result<bool> {
         const UNDO: &str = "ROLLBACK TO hstream_rival; RELEASE hstream_rival";
         let Some(deletion) = self.deletion() else { return Ok(false) };
-        let (connection, doing) = (self.layout.connection, self.doing());
+        let connection = self.layout.connection;
+        let doing = self.doing();
         connection.execute_batch("SAVEPOINT hstream_rival").reason(&doing)?;
         let rival = self.find_rival(sources);
         connection.execute_batch(UNDO).reason(&doing)?;

@@ -41,7 +41,8 @@ impl Shape {
             (Shape::Rival(sources), _) => upsert(layout, sources, true),
             (Shape::Keep(phase), _) => {
                 // The stored key may have another spelling than the record's.
-                let (key, stored) = (layout.key_names(), matching(layout, layout.plan.identity.columns()));
+                let key = layout.key_names();
+                let stored = matching(layout, layout.plan.identity.columns());
                 format!(
                     "DELETE FROM {} WHERE ({key}) = (SELECT {key} {stored})",
                     phase.table_for(&layout.name)
@@ -62,8 +63,12 @@ impl Shape {
 
 /// An existing row is updated only if it differs.
 fn upsert(layout: &Layout<'_>, sources: &[Source], finds_rival: bool) -> String {
-    let (table, key) = (quoted(&layout.name), layout.plan.identity.columns());
-    let (mut names, mut values, mut set, mut differs) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let table = quoted(&layout.name);
+    let key = layout.plan.identity.columns();
+    let mut names = Vec::new();
+    let mut values = Vec::new();
+    let mut set = Vec::new();
+    let mut differs = Vec::new();
     for (column, source) in sources.iter().enumerate() {
         let name = name(layout, column);
         let is_numbered =

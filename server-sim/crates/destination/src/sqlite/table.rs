@@ -163,7 +163,8 @@ impl<'a> Table<'a> {
     }
 
     fn upsert(&mut self, record: &str) -> Result<()> {
-        let (plan, mut sources) = (&self.layout.plan, std::mem::take(&mut self.sources));
+        let plan = &self.layout.plan;
+        let mut sources = std::mem::take(&mut self.sources);
         let has_default =
             |column: usize| plan.constraints.with_default.contains(&plan.columns.names()[column]);
         sources.clear();

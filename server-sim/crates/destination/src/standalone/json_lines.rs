@@ -136,7 +136,8 @@ impl Lines {
     fn open(folder: &Path, name: &str, older: EarlierRecords) -> Result<Lines> {
         let path = folder.join(format!("{name}.jsonl"));
         let beside = |end: &str| folder.join(format!(".{name}.jsonl.{end}"));
-        let (state_path, new_path) = (beside("state"), beside("new"));
+        let state_path = beside("state");
+        let new_path = beside("new");
         let lock_path = beside("lock");
         let lock = lock(&lock_path)?;
         let fail = |error: io::Error| failure(&path, &format!("open {}", path.display()), &error);

@@ -43,7 +43,8 @@ pub(super) fn now_ns() -> i64 {
 
 /// Creates the folder with owner-only access. An existing folder must be empty.
 pub(super) fn create_folder(folder: &Path) -> Result<(), BackupError> {
-    let (failed, is_new) = (BackupError::file(folder), !folder.exists());
+    let failed = BackupError::file(folder);
+    let is_new = !folder.exists();
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(&failed)?;
     // A new folder must survive a power failure. A parent that this user may not read cannot be synced.
     if is_new && let Ok(parent) = File::open(folder.join("..")) {
@@ -175,7 +176,8 @@ impl ArchiveReader {
 
     /// Returns the next message, or `None` at the end.
     pub fn next(&mut self) -> Result<Option<Stored>, BackupError> {
-        let (seq, time_ns) = (u64::from_le_bytes(self.take()?), i64::from_le_bytes(self.take()?));
+        let seq = u64::from_le_bytes(self.take()?);
+        let time_ns = i64::from_le_bytes(self.take()?);
         let mut lens = [0; 3];
         for (len, longest) in lens.iter_mut().zip(MAX_FIELD_BYTES) {
             *len = u32::from_le_bytes(self.take()?);
@@ -188,7 +190,8 @@ impl ArchiveReader {
             return Ok(None);
         }
         let subject = String::from_utf8(self.part(subject)?).map_err(|error| self.damaged(error))?;
-        let (headers, payload) = (self.part(headers)?.into(), self.part(payload)?.into());
+        let headers = self.part(headers)?.into();
+        let payload = self.part(payload)?.into();
         Ok(Some(Stored { seq, time_ns, subject, headers, payload }))
     }
 

@@ -55,7 +55,9 @@ impl VerifiedBackup {
         let metadata = files.remove(&Part::Metadata);
         let metadata = metadata.ok_or_else(|| unusable("its manifest names no metadata".to_owned()))?;
         let mut values = LiveMessages { last: metadata.last, ..LiveMessages::default() };
-        let (mut specs, mut lanes, mut jumps) = (Vec::new(), None, Vec::new());
+        let mut specs = Vec::new();
+        let mut lanes = None;
+        let mut jumps = Vec::new();
         let damaged = |error: StoreError| BackupError::damaged(&folder.join(&metadata.name), error);
         ListedFile::new(folder, metadata).verify(|message| {
             values.count(message);

@@ -39,7 +39,8 @@ pub(super) struct Image {
 impl Image {
     /// Starts the snapshot of a stream with this name and configuration.
     pub fn new(name: &str, config: &Value) -> Image {
-        let (ready, block) = (BytesMut::from(FIRST_FRAME), Vec::new());
+        let ready = BytesMut::from(FIRST_FRAME);
+        let block = Vec::new();
         let mut image = Image { name: name.to_owned(), block, number: 1, last: 0, ready };
         let config = config.to_string().into_bytes();
         let sum = format!("{:016x}", hash(name, &[&config]).swap_bytes());
@@ -59,7 +60,8 @@ impl Image {
         }
         self.last = *seq;
         let key = format!("{}-{}", self.name, self.number);
-        let (seq, time) = (seq.to_le_bytes(), time_ns.to_le_bytes());
+        let seq = seq.to_le_bytes();
+        let time = time_ns.to_le_bytes();
         let sum = hash(&key, &[&seq, &time, subject.as_bytes(), headers, payload]);
         let len = u32::try_from(if headers.is_empty() { room - 4 } else { room }).unwrap_or(u32::MAX);
         let block = &mut self.block;

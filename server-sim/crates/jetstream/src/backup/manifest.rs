@@ -102,7 +102,8 @@ impl Manifest {
 
     /// Writes the manifest atomically and syncs it. The other files must already be synced.
     pub fn write(&self, folder: &Path) -> Result<Written, BackupError> {
-        let (path, new) = (folder.join(NAME), folder.join(format!("{NAME}.new")));
+        let path = folder.join(NAME);
+        let new = folder.join(format!("{NAME}.new"));
         // The lowest version that describes the backup, so that earlier releases can restore it.
         let hstream_backup = match self.origin {
             Origin::Nats => 1,

@@ -74,8 +74,9 @@ impl Marker {
                 });
             }
         }
-        let (jetstream, subject, end) =
-            (target.jetstream.clone(), self.subject.clone(), CancellationToken::new());
+        let jetstream = target.jetstream.clone();
+        let subject = self.subject.clone();
+        let end = CancellationToken::new();
         self.heartbeat = Some(end.clone().drop_guard());
         tokio::spawn(end.run_until_cancelled_owned(async move {
             loop {
@@ -141,7 +142,8 @@ pub(super) async fn is_abandoned(target: &Target, found: &Inventory) -> Result<b
         let info = target.unless_stopped(target.info(stream)).await??;
         Ok::<_, BackupError>(info.pointer("/state/last_seq").and_then(Value::as_u64).unwrap_or(0))
     };
-    let (before, deadline) = (last_seq(marker).await?, Instant::now() + HEARTBEAT_TIMEOUT);
+    let before = last_seq(marker).await?;
+    let deadline = Instant::now() + HEARTBEAT_TIMEOUT;
     while Instant::now() < deadline {
         target.pause(HEARTBEAT_INTERVAL).await?;
         if last_seq(marker).await? != before {

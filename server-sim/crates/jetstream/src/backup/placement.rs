@@ -74,7 +74,8 @@ impl<'a> Placement<'a> {
     pub fn warning(&self) -> Option<String> {
         let lanes: BTreeMap<_, _> =
             self.peers.running.iter().map(|peer| (peer, self.lanes_on(peer))).collect();
-        let (fewest, max) = (lanes.values().min()?, lanes.values().max()?);
+        let fewest = lanes.values().min()?;
+        let max = lanes.values().max()?;
         let counts: Vec<String> = lanes.iter().map(|(peer, lanes)| format!("{lanes} on {peer}")).collect();
         (max - fewest > 1).then(|| {
             format!(
@@ -117,8 +118,8 @@ impl<'a> Placement<'a> {
     }
 
     async fn scale(&self, lane: &Lane, replicas: u32) -> Result<(), BackupError> {
-        let (what, verb) =
-            (format!("moving the stream {}", lane.stream), format!("STREAM.UPDATE.{}", lane.stream));
+        let what = format!("moving the stream {}", lane.stream);
+        let verb = format!("STREAM.UPDATE.{}", lane.stream);
         self.target.request(&what, &verb, &lane.config(replicas)).await.map(|_| ())
     }
 

@@ -36,7 +36,8 @@ pub(super) async fn verify(
         return Ok(Vec::new());
     }
     let mut ends: BTreeMap<String, u64> = BTreeMap::new();
-    let (mut advanced, mut replica_status) = (Instant::now(), None);
+    let mut advanced = Instant::now();
+    let mut replica_status = None;
     loop {
         let sample = target.unless_stopped(sample(target, stream)).await?;
         if let Some((peer, end)) = sample.filter(|(peer, end)| ends.get(peer).is_none_or(|known| known < end))

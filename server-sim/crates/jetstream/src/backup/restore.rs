@@ -214,7 +214,8 @@ impl Restoration<'_> {
         let target = self.target;
         self.check_empty().await?;
         self.check_account().await?;
-        let (mut marker, mut peers) = (Marker::new(target), Peers::default());
+        let mut marker = Marker::new(target);
+        let mut peers = Peers::default();
         let stored = async {
             marker.create(target, self.replicas).await?;
             peers = target.checked(Peers::find(&target.probe, self.replicas).await)?;
@@ -286,14 +287,17 @@ impl Restoration<'_> {
     ) -> Result<(Content, BTreeSet<String>, Option<String>), BackupError> {
         let target = self.target;
         if !peers.away.is_empty() {
-            let (away, running) = (peers.away.join(", "), peers.running.join(", "));
+            let away = peers.away.join(", ");
+            let running = peers.running.join(", ");
             (self.report)(&format!("NATS peers that do not answer: {away}; restoring to {running}"));
         }
         let space = target.checked(PeerSpace::check(&target.probe, peers, &self.demands()).await)?;
         let mut placement = Placement::new(target, peers, &space, self.replicas);
-        let (mut content, mut lacking) = (Content::default(), BTreeSet::new());
+        let mut content = Content::default();
+        let mut lacking = BTreeSet::new();
         for (number, transfer) in (1..).zip(&self.transfers) {
-            let (name, demand) = (&transfer.stream.name, transfer.demand());
+            let name = &transfer.stream.name;
+            let demand = transfer.demand();
             (self.report)(&format!(
                 "stream {number} of {}: {name}, {}",
                 self.transfers.len(),
@@ -302,7 +306,8 @@ impl Restoration<'_> {
             if transfer.part == Part::Metadata {
                 placement.check_reachable().await?;
             }
-            let (mut uploads, mut begins) = (0, 0);
+            let mut uploads = 0;
+            let mut begins = 0;
             loop {
                 marker.check(target).await?;
                 target.checked(space.check_stream(demand).await)?;
@@ -336,7 +341,9 @@ impl Restoration<'_> {
         peers: &Peers,
         placement: &mut Placement<'_>,
     ) -> Result<(Content, Vec<String>), BackupError> {
-        let (target, name, demand) = (self.target, &transfer.stream.name, transfer.demand());
+        let target = self.target;
+        let name = &transfer.stream.name;
+        let demand = transfer.demand();
         let content = transfer.upload(target).await?;
         match transfer.part {
             Part::Metadata => return Ok((content, Vec::new())),

@@ -79,8 +79,9 @@ impl Backup {
         create_folder(folder)?;
         let Survey { connection, meta, jetstream, bytes, unreachable } = survey;
         let progress = Arc::new(Progress { total: bytes.into(), ..Progress::default() });
-        let (folder, parts, skipped) =
-            (folder.to_owned(), BTreeMap::new(), unreachable.into_keys().collect());
+        let folder = folder.to_owned();
+        let parts = BTreeMap::new();
+        let skipped = unreachable.into_keys().collect();
         let mut backup =
             Backup { connection, meta, jetstream, folder, progress, parts, skipped, incomplete_streams };
         backup.find_parts().await?;
@@ -187,7 +188,8 @@ impl Backup {
         for part in lanes.into_keys().map(Part::Lane).chain([Part::Producers]) {
             if !self.parts.contains_key(&part) && !self.skipped.contains(&part) {
                 let stream = part.stream(&self.connection, &self.jetstream, 1);
-                let (jetstream, progress) = (self.jetstream.clone(), self.progress.clone());
+                let jetstream = self.jetstream.clone();
+                let progress = self.progress.clone();
                 let copy = StreamCopy::new(part, stream, jetstream, &self.folder, progress)?;
                 self.parts.insert(part, copy);
             }
@@ -234,7 +236,8 @@ fn write_metadata(
 ) -> Result<ManifestEntry, BackupError> {
     metadata.sort_unstable_by_key(|(_, value)| value.version);
     let mut file = ArchiveWriter::create(&folder.join(Part::Metadata.file()))?;
-    let (time_ns, last) = (now_ns(), metadata.last().map_or(0, |(_, value)| value.version));
+    let time_ns = now_ns();
+    let last = metadata.last().map_or(0, |(_, value)| value.version);
     let messages = metadata.len() as u64;
     for (subject, Versioned { version: seq, value: payload }) in metadata {
         file.write(&Stored { seq, time_ns, subject, headers: Bytes::new(), payload })?;

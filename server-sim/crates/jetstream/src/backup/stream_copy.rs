@@ -70,8 +70,8 @@ impl StreamCopy {
         if matches!(self.part, Part::Lane(_)) {
             headers.insert("Nats-TTL", END_MARK_TTL_SECS);
         }
-        let (subject, deadline) =
-            (format!("{}{END_MARK}", self.stream.prefix), Instant::now() + STALL_TIMEOUT);
+        let subject = format!("{}{END_MARK}", self.stream.prefix);
+        let deadline = Instant::now() + STALL_TIMEOUT;
         let mut backoff = REQUEST_BACKOFF;
         loop {
             let marked =
@@ -93,8 +93,9 @@ impl StreamCopy {
         mut end: u64,
         mut passed: impl FnMut(&str, u64),
     ) -> Result<(), BackupError> {
-        let (mut at, mut deadline, mut backoff) =
-            (self.next, Instant::now() + STALL_TIMEOUT, REQUEST_BACKOFF);
+        let mut at = self.next;
+        let mut deadline = Instant::now() + STALL_TIMEOUT;
+        let mut backoff = REQUEST_BACKOFF;
         while at <= end {
             let found = self.jetstream.reads.whole(&self.stream.name, at, FETCH_BATCH_SIZE).await?;
             if found.is_empty() {

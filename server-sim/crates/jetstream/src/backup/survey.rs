@@ -49,10 +49,12 @@ impl Survey {
         patient.timeout = options.timeout * TIMEOUTS;
         let lanes = directory::lanes(&*meta).await?.into_iter().map(|(id, shards)| (Part::Lane(id), shards));
         let asked = lanes.chain([(Part::Producers, Vec::new())]).map(|(part, shards)| {
-            let (name, patient) = (part.stream(&connection, &jetstream, 1).name, &patient);
+            let name = part.stream(&connection, &jetstream, 1).name;
+            let patient = &patient;
             async move { (part, patient.api(&format!("STREAM.INFO.{name}"), &json!({})).await, name, shards) }
         });
-        let (mut bytes, mut unreachable) = (0, BTreeMap::new());
+        let mut bytes = 0;
+        let mut unreachable = BTreeMap::new();
         for (part, info, name, shards) in futures::future::join_all(asked).await {
             match info {
                 Ok(info) => {

@@ -74,7 +74,8 @@ impl Target {
 
     /// Configuration and state of a stream.
     pub async fn info(&self, stream: &str) -> Result<Value, BackupError> {
-        let (what, verb) = (format!("asking for the stream {stream}"), format!("STREAM.INFO.{stream}"));
+        let what = format!("asking for the stream {stream}");
+        let verb = format!("STREAM.INFO.{stream}");
         self.request(&what, &verb, &json!({})).await.map(Value::Object)
     }
 

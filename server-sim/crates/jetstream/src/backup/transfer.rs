@@ -195,7 +195,8 @@ fn in_stream(part: Part, stream: &Stream, message: Stored) -> Stored {
     let Stored { subject, payload, .. } = &message;
     if part == Part::Metadata {
         let (subject, headers) = meta::as_stored(subject, payload);
-        let (subject, headers) = (format!("{}{subject}", stream.prefix), encode_headers(&headers));
+        let subject = format!("{}{subject}", stream.prefix);
+        let headers = encode_headers(&headers);
         return Stored { subject, headers, ..message };
     }
     Stored { subject: format!("{}{subject}", stream.prefix), ..message }
@@ -215,6 +216,7 @@ pub(super) fn end_lsn(last: u64) -> Lsn {
 fn end(stream: &Stream, seq: u64) -> Stored {
     let mut headers = HeaderMap::new();
     headers.insert("Nats-TTL", END_MARK_TTL_SECS);
-    let (subject, headers) = (format!("{}{END_MARK}", stream.prefix), encode_headers(&headers));
+    let subject = format!("{}{END_MARK}", stream.prefix);
+    let headers = encode_headers(&headers);
     Stored { seq, time_ns: now_ns(), subject, headers, ..Stored::default() }
 }

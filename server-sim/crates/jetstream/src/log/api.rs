@@ -124,7 +124,8 @@ pub struct JetStreamApi {
 impl JetStreamApi {
     pub fn new(connections: LogConnections, settings: &LogSettings) -> Self {
         let LogConnections { writes: context, reads } = connections;
-        let (client, timeout) = (context.client(), settings.timeout);
+        let client = context.client();
+        let timeout = settings.timeout;
         let largest = settings.frame_bytes.max(settings.max_batch_bytes).saturating_add(MAX_HEADER_BYTES);
         let largest = largest.min(client.server_info().max_payload);
         let reads = Reads::new(reads, settings.read_bytes, largest, timeout);

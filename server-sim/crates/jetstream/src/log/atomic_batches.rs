@@ -106,7 +106,8 @@ impl AtomicBatches {
     fn take_frames(&self) -> Vec<WaitingFrame> {
         let mut waiting = self.waiting.lock();
         waiting.retain(|frame| !frame.reply.is_closed());
-        let (mut messages, mut bytes) = (0, 0);
+        let mut messages = 0;
+        let mut bytes = 0;
         let fits = |frame: &&WaitingFrame| {
             messages += frame.messages.len();
             bytes += frame.messages.iter().map(|message| message.payload.len()).sum::<usize>();

@@ -162,7 +162,8 @@ impl Chunk {
                 return AddOutcome::Full;
             }
             self.bytes = bytes;
-            let (time_ms, records) = (part.frame.time_ms, batch.records);
+            let time_ms = part.frame.time_ms;
+            let records = batch.records;
             self.chunk.batches.push(StoredBatch { lsn, time_ms, records, bytes: body.clone() });
             self.chunk.next = lsn + 1;
         }

@@ -36,7 +36,8 @@ impl Engine {
 
     /// Claims an epoch for a producer in a shard, which fences its lower epochs.
     pub async fn fence(&self, shard: &Shard, producer: u128, epoch: u32) -> Result<()> {
-        let (lane, id) = (&shard.lane, shard.spec.shard);
+        let lane = &shard.lane;
+        let id = shard.spec.shard;
         let subject = lane.fence_subject(id, producer);
         let frame_header = FrameHeader::Fence { producer, epoch };
         let deadline = Instant::now() + self.settings.timeout;

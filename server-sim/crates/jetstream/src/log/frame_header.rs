@@ -156,7 +156,8 @@ impl FrameHeader {
             1 | 2 => {
                 let id = u128::from_le_bytes(take(&mut input)?);
                 let tail = Some(take_lsn(&mut input)?).filter(|_| kind == 1);
-                let (time_ms, stamped) = (varint::take(&mut input)?, varint::take(&mut input)?);
+                let time_ms = varint::take(&mut input)?;
+                let stamped = varint::take(&mut input)?;
                 FrameHeader::Mark(Mark { id, tail, time_ms, stamped })
             }
             3 => FrameHeader::Trim(take_lsn(&mut input)?),

@@ -74,7 +74,8 @@ impl Count {
 
     /// Returns the point for the position and the origin of its totals, or `None` if no frame was found.
     pub fn finish(self, now_ms: u64) -> Option<(Point, Lsn)> {
-        let ((to, time_ms), at_tail) = (self.first?, self.known.totals);
+        let (to, time_ms) = self.first?;
+        let at_tail = self.known.totals;
         let rest = self.rest.unwrap_or_else(|| {
             let of_frames = |frames: u64| self.counted.times(frames as f64 / self.frames as f64);
             match self.frames_left.checked_sub(at_tail.frames) {

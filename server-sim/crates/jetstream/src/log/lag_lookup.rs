@@ -71,7 +71,9 @@ impl Engine {
         let ended = CancellationToken::new();
         state.lookups.push((after, ended.clone()));
         drop(state);
-        let (engine, shard, guard) = (Arc::clone(self), Arc::clone(shard), ended.clone().drop_guard());
+        let engine = Arc::clone(self);
+        let shard = Arc::clone(shard);
+        let guard = ended.clone().drop_guard();
         background::spawn(async move {
             let _guard = guard;
             if let Some(Err(error)) = engine.end.run_until_cancelled(engine.look_up(&shard, after)).await {
@@ -100,7 +102,9 @@ impl Engine {
 
     /// Counts without a request. The frames at the position of an active reader are usually cached.
     fn count_cached(&self, shard: &Shard, after: Lsn, known: ShardState) -> Option<Count> {
-        let (mut count, mut seq, mut position) = (Count::new(after, known), lsn::seq(after), after);
+        let mut count = Count::new(after, known);
+        let mut seq = lsn::seq(after);
+        let mut position = after;
         while !count.is_complete() {
             let part = self.cache.next(shard.cache_key, seq)?;
             let is_next = part.frame.prev <= position;
@@ -119,7 +123,8 @@ impl Engine {
         let _permit = self.lookup_permits.acquire().await;
         let mut count = Count::new(after, shard.known()?);
         // With totals, the frame that holds the position and the next one are enough.
-        let (mut from, mut max_messages) = (lsn::seq(after), 2);
+        let mut from = lsn::seq(after);
+        let mut max_messages = 2;
         while !count.is_complete() && !count.is_at_limit() {
             let wanted = ReadRequest { from, max_messages, bytes: MAX_BYTES / 4, known: None };
             let found =

@@ -298,7 +298,8 @@ impl LogStore for JetStreamLog {
     }
 
     fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
-        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let map = self.imported.of(shard);
+        let shard = self.available_shard(shard)?;
         let state = shard.live()?;
         let stored = state.recent_keys.keyless_through(map.stored_up_to(after), state.known.tail);
         Ok(map.public_up_to(stored).max(after))
@@ -319,7 +320,8 @@ impl LogStore for JetStreamLog {
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {
-        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let map = self.imported.of(shard);
+        let shard = self.available_shard(shard)?;
         let chunk = self.engine.read(&shard, map.stored_from(from), limits).await?;
         // A read of one batch is a look-up, such as a redelivery.
         if limits.max_batches > 1 {
@@ -340,45 +342,53 @@ impl LogStore for JetStreamLog {
 
     /// Also works while the shard's servers are offline. The tail advances when they are back.
     fn watch_tail(&self, shard: ShardId) -> Result<TailWatch> {
-        let (map, watch) = (self.imported.of(shard), TailWatch::from(self.shard(shard)?.watch()?));
+        let map = self.imported.of(shard);
+        let watch = TailWatch::from(self.shard(shard)?.watch()?);
         Ok(if map.is_imported() { watch.translated(move |tail| map.public_up_to(tail)) } else { watch })
     }
 
     /// May be lower than the range that the servers have expired. A read from there reports the gap.
     fn trim_point(&self, shard: ShardId) -> Result<Lsn> {
-        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let map = self.imported.of(shard);
+        let shard = self.available_shard(shard)?;
         let trimmed = map.public_up_to(shard.known()?.trimmed);
         // Readers that start here must meet the loss.
         Ok(1 + if self.engine.has_loss(&shard) { lsn::EMPTY_TAIL } else { trimmed })
     }
 
     async fn trim(&self, shard: ShardId, up_to: Lsn) -> Result<()> {
-        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let map = self.imported.of(shard);
+        let shard = self.available_shard(shard)?;
         self.engine.trim(&shard, map.stored_up_to(up_to)).await
     }
 
     async fn find_time(&self, shard: ShardId, time_ms: u64) -> Result<Lsn> {
-        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let map = self.imported.of(shard);
+        let shard = self.available_shard(shard)?;
         Ok(map.public_from(self.engine.find_time(&shard, time_ms).await?))
     }
 
     async fn find_expired(&self, shard: ShardId, secs: u32) -> Result<Option<Lsn>> {
-        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let map = self.imported.of(shard);
+        let shard = self.available_shard(shard)?;
         Ok(self.engine.find_expired(&shard, secs).await?.map(|up_to| map.public_up_to(up_to)))
     }
 
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
-        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let map = self.imported.of(shard);
+        let shard = self.available_shard(shard)?;
         self.engine.lag(&shard, map.stored_up_to(after))
     }
 
     async fn measure(&self, shard: ShardId, after: Lsn) -> Result<hstream_store::Measured> {
-        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let map = self.imported.of(shard);
+        let shard = self.available_shard(shard)?;
         self.engine.measure(&shard, map.stored_up_to(after)).await
     }
 
     async fn record_offset(&self, shard: ShardId, after: Lsn) -> Result<Option<i64>> {
-        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let map = self.imported.of(shard);
+        let shard = self.available_shard(shard)?;
         self.engine.record_offset(&shard, map.stored_up_to(after)).await
     }
 

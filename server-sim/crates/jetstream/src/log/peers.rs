@@ -23,7 +23,8 @@ impl Engine {
         let streams = lanes.iter().map(|demux| demux.lane.stream.clone());
         let streams = streams.chain([metadata_stream(&self.settings.namespace)]);
         let asked = streams.map(|stream| async move {
-            let (subject, request) = (format!("STREAM.INFO.{stream}"), json!({}));
+            let subject = format!("STREAM.INFO.{stream}");
+            let request = json!({});
             timeout(STATUS_TIMEOUT, self.jetstream.api_once(&subject, &request)).await.ok()?.ok()
         });
         let streams: Vec<_> = join_all(asked).await.into_iter().flatten().collect();

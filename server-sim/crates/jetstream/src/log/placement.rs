@@ -60,7 +60,8 @@ impl Lane {
                 break;
             }
         }
-        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + jetstream.timeout());
+        let mut backoff = REQUEST_BACKOFF;
+        let deadline = Instant::now() + jetstream.timeout();
         let replica_status = loop {
             // Another node may be creating the stream: its name is taken, but it does not exist yet.
             let failure = match self.replica_status().await {
@@ -84,7 +85,8 @@ impl Lane {
             );
         }
         jetstream.api(&format!("STREAM.UPDATE.{}", self.stream), &self.config(self.id.replicas)).await?;
-        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + jetstream.timeout());
+        let mut backoff = REQUEST_BACKOFF;
+        let deadline = Instant::now() + jetstream.timeout();
         while !self
             .replica_status()
             .await
@@ -101,7 +103,8 @@ impl Lane {
     ///
     /// Concurrent nodes choose the same server, and NATS refuses a step-down in favour of the current leader.
     async fn hand_over(&self) -> bool {
-        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + TAKEOVER_TIMEOUT);
+        let mut backoff = REQUEST_BACKOFF;
+        let deadline = Instant::now() + TAKEOVER_TIMEOUT;
         loop {
             match self.replica_status().await.map(|status| Handover::next(&status, self.id.number)) {
                 Ok(Handover::Done) => return true,
@@ -129,7 +132,8 @@ impl Lane {
     async fn step_down_for(&self, server: &str) -> bool {
         let what = format!("STREAM.LEADER.STEPDOWN.{}", self.stream);
         let _ = self.jetstream.api_once(&what, &json!({ "placement": { "preferred": server } })).await;
-        let (mut backoff, deadline) = (REQUEST_BACKOFF, Instant::now() + ELECTION_TIMEOUT);
+        let mut backoff = REQUEST_BACKOFF;
+        let deadline = Instant::now() + ELECTION_TIMEOUT;
         while !self.replica_status().await.is_ok_and(|status| status.leader.as_deref() == Some(server)) {
             if back_off(&mut backoff, deadline).await.is_err() {
                 return false;

@@ -47,7 +47,8 @@ impl Engine {
         }
         let mut room = self.settings.cache_bytes / CACHE_DIVISOR;
         for read in reads.take(MAX_EXAMINED_READS).filter_map(UpcomingRead::of).take(MAX_SHARDS_AHEAD) {
-            let (widened, each) = (widen(limits, &read.known), message_bytes(&read.known));
+            let widened = widen(limits, &read.known);
+            let each = message_bytes(&read.known);
             let expected =
                 widened.max_batches.saturating_mul(each).min(widened.max_bytes.min(MAX_BYTES) + each);
             let expected =
@@ -79,7 +80,8 @@ impl Engine {
             }
             state.prefetch = Some((from, done.clone()));
         }
-        let (engine, guards) = (Arc::clone(self), (permit, done.drop_guard()));
+        let engine = Arc::clone(self);
+        let guards = (permit, done.drop_guard());
         background::spawn(async move {
             let _guards = guards;
             if let Some(Err(error)) = engine.end.run_until_cancelled(engine.load(&shard, from, limits)).await

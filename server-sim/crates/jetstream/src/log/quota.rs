@@ -114,7 +114,8 @@ impl Quota {
 
     /// Returns the account's usage in bytes, including replicas.
     pub fn used(&self) -> u64 {
-        let (used, observed) = (self.used.load(Ordering::Relaxed), self.observed.load(Ordering::Relaxed));
+        let used = self.used.load(Ordering::Relaxed);
+        let observed = self.observed.load(Ordering::Relaxed);
         u64::try_from(used.saturating_add(observed)).unwrap_or(0)
     }
 

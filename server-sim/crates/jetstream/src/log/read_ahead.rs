@@ -22,7 +22,8 @@ impl Engine {
         let Some(guard) = self.read_ahead.begin(shard.cache_key, from) else { return };
         // Most of the read budget stays free for readers that are waiting.
         let limits = ReadLimits { max_batches: MAX_FRAMES, max_bytes: self.settings.read_bytes / 8 };
-        let (engine, shard) = (Arc::clone(self), Arc::clone(shard));
+        let engine = Arc::clone(self);
+        let shard = Arc::clone(shard);
         background::spawn(async move {
             let _guard = guard;
             if let Some(Err(error)) = engine.end.run_until_cancelled(engine.load(&shard, from, limits)).await

@@ -269,8 +269,10 @@ impl Engine {
 
     /// Fetches the frames from `from` on, in order. Asks the leader if the first one is missing or damaged.
     async fn fetch(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<Vec<Found>> {
-        let (stream, subject) = (&shard.lane.stream, shard.subject());
-        let (frames, bytes) = (limits.max_batches.clamp(1, MAX_FRAMES), limits.max_bytes.clamp(1, MAX_BYTES));
+        let stream = &shard.lane.stream;
+        let subject = shard.subject();
+        let frames = limits.max_batches.clamp(1, MAX_FRAMES);
+        let bytes = limits.max_bytes.clamp(1, MAX_BYTES);
         let seq = lsn::seq(from);
         let there = shard.since(seq).filter(|there| there.frames <= frames && there.bytes <= bytes);
         let wanted = ReadRequest {
@@ -378,7 +380,9 @@ impl Engine {
             return Ok(none);
         }
         // All frames below `low` are older or trimmed, all from `high` on are not.
-        let (mut low, mut high, mut answer) = (lsn::seq(known.trimmed), known.last + 1, None);
+        let mut low = lsn::seq(known.trimmed);
+        let mut high = known.last + 1;
+        let mut answer = None;
         let hint = time_ms.saturating_sub(self.settings.clock_skew_ms);
         let since =
             shard.lane.jetstream.reads.first_since(&shard.lane.stream, &shard.subject(), hint).await?;

@@ -101,7 +101,9 @@ impl Reads {
     /// Fetches messages of `subject` from any replica. The replica may lag, so missing messages may still exist.
     pub async fn batch(&self, stream: &str, subject: &str, wanted: ReadRequest) -> Result<Vec<Stored>> {
         let ReadRequest { from, max_messages, bytes, known } = wanted;
-        let (from, max_messages, bytes) = (from.max(1), max_messages.max(1), bytes.max(1));
+        let from = from.max(1);
+        let max_messages = max_messages.max(1);
+        let bytes = bytes.max(1);
         let request =
             json!({ "seq": from, "next_by_subj": subject, "batch": max_messages, "max_bytes": bytes });
         // The last message may exceed the byte limit.
@@ -201,7 +203,8 @@ impl Reads {
         let subject = format!("$JS.API.DIRECT.GET.{stream}");
         let deadline = Instant::now() + self.timeout;
         let mut backoff = REQUEST_BACKOFF;
-        let (mut losses, mut was_lost) = (0, false);
+        let mut losses = 0;
+        let mut was_lost = false;
         loop {
             let sent = Instant::now();
             let first_timeout = self.read_timeout.of_attempt(losses, sent);

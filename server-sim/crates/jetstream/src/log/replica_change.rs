@@ -40,7 +40,8 @@ pub struct Failure {
 
 /// Combines the outcomes of the streams. The error says what happened to each of them, and has the first cause.
 pub fn summarize(direction: Direction, outcomes: Vec<(&str, Result<(), Failure>)>) -> Result<()> {
-    let (mut streams, mut first) = (BTreeMap::<Effect, Vec<&str>>::new(), None);
+    let mut streams = BTreeMap::<Effect, Vec<&str>>::new();
+    let mut first = None;
     for (stream, outcome) in outcomes {
         let effect = outcome.as_ref().map_or_else(|failure| failure.effect, |()| Effect::Changed);
         streams.entry(effect).or_default().push(stream);

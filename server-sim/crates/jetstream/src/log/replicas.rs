@@ -129,7 +129,8 @@ impl Engine {
             if let Some(fault) =
                 lane.copies.lock().fault.as_ref().filter(|fault| fault.since.elapsed() >= settled)
             {
-                let (is_reachable, servers) = (fault.is_reachable, fault.servers.clone());
+                let is_reachable = fault.is_reachable;
+                let servers = fault.servers.clone();
                 let wanted = lane.replicas();
                 missing
                     .insert(lane.id, MissingReplicas { shards: Vec::new(), wanted, is_reachable, servers });

@@ -32,7 +32,8 @@ const LIFETIME_MARGIN: (u64, u64, u64) = (600, 3600, 8);
 
 /// Returns the TTL of a frame whose batches are `age_secs` old, or `None` for an unlimited retention.
 pub fn ttl_secs(retention_secs: u32, age_secs: u64) -> Option<u64> {
-    let (retention, (least, max, part)) = (u64::from(retention_secs), LIFETIME_MARGIN);
+    let retention = u64::from(retention_secs);
+    let (least, max, part) = LIFETIME_MARGIN;
     (retention > 0).then(|| retention.saturating_sub(age_secs) + (retention / part).clamp(least, max))
 }
 
@@ -63,8 +64,9 @@ impl Engine {
             return Ok(());
         }
         // Keep the frame that holds `up_to`, because it may hold later batches.
-        let (jetstream, stream, subject) =
-            (self.jetstream.clone(), shard.lane.stream.clone(), shard.subject());
+        let jetstream = self.jetstream.clone();
+        let stream = shard.lane.stream.clone();
+        let subject = shard.subject();
         let shard = shard.spec.shard;
         self.reclaim_space(async move {
             if let Err(error) = jetstream.purge(&stream, &subject, Some(lsn::seq(up_to))).await {
@@ -116,7 +118,8 @@ impl Engine {
             time_ms: 0,
             stamped: 0,
         };
-        let (headers, subject) = (Lane::headers(&FrameHeader::Mark(mark), shard, 0), lane.subject(shard));
+        let headers = Lane::headers(&FrameHeader::Mark(mark), shard, 0);
+        let subject = lane.subject(shard);
         let deadline = Instant::now() + self.settings.timeout;
         let mut backoff = REQUEST_BACKOFF;
         loop {
@@ -196,7 +199,8 @@ impl Engine {
     /// Returns the last LSN that a retention of `secs` would remove, by the slower of this node's and the servers'
     /// clocks.
     pub async fn find_expired(self: &Arc<Self>, shard: &Arc<Shard>, secs: u32) -> Result<Option<Lsn>> {
-        let (retention, ours) = (Retention { secs, change: None }, (self.settings.clock)());
+        let retention = Retention { secs, change: None };
+        let ours = (self.settings.clock)();
         let all = self.measure(shard, 0).await?;
         let is_recent = |oldest_ms| !all.is_estimate && Some(oldest_ms) > retention.cutoff_ms(ours);
         if all.lag.oldest_ms.is_none_or(is_recent) {
@@ -234,7 +238,8 @@ impl Engine {
             let shard = &shard;
             let trimmed = async {
                 // A node with a fast clock must not delete shared data early.
-                let (ours, servers) = ((self.settings.clock)(), shard.lane.time_ms().await?);
+                let ours = (self.settings.clock)();
+                let servers = shard.lane.time_ms().await?;
                 if !shard.is_expired(shard.known()?.time_ms, ours.min(servers)) {
                     let ahead = Duration::from_millis(ours.saturating_sub(servers));
                     tracing::warn!(
@@ -291,7 +296,8 @@ impl Engine {
             if unknown_shards.is_empty() {
                 continue;
             }
-            let (demux, unlisted) = (&demux, self.directory.unlisted(unknown_shards).await?);
+            let demux = &demux;
+            let unlisted = self.directory.unlisted(unknown_shards).await?;
             let purges = unlisted.into_iter().map(|shard| async move {
                 self.purge(&demux.lane, shard).await.map(|()| demux.leave(shard))
             });

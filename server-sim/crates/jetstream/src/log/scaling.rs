@@ -23,7 +23,8 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(12);
 impl Lane {
     /// Requests the status until the lane has a leader, without which its size and its peers are unknown.
     async fn status_with_leader(&self) -> Result<ReplicaStatus> {
-        let (deadline, mut backoff) = (Instant::now() + self.jetstream.timeout, REQUEST_BACKOFF);
+        let deadline = Instant::now() + self.jetstream.timeout;
+        let mut backoff = REQUEST_BACKOFF;
         loop {
             let failure = match self.replica_status().await {
                 // A standalone server names no leader.
@@ -39,7 +40,8 @@ impl Lane {
 
     /// Changes the replica count in NATS, unless it is already at or beyond `wanted`. Returns whether it was changed.
     pub(crate) async fn scale(&self, direction: Direction, wanted: u32) -> Result<bool, Failure> {
-        let (deadline, mut backoff) = (Instant::now() + self.jetstream.timeout, REQUEST_BACKOFF);
+        let deadline = Instant::now() + self.jetstream.timeout;
+        let mut backoff = REQUEST_BACKOFF;
         let mut effect = Effect::Unchanged;
         loop {
             // NATS keeps the leader's replica, which has all records.
@@ -63,7 +65,8 @@ impl Lane {
     /// Waits for a limited time until the lane has these replicas and they follow the leader. Before that, the servers
     /// of new replicas report that they are healthy, although the lane cannot survive the loss of its first server.
     async fn wait_for_replicas(&self, direction: Direction, wanted: u32) {
-        let (deadline, mut backoff) = (Instant::now() + self.jetstream.timeout, REQUEST_BACKOFF);
+        let deadline = Instant::now() + self.jetstream.timeout;
+        let mut backoff = REQUEST_BACKOFF;
         let is_settled = |status: ReplicaStatus| {
             status.leader.is_some()
                 && direction.has_reached(status.copies as u64, wanted)
@@ -145,7 +148,8 @@ impl Engine {
         // Nodes add the replicas again while the higher count is recorded.
         if !is_writable || record().await.is_err() {
             is_changed |= lane.scale(Direction::Down, wanted).await?;
-            let (deadline, mut backoff) = (Instant::now() + RECOVERY_TIMEOUT, REQUEST_BACKOFF);
+            let deadline = Instant::now() + RECOVERY_TIMEOUT;
+            let mut backoff = REQUEST_BACKOFF;
             while let Err(cause) = record().await {
                 if back_off(&mut backoff, deadline).await.is_err() {
                     let effect = if is_changed { Effect::Unrecorded } else { Effect::Unchanged };
@@ -199,7 +203,8 @@ impl Engine {
 
     /// Gives the stream of the snapshots as many replicas as the metadata has, if they fit.
     pub async fn raise_snapshot_replicas(&self, status: &ReplicaStatus) {
-        let (stream, wanted) = (&self.snapshots.stream, self.settings.replicas);
+        let stream = &self.snapshots.stream;
+        let wanted = self.settings.replicas;
         if status.configured >= wanted.into() {
             return;
         }
@@ -253,7 +258,8 @@ impl Engine {
 
 /// Adds missing replicas and completes placements periodically, until the engine is dropped.
 pub(super) async fn keep_replicas(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
-    let (mut delay, mut has_warned) = (interval, false);
+    let mut delay = interval;
+    let mut has_warned = false;
     while end.run_until_cancelled(sleep(delay)).await.is_some() {
         let Some(engine) = engine.upgrade() else { return };
         engine.complete_placements().await;

@@ -96,7 +96,8 @@ impl Engine {
                 lane.stream
             )));
         }
-        let (mut deadline, mut backoff) = (Instant::now() + self.settings.timeout, REQUEST_BACKOFF);
+        let mut deadline = Instant::now() + self.settings.timeout;
+        let mut backoff = REQUEST_BACKOFF;
         let mut last = highest - missing;
         while last < highest {
             match lane.pass_over((highest - last).min(FILL_BATCH_SIZE)).await {

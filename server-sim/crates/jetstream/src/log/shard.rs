@@ -111,7 +111,8 @@ impl Shard {
     /// Refreshes the servers' time if the last append time is ahead of this node's clock but not of the last server
     /// timestamp. Either this node's clock is slow, or both others were fast.
     pub async fn compare_clocks(&self, now_ms: u64) -> Result<()> {
-        let (last_ms, (servers_ms, wait_until_delivered)) = (self.known()?.time_ms, self.lane.server_time());
+        let last_ms = self.known()?.time_ms;
+        let (servers_ms, wait_until_delivered) = self.lane.server_time();
         if is_ahead(last_ms, now_ms)
             && !is_ahead(last_ms, servers_ms)
             && wait_until_delivered.elapsed() > MAX_SERVER_TIME_AGE

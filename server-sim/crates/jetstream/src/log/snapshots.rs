@@ -21,7 +21,8 @@ pub struct Snapshots {
 
 impl Snapshots {
     pub fn new(namespace: &str, replicas: u32) -> Self {
-        let (stream, prefix) = (format!("{namespace}_producers"), format!("{namespace}.producers."));
+        let stream = format!("{namespace}_producers");
+        let prefix = format!("{namespace}.producers.");
         Snapshots { stream, prefix, replicas }
     }
 
@@ -62,7 +63,8 @@ impl Snapshots {
     pub fn messages(&self, shard: ShardId, covers: Lsn, table: &ProducerTable) -> Vec<(String, Bytes)> {
         let mut bytes = Vec::new();
         table.encode(&mut bytes);
-        let (count, by) = (bytes.len().div_ceil(MAX_PART_BYTES), rand::random());
+        let count = bytes.len().div_ceil(MAX_PART_BYTES);
+        let by = rand::random();
         let message = |(part, chunk)| {
             (self.part(shard, covers, by, part), encode_part(shard, covers, by, part, count, chunk))
         };
@@ -92,7 +94,9 @@ pub fn decode_part(shard: ShardId, payload: &Bytes) -> Option<(Lsn, u32, usize, 
     let (head, chunk) = rest.split_first_chunk::<21>()?;
     let covers = u64::from_le_bytes(*head.get(1..9)?.first_chunk()?);
     let number = |at: usize| Some(u32::from_le_bytes(*head.get(at..)?.first_chunk()?));
-    let (by, part, count) = (number(9)?, number(13)?, number(17)?);
+    let by = number(9)?;
+    let part = number(13)?;
+    let count = number(17)?;
     let known = head.first() == Some(&VERSION);
     known.then(|| (covers, by, part as usize, count as usize, payload.slice_ref(chunk)))
 }

@@ -34,7 +34,9 @@ pub struct StampChain {
 impl Engine {
     /// Reads the stamped frames after the sequence `after`, up to the one at `at`.
     pub async fn stamp_chain(&self, shard: &Shard, after: u64, mut at: u64) -> Result<StampChain> {
-        let (mut frames, mut scanned, mut window) = (Vec::new(), BTreeMap::new(), u64::MAX);
+        let mut frames = Vec::new();
+        let mut scanned = BTreeMap::new();
+        let mut window = u64::MAX;
         while at > after {
             let (part, was_requested) = match scanned.remove(&at) {
                 Some(part) => (part, false),
@@ -62,8 +64,8 @@ fn size_by_totals(known: &ShardState, from: u64) -> Option<usize> {
     if totals.since > known.trimmed && lsn::seq(totals.since) >= from {
         return None;
     }
-    let (bytes, records) =
-        (usize::try_from(totals.amount.bytes).ok()?, usize::try_from(totals.amount.records).ok()?);
+    let bytes = usize::try_from(totals.amount.bytes).ok()?;
+    let records = usize::try_from(totals.amount.records).ok()?;
     let overhead = records.min(MAX_FRAMES) * MESSAGE_OVERHEAD;
     Some(bytes.saturating_add(overhead).saturating_add(records.saturating_mul(MAX_BATCH_HEADER_BYTES)))
 }
@@ -74,7 +76,8 @@ async fn scan(
     range: RangeInclusive<u64>,
     scanned: &mut BTreeMap<u64, LoadedFrame>,
 ) -> Result<bool> {
-    let (mut from, mut bytes) = (*range.start(), FIRST_REQUEST_BYTES);
+    let mut from = *range.start();
+    let mut bytes = FIRST_REQUEST_BYTES;
     while range.contains(&from) {
         let max_messages = usize::try_from(range.end() - from + 1).unwrap_or(usize::MAX).min(MAX_FRAMES);
         let known = shard

@@ -77,7 +77,8 @@ impl Engine {
 
     fn start_stamp_load(self: &Arc<Self>, shard: &Arc<Shard>) -> watch::Receiver<Option<Result<()>>> {
         let (done, load) = watch::channel(None);
-        let (engine, shard) = (Arc::clone(self), Arc::clone(shard));
+        let engine = Arc::clone(self);
+        let shard = Arc::clone(shard);
         background::spawn(async move {
             let began = Instant::now();
             let Some(outcome) = engine.end.run_until_cancelled(engine.read_stamps(&shard)).await else {
@@ -105,7 +106,8 @@ impl Engine {
 
     async fn read_stamps(&self, shard: &Shard) -> Result<()> {
         let _gathering = GatherGuard(shard);
-        let (lags_until, mut backoff) = (Instant::now() + REPLICA_LAG_TIMEOUT, REQUEST_BACKOFF);
+        let lags_until = Instant::now() + REPLICA_LAG_TIMEOUT;
+        let mut backoff = REQUEST_BACKOFF;
         let mut at_leader = false;
         let mut tries = 0;
         while tries < MAX_LOAD_ATTEMPTS {
@@ -118,7 +120,9 @@ impl Engine {
                 state.writer().gather();
                 state.known
             };
-            let (mut table, mut whole, mut read_back) = (ProducerTable::default(), true, 0);
+            let mut table = ProducerTable::default();
+            let mut whole = true;
+            let mut read_back = 0;
             if known.stamped > 0 {
                 let id = shard.spec.shard;
                 let found = if at_leader {
@@ -197,7 +201,8 @@ impl Engine {
                 return;
             }
         }
-        let (engine, shard) = (Arc::clone(self), Arc::clone(shard));
+        let engine = Arc::clone(self);
+        let shard = Arc::clone(shard);
         background::spawn(async move {
             if let Err(error) = engine.snapshot(&shard).await {
                 tracing::debug!(shard = shard.spec.shard, %error, "cannot snapshot the producer stamps");
@@ -285,7 +290,8 @@ impl Engine {
     /// Reads a shard's complete snapshots from any replica, keyed by the LSN that they cover.
     pub async fn snapshots_of(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
         let Snapshots { stream, .. } = &self.snapshots;
-        let (reads, subjects) = (&self.jetstream.reads, self.snapshots.all(shard));
+        let reads = &self.jetstream.reads;
+        let subjects = self.snapshots.all(shard);
         // A small request takes little of the read budget, so that many shards can load at once.
         let mut stored = reads.last_of_each(stream, &subjects, FIRST_PARTS, MAX_MESSAGE_BYTES).await?;
         if stored.len() >= FIRST_PARTS {
@@ -296,8 +302,10 @@ impl Engine {
 
     /// Reads the snapshots from the leader, one message at a time.
     pub async fn snapshots_at_leader(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
-        let (stream, subjects) = (&self.snapshots.stream, self.snapshots.all(shard));
-        let (mut found, mut from) = (Vec::new(), 1);
+        let stream = &self.snapshots.stream;
+        let subjects = self.snapshots.all(shard);
+        let mut found = Vec::new();
+        let mut from = 1;
         while found.len() < MAX_PARTS
             && let Some(stored) = self.jetstream.reads.next_at_leader(stream, &subjects, from).await?
         {

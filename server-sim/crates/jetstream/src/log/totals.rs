@@ -95,7 +95,8 @@ impl Totals {
             return None;
         }
         let mut next = || varint::take(&mut fields);
-        let (since, frames) = (EMPTY_TAIL.checked_add(next()?)?, next()?);
+        let since = EMPTY_TAIL.checked_add(next()?)?;
+        let frames = next()?;
         let amount = Amount { records: next()?.try_into().ok()?, bytes: next()?.try_into().ok()? };
         Some(Totals { since, frames, amount })
     }

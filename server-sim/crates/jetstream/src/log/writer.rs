@@ -265,7 +265,8 @@ impl Engine {
                     () = self.end.cancelled() => return FrameOutcome::Failed(StoreError::Closed),
                 }
             }
-            let (mut headers, payload) = (headers.clone(), payload.clone());
+            let mut headers = headers.clone();
+            let payload = payload.clone();
             let expected = expected.take().unwrap_or(Precondition::OfShard(after));
             expected.write_to(&mut headers);
             let sharing = if unclear { Sharing::Alone } else { Sharing::Allowed };
@@ -437,7 +438,8 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
                 continue;
             }
             let frame = state.frame(id, shard.time_behind(&state.known, (engine.settings.clock)()));
-            let (after, totals) = (state.known.last, state.known.totals);
+            let after = state.known.last;
+            let totals = state.known.totals;
             let (writer, recent_keys) = state.writer_and_keys();
             if writer.waits_for_stamps() {
                 continue;
@@ -473,7 +475,8 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
         if let Some(secs) = engine.lifetime_secs(&shard) {
             headers.insert("Nats-TTL", format!("{secs}s"));
         }
-        let (payload, priority) = (join(&load.bodies), load.priority);
+        let payload = join(&load.bodies);
+        let priority = load.priority;
         let deadline = (load.since + engine.settings.timeout).max(Instant::now() + MIN_FRAME_TIMEOUT);
         let sent = InFlightFrame { after, expected, fences, headers, payload, priority, deadline };
         match engine.publish_frame(&shard, sent, &frame).await {

@@ -25,10 +25,12 @@ impl MetaState {
         let replicas = u32::try_from(replicas).unwrap_or(1);
         let usage =
             account.ok().and_then(|account| AccountLimits::of(&account, replicas)).and_then(|allowance| {
-                let (used, limit) = (format_bytes(allowance.used), format_bytes(allowance.limit?));
+                let used = format_bytes(allowance.used);
+                let limit = format_bytes(allowance.limit?);
                 Some(format!(" (the account uses {used} of {limit})"))
             });
-        let (url, usage) = (self.connection.url().to_string(), usage.unwrap_or_default());
+        let url = self.connection.url().to_string();
+        let usage = usage.unwrap_or_default();
         Err(AttemptError::Later(OpenError::Full { url, usage, reason }))
     }
 

@@ -69,7 +69,9 @@ impl JetStreamMeta {
         let replicas = bucket.ensure(&connection, replicas).await?;
         // This is not a valid escape sequence, so it cannot collide with a key.
         let mark = format!("{}=mark.{:016x}", bucket.prefix, rand::random::<u64>());
-        let (mirror, barrier, again) = (Mirror::new(), Barrier::default(), Notify::new());
+        let mirror = Mirror::new();
+        let barrier = Barrier::default();
+        let again = Notify::new();
         let meta = Arc::new(MetaState {
             connection,
             bucket,

@@ -63,7 +63,8 @@ impl MetaState {
             WriteEffect::Nothing => NOTHING_CHANGED,
             WriteEffect::Open => "whether it took effect is not known",
         };
-        let (timeout, why) = (self.connection.timeout(), self.deletion().unwrap_or_else(|| lost.why.clone()));
+        let timeout = self.connection.timeout();
+        let why = self.deletion().unwrap_or_else(|| lost.why.clone());
         StoreError::Unreachable(format!(
             "{what}: NATS did not complete the request within {timeout:?}: {why}; {outcome}"
         ))

@@ -34,7 +34,8 @@ impl Growth<'_> {
     }
 
     fn charge(&self, account: &Map<String, Value>) -> Charge {
-        let (replicas, stored) = (self.wanted.max(self.replicas()), self.stored());
+        let replicas = self.wanted.max(self.replicas());
+        let stored = self.stored();
         let total = self.status.bytes.saturating_mul(replicas.into());
         let has_tiers = AccountLimits::of(account, replicas).is_none_or(|limits| limits.tier.is_some());
         if has_tiers && self.is_growing() {
@@ -111,7 +112,8 @@ async fn check_peers(probe: &Probe, streams: &[Growth<'_>], wanted: u32) -> Resu
         let full = gains.iter().filter(|(peer, needed)| *needed == gain && !suitable.contains(peer));
         let full: Vec<&str> = full.map(|(peer, _)| peer.as_str()).collect();
         if !full.is_empty() {
-            let (bytes, full) = (format_bytes(bytes), full.join(", "));
+            let bytes = format_bytes(bytes);
+            let full = full.join(", ");
             return Err(SpaceError::NoSpace(format!(
                 "it needs {bytes} on {full}, where less storage is free (max_file_store)"
             )));

@@ -17,7 +17,8 @@ pub(crate) struct PeerSpace<'a> {
 impl<'a> PeerSpace<'a> {
     /// Checks that there is a placement with which the peers can take these streams.
     pub async fn check(probe: &'a Probe, peers: &'a Peers, demands: &[Demand]) -> Result<Self, SpaceError> {
-        let (count, once) = (peers.count(), demands.iter().map(|demand| demand.bytes).sum::<u64>());
+        let count = peers.count();
+        let once = demands.iter().map(|demand| demand.bytes).sum::<u64>();
         let (everywhere, placed): (Vec<Demand>, Vec<Demand>) =
             demands.iter().partition(|demand| demand.replicas >= count);
         let is_ample = peers.have_space(probe, count, with_margin(once), placed.is_empty()).await?;

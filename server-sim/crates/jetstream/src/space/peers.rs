@@ -60,7 +60,8 @@ impl Peers {
     }
 
     async fn joined(probe: &Probe) -> Result<Peers, SpaceError> {
-        let (began, mut elected) = (Instant::now(), None);
+        let began = Instant::now();
+        let mut elected = None;
         loop {
             let info = probe.info().await?;
             let leader =

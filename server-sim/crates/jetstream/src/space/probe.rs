@@ -96,7 +96,8 @@ impl Probe {
         replicas: u32,
         max_bytes: Option<u64>,
     ) -> Result<Option<Refusal>, SpaceError> {
-        let (verb, deadline) = (format!("STREAM.CREATE.{}", self.stream), Instant::now() + REQUEST_TIMEOUT);
+        let verb = format!("STREAM.CREATE.{}", self.stream);
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
         let mut config = json!({ "name": self.stream, "subjects": [self.subject], "storage": "file", "num_replicas": replicas });
         if let (Some(config), Some(max_bytes)) = (config.as_object_mut(), max_bytes) {
             config.insert("max_bytes".to_owned(), max_bytes.into());

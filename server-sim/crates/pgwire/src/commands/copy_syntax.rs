@@ -26,7 +26,8 @@ impl Parser<'_> {
 
     /// Reads a name as SQL text for the engine, which does not fold it.
     fn folded_text(&mut self) -> Result<String> {
-        let (text, name) = (self.next.text, self.name()?);
+        let text = self.next.text;
+        let name = self.name()?;
         Ok(if text.starts_with('"') { text.to_owned() } else { name })
     }
 

@@ -105,7 +105,8 @@ fn dollar_tag(text: &str) -> Option<&str> {
 }
 
 fn comment_length(text: &str) -> Option<usize> {
-    let (mut depth, mut end) = (1_usize, 2);
+    let mut depth = 1_usize;
+    let mut end = 2;
     while depth > 0 {
         (depth, end) = match text.as_bytes().get(end..end + 2)? {
             b"/*" => (depth + 1, end + 2),
@@ -152,7 +153,9 @@ fn unescape(mut rest: &str) -> Option<String> {
 
 /// Returns the statements of a message with their byte offsets, without semicolons and surrounding comments.
 pub(crate) fn split(text: &str) -> Result<Vec<(usize, &str)>> {
-    let (mut statements, mut first, mut end) = (Vec::new(), None, 0);
+    let mut statements = Vec::new();
+    let mut first = None;
+    let mut end = 0;
     while statements.len() <= MAX_STATEMENTS {
         let token = Token::at(text, end);
         match token.text {

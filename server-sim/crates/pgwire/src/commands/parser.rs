@@ -136,7 +136,8 @@ impl<'a> Parser<'a> {
 
     /// Reads up to the end, or to one of `stops` outside brackets.
     pub(super) fn fragment(&mut self, stops: &[&str]) -> Result<Fragment> {
-        let (start, mut depth) = (self.next.start, 0_usize);
+        let start = self.next.start;
+        let mut depth = 0_usize;
         while !self.is_done() && (depth > 0 || !stops.contains(&self.next.text)) {
             match self.next.text {
                 "(" | "[" | "{" => depth += 1,

@@ -181,7 +181,8 @@ impl SessionState {
 
     /// Admits a statement that uses stored rows. `REPEATABLE READ` allows one, which needs no snapshot.
     pub(crate) fn admit_read(&mut self) -> Result<()> {
-        let (is_repeated, settings) = (mem::replace(&mut self.has_used_rows, true), self.settings());
+        let is_repeated = mem::replace(&mut self.has_used_rows, true);
+        let settings = self.settings();
         // These tools would otherwise work or fail depending on their plan.
         if settings.is_repeatable_read() && (is_repeated || tools::is_unsupported(settings.application())) {
             return Err(no_snapshot());

@@ -16,13 +16,15 @@ pub(crate) fn parse(sql: &str) -> Result<Option<Command>> {
 
 impl Parser<'_> {
     fn command(&mut self) -> Result<Option<Command>> {
-        let (before, keyword) = (*self, self.next.text.to_ascii_lowercase());
+        let before = *self;
+        let keyword = self.next.text.to_ascii_lowercase();
         self.advance();
         Ok(Some(match keyword.as_str() {
             "prepare" if self.take("transaction") => return Err(before.two_phase_commit()),
             "commit" | "rollback" if self.take("prepared") => return Err(before.two_phase_commit()),
             "prepare" => {
-                let (name, types) = (self.name()?, self.parenthesized(Parser::type_name)?);
+                let name = self.name()?;
+                let types = self.parenthesized(Parser::type_name)?;
                 self.expect("as")?;
                 Command::Prepare { name, types, query: self.fragment(&[])? }
             }
@@ -65,14 +67,16 @@ impl Parser<'_> {
     }
 
     fn type_name(&mut self) -> Result<PgType> {
-        let (start, name) = (self.next.start, self.fragment(&[",", ")"])?.sql);
+        let start = self.next.start;
+        let name = self.fragment(&[",", ")"])?.sql;
         PgType::named(&name).ok_or_else(|| {
             Error::new(code::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist")).at(start)
         })
     }
 
     fn declare(&mut self) -> Result<Command> {
-        let (name, mut binary) = (self.name()?, false);
+        let name = self.name()?;
+        let mut binary = false;
         while let Some(option) = self.take_any(&["binary", "no scroll", "insensitive", "asensitive"]) {
             binary |= option == "binary";
         }

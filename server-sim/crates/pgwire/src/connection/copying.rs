@@ -72,9 +72,11 @@ impl Connection<'_> {
         )?;
         self.wire.output.send(response(CopyInResponse::new, options, target.columns()));
         self.flush().await?;
-        let (mut input_bytes, mut undrained) = (0, 0);
+        let mut input_bytes = 0;
+        let mut undrained = 0;
         // The reader buffers an incomplete row.
-        let (mut row_bytes, mut row_memory) = (0, Vec::new());
+        let mut row_bytes = 0;
+        let mut row_memory = Vec::new();
         loop {
             // Many clients send one message per row, so the work between messages is done once per piece.
             let frame = if self.wire.has_message() && undrained < COPY_PIECE_BYTES {
@@ -95,7 +97,8 @@ impl Connection<'_> {
             };
             match frame.tag {
                 tag::COPY_DATA => {
-                    let (data, rows) = (frame.body?, reader.rows());
+                    let data = frame.body?;
+                    let rows = reader.rows();
                     reader.feed(&data, &mut |row| target.push(row))?;
                     undrained += data.len();
                     row_bytes = if reader.rows() == rows { row_bytes + data.len() } else { 0 };

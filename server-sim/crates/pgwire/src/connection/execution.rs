@@ -17,7 +17,8 @@ impl Connection<'_> {
     /// Runs a portal's statement up to its first rows, unless it has started already.
     pub(super) async fn start(&mut self, portal: &mut Portal) -> Result<()> {
         let Progress::Bound(parameters) = &mut portal.progress else { return Ok(()) };
-        let (parameters, prepared) = (mem::take(parameters), portal.prepared.clone());
+        let parameters = mem::take(parameters);
+        let prepared = portal.prepared.clone();
         portal.progress = Progress::Ended;
         if let Some(command) = &prepared.command {
             portal.progress = Box::pin(self.run_command(command, portal, parameters)).await?;
@@ -171,8 +172,8 @@ impl Connection<'_> {
         let query = self.prepare_in_engine(&sql, &[]).await?;
         refuse_parameters(&query.description().parameters)?;
         let mut rows = self.run(&*query, Vec::new()).await?;
-        let (mut encoder, mut message) =
-            (RowEncoder::new(&query.description().columns, &[], Style::default()), BytesMut::new());
+        let mut encoder = RowEncoder::new(&query.description().columns, &[], Style::default());
+        let mut message = BytesMut::new();
         let count = self.stream(&mut rows, 2, &mut |row, _| encoder.data_row(row, &mut message)).await?;
         if count != 1 || query.description().columns.len() != types.len() {
             return Err(Error::new(

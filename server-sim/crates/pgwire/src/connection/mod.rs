@@ -146,7 +146,8 @@ impl<'w> Connection<'w> {
     }
 
     async fn answer(&mut self, kind: u8, body: Result<BytesMut>) -> Result<()> {
-        let (bind_bytes, start) = (std::mem::take(&mut self.bind_bytes), self.wire.output.bytes.len());
+        let bind_bytes = std::mem::take(&mut self.bind_bytes);
+        let start = self.wire.output.bytes.len();
         match kind {
             tag::QUERY => self.query(self.decode(body?, 1)?).await,
             tag::PARSE => self.parse(body?).await,

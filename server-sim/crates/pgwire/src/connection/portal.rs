@@ -84,7 +84,8 @@ impl Connection<'_> {
                     );
                 }
                 let sent = self.send_rows(&mut rows, limit, &source, &portal.formats).await?;
-                let (tag, count) = (rows.tag, rows.count.or((rows.tag == "SELECT").then_some(sent)));
+                let tag = rows.tag;
+                let count = rows.count.or((rows.tag == "SELECT").then_some(sent));
                 portal.progress = Progress::Started(rows);
                 (tag, count, sent)
             }

@@ -199,7 +199,8 @@ fn parameters(
     decoder: &mut Decoder,
     encoding: Option<Encoding>,
 ) -> Result<Parameters> {
-    let (given, required) = (bind.parameters.len(), types.len());
+    let given = bind.parameters.len();
+    let required = types.len();
     let formats = formats(&bind.parameter_format_codes, given, "parameters")?;
     if given != required {
         let name = bind.statement_name.as_deref().unwrap_or_default();

@@ -106,7 +106,9 @@ impl Lines {
     fn csv_field(&mut self, options: &Options, line: &mut [u8], index: usize) -> (usize, Option<usize>) {
         let Options { delimiter, quote, escape, .. } = *options;
         let plain = line.iter().position(|byte| *byte == delimiter || *byte == quote).unwrap_or(line.len());
-        let (mut read, mut written, mut is_in_quotes) = (plain, plain, false);
+        let mut read = plain;
+        let mut written = plain;
+        let mut is_in_quotes = false;
         while let Some(mut byte) = line.get(read).copied().filter(|byte| is_in_quotes || *byte != delimiter) {
             read += 1;
             match line.get(read) {
@@ -131,12 +133,14 @@ impl Lines {
     /// Like [`Lines::csv_field`], for the text format.
     #[inline]
     fn text_field(&mut self, options: &Options, line: &mut [u8]) -> Result<(usize, Option<usize>)> {
-        let (delimiter, null) = (options.delimiter, &options.null);
+        let delimiter = options.delimiter;
+        let null = &options.null;
         if line.get(null.len()).is_none_or(|byte| *byte == delimiter) && line.starts_with(null) {
             return Ok((null.len(), None));
         }
         let plain = line.iter().position(|byte| *byte == delimiter || *byte == b'\\').unwrap_or(line.len());
-        let (mut read, mut written) = (plain, plain);
+        let mut read = plain;
+        let mut written = plain;
         loop {
             let (byte, length) = match line[read..] {
                 [b'\\', b'.', ..] => return Err(malformed("end-of-copy marker is not alone on its line")),

@@ -81,7 +81,8 @@ fn value(
 
 /// Converts the next value with its length, or copies NULL.
 fn sized(rest: &mut &[u8], out: &mut BytesMut, convert: Convert<'_>) -> Result<()> {
-    let (length, start) = (take(rest).map(i32::from_be_bytes).ok_or_else(malformed)?, begin_sized(out));
+    let length = take(rest).map(i32::from_be_bytes).ok_or_else(malformed)?;
+    let start = begin_sized(out);
     if length != -1 {
         convert(rest.split_off(..length as usize).ok_or_else(malformed)?, out)?;
         end_sized(out, start);

@@ -95,7 +95,8 @@ impl Encoding {
 
     /// Converts the output from `start` in place.
     pub(crate) fn encode(self, out: &mut BytesMut, start: usize) -> Result<()> {
-        let (mut read, mut written) = (start, start);
+        let mut read = start;
+        let mut written = start;
         while let Some(&first) = out.get(read) {
             let end = out.len().min(read + first.leading_ones().max(1) as usize);
             if first.is_ascii() {
@@ -126,7 +127,8 @@ impl Encoding {
     }
 
     fn untranslatable(self, character: char) -> Error {
-        let (number, name) = (u32::from(character), self.0.name);
+        let number = u32::from(character);
+        let name = self.0.name;
         let message =
             format!("character \"{character}\" (U+{number:04X}) has no equivalent in encoding \"{name}\"");
         Error::new(UNTRANSLATABLE_CHARACTER, message).with_hint("Use the encoding UTF8.")

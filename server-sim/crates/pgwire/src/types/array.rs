@@ -32,7 +32,8 @@ impl Shape {
             _ => MAX_DIMENSIONS,
         };
         let element = vector.map_or(PgType { levels: 0, ..pg_type }, PgType::of);
-        let (is_vector, lengths) = (vector.is_some(), [0; MAX_DIMENSIONS]);
+        let is_vector = vector.is_some();
+        let lengths = [0; MAX_DIMENSIONS];
         Shape { element, format, is_vector, max_dimensions, dimensions: 0, lengths }
     }
 
@@ -58,7 +59,8 @@ impl Shape {
             )
             .with_hint("Cast the column to jsonb.")
         };
-        let (mut count, mut has_null) = (0, false);
+        let mut count = 0;
+        let mut has_null = false;
         put(out, open);
         for element in json::elements(array) {
             put(out, if count == 0 { "" } else { separator });
@@ -111,14 +113,16 @@ pub(super) fn write(
         Value::Json(array) if array.starts_with('[') => &**array,
         _ => return Err(output::misfit(pg_type, value)),
     };
-    let (mut shape, mut first) = (Shape::new(pg_type, format), array);
+    let mut shape = Shape::new(pg_type, format);
+    let mut first = array;
     while first.starts_with('[') && shape.dimensions < shape.max_dimensions {
         shape.lengths[shape.dimensions] = json::elements(first).count();
         shape.dimensions += 1;
         first = json::elements(first).next().unwrap_or_default();
     }
     // An array without elements has no dimensions.
-    let (start, is_empty) = (out.len(), first.is_empty() && !shape.is_vector);
+    let start = out.len();
+    let is_empty = first.is_empty() && !shape.is_vector;
     if format == Format::Binary {
         let lengths = if is_empty { &[] } else { shape.lengths() };
         put(out, [lengths.len() as u32, 0, shape.element.oid()].map(u32::to_be_bytes).as_flattened());
@@ -204,8 +208,9 @@ impl Parser<'_> {
     }
 
     fn binary(&mut self) -> Option<()> {
-        let (dimensions, _has_null, oid) =
-            (self.word()?, self.word().filter(|flags| *flags <= 1)?, self.word()?);
+        let dimensions = self.word()?;
+        let _has_null = self.word().filter(|flags| *flags <= 1)?;
+        let oid = self.word()?;
         if oid != self.shape.element.oid() {
             let message =
                 format!("binary data has array element type {oid} instead of {}", self.shape.element);
@@ -294,7 +299,8 @@ impl Parser<'_> {
         text.clear();
         let is_quoted = self.mark(b'"').is_some();
         // `end` leaves out the spaces that follow an unquoted element.
-        let (mut end, mut is_literal) = (0, is_quoted);
+        let mut end = 0;
+        let mut is_literal = is_quoted;
         while is_quoted || !matches!(self.rest.first()?, b',' | b'}') {
             let byte = self.rest.split_off_first()?;
             match byte {

@@ -86,7 +86,8 @@ pub(super) fn write_fraction(micros: u64, out: &mut BytesMut) {
 #[inline]
 fn write_offset(east: i32, needs_minutes: bool, out: &mut BytesMut) {
     let all = east.unsigned_abs();
-    let (minutes, seconds) = (all / 60 % 60, all % 60);
+    let minutes = all / 60 % 60;
+    let seconds = all % 60;
     write_part(if east < 0 { b'-' } else { b'+' }, all / 3600, out);
     if needs_minutes || minutes != 0 || seconds != 0 {
         write_part(b':', minutes, out);
@@ -108,7 +109,8 @@ fn write_day_and_clock(time: NaiveDateTime, style: &Style, out: &mut BytesMut) {
 /// Writes `Thu Mar 14 13:05:00 2024`.
 fn write_with_names(time: NaiveDateTime, order: DateOrder, out: &mut BytesMut) {
     let weekday = &WEEKDAYS[time.weekday().num_days_from_monday() as usize][..3];
-    let (month, day) = (&MONTHS[time.month0() as usize][..3], time.day());
+    let month = &MONTHS[time.month0() as usize][..3];
+    let day = time.day();
     let _ = match order {
         DateOrder::Dmy => write!(out, "{weekday} {day:02} {month} "),
         _ => write!(out, "{weekday} {month} {day:02} "),

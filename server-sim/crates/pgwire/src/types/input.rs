@@ -70,7 +70,8 @@ impl Decoder {
 }
 
 fn of_text<'a>(decoder: &mut Decoder, pg_type: PgType, bytes: &'a [u8]) -> Result<Value<'a>, Refusal> {
-    let (base, text) = (pg_type.base, str::from_utf8(bytes).map_err(|_| Refusal::Encoding)?);
+    let base = pg_type.base;
+    let text = str::from_utf8(bytes).map_err(|_| Refusal::Encoding)?;
     let trimmed = text.trim_ascii();
     let converted = |refusal| pg_type.column_type().convert(Value::text(text)).map_err(|_| refusal);
     match base {
@@ -137,7 +138,8 @@ fn float(number: f64) -> Result<Value<'static>, Refusal> {
 }
 
 fn binary_interval(mut bytes: &[u8]) -> Option<Interval> {
-    let (micros, days) = (i64::from_be_bytes(take(&mut bytes)?), i32::from_be_bytes(take(&mut bytes)?));
+    let micros = i64::from_be_bytes(take(&mut bytes)?);
+    let days = i32::from_be_bytes(take(&mut bytes)?);
     Some(Interval { micros, days, months: i32::from_be_bytes(bytes.try_into().ok()?) })
 }
 

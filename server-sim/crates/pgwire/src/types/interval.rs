@@ -51,7 +51,8 @@ fn write_postgres(Interval { months, days, micros }: Interval, out: &mut BytesMu
 }
 
 fn write_verbose(Interval { months, days, micros }: Interval, out: &mut BytesMut) {
-    let (months, days) = (i64::from(months), i64::from(days));
+    let months = i64::from(months);
+    let days = i64::from(days);
     // The first field is shown as positive, and `ago` negates them all.
     let Some(sign) = [months, days, micros].into_iter().map(i64::signum).find(|sign| *sign != 0) else {
         return put(out, "@ 0");

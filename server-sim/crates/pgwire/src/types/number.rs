@@ -114,7 +114,8 @@ pub(super) fn write_numeric(value: &Value<'_>, format: Format, out: &mut BytesMu
 
 /// Replaces the digits from `start` with their binary form.
 fn pack(out: &mut BytesMut, start: usize) -> Option<()> {
-    let (end, text) = (out.len(), &out[start..]);
+    let end = out.len();
+    let text = &out[start..];
     let point = text.iter().position(|byte| *byte == b'.').unwrap_or(text.len());
     let scale = Some(text.len().saturating_sub(point + 1)).filter(|scale| *scale <= MAX_DISPLAY_SCALE)?;
     let is_significant = |byte: &u8| matches!(byte, b'1'..=b'9');
@@ -160,7 +161,10 @@ pub(super) fn unpack(mut bytes: &[u8], pg_type: PgType) -> Result<Decimal, Refus
     /// These hold more digits than a DECIMAL, so of later groups it only matters whether they are 0.
     const KEPT_GROUPS: usize = 12;
     let mut word = || take(&mut bytes).map(u16::from_be_bytes).ok_or(Refusal::Malformed);
-    let (count, weight, sign, scale) = (word()?, word()?.cast_signed(), word()?, word()?);
+    let count = word()?;
+    let weight = word()?.cast_signed();
+    let sign = word()?;
+    let scale = word()?;
     if NON_FINITE.iter().any(|(.., known)| *known == sign) {
         return Err(Refusal::NotFinite);
     }
@@ -179,7 +183,8 @@ pub(super) fn unpack(mut bytes: &[u8], pg_type: PgType) -> Result<Decimal, Refus
     // As in PostgreSQL, digits beyond the display scale are dropped.
     let mut digits = digits.take((whole_digits + i32::from(scale)).max(0) as usize);
 
-    let (mut text, mut length) = ([b'0'; 4 * KEPT_GROUPS + 16], 3);
+    let mut text = [b'0'; 4 * KEPT_GROUPS + 16];
+    let mut length = 3;
     text[..3].copy_from_slice(if sign == NEGATIVE { b"-0." } else { b"+0." });
     for digit in digits.by_ref().take(4 * KEPT_GROUPS) {
         text[length] += digit;

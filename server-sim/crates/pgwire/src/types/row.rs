@@ -63,7 +63,8 @@ impl RowEncoder {
                     Some(&self.whole[..])
                 }
             };
-            let (start, mut value) = (begin(out), Value::Null);
+            let start = begin(out);
+            let mut value = Value::Null;
             match encoded.and_then(|encoded| struct_codec::read_into(encoded, &mut value)) {
                 Some(()) if value.is_null() => Ok(()),
                 Some(()) => output::write(column.pg_type, *format, &value, &self.style, out),

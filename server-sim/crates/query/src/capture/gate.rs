@@ -125,7 +125,8 @@ impl Gate {
             return if merge.has_found() { Ok(None) } else { self.while_idle(merge, hold).await };
         }
         if let Some((shard, batch)) = merge.next_batch() {
-            let (of_source, time_ms) = (SourceBatch::of(shard, batch), batch.time_ms);
+            let of_source = SourceBatch::of(shard, batch);
+            let time_ms = batch.time_ms;
             let is_new = self.looked_up.get(&shard).is_none_or(|tail| batch.lsn > *tail);
             match (&mut self.entries, of_source) {
                 (Some(entries), Some(batch)) if entries.lacks(&batch) => match self.phase {
@@ -251,7 +252,8 @@ impl Gate {
     async fn next_entry(&mut self, merge: &mut TimeMerge, hold: &InputHold) -> Result<(Option<Event>, Lsn)> {
         let Some(entries) = &mut self.entries else { return Ok((None, 0)) };
         // A hold that begins after this gets at least the same tail.
-        let (tail, limit) = (self.store.tail(entries.shard)?, hold.allowance(entries.shard).last());
+        let tail = self.store.tail(entries.shard)?;
+        let limit = hold.allowance(entries.shard).last();
         let target = entries.next(&self.mark, &Vec::from_iter(merge.positions()), tail.min(limit)).await?;
         (self.is_woken, self.asleep) = (false, (Instant::now(), limit));
         Ok((target.map(|target| self.begin(merge, target)), tail.min(limit)))
@@ -297,7 +299,8 @@ impl Gate {
         let Some(entries) = self.entries.as_mut().filter(|_| !self.is_woken) else {
             return if self.is_woken { Ok(()) } else { merge.readable().await };
         };
-        let (mut limits, limit) = (hold.changes(), hold.allowance(entries.shard).last());
+        let mut limits = hold.changes();
+        let limit = hold.allowance(entries.shard).last();
         // An error of the commit log recurs in the next read.
         match &mut self.phase {
             _ if limit != self.asleep.1 => {}

@@ -57,8 +57,8 @@ impl Mark {
     }
 
     pub(super) fn with_notice(&self, clause: &str) -> Mark {
-        let (mut mark, notice) =
-            (Mark { is_open: false, uncommitted: None, ..self.clone() }, Notice::catching_up(clause));
+        let mut mark = Mark { is_open: false, uncommitted: None, ..self.clone() };
+        let notice = Notice::catching_up(clause);
         if !mark.notices.contains(&notice) {
             mark.notices.push(notice);
         }

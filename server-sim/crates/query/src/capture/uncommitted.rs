@@ -100,7 +100,8 @@ impl Lookahead {
     ) -> Result<Option<(ShardId, Lsn)>> {
         let limits = ReadLimits { max_bytes: read_bytes(), ..BULK_READ_LIMITS };
         for cursor in &mut self.cursors {
-            let (shard, tail) = (cursor.shard, store.tail(cursor.shard)?);
+            let shard = cursor.shard;
+            let tail = store.tail(cursor.shard)?;
             while cursor.next() <= tail
                 && let Step::Batches(batches) = cursor.step(store, limits).await?
             {

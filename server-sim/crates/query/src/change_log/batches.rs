@@ -103,8 +103,10 @@ pub fn encode_batches(
     max_bytes: usize,
 ) -> Vec<NewBatch> {
     let room = max_bytes.saturating_sub(OVERHEAD_BYTES).max(OVERHEAD_BYTES);
-    let (mut batches, mut batch) = (Vec::new(), Batch::default());
-    let (source, end_ms) = (last.source, last.time_ms);
+    let mut batches = Vec::new();
+    let mut batch = Batch::default();
+    let source = last.source;
+    let end_ms = last.time_ms;
     let within_commit = |time_ms| Header { time_ms, source, ..Header::default() };
     for (changed_ms, record) in changes.records() {
         if batch.records() > 0 && (changed_ms > *time_ms || !batch.has_room(added_len(&record), room)) {

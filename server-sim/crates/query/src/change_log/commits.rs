@@ -27,7 +27,8 @@ pub struct Commit {
 pub async fn last_commit(log: &dyn LogStore, shard: ShardId) -> Result<Option<Commit>, Failure> {
     let mut length: Lsn = 1;
     loop {
-        let (first, tail) = (log.trim_point(shard)?, log.tail(shard)?);
+        let first = log.trim_point(shard)?;
+        let tail = log.tail(shard)?;
         let from = tail.saturating_add(1).saturating_sub(length).max(first);
         let found = last_commit_in(log, shard, from, tail).await?;
         if found.is_some() || (from == first && log.trim_point(shard)? == first) {
@@ -43,7 +44,9 @@ async fn last_commit_in(
     mut next: Lsn,
     tail: Lsn,
 ) -> Result<Option<Commit>, Failure> {
-    let (mut joiner, mut begun, mut last) = (Joiner::default(), None, None);
+    let mut joiner = Joiner::default();
+    let mut begun = None;
+    let mut last = None;
     while next <= tail {
         let chunk = log.read(shard, next, READ_LIMITS).await?;
         if chunk.next <= next {

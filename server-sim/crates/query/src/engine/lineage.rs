@@ -38,7 +38,8 @@ impl Lineage {
         let own_names = old.columns.iter().map(|column| (column.name.clone(), column.name.clone()));
         for (name, column) in std::mem::take(&mut self.former_names).into_iter().chain(own_names) {
             let now = renames.get(&column).unwrap_or(&column);
-            let (data_type, is_taken) = (type_in(new, now), name != *now && type_in(new, &name).is_some());
+            let data_type = type_in(new, now);
+            let is_taken = name != *now && type_in(new, &name).is_some();
             if is_taken || data_type != type_in(old, &column) {
                 let revision = self.revisions.entry(name.clone()).or_default();
                 *revision = revision.wrapping_add(1);

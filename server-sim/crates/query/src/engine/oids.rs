@@ -21,7 +21,8 @@ fn derived(salt: u64, name: &str) -> u32 {
 ///
 /// The time is hashed too, so that a token cannot test for a hidden name by creating one that collides with it.
 pub(super) fn of_relations(relations: &[(u64, &str)]) -> Vec<u32> {
-    let (mut oids, mut taken) = (vec![0; relations.len()], BTreeSet::new());
+    let mut oids = vec![0; relations.len()];
+    let mut taken = BTreeSet::new();
     for ((created_ms, name), index) in BTreeSet::from_iter(relations.iter().copied().zip(0_usize..)) {
         let mut candidates = (created_ms..u64::MAX).map(|salt| derived(salt, name));
         oids[index] = candidates.find(|oid| taken.insert(*oid)).unwrap_or_default();

@@ -131,7 +131,8 @@ pub struct Session {
 impl Relation {
     /// Creates a relation in the schema `public`, without columns.
     pub fn new(name: &str, kind: RelationKind) -> Relation {
-        let (columns, primary_key) = (Vec::new(), Vec::new());
+        let columns = Vec::new();
+        let primary_key = Vec::new();
         Relation {
             namespace: "public",
             name: name.to_owned(),

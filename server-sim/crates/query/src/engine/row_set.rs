@@ -92,7 +92,8 @@ impl RowSet for EncodedRows {
     }
 
     fn next_page(&mut self, max_bytes: usize) -> Vec<Bytes> {
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let mut page = Vec::new();
+        let mut bytes = 0;
         while (page.is_empty() || bytes < max_bytes)
             && let Some(row) = self.rows.next()
         {

@@ -86,7 +86,8 @@ impl StoreRoom {
         let packed = compress(CompressionType::Zstd, Some(JOURNAL_ZSTD_LEVEL), sample.into());
         let percent = packed.map_or(100, |packed| (100 * packed.len()).div_ceil(sampled).min(100));
         // The journal keeps its copy of the log's batches until the last row is gone.
-        let (journalled, window) = (logged / 100 * percent, scaled(LOG_WINDOW_BYTES));
+        let journalled = logged / 100 * percent;
+        let window = scaled(LOG_WINDOW_BYTES);
         match check(journalled + logged, self.deletion) {
             // The reserve stays for the followers then.
             Err(_) if self.log_drains && logged > window => check(journalled + window, self.growth),

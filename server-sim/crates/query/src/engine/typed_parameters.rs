@@ -117,7 +117,8 @@ impl TypedParameters {
 
     /// Encodes the parameters, and the rules that their session has chosen, for another node.
     pub fn encode(&self, rules: SessionRules) -> String {
-        let (mut text, mut types) = (String::new(), None);
+        let mut text = String::new();
+        let mut types = None;
         if let [set] = &*self.sets {
             set.write_start(rules, &mut text);
             set.write_values(&mut text);
@@ -142,7 +143,8 @@ impl TypedParameters {
 
     /// Reverses [`TypedParameters::encode`]. Returns `None` if the text or one of its values is invalid.
     pub fn decode(text: &str) -> Option<(TypedParameters, SessionRules)> {
-        let (mut lines, mut rules) = (text.split('\n'), SessionRules::POSTGRESQL);
+        let mut lines = text.split('\n');
+        let mut rules = SessionRules::POSTGRESQL;
         let repetition = match lines.nth(1) {
             Some("rows") => Repetition::Rows,
             Some("statements") => Repetition::Statements,
@@ -151,7 +153,8 @@ impl TypedParameters {
                 return Some((TypedParameters { is_written, ..Self::one(set) }, rules));
             }
         };
-        let (mut sets, mut types) = (Vec::new(), Arc::default());
+        let mut sets = Vec::new();
+        let mut types = Arc::default();
         for line in lines {
             if let Some(start) = line.strip_prefix('=') {
                 types = decode_set(&[start, "]}"].concat(), &mut rules)?.0.types;

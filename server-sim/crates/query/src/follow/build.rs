@@ -46,7 +46,8 @@ impl Build {
         after: Bytes,
         stats: QueryStats,
     ) -> Build {
-        let ((sender, pages), source) = (mpsc::channel(1), table.initial);
+        let (sender, pages) = mpsc::channel(1);
+        let source = table.initial;
         let reader = PageReader {
             log,
             table,
@@ -140,7 +141,9 @@ impl PageReader {
     ) -> Result<Option<String>, Failure> {
         self.report(None);
         let mut rewind = Rewind::load(&*self.log, (&self.table, self.offset), next, &self.after).await?;
-        let (mut pages, mut rows, page_bytes) = (pages.fuse(), VecDeque::new(), scaled(PAGE_BYTES));
+        let mut pages = pages.fuse();
+        let mut rows = VecDeque::new();
+        let page_bytes = scaled(PAGE_BYTES);
         loop {
             while rows.is_empty() {
                 match pages.next().await {

@@ -41,7 +41,8 @@ impl Follower {
         positions: &BTreeMap<ShardId, Position>,
         stats: QueryStats,
     ) -> Result<Follower, Failure> {
-        let (mut tables, mut streams) = (Vec::new(), Vec::new());
+        let mut tables = Vec::new();
+        let mut streams = Vec::new();
         let max_bytes = scaled(MAX_BUFFERED_BYTES) / uses.len().max(1);
         for (shard, next) in positions {
             match uses.iter().find(|table| table.shard == *shard) {
@@ -54,7 +55,8 @@ impl Follower {
         let alignment = Alignment::new(&tables, &progress);
         let is_unaligned = alignment.awaits_first_boundary();
         stats.set_notices(progress.notices.clone().unwrap_or_default());
-        let (merge, journalled) = (Merge::new(log.clone(), tables, streams, alignment), progress.clone());
+        let merge = Merge::new(log.clone(), tables, streams, alignment);
+        let journalled = progress.clone();
         let mut follower =
             Follower { log, uses, build: None, merge, progress, journalled, is_unaligned, stats };
         follower.start_build();
@@ -91,8 +93,10 @@ impl Follower {
     /// Takes the next initial rows, with their source.
     pub fn take_initial(&mut self, max_rows: usize) -> Option<(usize, Vec<Bytes>)> {
         let build = self.build.as_mut()?;
-        let ((records, cursor), Build { number, source, .. }) = (build.take(max_rows)?, &*build);
-        let (number, source) = (*number, *source);
+        let (records, cursor) = build.take(max_rows)?;
+        let Build { number, source, .. } = &*build;
+        let number = *number;
+        let source = *source;
         self.progress.cursors.insert(number, cursor);
         if self.progress.is_built(number) {
             self.start_build();

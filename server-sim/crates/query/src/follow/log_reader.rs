@@ -46,8 +46,8 @@ impl LogCursor {
     }
 
     pub async fn read(&mut self, log: &dyn LogStore) -> Result<Vec<(Header, StoredBatch)>, Failure> {
-        let (mut tries, limits) =
-            (Retry::default(), ReadLimits { max_bytes: read_bytes(), ..BULK_READ_LIMITS });
+        let mut tries = Retry::default();
+        let limits = ReadLimits { max_bytes: read_bytes(), ..BULK_READ_LIMITS };
         let step = loop {
             match self.cursor.step(log, limits).await {
                 Err(StoreError::Unreachable(_)) if tries.again().await => {}

@@ -168,7 +168,8 @@ impl Merge {
                 continue;
             };
             let Some((batch, ends_commit)) = table.pop() else { break };
-            let (time_ms, is_whole) = (batch.time_ms, !self.alignment.note_release(table) && ends_commit);
+            let time_ms = batch.time_ms;
+            let is_whole = !self.alignment.note_release(table) && ends_commit;
             released.push_back(Arc::new(Fetched::new(table.shard, batch, Content::Changes { is_whole })));
             released.extend(self.take_boundary(time_ms));
         }
@@ -184,7 +185,8 @@ impl Merge {
 
     /// Fetches the tails that the round and the probes need, and reads the logs up to theirs.
     async fn note_tails(&mut self) -> Result<(), Failure> {
-        let (for_round, probes) = (self.lacks_tails(), Vec::from_iter(alignment::due_probes(&self.tables)));
+        let for_round = self.lacks_tails();
+        let probes = Vec::from_iter(alignment::due_probes(&self.tables));
         if !for_round && probes.is_empty() {
             return Ok(());
         }

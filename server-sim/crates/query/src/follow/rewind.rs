@@ -35,7 +35,8 @@ impl Rewind {
         after: &[u8],
     ) -> Result<Rewind, Failure> {
         log.catch_up(&[table.shard]).await?;
-        let (mut rewind, mut cursor) = (Rewind::default(), LogCursor::open(log, table, table.start)?);
+        let mut rewind = Rewind::default();
+        let mut cursor = LogCursor::open(log, table, table.start)?;
         while cursor.next() < end {
             cursor.readable().await?;
             for (header, batch) in cursor.read(log).await? {

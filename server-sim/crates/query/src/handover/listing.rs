@@ -63,7 +63,8 @@ impl OldResults {
         while listing.operator.is_busy() {
             listing = listing.run(|listing| listing.step(&[])).await?;
         }
-        let (progress, positions) = (Progress::of(&table), table.positions());
+        let progress = Progress::of(&table);
+        let positions = table.positions();
         for (number, mut used) in (0..=u8::MAX).zip(tables) {
             let Some(cursor) = progress.cursor(number).filter(|_| needed_tables.contains(&used.initial))
             else {
@@ -96,7 +97,8 @@ struct Listing {
 
 impl Listing {
     fn new(operator: Box<dyn Operator>, change_column: String, watermark_ms: u64) -> Listing {
-        let ((pages, rest, columns), memory) = (Default::default(), StateMemory::new(Holder::Query));
+        let (pages, rest, columns) = Default::default();
+        let memory = StateMemory::new(Holder::Query);
         Listing { operator, change_column, watermark_ms, pages, rest, columns, bytes: 0, memory }
     }
 
@@ -142,7 +144,8 @@ impl Listing {
         Handover { deletions, held, is_releasing, .. }: Handover,
     ) -> Result<(), SqlError> {
         for (_, page) in deletions.into_iter().chain(held.into_iter().filter(|_| is_releasing)) {
-            let (mut results, mark) = (page::unpack(&page)?, (self.change_column.as_bytes(), DELETE));
+            let mut results = page::unpack(&page)?;
+            let mark = (self.change_column.as_bytes(), DELETE);
             results.retain(|result| {
                 entries(&fields(result)).map_while(|field| field).any(|field| field == mark)
             });
@@ -159,7 +162,8 @@ impl Listing {
             timeout(PAGE_TIMEOUT, build.receive()).await.map_err(silent)??;
             let Some((mut records, last)) = build.take(usize::MAX) else { return Ok(self) };
             records.retain(|record| RowChange::parse(record).is_some_and(|row| is_read(row.key)));
-            let (source, time_ms) = (build.source, self.watermark_ms);
+            let source = build.source;
+            let time_ms = self.watermark_ms;
             let step = move |listing: &mut Listing| {
                 listing.step(&[Rows { source, shard: 0, lsn: 0, time_ms, first: 0, records: &records }])
             };

@@ -89,7 +89,8 @@ impl Handover {
 
     /// Returns the results of the next page, and the journal changes. It blocks.
     pub fn release(&mut self) -> Result<(Vec<Output>, Vec<Change>), SqlError> {
-        let (mut results, mut removed) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut removed = Vec::new();
         if let Some((key, page)) = self.deletions.pop_front() {
             self.hash_held()?;
             results = page::unpack(&page)?;

@@ -24,8 +24,11 @@ struct Page {
 }
 
 pub(super) fn pack(results: Vec<Output>) -> Result<Vec<Bytes>, SqlError> {
-    let (mut pages, mut page, mut bytes) = (Vec::new(), Page::default(), 0);
-    let (mut results, max_bytes) = (results.into_iter().peekable(), scaled(PAGE_BYTES));
+    let mut pages = Vec::new();
+    let mut page = Page::default();
+    let mut bytes = 0;
+    let mut results = results.into_iter().peekable();
+    let max_bytes = scaled(PAGE_BYTES);
     while let Some(Output { key, record }) = results.next() {
         bytes += record.len();
         page.keys.push(key);

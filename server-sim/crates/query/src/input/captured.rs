@@ -69,7 +69,8 @@ impl Input {
     pub fn next_entry_size(&self) -> Option<(usize, usize)> {
         let mut queue = self.queue.iter();
         queue.next().filter(|first| matches!(&first.content, Content::Mark(mark) if mark.is_open))?;
-        let (mut rows, mut bytes) = (0, 0);
+        let mut rows = 0;
+        let mut bytes = 0;
         for next in queue {
             if let Content::Mark(_) = next.content {
                 return Some((rows, bytes));

@@ -70,7 +70,8 @@ impl Input {
         if let Some(build) = &mut follower.build {
             return build.receive().now_or_never().transpose().map(|page| page.is_some());
         }
-        let (merge, mut has_more) = (&mut follower.merge, false);
+        let merge = &mut follower.merge;
+        let mut has_more = false;
         merge.hold.clone_from(feed.hold());
         let begins_round = !merge.is_in_round();
         if !(merge.has_work() || (begins_round && feed.has_unread())) {
@@ -80,7 +81,8 @@ impl Input {
         if !self.try_turn(feed) {
             return Ok(false);
         }
-        let (mut drained_ms, mut unpacked_bytes) = (None, 0);
+        let mut drained_ms = None;
+        let mut unpacked_bytes = 0;
         if begins_round && let Some(follower) = &mut self.follower {
             let newest_ms = follower.merge.read_changes().await?;
             (has_more, unpacked_bytes) = self.fill_queue(feed).await?;

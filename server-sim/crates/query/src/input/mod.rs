@@ -297,7 +297,9 @@ impl Input {
 
     /// Returns whether more input is waiting, and the memory of the queued batches.
     async fn fill_queue(&mut self, feed: &mut Feed) -> Result<(bool, usize), Failure> {
-        let (mut rows, mut bytes, mut memory) = (0_u32, 0, 0);
+        let mut rows = 0_u32;
+        let mut bytes = 0;
+        let mut memory = 0;
         // The rest of a read would be freed before the next turn.
         let takes_rest = matches!(feed, Feed::RoundRobin(_)) && self.memory.pool().is_contended();
         let max_bytes = self.max_fetch_bytes.min(self.max_step_bytes).max(1);
@@ -399,7 +401,8 @@ impl Input {
     /// Splits a batch only if that batch alone has more than `max_rows` records. In time order, the same holds for the
     /// batches of one millisecond.
     fn take_slices(&mut self, max_rows: usize, max_batches: usize) -> Vec<Slice> {
-        let (mut slices, mut room) = (Vec::new(), u32::try_from(max_rows).unwrap_or(u32::MAX).max(1));
+        let mut slices = Vec::new();
+        let mut room = u32::try_from(max_rows).unwrap_or(u32::MAX).max(1);
         while slices.len() < max_batches
             && !self.would_split_millisecond(slices.last(), room)
             && let Some(fetched) = self.queue.pop_front()
@@ -411,7 +414,8 @@ impl Input {
                 self.queue.push_front(fetched);
                 break;
             }
-            let (shard, StoredBatch { lsn, records, time_ms, .. }) = (fetched.shard, &fetched.batch);
+            let shard = fetched.shard;
+            let StoredBatch { lsn, records, time_ms, .. } = &fetched.batch;
             let Some(position) = self.positions.get_mut(&shard).filter(|next| *lsn >= next.batch) else {
                 continue;
             };

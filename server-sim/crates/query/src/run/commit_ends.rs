@@ -18,8 +18,8 @@ impl Run {
         let kept =
             self.pending.0.get(&LAST_RESULT).map_or_else(|| self.table.get(&LAST_RESULT), Option::as_ref);
         results.splice(..0, kept.map(|record| Output { key: String::new(), record: record.clone() }));
-        let (ends_commit, max_bytes) =
-            (self.is_settled() || self.is_finished(), self.results.max_record_bytes());
+        let ends_commit = self.is_settled() || self.is_finished();
+        let max_bytes = self.results.max_record_bytes();
         let keeps_last = !ends_commit && results.last().is_some_and(|last| last.record.len() <= max_bytes);
         let last = results.pop_if(|_| keeps_last);
         self.pend(LAST_RESULT, last.map(|last| Bytes::copy_from_slice(&last.record)));

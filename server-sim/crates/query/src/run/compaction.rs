@@ -35,7 +35,8 @@ impl Run {
             return Ok(());
         }
         // Until the next trim no part is written twice.
-        let (oldest, has_too_many) = (self.parts_through(self.trimmed_at), self.has_too_many_changes());
+        let oldest = self.parts_through(self.trimmed_at);
+        let has_too_many = self.has_too_many_changes();
         if oldest.is_empty() && !has_too_many && self.trimmed.elapsed() < TRIM_INTERVAL {
             return Ok(());
         }
@@ -68,7 +69,9 @@ impl Run {
     /// Rewrites the first of these parts as one round, and returns their number. No change may be pending.
     pub(super) async fn rewrite(&mut self, parts: &[(Lsn, u32)], changed: usize) -> Result<usize, Failure> {
         self.operator.as_ref().ok_or_else(step_cancelled)?;
-        let (mut entry, mut bytes, mut rewritten) = (Entry::default(), 0, 0);
+        let mut entry = Entry::default();
+        let mut bytes = 0;
+        let mut rewritten = 0;
         for &(_, part) in parts {
             if bytes > REWRITE_BYTES && (entry.changes.len() >= changed || bytes > scaled(MAX_REWRITE_BYTES))
             {
@@ -109,7 +112,9 @@ impl Run {
     pub(super) fn copy_part(&self, part: u32, first: usize) -> (Vec<Change>, usize) {
         // It is a fraction of the memory limit, so a part has few pieces.
         let max_bytes = if cfg!(test) { 256 } else { step_limit(2 << 30) / 4 };
-        let (mut changes, mut bytes, mut count) = (Vec::new(), 0, 0);
+        let mut changes = Vec::new();
+        let mut bytes = 0;
+        let mut count = 0;
         let mut add = |prefix: &[u8], key: &[u8], value: &[u8]| {
             if count >= first && bytes < max_bytes {
                 bytes += CHANGE_OVERHEAD_BYTES + key.len() + value.len();
@@ -130,7 +135,8 @@ impl Run {
     /// Rewrites a large part as ordinary changes, which repeat the current values. A crash in between therefore loses
     /// nothing. A later run does not recognise the rewrite, and repeats it before it trims.
     async fn rewrite_in_pieces(&mut self, part: u32, mut changes: Vec<Change>) -> Result<(), Failure> {
-        let (mut first_lsn, mut written) = (None, 0);
+        let mut first_lsn = None;
+        let mut written = 0;
         while !changes.is_empty() {
             written += changes.len();
             let lsn = self.journal.append(&Entry { changes, ..Entry::default() }).await?;

@@ -123,7 +123,8 @@ impl Run {
             self.stats.status().waits =
                 waits.then(|| "its journal cannot be written: the disk is full".to_owned());
         }
-        let (has_backlog, named_columns) = (!backlog.is_empty(), backlog.named_columns());
+        let has_backlog = !backlog.is_empty();
+        let named_columns = backlog.named_columns();
         self.stats.set_fullness(capacity.reached().map(|limit| Fullness {
             limit,
             has_backlog,
@@ -138,10 +139,12 @@ impl Run {
         };
         let operator = self.operator.as_deref().ok_or_else(step_cancelled)?;
         // The watermark stays with the waiting changes.
-        let (mut input, mut slices) = (self.input.take(operator), ahead.take(operator).slices);
+        let mut input = self.input.take(operator);
+        let mut slices = ahead.take(operator).slices;
         let has_read = !slices.is_empty();
         slices.retain(|slice| !self.results.is_own(slice.fetched.shard, &slice.fetched.batch));
-        let (mut waiting, classifier) = (std::mem::take(backlog), classifier.clone());
+        let mut waiting = std::mem::take(backlog);
+        let classifier = classifier.clone();
         (input.slices, *backlog) =
             run_short(move || Ok((waiting.admit(slices, &classifier), waiting))).await?;
         self.report_fullness();
@@ -154,7 +157,8 @@ impl Run {
         if !needs_step {
             return Ok(0);
         }
-        let (operator, watermark_ms) = (self.operator.take().ok_or_else(step_cancelled)?, input.watermark_ms);
+        let operator = self.operator.take().ok_or_else(step_cancelled)?;
+        let watermark_ms = input.watermark_ms;
         let errors = if is_in_order { self.errors.clone() } else { Arc::default() };
         let mut computed = compute(operator, input, errors).await?;
         if !is_in_order {

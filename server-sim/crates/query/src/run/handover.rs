@@ -39,7 +39,8 @@ impl Run {
             run_blocking(move || Ok((handover.release()?, handover))).await?;
         self.handover = Some(handover).filter(|handover| !handover.is_over());
         entry.changes.extend(changes);
-        let (step, first) = (Step { results, ..Step::default() }, entry.results.len());
+        let step = Step { results, ..Step::default() };
+        let first = entry.results.len();
         let computed = Computed { operator, read: 0, step, dead_letters: Vec::new() };
         let watermark_ms = self.table.number(&KeyKind::Clock.key(&[])).unwrap_or(0);
         let bytes = self.add_computed(computed, BTreeSet::new(), watermark_ms, entry).await?;

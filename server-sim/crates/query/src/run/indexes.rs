@@ -118,7 +118,9 @@ fn held_bytes(run: &Run) -> usize {
 
 /// Whether a discarded index has clearly fewer rows, or could become clearly larger than it was.
 fn may_fit(run: &Run, bytes: usize, beside: usize) -> bool {
-    let (usage, held, bytes) = (MemoryUsage::now(), held_bytes(run), bytes + bytes / 4);
+    let usage = MemoryUsage::now();
+    let held = held_bytes(run);
+    let bytes = bytes + bytes / 4;
     held < beside - beside / 4
         || (held + bytes < StateLimit::current().0
             && 2 * usage.cost(run.table_run.is_some(), bytes) < usage.free_bytes())

@@ -419,7 +419,8 @@ impl Run {
         let Computed { operator, read, step: Step { results, changes, mut dropped }, dead_letters } =
             computed;
         self.operator = Some(operator);
-        let (mut bytes, mut written) = (self.add_effects(entry, &mut dropped).await?, 0);
+        let mut bytes = self.add_effects(entry, &mut dropped).await?;
+        let mut written = 0;
         let results = self.unless_held(results, entry).await?;
         let results = match self.partitioner.clone().filter(|_| !results.is_empty()) {
             Some(partitioner) => run_blocking(move || Ok(partitioned(results, &partitioner))).await?,
@@ -572,7 +573,8 @@ impl Run {
         entry.changes.splice(..0, pending.0.into_iter().map(|(key, value)| Change { key, value }));
         self.choose_priorities(&entry);
         let (written, sent) = join(self.journal.append(&entry), self.results.send()).await;
-        let (lsn, forgotten) = (written?, sent?);
+        let lsn = written?;
+        let forgotten = sent?;
         self.take_in(&entry);
         self.note_sent()?;
         self.results.add(lsn, entry.results);
@@ -605,10 +607,12 @@ impl Run {
 /// See [`Failure`].
 pub async fn flush_journal(start: RunStart) -> Result<(), Failure> {
     let (mut journal, mut results, opening) = open(&start).await?;
-    let (mut table, mut replay) = (StateTable::default(), journal.begin_replay(opening)?);
+    let mut table = StateTable::default();
+    let mut replay = journal.begin_replay(opening)?;
     while !replay.is_complete() {
         for packed in journal.continue_replay(&mut replay).await? {
-            let (lsn, entry) = (packed.lsn, journal.unpack(packed).await?);
+            let lsn = packed.lsn;
+            let entry = journal.unpack(packed).await?;
             table.apply(&entry);
             results.replay(lsn, entry);
         }

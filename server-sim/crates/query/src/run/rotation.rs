@@ -115,14 +115,16 @@ impl Run {
     /// Returns the current rows among the oldest entries, and the LSN after those entries.
     async fn oldest_rows(&mut self, through: Lsn) -> Result<(Entry, Lsn), Failure> {
         let mut reader = self.journal.reader();
-        let (mut replay, mut rows) = (reader.begin_replay(through)?, Entry::default());
+        let mut replay = reader.begin_replay(through)?;
+        let mut rows = Entry::default();
         replay.skip_to(self.parts.iter().copied().min().unwrap_or(0));
         let mut entries = Vec::new();
         while entries.is_empty() && !replay.is_complete() {
             entries = reader.continue_replay(&mut replay).await?;
         }
         let max_bytes = (self.journal.room(Priority::Freeing) / 4).min(ROUND_BYTES);
-        let (mut next, mut bytes) = (through + 1, 0);
+        let mut next = through + 1;
+        let mut bytes = 0;
         for packed in entries {
             next = packed.last + 1;
             // An unfinished pass has rewritten some parts.

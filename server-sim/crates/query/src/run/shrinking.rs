@@ -157,7 +157,8 @@ impl Run {
 
     /// Whether the store can take the rest of a pass, even if the estimate is too low by a fifth.
     fn fits(&mut self, parts: &[(Lsn, u32)]) -> Result<bool, Failure> {
-        let (needed, mut room) = (self.room_for(parts)? / 4 * 5, self.journal.room(Priority::Freeing));
+        let needed = self.room_for(parts)? / 4 * 5;
+        let mut room = self.journal.room(Priority::Freeing);
         // A table can rotate instead, so it leaves half of the reserve's share to other work.
         if self.table_run.is_some() && !self.shrinking.has_pass() {
             room = room.midpoint(self.journal.room(Priority::Normal));
@@ -169,7 +170,8 @@ impl Run {
 
     /// Returns the stored size of the round that rewrites the first of these parts.
     fn next_round_bytes(&self, parts: &[(Lsn, u32)]) -> Result<usize, Failure> {
-        let (mut bytes, mut stored) = (0, 0);
+        let mut bytes = 0;
+        let mut stored = 0;
         for &(_, part) in parts {
             if bytes > REWRITE_BYTES {
                 break;
@@ -206,8 +208,11 @@ impl Run {
     }
 
     fn measure_parts(&self) -> Result<PartSizes, Failure> {
-        let (mut sizes, mut entries, mut total) = (PartSizes::new(), 0, 0);
-        let (mut sample, mut sampled) = (Entry::default(), 0);
+        let mut sizes = PartSizes::new();
+        let mut entries = 0;
+        let mut total = 0;
+        let mut sample = Entry::default();
+        let mut sampled = 0;
         for part in 0..PARTS {
             if entries >= MEASURED_ENTRIES || total >= MEASURED_BYTES {
                 break;
@@ -235,8 +240,11 @@ impl Run {
     /// Returns the most by which the journal grows while these parts are rewritten in order. After each round, it can
     /// be trimmed up to the last rewrite of the next part.
     fn room_for(&mut self, parts: &[(Lsn, u32)]) -> Result<usize, Failure> {
-        let (sizes, mut batches) = (self.part_sizes()?, self.journal.lengths().peekable());
-        let (mut written, mut freed, mut most) = (0_usize, 0_usize, 0);
+        let sizes = self.part_sizes()?;
+        let mut batches = self.journal.lengths().peekable();
+        let mut written = 0_usize;
+        let mut freed = 0_usize;
+        let mut most = 0;
         for &(at, part) in parts {
             while let Some((_, len)) = batches.next_if(|(lsn, _)| *lsn < at) {
                 freed += len;

@@ -28,7 +28,8 @@ impl Run {
     pub(super) async fn add_small_entries(&mut self, entry: &mut Entry) -> Result<usize, Failure> {
         self.choose_recording();
         let before = BTreeSet::from_iter(self.positions());
-        let (operator, errors) = (self.operator.take().ok_or_else(step_cancelled)?, self.errors.clone());
+        let operator = self.operator.take().ok_or_else(step_cancelled)?;
+        let errors = self.errors.clone();
         let mut input = self.input.lend();
         let ((computed, changes, watermark_ms), input) =
             run_short(move || Ok((apply(operator, &mut input, &errors)?, input))).await?;
@@ -61,7 +62,9 @@ fn apply(
 ) -> Result<(Computed, ChangeBuffer, u64), SqlError> {
     let notices = notices_of(input, &*operator);
     let mut all = Computed { operator, read: 0, step: Step::default(), dead_letters: Vec::new() };
-    let (mut changes, mut watermark_ms, mut bytes) = (ChangeBuffer::default(), 0, 0);
+    let mut changes = ChangeBuffer::default();
+    let mut watermark_ms = 0;
+    let mut bytes = 0;
     for _ in 0..MAX_ENTRIES {
         let Some(more) = small_entry_bytes(input).filter(|_| bytes < MAX_BYTES) else { break };
         let taken = input.take(&*all.operator);

@@ -294,7 +294,8 @@ impl Run {
         let Some((run, table)) = self.table_run.as_mut().zip(table) else { return Ok(None) };
         let mut effects = table.take_effects();
         if run.may_repeat_echoes() && !effects.changes.is_empty() {
-            let (mut operator, unread) = (self.operator.take(), std::mem::take(&mut run.echoes));
+            let mut operator = self.operator.take();
+            let unread = std::mem::take(&mut run.echoes);
             (self.operator, run.echoes, effects) = run_short(move || {
                 if let Some(table) = operator.as_mut().and_then(|operator| operator.table()) {
                     effects.echoes.extend(unread.repeat(table, &effects.changes)?);
@@ -326,7 +327,8 @@ impl Run {
         let header = self.log_header();
         let Some(log) = self.table_run.as_mut().and_then(|run| run.log.as_mut()) else { return };
         let batches = log.take_batches(header, self.results.max_bytes());
-        let (shard, time_ms) = (log.shard, log.time_ms);
+        let shard = log.shard;
+        let time_ms = log.time_ms;
         if !batches.is_empty() {
             let (batches, sent) = self.results.stamp(batches.into_iter().map(|batch| (shard, batch)), false);
             entry.results.extend(batches);
@@ -341,9 +343,10 @@ impl Run {
         let is_between = self.table_run.is_some() && self.is_between_commits();
         let Some(run) = &mut self.table_run else { return Ok(()) };
         let rows = self.operator.as_ref().filter(|_| is_between).and_then(|operator| operator.rows());
-        let (positions, journalled) = (self.input.next_batches().collect(), self.journal.last());
-        let (notices, uncommitted) =
-            (run.notices.clone(), self.input.mark().and_then(|mark| mark.uncommitted.clone()));
+        let positions = self.input.next_batches().collect();
+        let journalled = self.journal.last();
+        let notices = run.notices.clone();
+        let uncommitted = self.input.mark().and_then(|mark| mark.uncommitted.clone());
         self.stats.set_notices(notices.clone());
         let rows = rows.map(|rows| Published {
             rows,

@@ -101,9 +101,13 @@ impl Merge {
             watermark_ms: 0,
         };
         let open = |span: ShardSpan| {
-            let (log, next, read_bytes) = (log.clone(), span.first, MIN_READ_BYTES.min(max_read_bytes));
+            let log = log.clone();
+            let next = span.first;
+            let read_bytes = MIN_READ_BYTES.min(max_read_bytes);
             async move {
-                let (span, batches, gaps) = (Arc::new(span), VecDeque::new(), Vec::new());
+                let span = Arc::new(span);
+                let batches = VecDeque::new();
+                let gaps = Vec::new();
                 let mut reader = SpanReader { span, next, read_bytes, batches, gaps };
                 reader.fill(&*log, max_read_bytes).await.map(|bytes| (reader, bytes))
             }
@@ -143,7 +147,8 @@ impl Merge {
     fn take(&mut self) -> Option<Merged> {
         let Reverse((time_ms, index)) = self.heads.pop()?;
         let reader = self.readers.get_mut(index)?;
-        let (span, batch) = (reader.span.clone(), reader.batches.pop_front()?);
+        let span = reader.span.clone();
+        let batch = reader.batches.pop_front()?;
         if !self.queue_head(index) {
             self.drained = Some(index);
         }

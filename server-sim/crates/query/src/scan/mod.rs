@@ -127,7 +127,8 @@ fn step(
         query.push(&batches, input.watermark_ms)?;
     }
     input.ended.into_iter().for_each(|source| query.end_source(source));
-    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     while let Some(page) = query.next_page(max_bytes - bytes)? {
         bytes += page.iter().map(Bytes::len).sum::<usize>();
         rows.extend(page);

@@ -120,8 +120,10 @@ impl ReadAhead {
         ordered: &[usize],
         max_bytes: usize,
     ) -> ReadAhead {
-        let (open_sources, buffered_bytes) = (sources.len(), Arc::new(AtomicUsize::new(0)));
-        let ((chunks, stored), (unpacked, inputs)) = (mpsc::channel(1), mpsc::channel(1));
+        let open_sources = sources.len();
+        let buffered_bytes = Arc::new(AtomicUsize::new(0));
+        let (chunks, stored) = mpsc::channel(1);
+        let (unpacked, inputs) = mpsc::channel(1);
         let spans_left = sources.iter().map(|(source, spans)| (*source, spans.len())).collect();
         let reader = Reader { log, chunks, spans_left, max_bytes, buffered_bytes: buffered_bytes.clone() };
         let unpacker =
@@ -170,7 +172,8 @@ struct Group {
 fn groups(mut sources: Vec<(usize, Vec<ShardSpan>)>, ordered: &[usize]) -> Vec<Group> {
     let rank = |source: &usize| ordered.iter().position(|one| one == source);
     sources.sort_by_key(|(source, spans)| (rank(source), spans.iter().map(ShardSpan::records).sum::<u64>()));
-    let (mut groups, mut merged) = (Vec::new(), Vec::new());
+    let mut groups = Vec::new();
+    let mut merged = Vec::new();
     for (source, spans) in sources {
         match rank(&source) {
             Some(_) => merged.extend(spans),
@@ -210,7 +213,8 @@ impl Reader {
     async fn read(&mut self, groups: Vec<Group>) -> Result<(), Failure> {
         let empty = self.spans_left.iter().filter(|(_, spans)| **spans == 0);
         let mut chunk: VecDeque<Merged> = empty.map(|(source, _)| Merged::End { source: *source }).collect();
-        let (mut bytes, mut target) = (0, FIRST_INPUT_BYTES);
+        let mut bytes = 0;
+        let mut target = FIRST_INPUT_BYTES;
         for Group { spans, is_ordered } in groups {
             let mut merge = Merge::open(self.log.clone(), spans, self.max_bytes).await?;
             while let Some(mut item) = merge.next().await? {
@@ -309,7 +313,10 @@ impl Unpacker {
 
     /// Adds a batch to the input, and returns its decompressed size.
     fn add(&mut self, input: &mut ScanInput, span: &ShardSpan, batch: &StoredBatch) -> usize {
-        let (source, shard, lsn, time_ms) = (span.shard.source, span.shard.id, batch.lsn, batch.time_ms);
+        let source = span.shard.source;
+        let shard = span.shard.id;
+        let lsn = batch.lsn;
+        let time_ms = batch.time_ms;
         input.stored_records += u64::from(batch.records);
         input.stored_bytes += batch.bytes.len() as u64;
         let unpacked = match Unpacked::open(batch) {

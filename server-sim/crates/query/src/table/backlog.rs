@@ -104,14 +104,15 @@ fn records_of(slice: &Slice) -> &[bytes::Bytes] {
 
 /// Returns the records with these ascending indexes. They lose their time, which would advance that of the change log.
 fn picked(slices: &[Slice], indexes: Vec<usize>) -> Vec<Slice> {
-    let (mut indexes, mut start) = (indexes.into_iter().peekable(), 0);
+    let mut indexes = indexes.into_iter().peekable();
+    let mut start = 0;
     let pick = |slice: &Slice| {
         let end = start + slice.records.len();
         let own = std::iter::from_fn(|| indexes.next_if(|index| *index < end));
         let records = Vec::from_iter(own.filter_map(|index| records_of(slice).get(index - start).cloned()));
         start = end;
-        let (count, batch) =
-            (records.len() as u32, StoredBatch { time_ms: 0, ..slice.fetched.batch.clone() });
+        let count = records.len() as u32;
+        let batch = StoredBatch { time_ms: 0, ..slice.fetched.batch.clone() };
         let fetched = Fetched::new(slice.fetched.shard, batch, Content::Initial(records));
         (count > 0).then(|| Slice { source: slice.source, fetched: Arc::new(fetched), records: 0..count })
     };

@@ -68,7 +68,8 @@ impl UnreadEchoes {
 
     /// Returns a new echo for each changed row that has an unread one.
     pub fn repeat(&self, table: &dyn TableOperator, changes: &ChangeBuffer) -> Result<Vec<Output>, SqlError> {
-        let (mut seen, mut echoes) = (HashSet::new(), Vec::new());
+        let mut seen = HashSet::new();
+        let mut echoes = Vec::new();
         for change in changes.iter().rev().filter(|change| seen.insert(change.key)) {
             let echo = table.echo(change)?;
             let key = self.hasher.hash_one(&echo.key);

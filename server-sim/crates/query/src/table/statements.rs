@@ -51,9 +51,12 @@ pub(crate) struct Group {
 impl Group {
     /// Applies statements in memory. It blocks.
     pub fn execute(&self, operator: &mut dyn Operator) -> Vec<Executed> {
-        let (begun, time_ms) = (Instant::now(), now_ms());
+        let begun = Instant::now();
+        let time_ms = now_ms();
         let max_held = operator.held_bytes().saturating_add(self.max_growth);
-        let (mut executed, mut returned, mut stored) = (Vec::new(), 0, 0);
+        let mut executed = Vec::new();
+        let mut returned = 0;
+        let mut stored = 0;
         while !operator.is_busy()
             && let max_growth = max_held.saturating_sub(operator.held_bytes()).min(self.max_growth)
             && let Some(table) = operator.table()

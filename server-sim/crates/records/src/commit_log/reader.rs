@@ -65,7 +65,8 @@ pub async fn last_commit(log: &dyn LogStore, shard: ShardId) -> Result<Option<Co
     let tail = log.tail(shard)?;
     // After a loss or a restore, the tail may not be the LSN of a batch.
     for from in [tail.max(FIRST_LSN), FIRST_LSN] {
-        let (mut cursor, mut last) = (Cursor::open(log, shard, from, Some(tail))?, None);
+        let mut cursor = Cursor::open(log, shard, from, Some(tail))?;
+        let mut last = None;
         while let Step::Batches(mut batches) = cursor.step(log, LIMITS).await? {
             last = batches.pop().or(last);
         }

@@ -98,8 +98,10 @@ impl Source for Generator {
         let count = self.count.unwrap_or(u64::MAX);
         let mut generated =
             state.streams.get(stream).and_then(|saved| saved["generated"].as_u64()).unwrap_or(0);
-        let (mut emitter, mut random) = (Emitter::default(), rand::rng());
-        let (mut batch_due, mut state_due) = (Instant::now(), Instant::now());
+        let mut emitter = Emitter::default();
+        let mut random = rand::rng();
+        let mut batch_due = Instant::now();
+        let mut state_due = Instant::now();
         while generated < count {
             std::thread::sleep(batch_due.saturating_duration_since(Instant::now()));
             for _ in 0..self.batch_size.min(count - generated) {

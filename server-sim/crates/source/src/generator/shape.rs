@@ -42,7 +42,9 @@ impl Shape {
             }
             Shape::Number(range) => {
                 // The width of the range may overflow, so this interpolates between its ends.
-                let (low, high, share) = (*range.start(), *range.end(), random.random::<f64>());
+                let low = *range.start();
+                let high = *range.end();
+                let share = random.random::<f64>();
                 let _ = serde_json::to_writer(text, &(low * (1.0 - share) + high * share).clamp(low, high));
             }
             Shape::Text(lengths) => {

@@ -69,7 +69,8 @@ impl Commit<'_> {
                 self.apply_effect(*table, effect).await?;
             }
         }
-        let (mut ids, mut number) = (TableIds::default(), 0);
+        let mut ids = TableIds::default();
+        let mut number = 0;
         for (ordinal, event) in &changes.kept {
             ids.ordinal = *ordinal;
             self.apply_event(event, changes, &mut ids, &mut number)?;
@@ -113,7 +114,8 @@ impl Commit<'_> {
 
     /// Adopts the definition after a statement, and reports if that has changed rows.
     async fn redefine(&mut self, index: usize, clauses: &[Clause]) -> Result<(), Interruption> {
-        let (config, name) = (self.origin.config, &self.origin.captured.tables[index]);
+        let config = self.origin.config;
+        let name = &self.origin.captured.tables[index];
         let entry = &mut self.roster.entries[index];
         let Some(Table { state: old, .. }) = &entry.table else { return Ok(()) };
         let (definition, basis) = match definition_at(self.end, index, self.origin).await? {
@@ -138,7 +140,8 @@ impl Commit<'_> {
             config.track_omissions(name, &definition, kept.all(|column| definition.has_column(&column.name)));
         }
         let mut state = old.after(clauses, definition, basis, name, config);
-        let (in_place, mut lineage) = (config.policy.follows_in_place, std::mem::take(&mut state.lineage));
+        let in_place = config.policy.follows_in_place;
+        let mut lineage = std::mem::take(&mut state.lineage);
         let rewrite = migration::rewrite(old, &state, clauses, in_place);
         let column_change = migration::column_change(old, &state, &mut lineage, clauses, in_place);
         state.lineage = lineage;
@@ -222,8 +225,8 @@ impl Commit<'_> {
         if rows.is_deletion() {
             return self.cascade(index, Trigger::Deletion);
         }
-        let (entry, watched) =
-            (&self.roster.entries[index], Vec::from_iter(self.roster.cascades.watched_columns(index)));
+        let entry = &self.roster.entries[index];
+        let watched = Vec::from_iter(self.roster.cascades.watched_columns(index));
         if watched.is_empty() {
             return Ok(());
         }
@@ -255,7 +258,8 @@ impl Commit<'_> {
 
     /// Handles a change between two statements, of which the first has left the table's columns unknown.
     fn skip(&mut self, index: usize) -> Result<(), Failure> {
-        let (config, entry) = (self.origin.config, &mut self.roster.entries[index]);
+        let config = self.origin.config;
+        let entry = &mut self.roster.entries[index];
         let Some(table) = entry.table.as_mut().filter(|table| !table.has_gap) else { return Ok(()) };
         let event = format!(
             "the changes of {} from {} to its next migration cannot be read, because its columns at that time are unknown",
@@ -276,7 +280,8 @@ impl Commit<'_> {
     ///
     /// With `is_lasting`, the table's later changes cannot be read either.
     fn lose(&mut self, index: usize, reason: &str, is_lasting: bool) -> Result<(), Failure> {
-        let (config, entry) = (self.origin.config, &mut self.roster.entries[index]);
+        let config = self.origin.config;
+        let entry = &mut self.roster.entries[index];
         let event = format!("a change of {} before {} {reason}", entry.name, self.end);
         if !config.recovers_by_snapshot {
             config.tolerate(&Failure::config(format!(

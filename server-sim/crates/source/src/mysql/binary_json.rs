@@ -36,7 +36,8 @@ fn value(kind: u8, mut input: Input<'_>, depth: u8, text: &mut Vec<u8>) -> Optio
 }
 
 fn container(kind: u8, data: &[u8], depth: u8, text: &mut Vec<u8>) -> Option<()> {
-    let (is_object, width) = (kind < 2, if kind & 1 == 0 { 2 } else { 4 });
+    let is_object = kind < 2;
+    let width = if kind & 1 == 0 { 2 } else { 4 };
     let mut entries = Input(data);
     let count = entries.size(width)?;
     let data = data.get(..entries.size(width)?)?;
@@ -51,7 +52,8 @@ fn container(kind: u8, data: &[u8], depth: u8, text: &mut Vec<u8>) -> Option<()>
             json::string(text, str::from_utf8(key).ok()?);
             text.push(b':');
         }
-        let (kind, mut slot) = (entries.byte()?, Input(entries.take(width)?));
+        let kind = entries.byte()?;
+        let mut slot = Input(entries.take(width)?);
         let is_inline = matches!((kind, width), (4..=6, _) | (7 | 8, 4));
         value(kind, if is_inline { slot } else { Input(data.get(slot.size(width)?..)?) }, depth, text)?;
     }
@@ -75,7 +77,8 @@ fn sized(mut input: Input<'_>) -> Option<&[u8]> {
 /// Appends a value of a SQL type that JSON lacks.
 fn opaque(column_type: u8, mut input: Input<'_>, text: &mut Vec<u8>) -> Option<()> {
     if column_type == 246 {
-        let (precision, scale) = (input.byte()?, input.byte()?);
+        let precision = input.byte()?;
+        let scale = input.byte()?;
         return decimal::write(input.0, precision, scale, text);
     }
     text.push(b'"');

@@ -200,7 +200,8 @@ impl Binlog {
 /// whether it ends with a checksum.
 fn without_checksum(event: &Event) -> &[u8] {
     let Some((data, end)) = event.data().split_last_chunk() else { return event.data() };
-    let (header, mut checksum) = (event.header(), flate2::Crc::new());
+    let header = event.header();
+    let mut checksum = flate2::Crc::new();
     checksum.update(&header.timestamp().to_le_bytes());
     checksum.update(&[ROTATE]);
     for field in [header.server_id(), header.event_size(), header.log_pos()] {

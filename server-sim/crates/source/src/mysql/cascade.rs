@@ -24,7 +24,8 @@ pub struct Cascades(HashMap<usize, Vec<(usize, ForeignKey)>>);
 
 impl Cascades {
     pub fn add(&mut self, parent: usize, child: usize, key: &ForeignKey) {
-        let (children, entry) = (self.0.entry(parent).or_default(), (child, key.clone()));
+        let children = self.0.entry(parent).or_default();
+        let entry = (child, key.clone());
         if !children.contains(&entry) {
             children.push(entry);
         }
@@ -38,7 +39,9 @@ impl Cascades {
 
     /// Returns the tables that a change of `parent` can reach, each with its key.
     pub fn reached<'a>(&'a self, parent: usize, trigger: Trigger<'a>) -> Vec<(usize, &'a ForeignKey)> {
-        let (mut found, mut open, mut next) = (Vec::new(), Vec::new(), Some((parent, trigger)));
+        let mut found = Vec::new();
+        let mut open = Vec::new();
+        let mut next = Some((parent, trigger));
         while let Some((parent, trigger)) = next {
             for (child, key) in self.0.get(&parent).into_iter().flatten() {
                 let is_referenced =

@@ -133,7 +133,8 @@ fn document(document: &str, text: &mut Vec<u8>) {
     if serde_json::from_str::<IgnoredAny>(document).is_err() {
         return json::string(text, document);
     }
-    let (mut is_in_string, mut is_escaped) = (false, false);
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     text.extend(document.bytes().filter(|byte| {
         is_in_string ^= *byte == b'"' && !is_escaped;
         is_escaped = *byte == b'\\' && !is_escaped;

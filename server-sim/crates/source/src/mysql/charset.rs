@@ -82,7 +82,8 @@ impl Mapping {
         let doing = format!("read the character set {name}");
         let described = session.row(&format!("SHOW CHARACTER SET LIKE '{name}'"), &doing).await?;
         let max_length = field(&described, 3).parse().unwrap_or(0);
-        let (mut short, mut long) = (vec![None; 1 << 16], HashMap::new());
+        let mut short = vec![None; 1 << 16];
+        let mut long = HashMap::new();
         for form in FORMS.iter().take(max_length) {
             for row in session.rows(&conversion(name, form, max_length), &doing).await? {
                 let number = |index| u32::from_str_radix(field(&row, index), 16).ok();

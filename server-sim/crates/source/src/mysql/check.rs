@@ -126,7 +126,8 @@ fn log_settings(session: &Session) -> Vec<String> {
 
 /// Reads the filters in the status of the binlog.
 fn filtered_databases(tables: &[TableName], status: &[String]) -> Vec<String> {
-    let (logged, ignored) = (field(status, 2), field(status, 3));
+    let logged = field(status, 2);
+    let ignored = field(status, 3);
     let lists = |list: &str, database: &str| list.split(',').any(|listed| listed == database);
     let is_filtered =
         |database: &&str| if logged.is_empty() { lists(ignored, database) } else { !lists(logged, database) };

@@ -192,7 +192,8 @@ impl Column {
 impl Kind {
     /// Returns the JSON Schema of the values.
     pub fn schema(&self) -> Value {
-        let (string, number) = (["null", "string"], ["null", "number"]);
+        let string = ["null", "string"];
+        let number = ["null", "number"];
         let time = |format: &str, kind: &str| json!({"type": string, "format": format, "airbyte_type": kind});
         match self {
             Kind::Integer { bytes: 8, is_unsigned: true } | Kind::Bit(64) => {

@@ -63,7 +63,9 @@ impl Constant {
 
     /// Returns the value as a record has it.
     pub fn json(&self, column: &Column) -> Option<Vec<u8>> {
-        let (kind, text, mut out) = (column.kind().ok()?, &*self.text, Vec::new());
+        let kind = column.kind().ok()?;
+        let text = &*self.text;
+        let mut out = Vec::new();
         match &kind {
             Kind::Text if self.is_quoted && self.is_kept_as_text(column) => json::string(&mut out, text),
             Kind::Json if matches!(text, "{}" | "[]") => out.extend(text.bytes()),
@@ -87,7 +89,8 @@ impl Constant {
     }
 
     fn is_kept_as_text(&self, column: &Column) -> bool {
-        let (text, is_large) = (&self.text, matches!(column.base(), "text" | "mediumtext" | "longtext"));
+        let text = &self.text;
+        let is_large = matches!(column.base(), "text" | "mediumtext" | "longtext");
         // Outside of strict mode, MySQL ignores an empty literal as the default of a large type.
         let is_used = column.base().ends_with("char") || column.is_required || !text.is_empty();
         (text.is_ascii() || column.charset == "utf8mb4")
@@ -100,7 +103,8 @@ impl Constant {
 fn decimal(text: &str, scale: usize) -> Option<String> {
     let (sign, digits) = text.strip_prefix('-').map_or(("", text), |digits| ("-", digits));
     let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
-    let (whole, part) = (whole.parse::<u128>().ok()?, part.trim_end_matches('0'));
+    let whole = whole.parse::<u128>().ok()?;
+    let part = part.trim_end_matches('0');
     (part.len() <= scale && part.bytes().all(|byte| byte.is_ascii_digit())).then_some(())?;
     let sign = if whole == 0 && part.is_empty() { "" } else { sign };
     Some(if scale == 0 { format!("{sign}{whole}") } else { format!("{sign}{whole}.{part:0<scale$}") })

@@ -20,7 +20,8 @@ pub fn write(bytes: &[u8], precision: u8, scale: u8, text: &mut Vec<u8>) -> Opti
     let is_negative = bytes.first()? & 0x80 == 0;
     let mut input = Input(bytes);
     let mut group = |digits: u8| -> Option<u64> {
-        let (length, is_first) = (GROUP_BYTES[usize::from(digits)], input.0.len() == bytes.len());
+        let length = GROUP_BYTES[usize::from(digits)];
+        let is_first = input.0.len() == bytes.len();
         let sign_bit = if is_first && length > 0 { 1 << (8 * length - 1) } else { 0 };
         let inversion = if is_negative { (1 << (8 * length)) - 1 } else { 0 };
         Some(input.big(length)? ^ sign_bit ^ inversion).filter(|value| *value < 10_u64.pow(digits.into()))
@@ -28,7 +29,8 @@ pub fn write(bytes: &[u8], precision: u8, scale: u8, text: &mut Vec<u8>) -> Opti
     if is_negative {
         text.push(b'-');
     }
-    let (whole, start) = (precision.checked_sub(scale)?, text.len());
+    let whole = precision.checked_sub(scale)?;
+    let start = text.len();
     for digits in [whole % 9].into_iter().chain((0..whole / 9).map(|_| 9)) {
         match group(digits)? {
             value if text.len() > start => write!(text, "{value:09}").ok()?,

@@ -114,9 +114,11 @@ async fn read(
     session.try_rows(&format!("SELECT * FROM {table} LIMIT 0")).await?;
     let created = session.try_rows(&format!("SHOW CREATE TABLE {table}")).await?;
     let created = created.first().map_or("", |row| field(row, 1));
-    let (mut columns, mut folded) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut folded = Vec::new();
     for row in session.try_rows(&format!("SHOW FULL COLUMNS FROM {table}")).await? {
-        let (name, mut declared) = (field(&row, 0), field(&row, 1));
+        let name = field(&row, 0);
+        let mut declared = field(&row, 1);
         let charset = field(&row, 2).split('_').next().unwrap_or_default();
         // MariaDB's JSON is an alias for such a column.
         let is_checked = created.contains(&format!("CHECK (json_valid({}))", quote(name)));

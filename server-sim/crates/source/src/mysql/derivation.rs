@@ -27,7 +27,8 @@ pub fn derive(old: &Definition, clauses: &[Clause]) -> Option<Definition> {
     new.columns.extend(old.columns.iter().filter_map(|column| successor(column, clauses)));
     let key = old.key.iter().filter_map(|name| successor(&old.columns[old.place(name)?], clauses));
     new.key.extend(key.map(|column| column.name));
-    let (mut converted, mut default) = (None, None);
+    let mut converted = None;
+    let mut default = None;
     for clause in clauses {
         match clause {
             Clause::Add { new: added, is_conditional }

@@ -26,7 +26,8 @@ impl Identity {
             .iter()
             .zip(&self.columns)
             .filter_map(|(column, id)| Some((successor(column, clauses)?.name, *id)));
-        let (kept, mut last) = (Vec::from_iter(kept), self.last);
+        let kept = Vec::from_iter(kept);
+        let mut last = self.last;
         let ids = new.columns.iter().map(|column| {
             match kept.iter().find(|(name, _)| same(name, &column.name, true)) {
                 Some((_, id)) => *id,

@@ -29,9 +29,12 @@ pub struct TableMap<'a> {
 impl<'a> TableMap<'a> {
     pub fn parse(data: &'a [u8]) -> Option<TableMap<'a>> {
         let mut input = Input(data);
-        let (id, _flags) = (input.little(6)?, input.take(2)?);
-        let (database, _end) = (input.prefixed(1)?, input.byte()?);
-        let (table, _end) = (input.prefixed(1)?, input.byte()?);
+        let id = input.little(6)?;
+        let _flags = input.take(2)?;
+        let database = input.prefixed(1)?;
+        let _end = input.byte()?;
+        let table = input.prefixed(1)?;
+        let _end = input.byte()?;
         Some(TableMap { id, database, table, columns: input.0 })
     }
 }
@@ -65,7 +68,8 @@ impl Layout {
     /// With `has_hidden_hashes`, the event may have further columns: MariaDB's hashes for unique keys on long values.
     pub fn new(columns: &[u8], fields: &[Field], has_hidden_hashes: bool) -> Option<Layout> {
         let mut input = Input(columns);
-        let (types, mut metadata) = (input.packed_bytes()?, Input(input.packed_bytes()?));
+        let types = input.packed_bytes()?;
+        let mut metadata = Input(input.packed_bytes()?);
         let (types, hidden) = types.split_at_checked(fields.len())?;
         hidden.iter().all(|code| has_hidden_hashes && *code == BIGINT).then_some(())?;
         input.take((types.len() + hidden.len()).div_ceil(8))?;
@@ -173,7 +177,8 @@ impl Storage {
                 // The seconds and the fraction form one signed number, with an offset that makes it sort as bytes.
                 let bits = 8 * bytes;
                 let number = input.big(3 + bytes)? as i64 - (0x80_0000 << bits);
-                let (seconds, fraction) = (number.abs() >> bits, number.abs() & ((1 << bits) - 1));
+                let seconds = number.abs() >> bits;
+                let fraction = number.abs() & ((1 << bits) - 1);
                 Cell::Moment(Moment::of_packed_time(
                     number.signum() * ((seconds << 24) + fraction * unit(bytes) as i64),
                 ))

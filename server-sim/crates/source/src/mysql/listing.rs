@@ -34,7 +34,8 @@ pub async fn matching(config: &Config, session: &mut Session) -> Result<Vec<Tabl
 /// Returns the catalog entries of the tables that can be captured. A `read` reports the others.
 pub async fn discover(config: &Config) -> Result<Vec<Value>> {
     let mut session = Session::open(config).await?;
-    let (mut entries, matching) = (Vec::new(), matching(config, &mut session).await?);
+    let mut entries = Vec::new();
+    let matching = matching(config, &mut session).await?;
     for name in config.tables.iter().chain(&matching) {
         match describe(&mut session, name, config).await? {
             Ok(description) => {
@@ -56,7 +57,8 @@ pub fn warnings(
     tables: &[(&TableName, &Description)],
     logs_cascades: bool,
 ) -> [(&'static str, Option<String>); 3] {
-    let (mut keys, mut columns) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut columns = Vec::new();
     for (name, table) in tables {
         keys.extend(table.foreign_keys.iter().map(|key| (*name, key)));
         columns.extend(

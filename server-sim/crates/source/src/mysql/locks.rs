@@ -32,8 +32,11 @@ struct SnapshotLocks {
 
 /// Watches the read view of `table` that `holder` has open.
 pub fn watch(config: &Config, holder: &Session, table: &TableName) -> Lookout {
-    let (config, table, began) = (config.clone(), table.clone(), Instant::now());
-    let (server, holder) = (holder.server.clone(), holder.connection.id());
+    let config = config.clone();
+    let table = table.clone();
+    let began = Instant::now();
+    let server = holder.server.clone();
+    let holder = holder.connection.id();
     Lookout::start(config.policy, move || {
         let runtime = session::runtime()?;
         let session = Some(runtime.block_on(connect(&config, &server, began))?);
@@ -42,7 +45,8 @@ pub fn watch(config: &Config, holder: &Session, table: &TableName) -> Lookout {
 }
 
 async fn connect(config: &Config, server: &str, began: Instant) -> Result<Session> {
-    let (age, mut session) = (began.elapsed().as_secs(), Session::reopen(config, server).await?);
+    let age = began.elapsed().as_secs();
+    let mut session = Session::reopen(config, server).await?;
     // After a restart, the id belongs to another connection.
     let uptime = session.row("SHOW GLOBAL STATUS LIKE 'Uptime'", DOING).await?;
     if field(&uptime, 1).parse().is_ok_and(|uptime: u64| uptime < age) {

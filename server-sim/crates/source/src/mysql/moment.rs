@@ -20,13 +20,17 @@ impl Moment {
     /// Reads MySQL's packed form of a `TIME`: hour, minute, second and 24 bits of microseconds.
     pub fn of_packed_time(packed: i64) -> Moment {
         let field = |shift: u32, bits: u32| (packed.unsigned_abs() >> shift & ((1 << bits) - 1)) as u32;
-        let (hour, minute, second, micros) = (field(36, 10), field(30, 6), field(24, 6), field(0, 24));
+        let hour = field(36, 10);
+        let minute = field(30, 6);
+        let second = field(24, 6);
+        let micros = field(0, 24);
         Moment { is_negative: packed < 0, hour, minute, second, micros, ..Moment::default() }
     }
 
     /// Reads MySQL's packed form of a `DATETIME`, which has the months and the day before a time.
     pub fn of_packed_date_time(packed: u64) -> Moment {
-        let (months, day) = ((packed >> 46) as u32, (packed >> 41 & 31) as u32);
+        let months = (packed >> 46) as u32;
+        let day = (packed >> 41 & 31) as u32;
         let time = Moment::of_packed_time((packed & ((1 << 41) - 1)) as i64);
         Moment { year: months / 13, month: months % 13, day, ..time }
     }
@@ -40,8 +44,12 @@ impl Moment {
     }
 
     pub fn of(time: NaiveDateTime, micros: u32) -> Moment {
-        let (year, month, day) = (time.year().unsigned_abs(), time.month(), time.day());
-        let (hour, minute, second) = (time.hour(), time.minute(), time.second());
+        let year = time.year().unsigned_abs();
+        let month = time.month();
+        let day = time.day();
+        let hour = time.hour();
+        let minute = time.minute();
+        let second = time.second();
         Moment { is_negative: false, year, month, day, hour, minute, second, micros }
     }
 

@@ -79,7 +79,8 @@ async fn search(
     commit: &Location,
     origin: &Origin<'_>,
 ) -> Result<(Option<Changes>, Prepared), Interruption> {
-    let (mut wanted, mut others) = (None, Prepared::default());
+    let mut wanted = None;
+    let mut others = Prepared::default();
     let mut reader = origin.transactions(start).await?;
     loop {
         let step = reader.next(&mut || Ok(())).await?;

@@ -57,7 +57,8 @@ impl RecordWriter {
         let captured = (0..fields.len())
             .filter(|index| fields[*index].is_key || !config.omits(table, &fields[*index].name))
             .collect();
-        let (stream, has_old_rows) = (config.stream(table), config.policy.has_old_rows);
+        let stream = config.stream(table);
+        let has_old_rows = config.policy.has_old_rows;
         Ok(RecordWriter {
             table: table.clone(),
             prefix: RecordPrefix::new(&stream),

@@ -143,7 +143,8 @@ pub async fn copy(
 ) -> Result<()> {
     let Session { connection, address, account, .. } = session;
     let failed = |error| failure(&error, &format!("copy the rows of {name}"), address, account);
-    let (writer, bookmark) = (&table.writer, table.state.bookmark.as_ref());
+    let writer = &table.writer;
+    let bookmark = table.state.bookmark.as_ref();
     // The values of omitted columns stay in the database.
     let mut columns = vec!["NULL".to_owned(); writer.fields.len()];
     writer.captured.iter().for_each(|index| columns[*index] = expression(&writer.fields[*index]));

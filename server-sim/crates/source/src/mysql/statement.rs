@@ -132,8 +132,8 @@ impl Reader<'_> {
             words.name();
         }
         words.eat(&["NOWAIT"]);
-        let (mut clauses, mut is_renamed) =
-            (Vec::from_iter(drops_duplicates.then_some(Clause::ChangeRows)), false);
+        let mut clauses = Vec::from_iter(drops_duplicates.then_some(Clause::ChangeRows));
+        let mut is_renamed = false;
         for item in words.items() {
             let mut rest = item;
             if rest.eat(&["RENAME"]) && !rest.eat(&["COLUMN", "INDEX", "KEY"]) {

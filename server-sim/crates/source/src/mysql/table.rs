@@ -169,7 +169,8 @@ impl TableState {
     /// `writer` must have been made from this definition.
     pub fn catalog_entry(&self, writer: &RecordWriter, config: &Config) -> Value {
         let column = |&index: &usize| {
-            let (column, kind) = (&self.definition.columns[index], &writer.fields[index].kind);
+            let column = &self.definition.columns[index];
+            let kind = &writer.fields[index].kind;
             DeclaredColumn {
                 name: column.name.clone(),
                 schema: kind.schema(),

@@ -33,7 +33,8 @@ pub fn tokens(mut sql: &str) -> Vec<Token<'_>> {
         character.is_ascii_alphanumeric() || "_$".contains(character) || !character.is_ascii()
     };
     let after = |text, end: &str| str::split_once(text, end).map_or("", |(_, rest)| rest);
-    let (mut tokens, mut is_in_executed_comment) = (Vec::new(), false);
+    let mut tokens = Vec::new();
+    let mut is_in_executed_comment = false;
     while let Some(first) = sql.chars().next() {
         let rest = &sql[first.len_utf8()..];
         let starts_line_comment =
@@ -68,7 +69,8 @@ pub fn tokens(mut sql: &str) -> Vec<Token<'_>> {
 
 /// Returns the text up to the closing `quote`, and the text after it.
 fn quoted(text: &str, quote: char) -> (String, &str) {
-    let (mut content, mut characters) = (String::new(), text.chars());
+    let mut content = String::new();
+    let mut characters = text.chars();
     while let Some(character) = characters.next() {
         let is_doubled = character == quote && characters.as_str().starts_with(quote);
         match character {

@@ -117,7 +117,8 @@ impl Transactions {
 
     /// Returns the outcome if the event ends a transaction.
     fn accept(&mut self, event: Event) -> Result<Option<Outcome>, Interruption> {
-        let (code, flags) = (event.header().event_type_raw(), event.header().flags_raw());
+        let code = event.header().event_type_raw();
+        let flags = event.header().flags_raw();
         let location = &self.binlog.location;
         let outcome = match (code, &mut self.unfinished) {
             (GTID | ANONYMOUS_GTID | TAGGED_GTID | MARIADB_GTID, None) => {
@@ -171,10 +172,12 @@ impl Unfinished {
     fn begin(event: &Event, end: &Location) -> Option<Unfinished> {
         let header = event.header();
         let mut input = Input(event.data());
-        let (mut is_void, mut micros) = (false, 0);
+        let mut is_void = false;
+        let mut micros = 0;
         let (gtid, has_begun) = match header.event_type_raw() {
             MARIADB_GTID => {
-                let (number, domain) = (input.little(8)?, input.little(4)? as u32);
+                let number = input.little(8)?;
+                let domain = input.little(4)? as u32;
                 let flags = input.byte()?;
                 let further = input.0.get(if flags & GROUP_COMMIT == 0 { 0 } else { 8 });
                 is_void = flags & XA == 0 && further.is_some_and(|further| further & UNCOMMITTED_ALTER != 0);
@@ -259,10 +262,13 @@ fn query(event: &Event) -> Option<(String, String, Input<'_>)> {
     let code = event.header().event_type_raw();
     // The thread and the duration come first.
     let mut input = Input(event.data().get(8..)?);
-    let (database_length, _error, status_length) = (input.size(1)?, input.take(2)?, input.size(2)?);
+    let database_length = input.size(1)?;
+    let _error = input.take(2)?;
+    let status_length = input.size(2)?;
     input.take(if code == EXECUTE_LOAD_QUERY { 13 } else { 0 })?;
     let status = Input(input.take(status_length)?);
-    let (database, _end) = (input.take(database_length)?, input.byte()?);
+    let database = input.take(database_length)?;
+    let _end = input.byte()?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     Some((
         text(database),

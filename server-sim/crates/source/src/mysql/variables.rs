@@ -36,7 +36,9 @@ impl Variables {
             FLAGS => self.requires_timestamps = input.little(4)? & EXPLICIT_DEFAULTS_FLAG == 0 && is_mariadb,
             SQL_MODE => self.is_empty_text_null = input.little(8)? & EMPTY_STRING_IS_NULL != 0 && is_mariadb,
             CHARSETS => {
-                let (client, connection, _server) = (input.little(2)?, input.little(2)?, input.take(2)?);
+                let client = input.little(2)?;
+                let connection = input.little(2)?;
+                let _server = input.take(2)?;
                 // The ids of its collations.
                 self.is_utf8mb4 =
                     [client, connection].iter().all(|id| matches!(id, 45 | 46 | 224..=247 | 255..=323));

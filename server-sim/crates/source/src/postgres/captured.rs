@@ -87,7 +87,8 @@ impl Captured {
 
     /// Takes a newer description, and reports what has happened since the last one.
     pub fn review(&mut self, table: Table, context: &mut Context<'_>) -> Result<()> {
-        let (identity, shape) = (TableIdentity::of(&table, &context.publication), Shape::of(&table));
+        let identity = TableIdentity::of(&table, &context.publication);
+        let shape = Shape::of(&table);
         if table.signature != self.table.signature {
             (self.settles_at, context.has_unsaved_progress) = (Some(Lsn(table.position)), true);
             self.altered_at = table.read_at;

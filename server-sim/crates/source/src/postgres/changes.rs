@@ -76,12 +76,14 @@ impl Changes {
                 self.change(*relation_id, change, open, roster, context)?;
             }
             (Message::Update { relation_id, old_tuple, new_tuple, key_type }, Some(open)) => {
-                let (old, is_old_whole) = (old_tuple.as_ref(), *key_type == Some(WHOLE_ROW));
+                let old = old_tuple.as_ref();
+                let is_old_whole = *key_type == Some(WHOLE_ROW);
                 let change = Change { old, is_old_whole, new: Some(new_tuple), operation: Operation::Update };
                 self.change(*relation_id, change, open, roster, context)?;
             }
             (Message::Delete { relation_id, old_tuple, key_type }, Some(open)) => {
-                let (old, is_old_whole) = (Some(old_tuple), *key_type == WHOLE_ROW);
+                let old = Some(old_tuple);
+                let is_old_whole = *key_type == WHOLE_ROW;
                 let change = Change { old, is_old_whole, new: None, operation: Operation::Delete };
                 self.change(*relation_id, change, open, roster, context)?;
             }
@@ -182,7 +184,8 @@ impl<'a> Change<'a> {
         ordinal: u64,
         context: &mut Context<'_>,
     ) -> Result<bool> {
-        let (Decoder { layout, places, .. }, Context { emitter, lookup, .. }) = (decoder, context);
+        let Decoder { layout, places, .. } = decoder;
+        let Context { emitter, lookup, .. } = context;
         let before = |index: usize| cell(self.old, places[index]);
         let after = |index: usize| self.after(places[index]);
         let write_old = |out: &mut Vec<u8>| layout.write(out, before);
@@ -195,7 +198,8 @@ impl<'a> Change<'a> {
             return Ok(true);
         }
         let operation = if leaves_key { Operation::Insert(ordinal) } else { (self.operation)(ordinal) };
-        let (table, is_unfinished) = (&captured.table, captured.bookmark().is_some());
+        let table = &captured.table;
+        let is_unfinished = captured.bookmark().is_some();
         // A row can also enter a row filter with an update, which then arrives as an insert with omitted values.
         let may_be_new = leaves_key || is_unfinished || (self.old.is_none() && table.filter.is_some());
         if !may_be_new || (0..layout.fields.len()).all(|index| after(index) != Cell::Unchanged) {

@@ -119,8 +119,10 @@ impl ColumnType {
         }
         let bits = modifier - MODIFIER_OFFSET;
         // The scale has 11 bits with a sign. Since PostgreSQL 15 it can be negative, or above the precision.
-        let (precision, scale) = (bits >> 16, bits << 21 >> 21);
-        let (whole, places) = ((precision - scale).max(0), scale.max(0));
+        let precision = bits >> 16;
+        let scale = bits << 21 >> 21;
+        let whole = (precision - scale).max(0);
+        let places = scale.max(0);
         ColumnType::Numeric(Some(((whole + places) as u16, places as u16)))
     }
 

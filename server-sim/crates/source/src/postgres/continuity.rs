@@ -29,8 +29,9 @@ impl History {
     pub fn of(connection: &mut Connection, saved: Option<&Progress>) -> Result<History> {
         const DOING: &str = "identify the server";
         let rows = connection.query("IDENTIFY_SYSTEM", DOING)?;
-        let (system, timeline, end) =
-            (cell(&rows, 0, DOING)?, cell(&rows, 1, DOING)?, cell(&rows, 2, DOING)?);
+        let system = cell(&rows, 0, DOING)?;
+        let timeline = cell(&rows, 1, DOING)?;
+        let end = cell(&rows, 2, DOING)?;
         let mut history = History { system, timeline, end, earlier_timelines: String::new() };
         if saved.is_some_and(|saved| {
             saved.position.system == history.system && saved.position.timeline < timeline

@@ -28,7 +28,8 @@ impl CopyRow {
     /// Finds the cells without copying them. Returns false at an escape other than NULL.
     fn split(&mut self, line: &[u8]) -> bool {
         self.cells.clear();
-        let (mut start, mut is_null) = (0, false);
+        let mut start = 0;
+        let mut is_null = false;
         for place in memchr::memchr2_iter(b'\t', b'\\', line) {
             match line[place..] {
                 [b'\t', ..] => {
@@ -46,7 +47,8 @@ impl CopyRow {
     fn unescape(&mut self, mut line: &[u8]) -> Option<()> {
         self.unescaped.clear();
         self.cells.clear();
-        let (mut start, mut is_null) = (0, false);
+        let mut start = 0;
+        let mut is_null = false;
         while !line.is_empty() {
             let (plain, rest) = line.split_at(memchr::memchr3(b'\t', b'\n', b'\\', line)?);
             self.unescaped.extend_from_slice(plain);

@@ -41,7 +41,8 @@ impl Drift {
         lineage: &mut Lineage,
         lookup: &mut Lookup<'_>,
     ) -> Result<Drift> {
-        let (probe, drift) = (Probe::new(table, lookup.config.policy), Drift::default());
+        let probe = Probe::new(table, lookup.config.policy);
+        let drift = Drift::default();
         let mut comparison = Comparison {
             before,
             table,

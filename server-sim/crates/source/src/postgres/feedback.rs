@@ -62,7 +62,8 @@ impl Feedback {
     fn send(&self, wants_answer: bool) -> io::Result<()> {
         let Some(transport) = self.transport.get() else { return Ok(()) };
         let now = SystemTime::now().duration_since(UNIX_EPOCH + EPOCH).unwrap_or_default();
-        let (mut update, durable) = (BytesMut::new(), self.durable.load(Ordering::Relaxed));
+        let mut update = BytesMut::new();
+        let durable = self.durable.load(Ordering::Relaxed);
         update.put_u8(b'r');
         // Written, flushed and applied.
         (0..3).for_each(|_| update.put_u64(durable));

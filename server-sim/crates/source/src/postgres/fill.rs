@@ -23,11 +23,13 @@ pub fn of(
     lookup: &mut Lookup<'_>,
 ) -> Result<Option<Vec<u8>>> {
     let doing = format!("read the default of the column {:?} of {}", column.name, table.sql_name);
-    let (id, leaves) = (i64::from(column.id), Vec::from_iter(leaves.iter().map(|leaf| leaf.oid)));
+    let id = i64::from(column.id);
+    let leaves = Vec::from_iter(leaves.iter().map(|leaf| leaf.oid));
     let row = lookup.client()?.query_opt(SHARED_VALUE, &[&table.oid, &id, &column.type_oid, &leaves]);
     let Some(row) = row.reason(&doing)? else { return Ok(None) };
     let text = row.try_get::<_, &str>(0).reason(&doing)?.as_bytes();
-    let (kind, mut json) = (lookup.sql_type(column.type_oid, column.type_modifier)?.kind, Vec::new());
+    let kind = lookup.sql_type(column.type_oid, column.type_modifier)?.kind;
+    let mut json = Vec::new();
     // Sources and copies report such values when they meet them in a record.
     if value::is_inexact(&kind, text, false) || (kind != ColumnType::Text && text.ends_with(b"infinity")) {
         return Ok(None);

@@ -101,7 +101,8 @@ impl Inspection {
     }
 
     pub fn problems_of(&self, table: &Table, config: &Config) -> Vec<String> {
-        let (name, role) = (&table.sql_name, escape_identifier(&config.server.user));
+        let name = &table.sql_name;
+        let role = escape_identifier(&config.server.user);
         let mut problems = self.identity_problems(table, config);
         problems.extend(table.missing_grants(&role));
         let contains = |other: &&Table| {
@@ -130,7 +131,8 @@ impl Inspection {
             .publication
             .as_ref()
             .filter(|found| config.publication.is_some() && !found.includes(table))?;
-        let (name, sql_name) = (&publication.sql_name, &table.sql_name);
+        let name = &publication.sql_name;
+        let sql_name = &table.sql_name;
         if publication.entry(table).is_none() {
             return Some(format!(
                 "the publication {name} does not include {sql_name}: {}",

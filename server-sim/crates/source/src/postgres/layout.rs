@@ -73,8 +73,8 @@ impl Layout {
     /// Returns `None` if a column of the key is missing.
     pub fn new(table: &Table, fields: Vec<Field>, lineage: &Lineage, config: &Config) -> Option<Layout> {
         let position = |name: &String| fields.iter().position(|field| field.name == *name);
-        let (key, stream) =
-            (table.key()?.columns.iter().map(position).collect::<Option<_>>()?, table.stream());
+        let key = table.key()?.columns.iter().map(position).collect::<Option<_>>()?;
+        let stream = table.stream();
         let column = |Field { declared, .. }: &Field| DeclaredColumn {
             comparison: declared.id.and_then(|id| table.comparison(id)),
             ..declared.clone()
@@ -90,7 +90,8 @@ impl Layout {
             lineage,
             policy: config.policy,
         };
-        let (entry, prefix) = (declaration.entry(), RecordPrefix::new(&stream));
+        let entry = declaration.entry();
+        let prefix = RecordPrefix::new(&stream);
         Some(Layout { entry, prefix, fields, key, stream, inexact: RefCell::default() })
     }
 
@@ -184,10 +185,12 @@ impl Layout {
         indexes: impl Iterator<Item = usize>,
         row: &impl Fn(usize) -> Cell<'a>,
     ) -> Result<bool> {
-        let (mut is_complete, mut is_first) = (true, true);
+        let mut is_complete = true;
+        let mut is_first = true;
         out.push(b'{');
         for index in indexes {
-            let (field, cell) = (&self.fields[index], row(index));
+            let field = &self.fields[index];
+            let cell = row(index);
             if matches!(cell, Cell::Unchanged) {
                 is_complete = false;
                 continue;

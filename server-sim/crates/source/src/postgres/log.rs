@@ -67,7 +67,8 @@ struct Follower<'a> {
 pub fn follow(started: Started<'_>, feedback: &Arc<Feedback>) -> Result<()> {
     let Started { client, mut connection, context, roster, position: stated, saved, end } = started;
     let interval = feedback_interval(&mut connection)?;
-    let (config, position) = (context.config, stated.lsn.0);
+    let config = context.config;
+    let position = stated.lsn.0;
     let sql = format!(
         "START_REPLICATION SLOT {} LOGICAL {position} (proto_version '1', publication_names '{}')",
         escape_identifier(config.slot_name()),

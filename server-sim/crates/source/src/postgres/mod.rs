@@ -86,7 +86,8 @@ impl Source for Postgres {
     }
 
     fn discover(&self) -> Result<Vec<Value>> {
-        let (config, mut lookup) = (&self.0, Lookup::new(&self.0));
+        let config = &self.0;
+        let mut lookup = Lookup::new(&self.0);
         let found = Inspection::of(lookup.client()?, config)?;
         let mut streams = Vec::new();
         let mut problems: Vec<_> = found.unresolved.iter().map(|(_, problem)| problem.clone()).collect();
@@ -104,7 +105,8 @@ impl Source for Postgres {
     }
 
     fn read(&self, selected: &[StreamName], state: State) -> Result<()> {
-        let (mut config, feedback) = (self.config(&state), Feedback::listen());
+        let mut config = self.config(&state);
+        let feedback = Feedback::listen();
         log::follow(start::start(&mut config, selected, Progress::of(&state)?)?, &feedback)
     }
 

@@ -41,7 +41,8 @@ impl Preparation {
         const DOING: &str = "prepare a snapshot";
         let mut connection = session::replication(config)?;
         let process = session::process(&mut connection)?;
-        let (config, wanted) = (config.clone(), requests.clone());
+        let config = config.clone();
+        let wanted = requests.clone();
         let open = move || {
             let position = slot::create(&mut connection, &config.snapshot_slot_name(), Purpose::Snapshot)?;
             // The other tables stand still from here on.

@@ -166,8 +166,8 @@ impl ServerFacts {
 
     /// Returns the right that the user lacks for maintaining the source's own publication.
     fn missing_right(&self, config: &Config, publication: Option<&Publication>) -> Option<String> {
-        let (role, database) =
-            (escape_identifier(&config.server.user), escape_identifier(&config.server.database));
+        let role = escape_identifier(&config.server.user);
+        let database = escape_identifier(&config.server.database);
         match publication {
             _ if config.publication.is_some() => None,
             None if !self.may_create => Some(format!(

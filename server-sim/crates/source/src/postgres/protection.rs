@@ -14,7 +14,8 @@ pub fn protect(client: &mut Client, config: &Config) -> Result<Inspection> {
     else {
         return Ok(found);
     };
-    let (name, mut is_changed) = (&own.sql_name, false);
+    let name = &own.sql_name;
+    let mut is_changed = false;
     let others = own.other_tables(client, &found.tables)?;
     let tables = || found.tables.iter().chain(&others);
     if !own.has_generated && tables().any(|table| table.can_publish_generated) {

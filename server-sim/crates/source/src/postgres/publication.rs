@@ -168,7 +168,8 @@ fn options(tables: &[&Table]) -> String {
 /// Creates the source's own publication. Each table has its own transaction, so that none stays locked during the wait
 /// for another.
 pub fn create(client: &mut Client, name: &str, tables: &[&Table]) -> Result<()> {
-    let (sql_name, doing) = (escape_identifier(name), format!("set up the publication {name}"));
+    let sql_name = escape_identifier(name);
+    let doing = format!("set up the publication {name}");
     let sql = format!(
         "CREATE PUBLICATION {sql_name} {};
          COMMENT ON PUBLICATION {sql_name} IS 'Created by hstream-source, and dropped with its connector'",

@@ -29,7 +29,8 @@ impl Decoder {
         transaction: u32,
         context: &mut Context<'_>,
     ) -> Result<Option<Decoder>> {
-        let (table, config) = (&captured.table, context.config);
+        let table = &captured.table;
+        let config = context.config;
         let current = |column: &ColumnInfo| table.columns.iter().find(|now| *now.name == *column.name);
         // The source's own publication has all generated columns, but only those of the identity are captured.
         let is_wanted = |column: &ColumnInfo| {
@@ -39,7 +40,8 @@ impl Decoder {
                 && !config.selection.omits(&table.schema, &table.name, &column.name)
         };
         let mut places: Vec<usize> = (0..logged.len()).filter(|&place| is_wanted(&logged[place])).collect();
-        let (progress, in_place) = (&captured.progress, config.policy.follows_in_place);
+        let progress = &captured.progress;
+        let in_place = config.policy.follows_in_place;
         let was_captured =
             |column: &ColumnInfo| progress.former_columns.iter().any(|(_, name)| **name == *column.name);
         // A migration that was undone leaves no trace in the catalog.
@@ -60,7 +62,8 @@ impl Decoder {
             places.retain(|&place| current(&logged[place]).is_some() || was_captured(&logged[place]));
         }
         let names: Vec<&str> = places.iter().map(|&place| &*logged[place].name).collect();
-        let (mut fields, ids) = (Vec::new(), column_ids(&names, table, &progress.former_columns));
+        let mut fields = Vec::new();
+        let ids = column_ids(&names, table, &progress.former_columns);
         let mut is_doubtful = in_place && !are_certain(&ids, table, &progress.added_columns);
         for (&place, id) in places.iter().zip(ids) {
             let column = &logged[place];

@@ -107,8 +107,8 @@ impl Roster {
         }
         context.publication = survey.publication;
         let mut active: BTreeMap<_, _> = self.tables.drain(..).map(|one| (one.stream.clone(), one)).collect();
-        let (mut inactive, mut announced) =
-            (std::mem::take(&mut self.inactive), std::mem::take(&mut self.announced));
+        let mut inactive = std::mem::take(&mut self.inactive);
+        let mut announced = std::mem::take(&mut self.announced);
 
         for (table, problem) in survey.tables {
             let stream = table.stream();
@@ -180,7 +180,8 @@ impl Roster {
     }
 
     fn admit(&mut self, table: Table, saved: Option<TableProgress>, context: &mut Context<'_>) -> Result<()> {
-        let (identity, is_new) = (TableIdentity::of(&table, &context.publication), saved.is_none());
+        let identity = TableIdentity::of(&table, &context.publication);
+        let is_new = saved.is_none();
         if is_new && !identity.is_usable() {
             // It was created during the survey. The next one publishes it.
             return Ok(());

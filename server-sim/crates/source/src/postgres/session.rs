@@ -18,7 +18,8 @@ const SETTINGS: &str = "
 pub fn ordinary(config: &Config) -> Result<Client> {
     let mut client = hstream_airbyte::postgres::connect(&config.server, &config.own_name).map_err(|mut failure| {
         if failure.message.contains("pg_hba.conf") {
-            let (database, user) = (&config.server.database, &config.server.user);
+            let database = &config.server.database;
+            let user = &config.server.user;
             failure.message += &format!(
                 "; add the line `host {database:?} {user:?} ADDRESS/32 scram-sha-256` to pg_hba.conf, with this \
                  machine's address, and run SELECT pg_reload_conf()"

@@ -209,7 +209,8 @@ fn copy(
     let malformed = || Failure::system(format!("cannot {doing}: they do not have the table's columns"));
     let layout = Layout::of(table, &Lineage::default(), &mut context.lookup)?.ok_or_else(malformed)?;
     let columns: Vec<String> = layout.fields.iter().map(|field| escape_identifier(&field.name)).collect();
-    let (stream, filter) = (table.stream(), table.filter.as_deref().unwrap_or("true"));
+    let stream = table.stream();
+    let filter = table.filter.as_deref().unwrap_or("true");
     let (mut parts, _warning) = match key_order::parts(table, context) {
         Ok(parts) => (parts, None),
         Err(cause) => (None, Some(Undivided::warn(&stream, &cause)?)),
@@ -225,7 +226,8 @@ fn copy(
         Some((parts, bookmark)) => parts.resume(bookmark, &stream, &mut context.emitter)?,
         None => context.emitter.truncate(&stream, Truncation::Snapshot)?,
     }
-    let (mut row, mut count) = (CopyRow::default(), 0);
+    let mut row = CopyRow::default();
+    let mut count = 0;
     connection.copy(&format!("COPY ({select}) TO STDOUT"), &doing, |line| {
         let cell = row.parse(line, columns.len()).ok_or_else(malformed)?;
         let text = |&index: &usize| match cell(index) {

@@ -90,7 +90,8 @@ pub fn start<'a>(
         publication::create(&mut client, &config.own_name, &found.sound_tables(config))?;
     }
     let survey = Survey::take(&mut client, config)??;
-    let (mut emitter, publication) = (Emitter::default(), survey.publication.clone());
+    let mut emitter = Emitter::default();
+    let publication = survey.publication.clone();
     emitter.timeline(&history.id(&publication), resumed.map(|lsn| lsn.0), history.end.0)?;
     let position = Position {
         lsn: LsnText(resumed.unwrap_or(Lsn(0))),

@@ -64,7 +64,8 @@ impl Survey {
             let name = config.publication_name();
             return Ok(Err(Failure::transient(format!("the publication {name} was just dropped"))));
         };
-        let (tables, position) = (tables.into_iter().zip(problems).collect(), slot::end_of_log(client)?);
+        let tables = tables.into_iter().zip(problems).collect();
+        let position = slot::end_of_log(client)?;
         Ok(Ok(Survey { publication: Arc::new(publication), tables, unresolved, skipped, began, position }))
     }
 }

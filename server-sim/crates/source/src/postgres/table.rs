@@ -149,8 +149,8 @@ impl Table {
             return Ok(Vec::new());
         }
         let parse = |row: &Row| {
-            let (text, number): (&str, _) =
-                (row.try_get(0).reason(DOING)?, |at| row.try_get::<_, i64>(at).reason(DOING));
+            let text: &str = row.try_get(0).reason(DOING)?;
+            let number = |at| row.try_get::<_, i64>(at).reason(DOING);
             let table = serde_json::from_str(text)
                 .map_err(|error| Failure::transient(format!("cannot {DOING}: {error}")))?;
             Ok(Table {
@@ -322,8 +322,8 @@ impl Table {
                 }
             };
             if !has_key {
-                let (name, remedy) =
-                    (&part.sql_name, if is_primary && part.has_primary_key { "DEFAULT" } else { "FULL" });
+                let name = &part.sql_name;
+                let remedy = if is_primary && part.has_primary_key { "DEFAULT" } else { "FULL" };
                 problems.push(format!(
                     "the replica identity of {name} does not include its key: ALTER TABLE {name} REPLICA IDENTITY {remedy}"
                 ));
@@ -343,7 +343,8 @@ impl Table {
 
     /// Returns the grants that `role`, which is quoted, lacks for reading all rows.
     pub fn missing_grants(&self, role: &str) -> Vec<String> {
-        let (name, schema) = (&self.sql_name, escape_identifier(&self.schema));
+        let name = &self.sql_name;
+        let schema = escape_identifier(&self.schema);
         let mut problems = Vec::new();
         if !self.may_use_schema {
             problems.push(format!(

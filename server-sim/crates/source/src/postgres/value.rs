@@ -54,7 +54,8 @@ fn money(out: &mut Vec<u8>, text: &[u8], places: usize) -> Option<()> {
         digits.try_fold(0u64, |sum, digit| sum.checked_mul(10)?.checked_add(u64::from(digit - b'0')))?;
     let is_negative =
         text.contains(&b'-') || text.contains(&b'(') || str::from_utf8(text).ok()?.contains('−');
-    let (sign, unit) = (if is_negative { "-" } else { "" }, 10u64.checked_pow(places as u32)?);
+    let sign = if is_negative { "-" } else { "" };
+    let unit = 10u64.checked_pow(places as u32)?;
     match places {
         0 => write!(out, "{sign}{units}").ok(),
         _ => write!(out, "{sign}{}.{:0places$}", units / unit, units % unit).ok(),
@@ -94,7 +95,8 @@ fn bytes(out: &mut Vec<u8>, hex: &[u8]) -> Option<()> {
     /// A multiple of 3, so that only the last block is padded.
     const BLOCK: usize = 192;
     let digit = |digit: &u8| char::from(*digit).to_digit(16).map(|value| value as u8);
-    let (mut block, mut encoded) = ([0; BLOCK], [0; BLOCK / 3 * 4]);
+    let mut block = [0; BLOCK];
+    let mut encoded = [0; BLOCK / 3 * 4];
     out.push(b'"');
     for digits in hex.chunks(2 * BLOCK) {
         for (byte, pair) in block.iter_mut().zip(digits.chunks(2)) {

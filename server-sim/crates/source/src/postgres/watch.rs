@@ -61,7 +61,8 @@ impl Watch {
     /// backpressure.
     pub fn spawn(client: Client, config: Config, transport: Arc<Transport>) -> Arc<Watch> {
         let watch = Arc::new(Watch::default());
-        let (results, next_survey) = (watch.clone(), Instant::now());
+        let results = watch.clone();
+        let next_survey = Instant::now();
         let poller =
             Poller { client, config, tables: Vec::new(), fingerprint: None, next_survey, pause: INTERVAL };
         std::thread::spawn(move || {

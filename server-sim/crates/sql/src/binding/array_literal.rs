@@ -36,7 +36,8 @@ fn read_element<'t>(binder: &Binder<'_>, text: &'t str, to: Scalar, json: &mut O
     let is_quoted = text.starts_with('"');
     let mut chars = text.char_indices().skip(is_quoted.into());
     // `kept` excludes the spaces after an element without quotes.
-    let (mut content, mut kept) = (String::new(), 0);
+    let mut content = String::new();
+    let mut kept = 0;
     let end = loop {
         let (offset, next) = chars.next()?;
         match (next, is_quoted) {

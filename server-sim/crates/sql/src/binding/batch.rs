@@ -31,7 +31,8 @@ pub(super) fn statement(text: &str, context: &Context) -> Option<Result<Command,
 }
 
 fn of_sets(text: &str, context: &Context, typed: &TypedParameters) -> Result<Command, SqlError> {
-    let (mut context, repetition) = (context.clone(), typed.repetition);
+    let mut context = context.clone();
+    let repetition = typed.repetition;
     // The node that has forwarded a `COPY` keeps its plan to itself.
     if repetition == Repetition::Rows
         && let Some(command) = with_new_plan(text, &context, typed)
@@ -41,8 +42,10 @@ fn of_sets(text: &str, context: &Context, typed: &TypedParameters) -> Result<Com
     let mut sets = typed.sets.iter().cloned().map(TypedParameters::one);
     context.typed_parameters = sets.next();
     with_cursor(text, context.rules(), |cursor, source| {
-        let (change, mut binder) = (Change::parse(cursor, &context)?, Binder::new(source, &context)?);
-        let (mut batch, begun) = (Batch::default(), Instant::now());
+        let change = Change::parse(cursor, &context)?;
+        let mut binder = Binder::new(source, &context)?;
+        let mut batch = Batch::default();
+        let begun = Instant::now();
         batch.add(change.bind(&mut binder, &context)?, repetition)?;
         for set in sets {
             context.typed_parameters = Some(set);
@@ -71,12 +74,13 @@ fn of_portions(text: &str, context: &Context, portions: &[Portion]) -> Result<Co
     // The parameters are decoded once, and pass from binder to binder.
     let mut without_values = context.clone();
     without_values.typed_parameters = None;
-    let (mut batch, mut parameters) = (Batch::default(), ParameterValues::of_context(context)?);
+    let mut batch = Batch::default();
+    let mut parameters = ParameterValues::of_context(context)?;
     let now = Some(chrono::Utc::now());
     for portion in portions {
         parameters = with_portion(text, Some(portion), context.rules(), |cursor, source| {
-            let (mut change, mut binder) =
-                (Change::parse(cursor, context)?, Binder::new(source, &without_values)?);
+            let mut change = Change::parse(cursor, context)?;
+            let mut binder = Binder::new(source, &without_values)?;
             // The first portion gives the clauses.
             if let (Some(_), Change::Table(change)) = (&batch.command, &mut change)
                 && let Body::Insert(insert) = &mut change.body

@@ -78,7 +78,8 @@ struct Modifiers<'f> {
 
 impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Function) -> Result<Bound, SqlError> {
-        let (at, name) = (self.at, name_of(function));
+        let at = self.at;
+        let name = name_of(function);
         let name = if self.rules.session.syntax { name.replace('"', "") } else { name };
         self.note_call(&name);
         if name == "GROUPING" && self.rules.standard_syntax {

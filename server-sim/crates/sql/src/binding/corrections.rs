@@ -69,7 +69,8 @@ impl Binder<'_> {
             }
             _ => return Ok(operands),
         };
-        let (mut literals, mut has_hours) = (0, false);
+        let mut literals = 0;
+        let mut has_hours = false;
         for (_, other) in operands.iter().enumerate().filter(|(index, _)| *index != subject) {
             match &other.expression {
                 Expression::Constant(Value::Text(text)) if iso_timestamp(text).is_some() => {
@@ -119,7 +120,8 @@ fn corrected(released: Value<'static>, exact: Value<'static>) -> Bound {
         return Bound::constant(released);
     }
     let [released, exact] = [released, exact].map(Bound::constant);
-    let (types, arguments) = (released.types.or(exact.types), vec![released.expression, exact.expression]);
+    let types = released.types.or(exact.types);
+    let arguments = vec![released.expression, exact.expression];
     Bound {
         expression: Expression::Call { operation: Operation::Function(&CORRECTED), arguments, depth: 0 },
         types,

@@ -46,8 +46,10 @@ impl Findings {
 /// See [`Internals::describe`](hstream_query::internal::Internals::describe).
 pub(crate) fn describe(text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError> {
     let views = views.iter().map(|(name, (query, context))| (name.clone(), column_types(query, context)));
-    let (views, mut context): (ViewTypes, _) = (views.collect(), context.clone());
-    let (mut parameters, mut is_repeated) = (ParameterValues::of_context(&context)?.types, false);
+    let views: ViewTypes = views.collect();
+    let mut context = context.clone();
+    let mut parameters = ParameterValues::of_context(&context)?.types;
+    let mut is_repeated = false;
     loop {
         let shared = Findings::new(&parameters, views.clone());
         context.attachment = Attachment::new(shared.clone());

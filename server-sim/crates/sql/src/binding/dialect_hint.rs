@@ -16,7 +16,8 @@ pub(super) fn explain(
     let parses = |text: &str, context: &Context| {
         with_cursor(text, context.rules(), |cursor, _| cursor.statement().map(drop)).is_ok()
     };
-    let (terminated, is_parsed) = (format!("{text}\n;"), parses(text, context));
+    let terminated = format!("{text}\n;");
+    let is_parsed = parses(text, context);
     let latest = Context::latest().with_parameters(context.parameters.as_str());
     let text = match bind(text, &latest) {
         _ if !is_parsed && bind(&terminated, context).is_ok() => {

@@ -340,7 +340,8 @@ impl Binder<'_> {
             return self
                 .bind_conditional(branches.iter().flat_map(|branch| [&branch.condition, &branch.result]));
         };
-        let (mut compared, mut results) = (vec![self.operand(operand)?], Vec::new());
+        let mut compared = vec![self.operand(operand)?];
+        let mut results = Vec::new();
         let outer = std::mem::replace(&mut self.is_conditional, true);
         let bound = branches.iter().try_for_each(|CaseWhen { condition, result }| {
             compared.push(self.operand(condition)?);

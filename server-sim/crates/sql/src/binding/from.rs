@@ -23,7 +23,8 @@ impl Binder<'_> {
     pub(super) fn from(&mut self, select: &ast::Select, purpose: Purpose) -> Result<(), SqlError> {
         let written = select.from.as_ref().map_or(&[][..], |from| &from.tables);
         // A subquery without LATERAL cannot read the other tables, so it is bound before their scope starts.
-        let (mut tables, preceding) = (Vec::new(), self.preceding_qualifiers.len());
+        let mut tables = Vec::new();
+        let preceding = self.preceding_qualifiers.len();
         for table in written {
             tables.push((!table.is_lateral).then(|| self.resolve(table, purpose)).transpose()?);
             self.preceding_qualifiers.extend(qualifiers_of(table).cloned());
@@ -34,7 +35,8 @@ impl Binder<'_> {
         (self.qualifiers, self.no_columns) = (Some(Vec::new()), None);
         self.no_aggregates = Some("aggregates are not allowed in FROM");
         // The tables whose joins wait for the end of their parentheses, and the table after the last comma.
-        let (mut waiting, mut after_comma) = (Vec::new(), 0);
+        let mut waiting = Vec::new();
+        let mut after_comma = 0;
         for (index, (table, resolved)) in written.iter().zip(tables).enumerate() {
             let resolved = match resolved {
                 Some(resolved) => resolved,
@@ -120,7 +122,8 @@ impl Binder<'_> {
             alias.push('_');
         }
         self.qualifiers.get_or_insert_default().extend(qualifiers.iter().cloned());
-        let (known, (rows, columns)) = (self.known_columns(self.at, &resolved)?, resolved);
+        let known = self.known_columns(self.at, &resolved)?;
+        let (rows, columns) = resolved;
         let is_declared = !known.is_empty() && known.iter().all(|column| column.is_declared);
         let table = Table { alias, rows, columns, join: None };
         self.scope.tables.push(Visible {

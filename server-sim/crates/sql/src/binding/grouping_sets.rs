@@ -78,7 +78,8 @@ impl Binder<'_> {
             Some(grouping) if grouping.by.len() == select.group_by.len() && !grouping.is_distinct => grouping,
             _ => return Err(self.error(at, "grouping sets need a value to group by, or an aggregate")),
         };
-        let (keys, having) = (grouping.by.len(), grouping.having.take());
+        let keys = grouping.by.len();
+        let having = grouping.having.take();
         // Expressions refer to the first of several keys that differ only in their spelling.
         let first_like = |key: &usize| {
             grouping
@@ -92,7 +93,8 @@ impl Binder<'_> {
         let (rows, inputs) = self.add_ungrouped_rows(block, &mut grouping, sets.len());
 
         block.select.filter = having;
-        let (width, mut calls) = (keys + grouping.aggregates.len(), Vec::new());
+        let width = keys + grouping.aggregates.len();
+        let mut calls = Vec::new();
         let are_keys = block
             .row_expressions()
             .into_iter()

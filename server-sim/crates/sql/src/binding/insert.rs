@@ -18,7 +18,8 @@ pub(super) type DeclaredRow = (Option<String>, Vec<(String, Value<'static>)>);
 
 impl Binder<'_> {
     pub(super) fn insert(&mut self, insert: &Insert) -> Result<Command, SqlError> {
-        let (Insert { columns, rows, .. }, stream) = (insert, insert.stream.clone());
+        let Insert { columns, rows, .. } = insert;
+        let stream = insert.stream.clone();
         let schema = self.schemas.get(&stream).filter(|schema| schema.is_declared()).cloned();
         let records = rows.iter().map(|(at, values)| match (&schema, columns.as_deref()) {
             (Some(schema), columns) => self.declared_record(*at, &stream, schema, columns, values),
@@ -46,7 +47,8 @@ impl Binder<'_> {
         if values.len() > count || (values.len() < count && columns.is_some()) {
             return Err(self.miscounted(at, count, values));
         }
-        let (mut key, mut given) = (None, vec![None; schema.columns.len()]);
+        let mut key = None;
+        let mut given = vec![None; schema.columns.len()];
         for (position, value) in values.iter().enumerate() {
             match columns.map(|columns| &columns[position]) {
                 None => given[position] = Some(value),
@@ -140,7 +142,8 @@ impl Binder<'_> {
         if columns.len() != values.len() {
             return Err(self.miscounted(at, columns.len(), values));
         }
-        let (mut key, mut fields) = (String::new(), Vec::new());
+        let mut key = String::new();
+        let mut fields = Vec::new();
         for (column, value) in columns.iter().zip(values) {
             let value = self.stored(value)?;
             match column {

@@ -78,9 +78,11 @@ impl Binder<'_> {
         kind: JoinKind,
         table: usize,
     ) -> Result<Vec<Expression>, SqlError> {
-        let (mut conditions, mut columns) = (Vec::new(), Vec::new());
+        let mut conditions = Vec::new();
+        let mut columns = Vec::new();
         for name in names.iter().map(Ident::new) {
-            let (column, right) = (Column::Field(name.value.clone()), self.scope.tables.split_off(table));
+            let column = Column::Field(name.value.clone());
+            let right = self.scope.tables.split_off(table);
             let spelled =
                 self.scope.visible().find_map(|table| table.find(&name)).map(|known| known.name.clone());
             let left = self.unqualified(at, &name, column.clone());
@@ -141,7 +143,8 @@ impl Binder<'_> {
                     && *earlier < table
                     && *later == table =>
             {
-                let (name, column) = (left.name(), Column::Field(left.name().to_owned()));
+                let name = left.name();
+                let column = Column::Field(left.name().to_owned());
                 let first = match self.scope.merged.get(name) {
                     Some(merged) => merged.clone(),
                     None => self.column_of(at, *earlier, column.clone())?,

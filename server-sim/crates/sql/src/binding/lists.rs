@@ -103,7 +103,8 @@ impl Binder<'_> {
         let last = pairs.next_back().ok_or_else(|| self.error(at, "a row needs a value"))?;
         let mut result = pair(self, comparison, last)?;
         for one in pairs.rev() {
-            let (decided, tied) = (pair(self, strict, one)?, pair(self, Comparison::Equal, one)?);
+            let decided = pair(self, strict, one)?;
+            let tied = pair(self, Comparison::Equal, one)?;
             let later = self.call(at, Operation::And, vec![tied, result])?;
             result = self.call(at, Operation::Or, vec![decided, later])?;
         }

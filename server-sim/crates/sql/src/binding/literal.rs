@@ -171,7 +171,8 @@ impl Binder<'_> {
             return Err(self.error(self.at, SqlState::Unsupported.fault(precision::UNSUPPORTED)));
         }
         self.refuse_in_definition(self.at, "the precision of a time", "use DATE_TRUNC")?;
-        let (types, arguments) = (cast.types, vec![cast, Bound::constant(Value::Integer(digits.into()))]);
+        let types = cast.types;
+        let arguments = vec![cast, Bound::constant(Value::Integer(digits.into()))];
         Ok(Bound { types, ..self.plain_call(self.at, Operation::Function(&ROUNDED_TIME), arguments)? })
     }
 
@@ -198,7 +199,8 @@ impl Binder<'_> {
         let value = match exact {
             Some(number) => Bound::constant(number),
             None if self.rules.session.jsonb && matches!(target.to, Type::Text | Type::Json) => {
-                let (bound, to) = (self.bind(value)?, self.column_type(data_type)?);
+                let bound = self.bind(value)?;
+                let to = self.column_type(data_type)?;
                 match (to.scalar, to.levels == 0 && self.is_jsonb(value, &bound)) {
                     (Scalar::Json, true) => return Ok(bound.with_type(to)),
                     (Scalar::Json, false) => return self.jsonb_cast(self.at, bound, to),

@@ -49,7 +49,8 @@ impl Binder<'_> {
         } else if !is_fallback || self.is_postgres {
             return self.copy(at, &alias);
         }
-        let (field, alias) = (self.column(name)?, self.copy(at, &alias)?);
+        let field = self.column(name)?;
+        let alias = self.copy(at, &alias)?;
         match self.check_known(&field.expression) {
             Ok(()) => self.field_or_alias(name, field, alias),
             Err(_) => Ok(alias),
@@ -71,7 +72,8 @@ impl Binder<'_> {
 
     /// Binds a field of the record, or metadata such as `@key`.
     pub(super) fn column(&mut self, name: &Ident) -> Result<Bound, SqlError> {
-        let (at, column) = (self.position_of(name), self.column_named(name)?);
+        let at = self.position_of(name);
+        let column = self.column_named(name)?;
         if matches!(column, Column::Field(_)) && !self.scope.may_have(name) {
             if let Some(alias) = self.grouped_alias(at, name) {
                 return self.copy(at, &alias);
@@ -125,8 +127,8 @@ impl Binder<'_> {
                 .copied()
                 .find(|number| columns[*number].expression == expression);
             let number = known.unwrap_or_else(|| {
-                let (number, is_declared) =
-                    (self.placeholders.outer_columns.len(), self.is_declared(&expression));
+                let number = self.placeholders.outer_columns.len();
+                let is_declared = self.is_declared(&expression);
                 let number_type = self.number_type(&Bound { expression: expression.clone(), types });
                 self.placeholders.outer_columns.push(OuterColumn {
                     level,
@@ -148,7 +150,8 @@ impl Binder<'_> {
         &mut self,
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
-        let (level, names) = (self.outer.len(), self.outer_qualifiers.len());
+        let level = self.outer.len();
+        let names = self.outer_qualifiers.len();
         self.outer_qualifiers.extend(self.scope.written_names.iter().cloned());
         let refusals = (self.no_columns.take(), self.no_aggregates.take());
         self.outer.push(Frame::default());
@@ -187,7 +190,8 @@ impl Binder<'_> {
 
     /// Binds `qualifier.name`.
     pub(super) fn qualified(&mut self, qualifier: &str, name: &Ident) -> Result<Bound, SqlError> {
-        let (at, column) = (self.position_of(name), self.column_named(name)?);
+        let at = self.position_of(name);
+        let column = self.column_named(name)?;
         if let Some(oid) = self.table_oid(at, qualifier, name) {
             return oid;
         }

@@ -76,7 +76,8 @@ impl Binder<'_> {
             Operation::CaseOf => index > 0 && index.is_multiple_of(2) || index + 1 == count,
             _ => true,
         };
-        let (mut results, mut tests) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut tests = Vec::new();
         for (index, argument) in arguments.into_iter().enumerate() {
             if is_result(index) { results.push(argument) } else { tests.push(argument) }
         }
@@ -86,7 +87,8 @@ impl Binder<'_> {
         }
         let results = self.unified(at, results)?;
         let types = common_types(results.iter().map(|result| result.types));
-        let (mut results, mut tests) = (results.into_iter(), tests.into_iter());
+        let mut results = results.into_iter();
+        let mut tests = tests.into_iter();
         let arguments =
             (0..count).filter_map(|index| if is_result(index) { results.next() } else { tests.next() });
         let arguments = arguments.collect();
@@ -110,8 +112,8 @@ impl Binder<'_> {
         if let Some(call) = self.strict_arithmetic(at, operator, [&left, &right])? {
             return Ok(call);
         }
-        let (types, shared) =
-            ([left.types, right.types], common(left.types, right.types).unwrap_or(Types::ANY));
+        let types = [left.types, right.types];
+        let shared = common(left.types, right.types).unwrap_or(Types::ANY);
         let (operation, result) = match (left.types.only(), right.types.only()) {
             (Some(Integer), Some(Integer)) => match scalar_of(shared) {
                 Some(Scalar::BigInt) => {

@@ -69,7 +69,8 @@ impl Binder<'_> {
     ) -> Result<Options, SqlError> {
         let mut options = Options::default();
         for setting in settings {
-            let (name, at) = (setting.name.to_ascii_uppercase(), setting.value.tokens.start);
+            let name = setting.name.to_ascii_uppercase();
+            let at = setting.value.tokens.start;
             let known = if self.rules.standard_syntax { &OPTIONS[..] } else { &OPTIONS[..8] };
             if is_stream_only(setting) {
                 let message = format!(
@@ -85,10 +86,9 @@ impl Binder<'_> {
                 continue;
             }
             if !known.contains(&name.as_str()) {
-                let (expected, near) = (
-                    listed(known),
-                    nearest(&name, known.iter().copied().chain(SERVER_OPTIONS.map(|option| option.name))),
-                );
+                let expected = listed(known);
+                let near =
+                    nearest(&name, known.iter().copied().chain(SERVER_OPTIONS.map(|option| option.name)));
                 return Err(
                     self.error(setting.at, format!("there is no option {name}: expected {expected}{near}"))
                 );
@@ -142,7 +142,9 @@ impl Binder<'_> {
     }
 
     pub(super) fn limits(&mut self, settings: &[Setting]) -> Result<Limits, SqlError> {
-        let (mut duration_secs, mut retention_bytes, mut idempotency_window_secs) = (None, None, None);
+        let mut duration_secs = None;
+        let mut retention_bytes = None;
+        let mut idempotency_window_secs = None;
         for setting in settings {
             let is_unlimited = matches!(&setting.value.expr, Expr::Identifier(word) if word.value.eq_ignore_ascii_case("UNLIMITED"));
             match setting.name.to_ascii_uppercase().as_str() {
@@ -270,7 +272,8 @@ impl Binder<'_> {
         setting: &Setting,
         query: &mut Configurable<'_>,
     ) -> Result<(), SqlError> {
-        let (at, expr) = (setting.value.tokens.start, &setting.value.expr);
+        let at = setting.value.tokens.start;
+        let expr = &setting.value.expr;
         match (name, query.shared.as_deref_mut()) {
             ("GRACE", Some(shared)) => {
                 return self.milliseconds(name, at, expr, 0).map(|ms| shared.grace = Some(ms));

@@ -26,7 +26,8 @@ const MAX_OFFSET_ROWS: i64 = 1_000_000;
 /// remainder.
 static BUCKET: Function = Function::new("NTILE", &[Types::ANY; 3], Types::of(Type::Integer), |of| {
     let [number, rows, buckets] = [0, 1, 2].map(|index| of[index].as_integer().unwrap_or(1).max(1));
-    let (size, larger) = (rows / buckets, rows % buckets);
+    let size = rows / buckets;
+    let larger = rows % buckets;
     Ok(Value::Integer(1 + ((number - 1) / (size + 1)).max((number - 1 - larger) / size.max(1))))
 });
 

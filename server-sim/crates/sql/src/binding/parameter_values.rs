@@ -83,7 +83,8 @@ impl ParameterValues {
             _ if text.len() > MAX_BYTES => return Err(too_large()),
             Some('[') => {
                 let values: Vec<&RawValue> = serde_json::from_str(text).map_err(invalid)?;
-                let (positional, numbers) = (values.len(), (1_usize..).map(|number| number.to_string()));
+                let positional = values.len();
+                let numbers = (1_usize..).map(|number| number.to_string());
                 return Ok(ParameterValues {
                     positional,
                     ..ParameterValues::of(numbers.zip(values).collect())?
@@ -91,7 +92,8 @@ impl ParameterValues {
             }
             Some(_) => serde_json::from_str(text).map_err(invalid)?,
         };
-        let (mut wall_clock, mut positional) = (ByName::new(), 0);
+        let mut wall_clock = ByName::new();
+        let mut positional = 0;
         if let Some(times) = given.remove(WALL_CLOCK) {
             wall_clock = decoded(serde_json::from_str(times.get()).map_err(invalid)?)?;
             if given.keys().all(|name| name.parse::<usize>().is_ok()) {

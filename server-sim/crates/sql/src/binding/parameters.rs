@@ -225,7 +225,8 @@ impl Binder<'_> {
             return operands.into_iter().map(bound).collect();
         }
         let mut subject = operands.remove(position).bound;
-        let (mut arguments, mut has_long_number) = (Vec::new(), false);
+        let mut arguments = Vec::new();
+        let mut has_long_number = false;
         for Operand { expr, bound, has_wall_clock } in operands {
             let mut forms = Forms::default();
             if let Some(value) = placeholder(expr).and_then(|name| self.parameters.get(name)) {

@@ -74,7 +74,8 @@ fn ungrouped_copy(select: &Select) -> Option<Select> {
 }
 
 fn expressions(Select { items, filter, order, .. }: &mut Select) -> impl Iterator<Item = &mut Expression> {
-    let (condition, keys) = (filter.iter_mut().map(|(condition, _)| condition), order.iter_mut());
+    let condition = filter.iter_mut().map(|(condition, _)| condition);
+    let keys = order.iter_mut();
     items.iter_mut().filter_map(Item::expression).chain(condition).chain(keys.map(|key| &mut key.expression))
 }
 

@@ -37,9 +37,10 @@ impl Binder<'_> {
         let (mut root, options) = self.block(select, purpose, true)?;
         self.name_results(&mut root)?;
         let change_key = self.take_change_key(&root)?;
-        let ((subqueries, root), change_column) =
-            (self.without_placeholders(root, purpose)?, self.change_column.take());
-        let (newest_function, features) = (self.newest_function.get(), self.features.clone());
+        let (subqueries, root) = self.without_placeholders(root, purpose)?;
+        let change_column = self.change_column.take();
+        let newest_function = self.newest_function.get();
+        let features = self.features.clone();
         let surprises = self.surprises.take();
         let table = None;
         let blocks = Blocks {
@@ -124,7 +125,8 @@ impl Binder<'_> {
         if let Some(Named { resolved: (rows, columns), .. }) =
             self.named.iter().rfind(|known| known.name == name).or_else(in_any_case)
         {
-            let (rows, columns) = (rows.clone(), columns.clone());
+            let rows = rows.clone();
+            let columns = columns.clone();
             self.count_uses(&rows, 1);
             return Ok((rows, columns));
         }
@@ -157,7 +159,8 @@ impl Binder<'_> {
                 number_repeats(items.iter_mut());
             }
             if let Some(result) = self.results.get_mut(block) {
-                let (names, mut seen) = (crate::logical::query::names(items), HashSet::new());
+                let names = crate::logical::query::names(items);
+                let mut seen = HashSet::new();
                 let columns = std::mem::take(result).into_iter().zip(names);
                 result
                     .extend(columns.filter(|(_, name)| seen.insert(name.clone())).map(|(column, _)| column));

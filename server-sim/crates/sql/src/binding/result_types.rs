@@ -143,7 +143,8 @@ impl Binder<'_> {
 /// The types of a function's result.
 fn result(function: &Function, of: &[Bound]) -> Types {
     let argument = |index: usize| of.get(index).map_or(Types::ANY, |argument| argument.types);
-    let (first, all) = (argument(0), || of.iter().map(|argument| argument.types));
+    let first = argument(0);
+    let all = || of.iter().map(|argument| argument.types);
     let has = |kind| all().any(|types| types.only() == Some(kind));
     let any_array = ColumnType::from(Scalar::Json).array();
     let scalar = match (function.name, first.only()) {

@@ -193,7 +193,8 @@ impl Binder<'_> {
         {
             return None;
         }
-        let (mut operands, mut has_part) = (of.to_vec(), false);
+        let mut operands = of.to_vec();
+        let mut has_part = false;
         for operand in &mut operands {
             let is_part = keep_null(&mut operand.expression);
             has_part |= is_part;

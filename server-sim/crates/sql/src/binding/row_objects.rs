@@ -119,7 +119,8 @@ impl Binder<'_> {
     }
 
     fn row_object(&mut self, row: &NamedRow<'_>) -> Outcome {
-        let (table, at) = (row.name, self.position_of(row.name));
+        let table = row.name;
+        let at = self.position_of(row.name);
         if row.columns.is_empty() {
             let outer = || {
                 self.error(
@@ -130,7 +131,8 @@ impl Binder<'_> {
             let own = self.scope.table_named(&table.value).ok_or_else(outer)?;
             return Ok(self.column_of(at, own, Column::Row)?.with_type(Scalar::Json));
         }
-        let (mut members, mut nulls) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut nulls = Vec::new();
         for Known { name, label, .. } in &row.columns {
             let value =
                 self.qualified(&table.value, &Ident { span: table.span, ..Ident::with_quote('"', name) })?;

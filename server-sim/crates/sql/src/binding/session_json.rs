@@ -122,10 +122,12 @@ impl Binder<'_> {
 
     /// Binds `?|` or `?&`.
     pub(super) fn key_test(&mut self, test: &'static Function, whole: &Expr, keys: &Expr) -> Outcome {
-        let (at, texts) = (self.at, ColumnType::from(Scalar::Text).array());
+        let at = self.at;
+        let texts = ColumnType::from(Scalar::Text).array();
         self.refuse_in_definition(at, test.name, "combine tests with ? by OR or AND")?;
         self.reads_json = Some(true);
-        let (whole, keys) = (self.bind(whole)?, self.bind(keys)?);
+        let whole = self.bind(whole)?;
+        let keys = self.bind(keys)?;
         let keys = self.coerced(at, self.expecting(keys, texts.into()), texts.types())?;
         self.plain_call(at, Operation::Function(test), vec![self.jsonb_operand(at, whole)?, keys])
     }

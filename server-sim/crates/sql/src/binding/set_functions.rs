@@ -74,7 +74,8 @@ impl Binder<'_> {
     }
 
     fn zipped_rows(&mut self, at: usize, calls: &[Expr]) -> Outcome {
-        let (mut arrays, mut known) = (Vec::new(), Vec::new());
+        let mut arrays = Vec::new();
+        let mut known = Vec::new();
         for call in calls {
             let Expr::Function(call) = call else { continue };
             let at = call.name.0.first().and_then(|name| position(name.as_ident()?.span)).unwrap_or(at);
@@ -109,7 +110,8 @@ impl Binder<'_> {
 
     /// Binds a set function as an array that has the types of its elements.
     fn elements(&mut self, at: usize, call: &ast::Function) -> Outcome {
-        let (name, of) = (name_of(call), self.set_arguments(at, call)?);
+        let name = name_of(call);
+        let of = self.set_arguments(at, call)?;
         let of_array = |array: Bound| Bound { types: self.element_types(&array, false).0, ..array };
         match (SetFunction::named(&name), &of[..]) {
             (Some(SetFunction::Series), [_, _] | [_, _, _]) => self.series_of(at, of),
@@ -164,7 +166,8 @@ impl Binder<'_> {
         let Some(index) = found.filter(|_| is_allowed && !self.is_conditional) else {
             return Err(self.error(at, SqlState::Unsupported.fault(MISPLACED)));
         };
-        let (types, is_alone) = (calls[index].1, calls.len() == 1);
+        let types = calls[index].1;
+        let is_alone = calls.len() == 1;
         let mut value = self.qualified(SET_ROW, &Ident::with_quote('"', SET_ROW))?;
         if !is_alone {
             value = self.part_of(at, value.expression, Part { index, reader: &ITEM, types })?;

@@ -129,7 +129,8 @@ impl Binder<'_> {
 
         let columns = &self.subqueries[inner].select.columns;
         let key = |index: usize| {
-            let (expression, text) = (Expression::Column(index), columns[index].name().to_owned());
+            let expression = Expression::Column(index);
+            let text = columns[index].name().to_owned();
             let known = self.result.get(index).filter(|known| known.is_declared);
             let number_type = known.and_then(|known| number_type(known.types));
             let expression =

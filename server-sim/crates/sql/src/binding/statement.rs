@@ -33,7 +33,8 @@ impl Binder<'_> {
             }
             ast::Statement::Create(create) => self.create(create)?,
             ast::Statement::Select(select) => {
-                let (emits, end) = (select.emit.is_some(), select.tokens.end);
+                let emits = select.emit.is_some();
+                let end = select.tokens.end;
                 let (plan, options) =
                     self.query(&select, if emits { Purpose::Stream } else { Purpose::Read })?;
                 if plan.change_column.is_some() && !emits {
@@ -117,7 +118,8 @@ impl Binder<'_> {
 
     /// Binds a `CREATE STREAM` without a query.
     fn create_stream(&mut self, mut create: Create) -> Result<Command, SqlError> {
-        let (columns, if_not_exists) = (create.columns.take(), create.if_not_exists);
+        let columns = create.columns.take();
+        let if_not_exists = create.if_not_exists;
         let schema = columns.map(|columns| self.declaration(&columns, SchemaKind::Stream)).transpose()?;
         let is_limit = |setting: &mut Setting| {
             is_stream_only(setting) || (self.rules.standard_syntax && is_unlimited_time(setting))

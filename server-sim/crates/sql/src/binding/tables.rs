@@ -18,7 +18,8 @@ const MAX_LISTED_COLUMNS: usize = 40;
 impl Binder<'_> {
     /// Binds a column of one table. Its name must have the exact spelling.
     pub(super) fn column_of(&mut self, at: usize, table: usize, column: Column) -> Result<Bound, SqlError> {
-        let (visible, mut part) = (&self.scope.tables[table], None);
+        let visible = &self.scope.tables[table];
+        let mut part = None;
         let (column, types, spelling) = match (&column, &visible.table.columns) {
             (Column::Field(name), Some(_)) => match visible.known.iter().find(|known| known.name == *name) {
                 Some(known) => {
@@ -62,8 +63,8 @@ impl Binder<'_> {
                 .filter(|table| tables[*table].is_searched() && test(&tables[*table]))
                 .collect()
         };
-        let (owners, streams) =
-            (those(&|table| table.find(name).is_some()), those(&|table| table.table.columns.is_none()));
+        let owners = those(&|table| table.find(name).is_some());
+        let streams = those(&|table| table.table.columns.is_none());
         let spellings = owners.iter().filter_map(|table| tables[*table].find(name)).map(|known| &known.name);
         // Each `USING` makes one column of two. Under PostgreSQL's rules a further one is ambiguous.
         let joins = shared.iter().filter(|shared| shared.eq_ignore_ascii_case(&name.value)).count();
@@ -78,8 +79,9 @@ impl Binder<'_> {
                 self.column_of(at, *table, tables[*table].respelled(name, column))
             }
             ([first, second, ..], _) => {
-                let (name, first, second) =
-                    (&name.value, &tables[*first].table.alias, &tables[*second].table.alias);
+                let name = &name.value;
+                let first = &tables[*first].table.alias;
+                let second = &tables[*second].table.alias;
                 Err(self.bind_error(
                     at,
                     SqlState::AmbiguousColumn
@@ -100,7 +102,8 @@ impl Binder<'_> {
         field: Bound,
         alias: Bound,
     ) -> Result<Bound, SqlError> {
-        let (at, Scope { tables, merged, is_joined, .. }) = (self.position_of(name), &self.scope);
+        let at = self.position_of(name);
+        let Scope { tables, merged, is_joined, .. } = &self.scope;
         let is_column = !matches!(self.column_named(name)?, Column::Field(_))
             || merged.contains_key(&name.value)
             || self.scope.visible().any(|table| table.find(name).is_some());

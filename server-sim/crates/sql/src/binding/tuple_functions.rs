@@ -92,7 +92,8 @@ impl Binder<'_> {
         table: usize,
         columns: &[TupleColumn],
     ) -> Result<(), SqlError> {
-        let (alias, mut known) = (written.alias.as_deref().unwrap_or_default(), Vec::<Known>::new());
+        let alias = written.alias.as_deref().unwrap_or_default();
+        let mut known = Vec::<Known>::new();
         let [tuple, ordinal] = TUPLE_COLUMNS;
         for (name, part) in columns {
             let label = name.unwrap_or(alias);

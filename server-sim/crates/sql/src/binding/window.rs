@@ -110,8 +110,9 @@ impl Binder<'_> {
         }
         let is_weeks = self.source.text(&size.1).to_ascii_uppercase().contains("WEEK");
         let mut length = |(expr, tokens): &Argument<'_>| self.duration(tokens.start, expr);
-        let (size, step, offset) =
-            (length(size)?, step.map(&mut length).transpose()?, offset.map(length).transpose()?);
+        let size = length(size)?;
+        let step = step.map(&mut length).transpose()?;
+        let offset = offset.map(length).transpose()?;
         Ok(Windowed {
             at,
             name,
@@ -133,8 +134,8 @@ impl Binder<'_> {
         self.no_aggregates = None;
         let types = [Type::Timestamp, Type::Date, Type::Text, Type::Integer, Type::Float, Type::Decimal];
         self.expect_type(tokens.start, &time, &types, "a time")?;
-        let (text, identity) =
-            (self.source.compact(tokens.clone()), identity::of(&time.expression, &self.columns));
+        let text = self.source.compact(tokens.clone());
+        let identity = identity::of(&time.expression, &self.columns);
         Ok(Some(GroupKey { expression: time.expression, text, identity, number_type: None }))
     }
 

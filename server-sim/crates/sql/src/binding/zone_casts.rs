@@ -192,7 +192,8 @@ impl Binder<'_> {
         }
         let order = Bound::constant(Value::Integer(self.rules.session.date_order as i64));
         let zone = self.zone_argument().unwrap_or_else(|| Bound::text("UTC"));
-        let (types, arguments) = (value.types, vec![value, Bound::text(to.to_string()), order, zone]);
+        let types = value.types;
+        let arguments = vec![value, Bound::text(to.to_string()), order, zone];
         Ok(Bound { types, ..self.plain_call(at, Operation::Function(&READ_TIME), arguments)? })
     }
 

@@ -300,7 +300,8 @@ fn kind(value: &Value<'_>) -> Result<Base, Fault> {
 
 fn each_element(value: &Value<'_>, convert: &dyn Fn(&Value<'_>) -> Outcome<'static>) -> Outcome<'static> {
     let Value::Json(_) = value else { return convert(value) };
-    let (mut elements, mut bytes) = (Vec::new(), 0);
+    let mut elements = Vec::new();
+    let mut bytes = 0;
     for json in value.elements()? {
         let element = match Value::of_json(json) {
             None | Some(Value::Null) => Value::Null.to_json(),
@@ -322,7 +323,8 @@ fn find(session: &Session, kind: Base, of: &[Value<'_>]) -> Outcome<'static> {
 
 /// The length of an array in a dimension, unless it is empty or lacks that dimension.
 fn dimension(of: &[Value<'_>]) -> Result<Option<usize>, Fault> {
-    let (mut elements, level) = (of[0].elements()?, of[1].as_integer().unwrap_or(0));
+    let mut elements = of[0].elements()?;
+    let level = of[1].as_integer().unwrap_or(0);
     for _ in 1..level {
         let Some(inner) = elements.first().copied().filter(|first| first.starts_with('[')) else {
             return Ok(None);

@@ -116,12 +116,14 @@ pub(super) fn key_list(table: &Relation) -> String {
 }
 
 pub(super) fn index_definition(table: &Relation, is_short: bool) -> String {
-    let (index, name) = (identifier(&table.key_name()), relation_name(table, is_short));
+    let index = identifier(&table.key_name());
+    let name = relation_name(table, is_short);
     format!("CREATE UNIQUE INDEX {index} ON {name} USING btree ({})", key_list(table))
 }
 
 /// Like [`index_definition`], for the result of `CREATE INDEX`.
 pub(super) fn created_index(table: &Relation, index: &IndexDefinition, is_short: bool) -> String {
-    let (name, table) = (identifier(&index.name), relation_name(table, is_short));
+    let name = identifier(&index.name);
+    let table = relation_name(table, is_short);
     format!("CREATE INDEX {name} ON {table} USING btree ({})", index.column_list(identifier))
 }

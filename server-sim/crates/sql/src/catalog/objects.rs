@@ -43,7 +43,8 @@ static BY_NAME: LazyLock<Names<'static>> = LazyLock::new(|| {
 fn declaration(text: &'static str) -> Option<Declared> {
     let (head, columns) = text.split_once('\n')?;
     let mut words = head.split(' ');
-    let ((namespace, name), oid) = (words.next()?.split_once('.')?, words.next()?.parse().ok()?);
+    let (namespace, name) = words.next()?.split_once('.')?;
+    let oid = words.next()?.parse().ok()?;
     let has = |wanted: &str| words.clone().any(|word| word == wanted);
     let kind = if has("table") { RelationKind::Table } else { RelationKind::View };
     let columns = columns.split_whitespace().map(|column| {

@@ -168,7 +168,8 @@ fn attribute<'a>(own: &'a RelationColumn, column: &str) -> Value<'a> {
 }
 
 fn of_type(pg_type: PgType, column: &str) -> Value<'static> {
-    let (entry, is_array) = (pg_type.base.entry(), pg_type.levels > 0);
+    let entry = pg_type.base.entry();
+    let is_array = pg_type.levels > 0;
     match column {
         "oid" => number(pg_type.oid()),
         "typname" => Value::text(pg_types::name(pg_type)),

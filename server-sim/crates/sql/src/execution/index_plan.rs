@@ -37,14 +37,15 @@ pub(crate) fn describe(
 }
 
 fn of_view_read(query: &Query, context: &Context, source: &IndexedSource) -> Option<String> {
-    let (name, (mut select, _)) = (query.sources.first()?, binding::view_read(query, context).ok()?);
+    let name = query.sources.first()?;
+    let (mut select, _) = binding::view_read(query, context).ok()?;
     let schema = context.schemas.get(name)?;
     let columns = Vec::from_iter(schema.columns.iter().map(|column| column.name.as_str()));
     if let Some((condition, _)) = &mut select.filter {
         resolve_aliases(condition, &select.columns, &columns);
     }
-    let (request, (mut shown, _)) =
-        (Request::new(select, &columns).ok()?, binding::view_read(query, context).ok()?);
+    let request = Request::new(select, &columns).ok()?;
+    let (mut shown, _) = binding::view_read(query, context).ok()?;
     let paths = paths(request.search(), source, &[], |name| find_column(&columns, Some(schema), name))?;
     if paths.iter().all(|(_, path)| path.sorted_keys > 0 && path.sorted_keys == request.search().order.len())
     {

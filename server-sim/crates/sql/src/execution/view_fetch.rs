@@ -63,7 +63,9 @@ fn condition(uses: &[&SourceFilter], schema: Option<&Schema>, columns: &[String]
         let columns = filter.condition.iter().flat_map(|condition| condition.columns());
         columns.filter_map(|column| filter.columns.get(column)?.field()).collect::<BTreeSet<String>>()
     };
-    let (mut tests, mut lists, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut tests = Vec::new();
+    let mut lists = Vec::new();
+    let mut bytes = 0;
     for name in
         uses.first().map(|filter| tested(filter)).iter().flatten().filter(|name| is_column(columns, name))
     {
@@ -84,7 +86,8 @@ fn condition(uses: &[&SourceFilter], schema: Option<&Schema>, columns: &[String]
 
 /// The values that a column can have in a needed row, as a JSON array.
 fn constants(uses: &[&SourceFilter], name: &str, schema: Option<&Schema>) -> Option<String> {
-    let (types, mut values) = (column_types(schema, name), BTreeSet::new());
+    let types = column_types(schema, name);
+    let mut values = BTreeSet::new();
     for SourceFilter { columns, condition, .. } in uses {
         let column = columns.iter().position(|column| column.field().as_deref() == Some(name))?;
         for constant in candidates(&condition.clone()?.folded(), &[column])?.iter().flatten() {

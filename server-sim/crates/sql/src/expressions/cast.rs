@@ -41,7 +41,8 @@ impl Target {
     /// Casts a non-NULL value to this type.
     pub(crate) fn cast<'a>(self, value: &Value<'a>) -> Outcome<'a> {
         let Some(levels) = self.levels.checked_sub(1) else { return self.scalar(value) };
-        let (element, array) = (Target { levels, ..self }, to_array(value)?);
+        let element = Target { levels, ..self };
+        let array = to_array(value)?;
         let cast = array.elements()?.into_iter().map(|json| match Value::of_json(json) {
             Some(Value::Null) => Ok("null".to_owned()),
             Some(value) => element.cast(&value).map(|value| value.to_json()),

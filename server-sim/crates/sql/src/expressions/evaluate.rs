@@ -176,7 +176,8 @@ impl Expression {
     }
 
     fn strict<'a>(operation: &Operation, arguments: &'a [Expression], row: &'a [Value<'_>]) -> Outcome<'a> {
-        let (mut values, mut bytes) = (SmallVec::<[Value<'a>; 4]>::with_capacity(arguments.len()), 0);
+        let mut values = SmallVec::<[Value<'a>; 4]>::with_capacity(arguments.len());
+        let mut bytes = 0;
         for argument in arguments {
             let value = argument.evaluate(row)?;
             // Columns and constants are borrowed, so only computed values count.
@@ -226,7 +227,8 @@ pub(crate) fn decide<'a>(
     decisive: bool,
     conditions: impl IntoIterator<Item = Result<Option<bool>, Fault>>,
 ) -> Outcome<'a> {
-    let (mut has_null, mut failure) = (false, None);
+    let mut has_null = false;
+    let mut failure = None;
     for condition in conditions {
         match condition {
             Ok(Some(value)) if value == decisive => return Ok(Value::Boolean(decisive)),

@@ -207,7 +207,8 @@ impl Evaluator {
         });
         let sources = sources.collect();
         let columns: Vec<&[Value<'_>]> = rows.iter().map(|row| chunk.row(*row)).collect();
-        let (mut computed, mut bytes) = (Vec::with_capacity(rows.len() * calls.len()), 0);
+        let mut computed = Vec::with_capacity(rows.len() * calls.len());
+        let mut bytes = 0;
         for (&row, values) in rows.iter().zip(&columns) {
             for expression in &calls {
                 let value = expression.evaluate(values).unwrap_or_else(|why| {

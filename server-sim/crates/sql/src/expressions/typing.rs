@@ -168,7 +168,8 @@ fn comparison(table: &Table, left: Operand<'_>, right: Operand<'_>) -> Result<Ty
     for ((constant, _), (_, other)) in [(left, right), (right, left)] {
         if let Some(Expression::Constant(constant @ (Value::Text(_) | Value::Integer(_)))) = constant {
             let samples = SAMPLES.iter().filter(|sample| other.may_be(sample.kind()));
-            let (mut errors, mut is_possible) = (None, false);
+            let mut errors = None;
+            let mut is_possible = false;
             for result in samples.map(|sample| constant.is(sample)) {
                 is_possible = result.is_ok();
                 errors = errors.or(result.err());

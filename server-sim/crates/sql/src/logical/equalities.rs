@@ -52,7 +52,8 @@ fn choices(condition: &Expression, columns: &[usize]) -> Option<Vec<Choice>> {
             (position(subject)?, list.iter().map(constant).collect::<Option<_>>()?)
         }
         (_, [subject, array]) if is(&functions::EQUALS_ANY) => {
-            let (position, array) = (position(subject)?, constant(array)?);
+            let position = position(subject)?;
+            let array = constant(array)?;
             let elements = if array.is_null() { Vec::new() } else { array.elements().ok()? };
             let elements = elements.into_iter().map(|json| Value::of_json(json).map(Value::into_owned));
             (position, elements.collect::<Option<_>>()?)

@@ -53,7 +53,9 @@ fn value_range(condition: &Expression, column: usize, types: Types) -> KeyRange 
         Expression::Call { operation: Operation::IsNull, arguments, .. } => arguments.iter().all(is_column),
         _ => false,
     };
-    let (mut is_null, mut is_not_null, mut excluded) = (false, false, Vec::new());
+    let mut is_null = false;
+    let mut is_not_null = false;
+    let mut excluded = Vec::new();
     each_conjunct(condition, &mut |part| {
         let Expression::Call { operation, arguments, .. } = part else { return };
         match (operation, &arguments[..]) {
@@ -108,7 +110,8 @@ fn each_conjunct(condition: &Expression, visit: &mut dyn FnMut(&Expression)) {
 /// The lowest and the highest value that a column can have if a condition holds.
 pub(crate) fn bounds(condition: &Expression, column: usize, types: Types) -> [Option<Value<'static>>; 2] {
     use Comparison::{Greater, GreaterOrEqual, Less, LessOrEqual};
-    let (mut lows, mut highs) = (Vec::new(), Vec::new());
+    let mut lows = Vec::new();
+    let mut highs = Vec::new();
     let mut ascending = |low: &Expression, high: &Expression| {
         lows.extend(bound(high, low, column, types));
         highs.extend(bound(low, high, column, types));

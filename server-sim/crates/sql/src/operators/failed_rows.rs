@@ -67,7 +67,8 @@ fn failures(mut state: &[u8]) -> impl Iterator<Item = (&str, u64, &str)> {
 
 /// Like [`failures`], with the kind of each.
 fn faults(mut state: &[u8]) -> Vec<(&str, u64, Fault)> {
-    let (all, mut codes) = (failures(state), None);
+    let all = failures(state);
+    let mut codes = None;
     while let Some(first) = text(&mut state) {
         if varint(&mut state).and_then(|_| text(&mut state)).is_none() {
             codes = Some(first.split(','));

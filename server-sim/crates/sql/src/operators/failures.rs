@@ -25,7 +25,8 @@ impl Failures {
             return;
         }
         self.counted.push(reason);
-        let (reason, why) = (tagged(reason, why.state), why.into());
+        let reason = tagged(reason, why.state);
+        let why = why.into();
         match self.counts.iter_mut().find(|(known, ..)| *known == reason) {
             Some(last) => *last = (reason, last.1 + 1, why),
             None => self.counts.push((reason, 1, why)),

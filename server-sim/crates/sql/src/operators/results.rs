@@ -112,7 +112,8 @@ impl Results {
     }
 
     pub(crate) fn into_step(self, changes: Vec<(Bytes, Option<Bytes>)>) -> Step {
-        let (out, mut start) = (Bytes::from(self.out), 0);
+        let out = Bytes::from(self.out);
+        let mut start = 0;
         let records = self.ends.into_iter().map(|(key, end)| {
             let record = out.slice(start..end);
             start = end;

@@ -81,7 +81,8 @@ impl Scan {
         results: &mut Results,
         mut take: impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let (mut first, mut bytes) = (0, 0);
+        let mut first = 0;
+        let mut bytes = 0;
         for row in 0..records.len() {
             bytes += records.bytes(row);
             if row > first && (bytes >= MAX_CHUNK_BYTES || row - first == chunk_rows) {

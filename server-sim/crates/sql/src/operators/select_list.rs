@@ -29,7 +29,8 @@ pub(crate) enum Source {
 impl SelectList {
     /// Compiles the select items, and returns the expressions that must be evaluated.
     pub(crate) fn new(items: Vec<Item>, columns: usize) -> (SelectList, Vec<Expression>) {
-        let (mut copied, mut expressions) = (vec![false; columns], Vec::new());
+        let mut copied = vec![false; columns];
+        let mut expressions = Vec::new();
         let mut source = |expression: Expression| match expression {
             Expression::Column(column) => {
                 copied[column] = true;
@@ -40,7 +41,9 @@ impl SelectList {
                 Source::Expression(expressions.len() - 1)
             }
         };
-        let (mut key, mut members, mut has_all) = (None, Vec::new(), false);
+        let mut key = None;
+        let mut members = Vec::new();
+        let mut has_all = false;
         for item in items {
             match item {
                 Item::All => has_all = true,

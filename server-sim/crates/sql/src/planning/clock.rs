@@ -57,8 +57,8 @@ impl Builder<'_> {
 
     /// Applies `WHERE` if a part of it follows the clock. Otherwise the next operator of the block applies it.
     pub(super) fn follow_where(&mut self, block: &mut Block, input: Edge) -> Result<Edge, SqlError> {
-        let (upkeep, mut conditions) =
-            (block.select.view.upkeep, std::mem::take(&mut block.select.view.late_conditions));
+        let upkeep = block.select.view.upkeep;
+        let mut conditions = std::mem::take(&mut block.select.view.late_conditions);
         if !conditions.is_empty() {
             conditions.extend(block.select.filter.take().map(|(condition, _)| condition));
             block.select.filter =
@@ -89,7 +89,8 @@ impl Builder<'_> {
         if rest.iter().any(is_volatile) {
             self.warn(upkeep, Warning::FixedCondition(text));
         }
-        let (timed, text) = (Expression::all(timed)?, text.clone());
+        let timed = Expression::all(timed)?;
+        let text = text.clone();
         if !may_withdraw {
             self.warn(upkeep, Warning::PinnedCondition(&text));
             return None;

@@ -72,7 +72,8 @@ impl Builder<'_> {
             return plan(self, blocks);
         };
         narrow(&mut blocks, &read);
-        let (first, fields) = (self.graph.stages.len(), used_fields(&mut blocks));
+        let first = self.graph.stages.len();
+        let fields = used_fields(&mut blocks);
         let edge = plan(self, blocks)?;
         // The stages of the view's own copies have longer prefixes.
         let own_bytes = 2 * self.prefix_of(source)?.len() - self.prefix.len();
@@ -175,7 +176,8 @@ fn narrow_block(
 ) -> Option<(usize, BTreeSet<String>)> {
     let has_subquery = block.tables.iter().any(|table| !matches!(table.rows, Rows::Source(_)));
     let lists_all = block.columns().is_none() && !block.is_joined() && (ranks.is_empty() || !has_subquery);
-    let (select, owners) = (&mut block.select, &block.owners);
+    let select = &mut block.select;
+    let owners = &block.owners;
     if lists_all {
         let listed = names(&select.items);
         select.items.retain(|item| *item != Item::All);

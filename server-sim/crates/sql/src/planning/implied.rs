@@ -124,7 +124,8 @@ fn of_plain_names(condition: &Expression, table: usize, owners: &Owners) -> Opti
         return None;
     }
     let is_own = |expression: &Expression| tables_of(expression, owners).into_iter().eq([table]);
-    let (mut own, mut chosen) = (condition.clone(), Vec::new());
+    let mut own = condition.clone();
+    let mut chosen = Vec::new();
     choose(&mut own, &is_own, &mut chosen);
     let missing = chosen.into_iter().map(|field| Expression::call(Operation::IsNull, vec![field]));
     let branches = missing.chain([is_own(&own).then_some(own)]).collect::<Option<_>>()?;
@@ -181,7 +182,9 @@ fn passed_on(tests: &[Expression], conditions: &[Expression]) -> Vec<Expression>
         [Expression::Column(one), Expression::Column(other)] => vec![(*one, *other), (*other, *one)],
         _ => Vec::new(),
     });
-    let (pairs, mut all, mut next): (Vec<_>, _, _) = (pairs.collect(), tests.to_vec(), 0);
+    let pairs: Vec<_> = pairs.collect();
+    let mut all = tests.to_vec();
+    let mut next = 0;
     while let Some(test) = all.get(next).filter(|_| !pairs.is_empty()).cloned() {
         let column = tested_column(&test);
         for (_, other) in pairs.iter().filter(|(own, _)| Some(*own) == column) {

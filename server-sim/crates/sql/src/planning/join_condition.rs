@@ -115,8 +115,10 @@ impl Sides<'_> {
             _ => Vec::new(),
         };
         let limit = |(low, high): (&'e Expression, &'e Expression)| {
-            let ((first, first_shift), (second, second_shift)) = (shifted(low), shifted(high));
-            let (has_interval, micros) = (first != low || second != high, first_shift - second_shift);
+            let (first, first_shift) = shifted(low);
+            let (second, second_shift) = shifted(high);
+            let has_interval = first != low || second != high;
+            let micros = first_shift - second_shift;
             match (self.side(first)?, self.side(second)?) {
                 (0, 1) => Some(Limit { times: [first, second], is_lower: true, micros, has_interval }),
                 (1, 0) => {

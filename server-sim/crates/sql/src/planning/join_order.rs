@@ -164,8 +164,8 @@ impl JoinGraph {
 
     /// The written order with early semi-joins, unless another has fewer cross products.
     fn best_order(&self, start: Option<usize>) -> Vec<usize> {
-        let (written, chosen) =
-            (self.order(|_, _| None), self.order(|joined, rest| self.choose(joined, rest, start)));
+        let written = self.order(|_, _| None);
+        let chosen = self.order(|joined, rest| self.choose(joined, rest, start));
         if self.cross_products(&chosen) < self.cross_products(&written) { chosen } else { written }
     }
 }
@@ -249,7 +249,8 @@ impl Builder<'_> {
             let mut conditions = Vec::new();
             for (table, vertex) in block.tables.iter_mut().zip(&graph.tables).skip(graph.fixed) {
                 if vertex.requires.is_none() {
-                    let (kind, text) = (JoinKind::Inner, String::new());
+                    let kind = JoinKind::Inner;
+                    let text = String::new();
                     let plain = Join { kind, conditions: Vec::new(), text, within_ms: None, nested: 0 };
                     conditions.extend(table.join.replace(plain).into_iter().flat_map(|join| join.conditions));
                 }

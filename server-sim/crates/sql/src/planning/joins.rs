@@ -96,7 +96,8 @@ pub(super) fn qualifying(block: &mut Block, table: usize, filter: Vec<Expression
     let owned = block.owners.iter().enumerate().filter_map(|(index, owner)| {
         owner.as_ref().filter(|(owner, _)| *owner == table).map(|(_, column)| (index, column))
     });
-    let (mut plan, mut indexes) = (ProjectionPlan::default(), vec![0; needed.len()]);
+    let mut plan = ProjectionPlan::default();
+    let mut indexes = vec![0; needed.len()];
     for (index, column) in owned {
         indexes[index] = plan.columns.len();
         plan.columns.push(column.clone());
@@ -113,7 +114,8 @@ pub(super) fn qualifying(block: &mut Block, table: usize, filter: Vec<Expression
         });
         expression
     };
-    let (filter, array) = (Expression::all(filter).map(&mut own), array.map(own));
+    let filter = Expression::all(filter).map(&mut own);
+    let array = array.map(own);
     let alias = &block.tables[table].alias;
     plan.filter = filter.map(|condition| (condition, format!("the condition on {alias}")));
     plan.items.extend(array.map(|array| Item::Field(hidden_field(unnest::ARRAY_FIELD), array)));
@@ -192,7 +194,8 @@ impl Builder<'_> {
         let Some(Join { kind, conditions, text, within_ms, .. }) = &block.tables[right].join else {
             return Ok(edges[0].clone());
         };
-        let (columns, is_continuous) = (&block.select.columns, self.graph.mode == Mode::Continuous);
+        let columns = &block.select.columns;
+        let is_continuous = self.graph.mode == Mode::Continuous;
         conditions.iter().try_for_each(|condition| check_reach(block, condition, &tables))?;
         let sides = Sides { edges, columns, owners: &block.owners, tables: &tables };
         let aliases =
@@ -217,7 +220,8 @@ impl Builder<'_> {
                 names[0], names[1]
             )));
         }
-        let (mut keys, mut rest) = ([Vec::new(), Vec::new()], Vec::new());
+        let mut keys = [Vec::new(), Vec::new()];
+        let mut rest = Vec::new();
         for condition in conditions {
             match sides.equality(condition) {
                 Some(operands) => {

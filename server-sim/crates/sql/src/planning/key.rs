@@ -109,7 +109,8 @@ fn of_join(query: (&Blocks, &Context), block: &Block) -> Option<Vec<String>> {
     let pairs =
         || conditions.iter().filter_map(equated).flat_map(|[one, other]| [(one, other), (other, one)]);
     let keys = block.tables.iter().enumerate().filter_map(|(index, table)| {
-        let (mut key, mut is_joined_by_key) = (Vec::new(), true);
+        let mut key = Vec::new();
+        let mut is_joined_by_key = true;
         for name in of_rows(query, &table.rows, &[]).filter(|key| !key.is_empty())? {
             let is_own =
                 |(table, column): &(usize, Column)| *table == index && column.field().as_ref() == Some(&name);

@@ -64,7 +64,9 @@ fn build(mut blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, Sql
         separated.as_mut().map(|context| ViewUses::separate(&mut blocks, context)).unwrap_or_default();
     let context = separated.as_ref().unwrap_or(context);
     let role = if blocks.root.select.query.is_view { Role::View } else { Role::Results };
-    let (stages, filters, ordered) = (Vec::new(), Vec::new(), Vec::new());
+    let stages = Vec::new();
+    let filters = Vec::new();
+    let ordered = Vec::new();
     let mut graph = Graph {
         mode,
         now: chrono::Utc::now(),
@@ -119,7 +121,8 @@ pub(crate) fn bind(query: &Query, context: &Context) -> Result<Binding, SqlError
 /// Plans a `SELECT` that runs once. `NOW()` is a constant in it.
 pub(crate) fn finite(query: &Query, context: &Context) -> Result<Finite, SqlError> {
     let blocks = binding::blocks(query, context, Purpose::Read)?;
-    let (columns, has_all) = (names(&blocks.root.select.items), blocks.root.columns().is_none());
+    let columns = names(&blocks.root.select.items);
+    let has_all = blocks.root.columns().is_none();
     let Graph { stages, filters, ordered, views, .. } = build(blocks, context, Mode::Finite)?;
     Ok(Finite { pipeline: Pipeline::new(stages), columns, has_all, filters, ordered, views: views.uses })
 }

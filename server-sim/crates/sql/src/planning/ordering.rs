@@ -18,7 +18,8 @@ pub(super) fn take_sort(select: &mut Select) -> Result<Option<SortPlan>, SqlErro
     if !select.is_ranked() {
         return Ok(None);
     }
-    let (mut order, mut columns) = (std::mem::take(&mut select.order), Vec::new());
+    let mut order = std::mem::take(&mut select.order);
+    let mut columns = Vec::new();
     for (index, key) in order.iter_mut().enumerate() {
         if let Expression::Constant(Value::Integer(position)) = key.expression {
             return Err(refused(format!(
@@ -66,7 +67,8 @@ impl Builder<'_> {
             end: 1,
             clause,
         };
-        let (mut columns, mut slices) = (plan.columns.clone(), Vec::new());
+        let mut columns = plan.columns.clone();
+        let mut slices = Vec::new();
         if let Some((keys, rest)) =
             plan.order.split_at_checked(plan.distinct_keys).filter(|_| plan.distinct_keys > 0)
         {

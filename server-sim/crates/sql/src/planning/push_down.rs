@@ -16,7 +16,8 @@ use crate::values::record::Column;
 /// The order of the conditions of a join is that of its stored keys.
 pub(super) fn push_down(block: &mut Block) -> Vec<Vec<Expression>> {
     let Block { select, tables, owners, .. } = block;
-    let (all, mut filters) = (0..tables.len(), vec![Vec::new(); tables.len()]);
+    let all = 0..tables.len();
+    let mut filters = vec![Vec::new(); tables.len()];
     let (condition, text) = select.filter.take().unzip();
     let mut rest = Vec::new();
     for condition in condition.into_iter().flat_map(Expression::conjuncts) {
@@ -43,7 +44,8 @@ pub(super) fn push_down(block: &mut Block) -> Vec<Vec<Expression>> {
     guard_json_functions(tables, owners, &rest);
     select.filter = Expression::all(rest).zip(text);
     for index in 1..tables.len() {
-        let (kind, [left, right]) = (kind_of(&tables[index]), sides_of(tables, index));
+        let kind = kind_of(&tables[index]);
+        let [left, right] = sides_of(tables, index);
         let conditions = tables[index].join.as_mut().map(|join| std::mem::take(&mut join.conditions));
         let is_allowed = |table: usize| {
             let side = match kind {
@@ -100,7 +102,8 @@ fn guard_json_functions(tables: &mut [Table], owners: &Owners, conditions: &[Exp
 /// The column of a subquery's input that a result column copies, if filtering by it before the subquery keeps the other
 /// results.
 fn input_column(subquery: &mut Block, name: &str) -> Option<usize> {
-    let (is_joined, select) = (subquery.is_joined(), &mut subquery.select);
+    let is_joined = subquery.is_joined();
+    let select = &mut subquery.select;
     let item = select.items.iter().find_map(|item| match item {
         Item::Field(own, expression) if own == name => Some(expression),
         _ => None,
@@ -146,7 +149,8 @@ impl Builder<'_> {
                 continue;
             }
             let copies = conditions.iter().filter(|condition| is_stable(condition)).filter_map(|condition| {
-                let (mut copy, mut is_complete) = (condition.clone(), !condition.columns().is_empty());
+                let mut copy = condition.clone();
+                let mut is_complete = !condition.columns().is_empty();
                 copy.substitute(&mut |column| {
                     let input = name(column).and_then(|name| input_column(subquery, name));
                     is_complete &= input.is_some();

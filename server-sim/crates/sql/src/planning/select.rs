@@ -75,12 +75,14 @@ impl Builder<'_> {
         if input.lacks_time && (has_append_windows || block.select.columns.contains(&Column::Time)) {
             return Err(refused(NO_APPEND_TIME));
         }
-        let (upkeep, is_finite) = (block.select.view.upkeep, self.graph.mode == Mode::Finite);
+        let upkeep = block.select.view.upkeep;
+        let is_finite = self.graph.mode == Mode::Finite;
         let is_view = matches!(role, Role::View | Role::ViewCopy);
         let input = self.follow_where(&mut block, input)?;
-        let (star, top) =
-            (star_of(&block), find_top(&block.select, &block.calls, block.qualify.as_ref(), limits));
-        let (listed, has_all) = (names(&block.select.items), block.select.items.contains(&Item::All));
+        let star = star_of(&block);
+        let top = find_top(&block.select, &block.calls, block.qualify.as_ref(), limits);
+        let listed = names(&block.select.items);
+        let has_all = block.select.items.contains(&Item::All);
         let has_only_groups = block.select.grouping.is_some() && block.calls.is_empty();
         let (timed_having, is_read_late) = self.take_timed_having(&mut block, is_view && has_only_groups);
         self.check_values(&mut block, is_read_late);
@@ -93,7 +95,8 @@ impl Builder<'_> {
             (Role::Results, true) => [Encoding::Complete, Encoding::Labelled],
             _ => [Encoding::Complete; 2],
         };
-        let (mut keep, mut window_keep) = (block.keep, None);
+        let mut keep = block.keep;
+        let mut window_keep = None;
         if let Some(grouping) = &mut block.select.grouping {
             grouping.keep = keep.take_if(|_| has_only_groups).or(grouping.keep);
             window_keep = grouping.keep;
@@ -105,7 +108,8 @@ impl Builder<'_> {
             let Select { columns, filter, items, .. } = block.select;
             self.project(&input, ProjectionPlan { columns, filter, items, star, encoding })?
         } else {
-            let (calls, options) = (std::mem::take(&mut block.calls), block.options);
+            let calls = std::mem::take(&mut block.calls);
+            let options = block.options;
             let (mut edge, columns, last) = self.before_calls(block, &input, &calls)?;
             if let Some(condition) = timed_having {
                 edge = self.filter_by_clock(&edge, &columns, condition)?;
@@ -119,7 +123,8 @@ impl Builder<'_> {
             Some(plan) if is_finite => {
                 edge = self.add(sort::node(plan)?, &[&edge], Clocks::default())?;
                 if has_keys {
-                    let (items, encoding) = (vec![Item::All], sorted_encoding);
+                    let items = vec![Item::All];
+                    let encoding = sorted_encoding;
                     edge =
                         self.project(&edge, ProjectionPlan { items, encoding, ..ProjectionPlan::default() })?;
                 }
@@ -153,7 +158,8 @@ impl Builder<'_> {
     /// Takes the part of `HAVING` that follows the clock. Also returns whether the groups are the last operator of a
     /// view, whose reads then evaluate `HAVING` and the select list.
     fn take_timed_having(&mut self, block: &mut Block, may_end_view: bool) -> (Option<Condition>, bool) {
-        let (upkeep, may_end_view) = (block.select.view.upkeep, may_end_view && !block.select.is_ranked());
+        let upkeep = block.select.view.upkeep;
+        let may_end_view = may_end_view && !block.select.is_ranked();
         let Some(Grouping { having, .. }) = &mut block.select.grouping else { return (None, false) };
         let follows = || {
             upkeep.may_withdraw_groups
@@ -195,7 +201,8 @@ impl Builder<'_> {
         // Open windows have the state of a view, and emit its changes as a copy does.
         let is_windowed = grouping.window.is_some() || is_per_window;
         let is_open = role == Role::Subquery && is_windowed && upkeep.has_open_windows;
-        let (outer_role, role) = (role, if is_open { Role::ViewCopy } else { role });
+        let outer_role = role;
+        let role = if is_open { Role::ViewCopy } else { role };
         let is_view = matches!(role, Role::View | Role::ViewCopy);
         let asks_to_close = grouping.is_final || own.grace.is_some();
         if is_view && is_windowed && grouping.keep.is_none() {

@@ -148,7 +148,8 @@ impl Builder<'_> {
             _ if block.is_joined() => self.joined(&mut block)?,
             None => self.values(vec![Bytes::new()])?,
             Some(table) => {
-                let (rows, filter) = (table.rows.clone(), block.select.filter.take());
+                let rows = table.rows.clone();
+                let filter = block.select.filter.take();
                 let conditions = filter.iter().flat_map(|(condition, _)| condition.clone().conjuncts());
                 let conditions: Vec<Expression> = conditions.collect();
                 let limits = column_limits(&mut block, 0, &conditions);
@@ -186,7 +187,8 @@ impl Builder<'_> {
         tables: Range<usize>,
         joins: &mut Joins,
     ) -> Result<Edge, SqlError> {
-        let (start, first) = (tables.start, &block.tables[tables.start]);
+        let start = tables.start;
+        let first = &block.tables[tables.start];
         let (mut joined, mut next) = match (start, is_unnest(first)) {
             (1.., true) => {
                 return Err(refused(
@@ -199,7 +201,8 @@ impl Builder<'_> {
         };
         while next < tables.end {
             let [left, right] = sides_of(&block.tables, next);
-            let (index, end) = (next, right.end);
+            let index = next;
+            let end = right.end;
             joined = if is_unnest(&block.tables[index]) && right.len() == 1 {
                 self.unnest(block, left, &joined)?
             } else {
@@ -279,7 +282,8 @@ impl Builder<'_> {
     }
 
     fn constant_rows(&mut self, rows: Box<dyn Node>) -> Result<Edge, SqlError> {
-        let (clock, mode) = (self.add_scan(SourceScan::default())?, self.graph.mode);
+        let clock = self.add_scan(SourceScan::default())?;
+        let mode = self.graph.mode;
         let edge = self.add(rows, &[&clock], Clocks::default())?;
         Ok(Edge { is_updating: mode == Mode::Continuous, is_view: true, ..edge })
     }
@@ -309,8 +313,8 @@ impl Builder<'_> {
                 Edge { is_view: true, lacks_time: true, ..self.add_scan(scan(*index))? }
             }
             (Some(Source::View { query, context }), Mode::Continuous) => {
-                let (blocks, prefix) =
-                    (binding::blocks(query, context, Purpose::View)?, self.prefix_of(index)?);
+                let blocks = binding::blocks(query, context, Purpose::View)?;
+                let prefix = self.prefix_of(index)?;
                 let first = self.graph.stages.len();
                 let edge = self.narrow_copy(index, blocks, |builder, blocks| {
                     plan(builder.graph, blocks, context, Role::ViewCopy, prefix)

@@ -53,7 +53,8 @@ pub(super) fn prepare(blocks: &mut Blocks, context: &Context, role: Role) {
     let Blocks { subqueries, root, features, .. } = blocks;
     let default_grace = root.options.grace;
     let mut all: Vec<&mut Block> = subqueries.iter_mut().chain([root]).collect();
-    let (last, mut flows) = (all.len() - 1, Vec::new());
+    let last = all.len() - 1;
+    let mut flows = Vec::new();
     for block in &all {
         flows.push(output_flow(block, &table_flows(block, &flows, context), default_grace));
     }
@@ -170,7 +171,8 @@ fn mark_kept_tables(block: &mut Block, flows: &[Flow], pins_tables: bool, featur
             };
             let table = only_table(condition, owners).filter(is_kept);
             let Some(table) = table.filter(|_| features.try_use(feature::CLOCK_CONDITION)) else { continue };
-            let (name, alias) = (format!("NOW {}", select.view.marks.len() + 1), &tables[table].alias);
+            let name = format!("NOW {}", select.view.marks.len() + 1);
+            let alias = &tables[table].alias;
             let mut own = std::mem::replace(condition, Expression::Column(select.columns.len()));
             let mut columns = Vec::new();
             own.substitute(&mut |column| {

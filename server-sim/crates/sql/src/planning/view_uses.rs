@@ -41,7 +41,8 @@ pub(super) struct ViewUses {
 impl ViewUses {
     /// Gives each mention of a view a source of its own.
     pub(super) fn separate(blocks: &mut Blocks, context: &mut Context) -> ViewUses {
-        let (read, mut views) = (read_columns(blocks), ViewUses::default());
+        let read = read_columns(blocks);
+        let mut views = ViewUses::default();
         let mut names = blocks.root.select.query.sources.clone();
         for table in
             blocks.subqueries.iter_mut().chain([&mut blocks.root]).flat_map(|block| &mut block.tables)

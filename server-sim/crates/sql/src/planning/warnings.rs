@@ -42,7 +42,8 @@ pub(super) enum Warning<'a> {
 
 impl fmt::Display for Warning<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (grace, keep) = (duration(GRACE_MS), duration(KEEP_MS));
+        let grace = duration(GRACE_MS);
+        let keep = duration(KEEP_MS);
         match self {
             Warning::FixedCondition(text) => write!(
                 f,
@@ -201,7 +202,8 @@ impl Builder<'_> {
 
     /// Warns about a join of a block. `edges` are its inputs.
     pub(super) fn check_join(&mut self, plan: &JoinPlan, block: &Block, edges: [&Edge; 2]) {
-        let (upkeep, [left, right]) = (block.select.view.upkeep, &plan.sides);
+        let upkeep = block.select.view.upkeep;
+        let [left, right] = &plan.sides;
         let text = if plan.text.is_empty() { &right.name } else { &plan.text };
         if left.keys.iter().chain(&right.keys).chain(&plan.condition).any(is_volatile) {
             self.warn(upkeep, Warning::JoinCondition(text));
@@ -217,7 +219,8 @@ impl Builder<'_> {
             }
         } else if left.is_updating != right.is_updating {
             let side = usize::from(right.is_updating);
-            let (stream, table) = (&plan.sides[1 - side].name, &plan.sides[side].name);
+            let stream = &plan.sides[1 - side].name;
+            let table = &plan.sides[side].name;
             let is_test =
                 matches!(plan.kind, JoinKind::Semi | JoinKind::Anti) || table.starts_with("subquery");
             // Constant rows are updating too, but have no source.

@@ -112,7 +112,8 @@ impl Builder<'_> {
             } else if plan.order.is_empty() {
                 self.read_in_time_order(&edge);
             }
-            let (keeps_time, running) = (plan.is_per_window, Running::of(&plan));
+            let keeps_time = plan.is_per_window;
+            let running = Running::of(&plan);
             let (node, is_updating) = over::node(plan, self.graph.mode)?;
             if let (Some(upkeep), Mode::Continuous, false) =
                 (upkeep, self.graph.mode, is_updating || keeps_time)

@@ -62,12 +62,14 @@ impl Changes {
     pub(crate) fn last(&self) -> Option<(&[u8], &[u8])> {
         let (last, before) = self.ends.split_last()?;
         let start = before.last().map_or(0, |(key, state)| state.unwrap_or(*key));
-        let (key, state) = (last.0, last.1?);
+        let key = last.0;
+        let state = last.1?;
         Some((self.bytes.get(start..key)?, self.bytes.get(key..state)?))
     }
 
     pub(crate) fn finish(self) -> Vec<(Bytes, Option<Bytes>)> {
-        let (bytes, mut start) = (Bytes::from(self.bytes), 0);
+        let bytes = Bytes::from(self.bytes);
+        let mut start = 0;
         let changes = self.ends.into_iter().map(|(key, state)| {
             let change = (bytes.slice(start..key), state.map(|state| bytes.slice(key..state)));
             start = state.unwrap_or(key);

@@ -92,8 +92,8 @@ fn write_number(out: &mut Vec<u8>, number: &Value<'_>) {
         Value::Float(number) => number.to_string(),
         _ => number.to_text().into_owned(),
     };
-    let (is_negative, (whole, fraction)) =
-        (text.starts_with('-'), text.split_once('.').unwrap_or((&text, "")));
+    let is_negative = text.starts_with('-');
+    let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
     match whole.parse::<i64>().ok().and_then(|whole| whole.checked_sub(is_negative.into())) {
         Some(floor) => write_integer(out, floor),
         None => out.push(if is_negative { tag::BELOW_INTEGERS } else { tag::ABOVE_INTEGERS }),
@@ -136,7 +136,8 @@ pub(crate) fn read<'a>(rest: &mut &'a [u8]) -> Option<Value<'a>> {
         tag::DATE => Value::Date(NaiveDate::from_num_days_from_ce_opt(next(rest)?.try_into().ok()?)?),
         tag::TIMESTAMP => Value::Timestamp(DateTime::from_timestamp_micros(next(rest)?)?),
         tag::TIME => {
-            let (seconds, nanos) = (next(rest)?.try_into().ok()?, next(rest)?.checked_mul(1000)?);
+            let seconds = next(rest)?.try_into().ok()?;
+            let nanos = next(rest)?.checked_mul(1000)?;
             Value::Time(NaiveTime::from_num_seconds_from_midnight_opt(seconds, nanos.try_into().ok()?)?)
         }
         tag::TEXT => Value::text(String::from_utf8(terminated(rest)?).ok()?),

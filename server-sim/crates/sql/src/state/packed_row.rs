@@ -67,7 +67,8 @@ pub(super) fn pack(out: &mut Vec<u8>, names: &mut Arc<Names>, fields: &[u8]) {
 /// The bytes before the label and before the text in the encoding of `{"label": "text"}`.
 #[inline]
 fn framing(label: &[u8], text: &[u8]) -> ([u8; 6], [u8; 4]) {
-    let (label, text) = (label.len() as u8, text.len() as u8);
+    let label = label.len() as u8;
+    let text = text.len() as u8;
     ([0x2a, label + text + 8, 0x0a, label + text + 6, 0x0a, label], [0x12, text + 2, 0x1a, text])
 }
 
@@ -122,7 +123,9 @@ impl<'a> Field<'a> {
     #[inline]
     fn with_encoded<T>(&self, read: impl FnOnce(&[u8]) -> T) -> T {
         let Some(label) = self.label.map(str::as_bytes) else { return read(self.bytes) };
-        let ((front, middle), mut value, mut end) = (framing(label, self.bytes), [0; MAX_LABELLED_BYTES], 0);
+        let (front, middle) = framing(label, self.bytes);
+        let mut value = [0; MAX_LABELLED_BYTES];
+        let mut end = 0;
         for part in [&front[..], label, &middle, self.bytes] {
             value[end..end + part.len()].copy_from_slice(part);
             end += part.len();

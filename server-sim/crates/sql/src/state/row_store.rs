@@ -107,7 +107,9 @@ impl RowStore {
             unbuilt.clear();
         }
         let Some(index) = created.last_mut() else { return true };
-        let (mut entry, mut buffer, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut entry = Vec::new();
+        let mut buffer = Vec::new();
+        let mut bytes = 0;
         for (key, packed) in self.tree.range(&KeyRange { start: std::mem::take(unbuilt), end: None }) {
             if bytes >= BUILD_BYTES {
                 key.clone_into(unbuilt);

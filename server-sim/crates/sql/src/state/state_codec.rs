@@ -95,7 +95,8 @@ pub(crate) fn write(out: &mut Vec<u8>, value: &Value<'_>) {
         Value::Date(date) => numbers(out, tag::DATE, [date.num_days_from_ce().into()]),
         Value::Time(time) => {
             // A leap second has more than a million microseconds.
-            let (seconds, micros) = (time.num_seconds_from_midnight(), time.nanosecond() / 1000);
+            let seconds = time.num_seconds_from_midnight();
+            let micros = time.nanosecond() / 1000;
             numbers(out, tag::TIME, [seconds.into(), micros.into()]);
         }
         Value::Timestamp(time) => numbers(out, tag::TIMESTAMP, [time.timestamp_micros()]),
@@ -108,7 +109,8 @@ pub(crate) fn write(out: &mut Vec<u8>, value: &Value<'_>) {
 /// Converts an interval to days and a shorter rest, so that `24 hours` has the encoding of `1 day`.
 pub(crate) fn equal_form(value: Value<'_>) -> Value<'_> {
     let Value::Interval(interval) = &value else { return value };
-    let (length, day) = (interval.length_micros(), i128::from(DAY));
+    let length = interval.length_micros();
+    let day = i128::from(DAY);
     i32::try_from(length / day)
         .map_or(value, |days| Value::Interval(Interval { months: 0, days, micros: (length % day) as i64 }))
 }
@@ -128,7 +130,9 @@ pub(crate) fn read<'a>(rest: &mut &'a [u8]) -> Option<Value<'a>> {
             Value::Float(finite(f64::from_le_bytes(*number))?)
         }
         tag::DECIMAL => {
-            let (scale, high, low): (u32, i128, i128) = (narrow(rest)?, narrow(rest)?, narrow(rest)?);
+            let scale: u32 = narrow(rest)?;
+            let high: i128 = narrow(rest)?;
+            let low: i128 = narrow(rest)?;
             Value::Decimal(Decimal::new((high << 48) + low, scale)?)
         }
         tag::TEXT => Value::text(text(rest)?),
@@ -142,7 +146,8 @@ pub(crate) fn read<'a>(rest: &mut &'a [u8]) -> Option<Value<'a>> {
         tag::BYTES => Value::Bytes(sized(rest)?.into()),
         tag::DATE => Value::Date(NaiveDate::from_num_days_from_ce_opt(narrow(rest)?)?),
         tag::TIME => {
-            let (seconds, micros): (u32, u32) = (narrow(rest)?, narrow(rest)?);
+            let seconds: u32 = narrow(rest)?;
+            let micros: u32 = narrow(rest)?;
             let nanos = micros.checked_mul(1000)?;
             Value::Time(NaiveTime::from_num_seconds_from_midnight_opt(seconds, nanos)?)
         }

@@ -288,7 +288,9 @@ impl Watermark {
         let live = self.shards.values().filter(|shard| shard.is_settled && shard.live_lag.is_some());
         let live = live.map(|shard| shard.last.appended).max().filter(|appended| has_timed_out(*appended));
         // `slowest` comes from shards that can advance the watermark. The other two only limit it.
-        let (mut slowest, mut limit, mut filtered_limit) = (None::<i64>, now.min(self.ceiling), now);
+        let mut slowest = None::<i64>;
+        let mut limit = now.min(self.ceiling);
+        let mut filtered_limit = now;
         let mut has_old_rows = false;
         for shard in self.shards.values() {
             let is_quiet = has_timed_out(shard.last.appended.max(self.resumed));

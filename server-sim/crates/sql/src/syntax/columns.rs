@@ -94,7 +94,8 @@ impl Cursor<'_> {
         {
             self.skip(2);
         }
-        let (first, second) = (self.peek(0), self.peek(1));
+        let first = self.peek(0);
+        let second = self.peek(1);
         if is_any_word(first, &["CHECK", "UNIQUE", "FOREIGN"])
             && (*second == Token::LParen || is_word(second, "KEY"))
         {
@@ -119,7 +120,10 @@ impl Cursor<'_> {
         if !is_quoted && name.starts_with('@') {
             return Err(self.refused_at(at, "@key, @id, @time and @attributes need no declaration; a field whose name starts with @ needs double quotes"));
         }
-        let (data_type, mut not_null, mut primary_key, mut default) = (self.column_type()?, None, None, None);
+        let data_type = self.column_type()?;
+        let mut not_null = None;
+        let mut primary_key = None;
+        let mut default = None;
         loop {
             let next = self.at();
             if self.take_words(&["PRIMARY", "KEY"]) {
@@ -168,7 +172,8 @@ impl Cursor<'_> {
                 || is_any_word(token, &CHECK_WORDS)
                 || PROPERTIES.iter().any(|(word, _)| is_word(token, word))
         };
-        let (start, mut depth) = (self.at(), 0_usize);
+        let start = self.at();
+        let mut depth = 0_usize;
         loop {
             depth = match self.peek(0) {
                 Token::SemiColon | Token::EOF => break,

@@ -199,7 +199,8 @@ impl<'a> Cursor<'a> {
     /// Like [`Cursor::name`], with an optional schema, and with advice for a name that needs quotes.
     pub(super) fn checked_name(&mut self, what: &'static str) -> Result<String, SqlError> {
         self.take_schema();
-        let (at, name) = (self.at(), self.name(what)?);
+        let at = self.at();
+        let name = self.name(what)?;
         match self.peek(0) {
             Token::Period => {
                 Err(self.refused_at(at, "a name cannot contain a dot, and the only schema is public"))
@@ -310,7 +311,8 @@ impl<'a> Cursor<'a> {
     /// The error for an unexpected token.
     pub(super) fn unexpected(&self) -> SqlError {
         let near = bare(self.peek(0)).map(|word| nearest(word, self.expected.iter().copied()));
-        let (found, expected) = (self.source.shown(self.at()), listed(&self.expected));
+        let found = self.source.shown(self.at());
+        let expected = listed(&self.expected);
         self.refused(format!("found {found}, expected {expected}{}", near.unwrap_or_default()))
     }
 

@@ -60,7 +60,8 @@ impl Cursor<'_> {
 
     fn joins(&mut self, from: &mut From) -> Result<(), SqlError> {
         loop {
-            let (at, is_natural) = (self.at(), self.take_words(&["NATURAL"]));
+            let at = self.at();
+            let is_natural = self.take_words(&["NATURAL"]);
             let (kind, has_condition) = match self.join_kind()? {
                 Some((_, false)) | None if is_natural => {
                     return Err(self.refused_at(at, "NATURAL must precede an inner or an outer JOIN"));
@@ -155,7 +156,8 @@ impl Cursor<'_> {
     }
 
     fn table(&mut self) -> Result<(Table, Option<Window>), SqlError> {
-        let (at, schemas) = (self.at(), self.schemas);
+        let at = self.at();
+        let schemas = self.schemas;
         let is_function = is_word(self.peek(1), "UNNEST")
             || self.is_function_at(1)
             || (is_word(self.peek(1), SERIES) && *self.peek(2) == Token::LParen);
@@ -285,7 +287,8 @@ impl Cursor<'_> {
 
     /// `TUMBLE([TABLE] stream, …)` and the like.
     fn window_function(&mut self) -> Result<(Rows, Window), SqlError> {
-        let (at, word) = (self.at(), bare(self.peek(0)).unwrap_or_default());
+        let at = self.at();
+        let word = bare(self.peek(0)).unwrap_or_default();
         let Some(name) = WINDOWS.into_iter().find(|name| name.eq_ignore_ascii_case(word)) else {
             self.refuse(&CLAUSES)?;
             let near = nearest(word, WINDOWS);

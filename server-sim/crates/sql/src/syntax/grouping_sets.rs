@@ -31,7 +31,9 @@ impl Cursor<'_> {
     /// Parses what follows `GROUP`.
     pub(super) fn group_by(&mut self, select: &mut Select) -> Result<(), SqlError> {
         self.expect("BY")?;
-        let (mut values, mut sets, mut has_sets) = (Vec::new(), vec![Vec::new()], false);
+        let mut values = Vec::new();
+        let mut sets = vec![Vec::new()];
+        let mut has_sets = false;
         self.list(|cursor| {
             has_sets |= cursor.is_grouping_sets();
             sets = product(&sets, &cursor.grouping_element(&mut values)?);
@@ -42,7 +44,8 @@ impl Cursor<'_> {
             return Ok(());
         }
         // A value that several sets name is bound once.
-        let (mut texts, mut indexes) = (Vec::new(), Vec::new());
+        let mut texts = Vec::new();
+        let mut indexes = Vec::new();
         for value in values.into_iter().map(without_parentheses) {
             let text = self.source.compact(value.tokens.clone());
             let known = texts.iter().position(|known| *known == text);
@@ -58,7 +61,8 @@ impl Cursor<'_> {
     }
 
     fn is_grouping_sets(&self) -> bool {
-        let (first, second) = (self.peek(0), self.peek(1));
+        let first = self.peek(0);
+        let second = self.peek(1);
         self.has_standard_syntax()
             && ((is_any_word(first, &["ROLLUP", "CUBE"]) && *second == Token::LParen)
                 || (is_word(first, "GROUPING") && is_word(second, "SETS"))
@@ -107,7 +111,8 @@ impl Cursor<'_> {
 
     /// Parses a value, or several in parentheses. Returns their indexes.
     fn grouping_values(&mut self, values: &mut Vec<Located>) -> Result<Vec<usize>, SqlError> {
-        let (first, value) = (values.len(), self.expression()?);
+        let first = values.len();
+        let value = self.expression()?;
         match value.expr {
             Expr::Tuple(parts) if self.has_standard_syntax() => {
                 let parts = parts.into_iter().zip(self.source.arguments(value.tokens.start - 1));

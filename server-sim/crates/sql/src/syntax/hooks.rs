@@ -79,7 +79,8 @@ impl Dialect for Hooks {
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Parsed<u8>> {
-        let (token, next) = (peek(parser, 0), peek(parser, 1));
+        let token = peek(parser, 0);
+        let next = peek(parser, 1);
         Some(Ok(match token {
             Token::Eq | Token::DoubleEq | Token::Neq | Token::Spaceship => COMPARISON,
             Token::Lt | Token::LtEq | Token::Gt | Token::GtEq => COMPARISON,
@@ -158,7 +159,8 @@ impl Hooks {
     pub(super) fn new(tokens: &[TokenWithSpan], Rules { standard_syntax, session, .. }: Rules) -> Hooks {
         let has = |word: &&str| tokens.iter().any(|token| is_word(&token.token, word));
         let attempts_left = Cell::new(tokens.len() * MAX_ATTEMPTS_PER_TOKEN);
-        let (has_case, has_placing) = (["WHEN", "THEN", "END"].iter().all(has), has(&"PLACING"));
+        let has_case = ["WHEN", "THEN", "END"].iter().all(has);
+        let has_placing = has(&"PLACING");
         Hooks {
             standard_syntax,
             has_session_syntax: session.syntax,
@@ -293,7 +295,8 @@ impl Hooks {
     /// Skips a subquery up to its closing parenthesis, and returns a [placeholder](subquery) for it.
     fn skip_subquery(&self, parser: &mut Parser<'_>, kind: &str) -> Parsed {
         self.subqueries.borrow_mut().insert(parser.index() - 1);
-        let (span, mut open) = (parser.get_current_token().span, 0);
+        let span = parser.get_current_token().span;
+        let mut open = 0;
         loop {
             match peek(parser, 0) {
                 Token::RParen if open == 0 => {
@@ -310,7 +313,8 @@ impl Hooks {
 
     /// Parses an operand that begins with a word.
     fn word(&self, parser: &mut Parser<'_>) -> Parsed {
-        let (token, next) = (peek(parser, 0), peek(parser, 1));
+        let token = peek(parser, 0);
+        let next = peek(parser, 1);
         let word = bare(token).map(str::to_ascii_uppercase).unwrap_or_default();
         let is_string = matches!(next, Token::SingleQuotedString(_));
         let has_zone = is_any_word(next, &["WITH", "WITHOUT"]) && is_word(peek(parser, 2), "TIME");
@@ -321,7 +325,8 @@ impl Hooks {
             }
         };
         if is_literal {
-            let (data_type, value) = (parser.parse_data_type()?, parser.parse_value()?);
+            let data_type = parser.parse_data_type()?;
+            let value = parser.parse_value()?;
             return Ok(Expr::TypedString(TypedString { data_type, value, uses_odbc_syntax: false }));
         }
         let is_count = |token: &Token| matches!(token, Token::Number(..) | Token::SingleQuotedString(_));

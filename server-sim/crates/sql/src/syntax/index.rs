@@ -38,7 +38,8 @@ impl Cursor<'_> {
                 SqlState::Unsupported.fault("only the index methods btree and hash are supported"),
             ));
         }
-        let (at, columns) = (self.at(), self.parenthesised(Self::index_column)?);
+        let at = self.at();
+        let columns = self.parenthesised(Self::index_column)?;
         if columns.len() > MAX_COLUMNS {
             let text = format!("an index can have at most {MAX_COLUMNS} columns");
             return Err(self.refused_at(at, SqlState::LimitExceeded.fault(text)));
@@ -69,7 +70,8 @@ impl Cursor<'_> {
     /// Parses what follows `DROP INDEX`.
     pub(super) fn drop_index(&mut self) -> Result<DropIndex, SqlError> {
         self.take_words(&["CONCURRENTLY"]);
-        let (if_exists, name) = (self.take_words(&["IF", "EXISTS"]), self.resource("an index")?);
+        let if_exists = self.take_words(&["IF", "EXISTS"]);
+        let name = self.resource("an index")?;
         let relation = self.take("ON").then(|| self.resource("a table or a view")).transpose()?;
         // Nothing depends on an index.
         let _ = self.take_words(&["RESTRICT"]) || self.take_words(&["CASCADE"]);

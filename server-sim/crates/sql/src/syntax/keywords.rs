@@ -104,7 +104,9 @@ pub(super) fn mark_names(
         let at = |index: Option<usize>| {
             index.and_then(|index| tokens.get(index)).map_or(&Token::EOF, |at| &at.token)
         };
-        let (previous, token, next) = (at(index.checked_sub(1)), at(Some(index)), at(Some(index + 1)));
+        let previous = at(index.checked_sub(1));
+        let token = at(Some(index));
+        let next = at(Some(index + 1));
         let Token::Word(word) = token else { continue };
         let is_modifier = *previous == Token::LParen && begins_operand(next);
         let is_keyword = match word.keyword {

@@ -97,7 +97,10 @@ pub(super) fn portion_tokens<'t>(
     if portion.is_none() {
         check_size(text, MAX_BYTES)?;
     }
-    let (mut tokens, mut ranges, mut start, mut question_marks) = (Vec::new(), Vec::new(), 0, 0);
+    let mut tokens = Vec::new();
+    let mut ranges = Vec::new();
+    let mut start = 0;
+    let mut question_marks = 0;
     let mut omitted = portion.into_iter().flatten().peekable();
     while let Some(first) = text[start..].chars().next() {
         if (text.len() > MAX_BYTES && tokens.len() > MAX_PORTION_TOKENS)

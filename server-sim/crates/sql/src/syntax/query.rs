@@ -53,7 +53,8 @@ impl Cursor<'_> {
         if is_word(self.peek(0), "RECURSIVE") && !is_word(self.peek(1), "AS") {
             return Err(self.refused(SqlState::Unsupported.fault("WITH RECURSIVE is not supported")));
         }
-        let (at, alias) = (self.at(), Some(self.name("a name")?));
+        let at = self.at();
+        let alias = Some(self.name("a name")?);
         let columns = self.column_names()?;
         self.expect("AS")?;
         let _ = self.take_words(&["MATERIALIZED"]) || self.take_words(&["NOT", "MATERIALIZED"]);

@@ -255,7 +255,8 @@ impl Cursor<'_> {
     /// Parses `(name = value, …)`.
     pub(super) fn settings(&mut self) -> Result<Vec<Setting>, SqlError> {
         self.parenthesised(|cursor| {
-            let (at, name) = (cursor.at(), cursor.name("an option")?);
+            let at = cursor.at();
+            let name = cursor.name("an option")?;
             cursor.expect("=")?;
             // A stream may be named like a keyword.
             let is_stream =

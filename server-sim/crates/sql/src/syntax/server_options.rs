@@ -249,7 +249,9 @@ fn occurrences(source: &Source<'_>, option: &str) -> Vec<usize> {
     if is_connector(source) {
         return Vec::new();
     }
-    let (mut found, mut depth, mut is_in_options) = (Vec::new(), 0_usize, false);
+    let mut found = Vec::new();
+    let mut depth = 0_usize;
+    let mut is_in_options = false;
     for token in 0..source.ranges.len() {
         match source.token(token) {
             "(" | "[" | "{" => {
@@ -271,7 +273,8 @@ fn occurrences(source: &Source<'_>, option: &str) -> Vec<usize> {
 
 /// Returns the text without some tokens, which are not its first.
 fn without(source: &Source<'_>, tokens: Range<usize>) -> String {
-    let (text, end) = (source.text, source.range(tokens.end - 1).end);
+    let text = source.text;
+    let end = source.range(tokens.end - 1).end;
     if (tokens.end..source.ranges.len()).all(|token| matches!(source.token(token), ")" | ";" | "")) {
         return [&text[..source.range(tokens.start - 1).end], &text[end..]].concat();
     }

@@ -71,7 +71,8 @@ fn rows_of(calls: Located, has_ordinal: bool, is_item: bool) -> Rows {
 
 fn add_table(select: &mut Select, calls: Vec<Located>) {
     let Some((first, last)) = calls.first().zip(calls.last()) else { return };
-    let (at, tokens) = (first.tokens.start, first.tokens.start..last.tokens.end);
+    let at = first.tokens.start;
+    let tokens = first.tokens.start..last.tokens.end;
     let expr = Expr::Tuple(calls.into_iter().map(|call| call.expr).collect());
     let tables = &mut select.from.get_or_insert_default().tables;
     let join = (!tables.is_empty()).then(|| Join::new(JoinKind::Inner));
@@ -81,7 +82,8 @@ fn add_table(select: &mut Select, calls: Vec<Located>) {
 
 /// Moves a function into a subquery, because a join with the elements of each row takes no condition and has no key.
 pub(super) fn isolate(table: &mut Table) {
-    let (alias, columns) = (table.alias.clone(), std::mem::take(&mut table.columns));
+    let alias = table.alias.clone();
+    let columns = std::mem::take(&mut table.columns);
     let rows = std::mem::replace(&mut table.rows, Rows::Values(Vec::new()));
     table.is_lateral = matches!(rows, Rows::Unnest { is_call: true, .. });
     table.rows = Rows::Selects(vec![all_from(Table { alias, columns, ..Table::new(table.at, rows) })]);
@@ -131,7 +133,8 @@ impl Cursor<'_> {
     /// Adds one table for all set functions of a select list. The binder reads each call as a part of that table's
     /// column.
     pub(super) fn move_set_functions(&mut self, select: &mut Select) -> Result<(), SqlError> {
-        let (source, end) = (self.source, self.at());
+        let source = self.source;
+        let end = self.at();
         let is = |token: usize, word: &str| source.token(token).eq_ignore_ascii_case(word);
         let mut calls = Vec::new();
         for item in &select.items {

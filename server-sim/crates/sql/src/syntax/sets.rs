@@ -31,9 +31,11 @@ struct Chain {
 impl Cursor<'_> {
     /// Parses members and the operators between them. `INTERSECT` binds more tightly than the others.
     pub(super) fn set_operations(&mut self) -> Result<Select, SqlError> {
-        let (start, chain) = (self.at(), &mut Chain::default());
+        let start = self.at();
+        let chain = &mut Chain::default();
         let is_wrapped = self.has_standard_syntax() && *self.peek(0) == Token::LParen;
-        let (mut members, mut is_distinct) = (vec![self.intersection(chain)?], false);
+        let mut members = vec![self.intersection(chain)?];
+        let mut is_distinct = false;
         loop {
             if self.take_standard("UNION") {
                 let is_all = self.is_all();
@@ -65,7 +67,8 @@ impl Cursor<'_> {
     }
 
     fn intersection(&mut self, chain: &mut Chain) -> Result<Select, SqlError> {
-        let (start, mut result) = (self.at(), self.counted_member(chain)?);
+        let start = self.at();
+        let mut result = self.counted_member(chain)?;
         while self.take_words(&["INTERSECT"]) {
             self.add_level(chain)?;
             let operator = SetOperator { is_except: false, is_all: self.is_all() };

@@ -81,7 +81,9 @@ impl<'a> Source<'a> {
 
     /// The tokens of each argument of the call whose name is the token `name`.
     pub(crate) fn arguments(&self, name: usize) -> Vec<Range<usize>> {
-        let (mut arguments, mut start, mut open) = (Vec::new(), name + 2, 0_usize);
+        let mut arguments = Vec::new();
+        let mut start = name + 2;
+        let mut open = 0_usize;
         for token in name + 2..self.after_parentheses(name) {
             match self.token(token) {
                 "," | ")" if open == 0 => {

@@ -43,7 +43,8 @@ fn edited(edits: Edits, text: Cow<'_, str>) -> Cow<'_, str> {
     if edits.is_empty() {
         return text;
     }
-    let (mut result, mut end) = (String::with_capacity(text.len()), 0);
+    let mut result = String::with_capacity(text.len());
+    let mut end = 0;
     for (range, new) in edits {
         result.extend([&text[end..range.start], &new]);
         end = range.end;
@@ -55,7 +56,8 @@ fn edited(edits: Edits, text: Cow<'_, str>) -> Cow<'_, str> {
 
 /// Removes nested comments, and converts `$tag$…$tag$` and the numeric escapes of `E'…'`.
 fn strings_and_comments(text: &str) -> Edits {
-    let (mut edits, mut start) = (Edits::new(), 0);
+    let mut edits = Edits::new();
+    let mut start = 0;
     while start < text.len() {
         let rest = &text[start..];
         let (kind, opening) = TokenKind::of(rest);
@@ -84,7 +86,8 @@ fn dollar_tag(text: &str) -> Option<&str> {
 }
 
 fn comment_length(text: &str) -> Option<usize> {
-    let (mut open, mut end) = (1_usize, 2);
+    let mut open = 1_usize;
+    let mut end = 2;
     while open > 0 {
         (open, end) = match text.as_bytes().get(end..end + 2)? {
             b"/*" => (open + 1, end + 2),
@@ -97,7 +100,8 @@ fn comment_length(text: &str) -> Option<usize> {
 
 /// Returns `None` if the string has no such escape, or an invalid one.
 fn without_numeric_escapes(string: &str) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::new(), string);
+    let mut bytes = Vec::new();
+    let mut rest = string;
     while let Some((before, escape)) = rest.split_once('\\') {
         bytes.extend(before.bytes());
         let (letters, radix, width) = match escape.chars().next()? {
@@ -138,7 +142,8 @@ fn is_name(token: &str, name: &str) -> bool {
 /// Removes the catalog's schemas before functions, types and `table.column`, and each `COLLATE` that has no effect.
 fn qualifiers_and_collations(text: &str) -> Edits {
     let is_schema = |token: &str| is_name(token, "pg_catalog") || is_name(token, "information_schema");
-    let (mut edits, mut previous) = (Edits::new(), "");
+    let mut edits = Edits::new();
+    let mut previous = "";
     for token in code(text) {
         let before = std::mem::replace(&mut previous, token.text);
         let is_removed = edits.last().is_some_and(|(range, _)| range.end > token.start);
@@ -167,7 +172,9 @@ fn qualifiers_and_collations(text: &str) -> Edits {
 fn narrow_floats(text: &str) -> Edits {
     let types = code(text).filter(|token| token.is("FLOAT")).filter_map(|name| {
         let mut ahead = code(&text[name.start..]).skip(1);
-        let (open, bits, close) = (ahead.next()?, ahead.next()?, ahead.next()?);
+        let open = ahead.next()?;
+        let bits = ahead.next()?;
+        let close = ahead.next()?;
         let end = name.start + close.start + close.text.len();
         (open.is("(") && close.is(")") && matches!(bits.text.parse(), Ok(1_u8..=24)))
             .then(|| (name.start..end, "real".to_owned()))
@@ -205,7 +212,8 @@ fn key_casts(text: &str) -> Edits {
 /// Expands `TABLE t` and `FETCH FIRST ROW ONLY`, and removes `ONLY` before a table, because no table inherits.
 fn short_forms(text: &str) -> Edits {
     let is_any = |token: &str, words: &str| words.split(' ').any(|word| word.eq_ignore_ascii_case(token));
-    let (mut edits, mut previous) = (Edits::new(), ["", ""]);
+    let mut edits = Edits::new();
+    let mut previous = ["", ""];
     for token in code(text) {
         let [earlier, before] = previous;
         previous = [before, token.text];

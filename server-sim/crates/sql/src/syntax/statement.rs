@@ -114,7 +114,8 @@ impl Cursor<'_> {
     /// Parses `ALTER kind name SET (HOLD_RECORDS = value)`.
     fn set_hold(&mut self) -> Result<Statement, SqlError> {
         self.expect("ALTER")?;
-        let (kind, name) = (self.kind()?, self.resource("a name")?);
+        let kind = self.kind()?;
+        let name = self.resource("a name")?;
         ["SET", "(", HOLD_RECORDS, "="].into_iter().try_for_each(|token| self.expect(token))?;
         let holds_records = self.one_of(&BOOLEANS)?;
         self.expect(")")?;
@@ -133,7 +134,8 @@ impl Cursor<'_> {
 
     fn set_owner(&mut self) -> Result<Statement, SqlError> {
         self.expect("ALTER")?;
-        let (kind, name) = (self.kind()?, self.resource("a name")?);
+        let kind = self.kind()?;
+        let name = self.resource("a name")?;
         ["OWNER", "TO"].into_iter().try_for_each(|token| self.expect(token))?;
         let owner =
             if self.take("CURRENT_USER") { None } else { Some(self.folded_name("the name of a token")?) };
@@ -150,7 +152,8 @@ impl Cursor<'_> {
     }
 
     fn drop_resource(&mut self) -> Result<Statement, SqlError> {
-        let (kind, before) = (self.kind()?, self.existence(false)?);
+        let kind = self.kind()?;
+        let before = self.existence(false)?;
         let name = self.resource("a name")?;
         let if_exists = before || self.existence(false)?;
         // Nothing depends on a query or a connector.
@@ -201,7 +204,8 @@ impl Cursor<'_> {
         } else {
             return self.create_connector();
         };
-        let (at, if_not_exists) = (self.at(), self.take_words(&["IF", "NOT", "EXISTS"]));
+        let at = self.at();
+        let if_not_exists = self.take_words(&["IF", "NOT", "EXISTS"]);
         if or_replace && if_not_exists {
             return Err(self.refused_at(at, "OR REPLACE and IF NOT EXISTS exclude each other"));
         }

@@ -53,7 +53,8 @@ pub(crate) fn test(expr: &Expr) -> Option<Test<'_>> {
 
 /// Splits a condition at `AND`.
 pub(crate) fn conjuncts(condition: &Expr) -> Vec<&Expr> {
-    let (mut found, mut rest) = (Vec::new(), vec![condition]);
+    let mut found = Vec::new();
+    let mut rest = vec![condition];
     while let Some(expr) = rest.pop() {
         match expr {
             Expr::BinaryOp { left, op: BinaryOperator::And, right } => rest.extend([&**right, &**left]),

@@ -124,7 +124,8 @@ impl Cursor<'_> {
             return Err(self.refused_at(start + 1, message));
         }
         let if_not_exists = self.take_words(&["IF", "NOT", "EXISTS"]);
-        let (target, columns) = (self.target()?, self.column_list()?);
+        let target = self.target()?;
+        let columns = self.column_list()?;
         let after_columns = self.at();
         let follows = if self.take("FROM") { Some(self.resource("a stream")?) } else { None };
         let options = self.options()?;
@@ -133,7 +134,8 @@ impl Cursor<'_> {
                 "a table with columns has no SELECT: fill it with INSERT INTO … SELECT, or omit the columns to get a view",
             ));
         }
-        let (tokens, tail) = (start..self.at(), after_columns..self.at());
+        let tokens = start..self.at();
+        let tail = after_columns..self.at();
         Ok(CreateTable { tokens, target, if_not_exists, columns, tail, follows, options })
     }
 

@@ -106,7 +106,8 @@ impl Cursor<'_> {
         } else {
             return Ok(None);
         };
-        let (target, alias) = (self.target()?, self.target_alias()?);
+        let target = self.target()?;
+        let alias = self.target_alias()?;
         let names: Vec<String> = alias.iter().chain([&target.name]).cloned().collect();
         let body = body(self, &names)?;
         let returning = self.take_words(&["RETURNING"]).then(|| self.returning(&names)).transpose()?;
@@ -161,7 +162,8 @@ impl Cursor<'_> {
             self.expect("VALUES")?;
             Inserted::Values(self.list(|cursor| Ok((cursor.at(), cursor.parenthesised(Self::expression)?)))?)
         };
-        let (at, mut conflict) = (self.at(), None);
+        let at = self.at();
+        let mut conflict = None;
         if self.take_words(&["ON", "CONFLICT"]) {
             let key = (*self.peek(0) == Token::LParen)
                 .then(|| self.parenthesised(Self::column_name))
@@ -209,7 +211,8 @@ impl Cursor<'_> {
         if is_any_word(self.peek(1), &["SELECT", "WITH"]) {
             return Err(self.refused("a subquery cannot set a list of columns: use UPDATE … FROM"));
         }
-        let (at, values) = (self.at(), self.parenthesised(|cursor| cursor.row_text(names, has_excluded))?);
+        let at = self.at();
+        let values = self.parenthesised(|cursor| cursor.row_text(names, has_excluded))?;
         if values.len() != columns.len() {
             let message = format!("there are {} columns and {} values", columns.len(), values.len());
             return Err(self.refused_at(at, message));
@@ -257,9 +260,11 @@ impl Cursor<'_> {
 
     /// Splits the tokens from `start` to the cursor. `names` can qualify the table's columns.
     fn text_since(&mut self, start: usize, names: &[String], has_excluded: bool) -> Result<Text, SqlError> {
-        let (source, end) = (self.source, self.at());
+        let source = self.source;
+        let end = self.at();
         // The text before this offset is in the pieces.
-        let (mut pieces, mut taken) = (Vec::new(), source.range(start).start);
+        let mut pieces = Vec::new();
+        let mut taken = source.range(start).start;
         self.seek(start);
         while self.at() < end {
             let at = self.at();

@@ -13,14 +13,16 @@ impl Cursor<'_> {
         select: &mut Select,
         names: &[ColumnName],
     ) -> Result<String, SqlError> {
-        let (source, tokens) = (self.source, select.tokens.clone());
+        let source = self.source;
+        let tokens = select.tokens.clone();
         let uses = |name: &str| {
             let is_name =
                 |token: &usize| source.token(*token).trim_matches(['"', '`']).eq_ignore_ascii_case(name);
             tokens.clone().filter(is_name).count()
         };
         let mut items = select.items.iter_mut().filter(|item| !matches!(item, Item::Key(_)));
-        let (mut text, mut copied) = (String::new(), source.range(tokens.start).start);
+        let mut text = String::new();
+        let mut copied = source.range(tokens.start).start;
         for ColumnName { at, name, .. } in names {
             let (value, alias) = match items.next() {
                 Some(Item::Named { value, alias }) => (value, alias),

@@ -39,7 +39,8 @@ pub(super) fn deny_others(path: &Path, directory: &File) {
         return;
     }
     let lost = if is_group_chosen(directory, mode) { OTHERS_BITS } else { OTHERS_BITS | GROUP_BITS };
-    let (shown, closed) = (path.display(), mode & !lost);
+    let shown = path.display();
+    let closed = mode & !lost;
     let Err(error) = directory.set_permissions(Permissions::from_mode(closed)) else {
         tracing::warn!(
             "other users of this machine could read the data in {shown}: its mode was {mode:o} and is {closed:o} now. To let a \

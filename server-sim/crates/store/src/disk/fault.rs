@@ -366,7 +366,8 @@ impl DiskFile for FaultFile {
         state.change()?;
         let number = state.writes;
         state.writes += 1;
-        let (mut written, mut failure) = (data.len(), None);
+        let mut written = data.len();
+        let mut failure = None;
         if let Some((failing, bytes, kind)) = state.fail_write
             && failing == number
         {

@@ -63,7 +63,8 @@ pub fn plan(
 ) -> Option<Plan> {
     let mut best: Option<(u64, u64, std::ops::RangeInclusive<usize>)> = None;
     for from in 0..segments.len() {
-        let (mut total, mut bytes) = (0, start);
+        let mut total = 0;
+        let mut bytes = start;
         for (to, segment) in segments.iter().enumerate().skip(from).take(MAX_INPUT_SEGMENTS) {
             total += segment.len;
             bytes += segment.live;

@@ -113,7 +113,8 @@ impl Housekeeper {
 fn plan(shared: &Shared) -> (Option<compaction::Plan>, bool) {
     let segments = shared.segments.in_order();
     let space = Space::of(shared);
-    let (room, short) = (space.room_for_copy(), space.is_low());
+    let room = space.room_for_copy();
+    let short = space.is_low();
     let full = u64::from(shared.options.segment_bytes) / if short { SMALL_SEGMENT_DIVISOR } else { 1 };
     let is_needed = |total, kept| space.justifies_copy(total, kept);
     // Fast path: usually there is nothing to compact.

@@ -263,7 +263,8 @@ impl LogStore for SegmentLog {
             chunk.batches = match load_cached(&self.shared, &shard, &plan.entries) {
                 Some(batches) => batches,
                 None => {
-                    let (shared, source) = (Arc::clone(&self.shared), Arc::clone(&shard));
+                    let shared = Arc::clone(&self.shared);
+                    let source = Arc::clone(&shard);
                     blocking(move || load(&shared, &source, &plan.entries)).await??
                 }
             };

@@ -140,7 +140,8 @@ impl RedbMeta {
         let file = Arc::new(MetaFile::open(file, cache_bytes)?);
         let (changes, queue) = mpsc::channel(QUEUE_LEN);
         let feeds = Arc::new(MetaFeeds::default());
-        let (on, committer_feeds) = (Arc::clone(&file), Arc::clone(&feeds));
+        let on = Arc::clone(&file);
+        let committer_feeds = Arc::clone(&feeds);
         let committer = std::thread::Builder::new()
             .name("hstream-meta".into())
             .spawn(move || commit_all(&on, queue, &committer_feeds))

@@ -90,12 +90,14 @@ impl EmbeddedStore {
     /// Returns [`StoreError::Io`] if the disk cannot be read or written, and [`StoreError::Corrupt`] if the
     /// data is too damaged to serve.
     pub async fn open(disk: Arc<dyn Disk>, options: EmbeddedOptions) -> Result<EmbeddedStore> {
-        let (on, cache) = (Arc::clone(&disk), options.meta_cache_bytes);
+        let on = Arc::clone(&disk);
+        let cache = options.meta_cache_bytes;
         let (log, writer) = open_log(Arc::clone(&disk), options).await?;
         // On failure, dropping the log stops its writer.
         let meta = blocking(move || RedbMeta::open(&*on, cache)).await??;
         let public_log = IdJumps::load(&meta).await?.apply(Arc::clone(&log) as Arc<dyn LogStore>);
-        let (socket, writer) = (Mutex::new(None), tokio::sync::Mutex::new(Some(writer)));
+        let socket = Mutex::new(None);
+        let writer = tokio::sync::Mutex::new(Some(writer));
         Ok(EmbeddedStore { socket, log, public_log, meta: Arc::new(meta), disk, writer })
     }
 
@@ -114,7 +116,8 @@ impl EmbeddedStore {
     /// # Errors
     /// [`StoreError::Closed`], or an error of the metadata file.
     pub async fn export(&self) -> Result<Export> {
-        let (shared, meta) = (Arc::clone(&self.log.shared), Arc::clone(&self.meta));
+        let shared = Arc::clone(&self.log.shared);
+        let meta = Arc::clone(&self.meta);
         blocking(move || Export::take(&shared, &meta)).await?
     }
 
@@ -177,7 +180,8 @@ async fn open_log(
 ) -> Result<(Arc<SegmentLog>, JoinHandle<()>)> {
     options.segment_bytes = options.segment_bytes.clamp(1, 1 << 30);
     options.queue_bytes = options.queue_bytes.clamp(1 << 10, Semaphore::MAX_PERMITS.min(1 << 31));
-    let (on, how) = (Arc::clone(&disk), options.clone());
+    let on = Arc::clone(&disk);
+    let how = options.clone();
     let recovered = blocking(move || recovery::recover(&*on, &how)).await??;
     let interval = options.retention_interval.max(Duration::from_millis(1));
     let shared = Arc::new(Shared {

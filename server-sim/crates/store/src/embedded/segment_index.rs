@@ -43,7 +43,9 @@ pub fn encode(segment: &SegmentId, segment_len: u64, shards: &[ShardEntries]) ->
     for (shard, batches) in shards {
         varint::put(&mut out, *shard);
         varint::put(&mut out, batches.len() as u64);
-        let (mut lsn, mut time_ms, mut offset) = (0, 0, 0);
+        let mut lsn = 0;
+        let mut time_ms = 0;
+        let mut offset = 0;
         for entry in batches {
             varint::put(&mut out, entry.lsn.wrapping_sub(lsn));
             varint::put(&mut out, entry.time_ms.wrapping_sub(time_ms));
@@ -83,7 +85,9 @@ pub fn decode(bytes: &[u8], segment: &SegmentId, segment_len: u64, slot: u32) ->
         let count = usize::try_from(varint::take(&mut input)?).ok()?;
         // An entry takes at least five bytes.
         let mut batches = Vec::with_capacity(count.min(input.len() / 5));
-        let (mut lsn, mut time_ms, mut offset): (Lsn, u64, u32) = (0, 0, 0);
+        let mut lsn: Lsn = 0;
+        let mut time_ms: u64 = 0;
+        let mut offset: u32 = 0;
         for _ in 0..count {
             let step = varint::take(&mut input)?;
             lsn = lsn.checked_add(step).filter(|_| step > 0)?;

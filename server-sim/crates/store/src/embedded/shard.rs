@@ -208,7 +208,8 @@ impl Shard {
             }
         }
         state.recent_keys.check(condition, [])?;
-        let (lsn, generation) = (state.accepted_lsn + 1, state.generation);
+        let lsn = state.accepted_lsn + 1;
+        let generation = state.generation;
         enqueue(lsn, time_ms, generation)?;
         state.accepted_lsn = lsn;
         state.accepted_time_ms = time_ms;

@@ -72,7 +72,8 @@ impl Space {
 
     /// Returns the error for appends that do not fit.
     pub fn refusal(self, bytes: u64, priority: Priority) -> Option<StoreError> {
-        let (free, kept) = (self.free?, self.kept_from(priority));
+        let free = self.free?;
+        let kept = self.kept_from(priority);
         (self.room(priority)? < bytes).then(|| {
             StoreError::DiskFull(format!(
                 "{free} bytes are free and {kept} are kept for trims and checkpoints; trim or delete streams, \

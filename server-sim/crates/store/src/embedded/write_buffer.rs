@@ -39,7 +39,8 @@ impl WriteBuffer {
     /// All parts, for a vectored write.
     pub fn parts(&self) -> Vec<IoSlice<'_>> {
         let mut parts = Vec::with_capacity(2 * self.large.len() + 1);
-        let (mut rest, mut taken) = (self.buffer.as_slice(), 0);
+        let mut rest = self.buffer.as_slice();
+        let mut taken = 0;
         for (at, batch) in &self.large {
             let (before, after) = rest.split_at(at - taken);
             parts.extend([IoSlice::new(before), IoSlice::new(batch)]);

@@ -103,7 +103,8 @@ impl Writer {
         if items.is_empty() {
             return Ok(());
         }
-        let (mut bytes, space) = (size_of_group(&items), Space::of(&self.shared));
+        let mut bytes = size_of_group(&items);
+        let space = Space::of(&self.shared);
         if !std::mem::replace(&mut self.was_tight, space.is_tight()) && self.was_tight {
             self.shared.housekeeping.notify_one();
         }
@@ -230,7 +231,8 @@ impl Writer {
 
     /// Applies a durable group to the in-memory state.
     fn apply(&mut self, group: Vec<PendingFrame>) -> Result<()> {
-        let (mut done, mut freed) = (Vec::new(), false);
+        let mut done = Vec::new();
+        let mut freed = false;
         let applying = self.shared.applying.lock();
         for PendingFrame { item, offset } in group {
             match item {

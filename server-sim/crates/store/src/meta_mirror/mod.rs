@@ -140,7 +140,8 @@ impl<M: MirrorState> MetaMirror<M> {
     pub async fn open(meta: Arc<dyn MetaStore>, prefixes: &[&str], mirror: M) -> Result<Arc<Self>, M::Error> {
         let watches = |meta: &dyn MetaStore| prefixes.iter().map(|prefix| meta.watch(prefix)).collect();
         // The task has its own watches, so that it can wait without holding the lock.
-        let (own, of_task): (Vec<_>, Vec<_>) = (watches(&*meta), watches(&*meta));
+        let own: Vec<_> = watches(&*meta);
+        let of_task: Vec<_> = watches(&*meta);
         let state = State {
             mirror,
             watches: own,

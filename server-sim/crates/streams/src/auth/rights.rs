@@ -282,7 +282,8 @@ impl Rights {
     /// Fails if there are no words or a word is invalid.
     pub(super) fn read<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Rights, ParseRightError> {
         let mut granted = Vec::new();
-        let (mut are_all, mut connectors) = (false, false);
+        let mut are_all = false;
+        let mut connectors = false;
         for word in words {
             let (right, names) = word.split_once(':').unwrap_or((word, "*"));
             if word == "all" {

@@ -84,7 +84,8 @@ struct KeyedAppend<'a> {
 impl KeyedAppend<'_> {
     async fn run(self) -> Result<AnnotatedAppend> {
         let shared = self.streams.keys.of(self.stream.id, self.shard);
-        let (fingerprints, deadline) = (self.keys.fingerprints(), Instant::now() + CHECK_TIMEOUT);
+        let fingerprints = self.keys.fingerprints();
+        let deadline = Instant::now() + CHECK_TIMEOUT;
         let mut has_conflicted = false;
         while Instant::now() < deadline
             && let Ok(found) = timeout_at(deadline, self.look_up(&shared, has_conflicted)).await
@@ -205,8 +206,9 @@ fn annotations_of(batch: &NewBatch) -> Result<BatchAnnotations> {
     };
     let annotations =
         BatchAnnotations::decode(batch.bytes.clone()).map_err(|error| malformed(error.to_string()))?;
-    let (records, bytes, times) =
-        (batch.records as usize, annotations.key_digests.len(), annotations.due_ms.len());
+    let records = batch.records as usize;
+    let bytes = annotations.key_digests.len();
+    let times = annotations.due_ms.len();
     if bytes > 0 && records > MAX_KEYED_RECORDS {
         return Err(malformed(format!(
             "a batch with idempotency keys can have at most {MAX_KEYED_RECORDS} records"

@@ -36,7 +36,8 @@ impl Streams {
             id: RecordId { shard_id: shard, batch_id, batch_index },
             is_duplicate,
         };
-        let (mut placed, mut repeated) = (BTreeMap::new(), BTreeMap::new());
+        let mut placed = BTreeMap::new();
+        let mut repeated = BTreeMap::new();
         // Each round settles at least one record.
         loop {
             let open = (0..batch.records).filter(|at| !placed.contains_key(at) && !repeated.contains_key(at));

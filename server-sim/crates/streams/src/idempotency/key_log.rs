@@ -56,10 +56,11 @@ impl Streams {
 
     /// Ensures that the key log has the keys of a shard up to an LSN. A checkpoint also records a stretch without keys.
     pub(super) async fn save_keys(&self, shard: ShardId, up_to: Lsn, is_checkpoint: bool) -> Result<()> {
-        let (mut page, mut bytes) =
-            (KeyPage { through: self.saved_through(shard).await?, batches: Vec::new() }, 0);
+        let mut page = KeyPage { through: self.saved_through(shard).await?, batches: Vec::new() };
+        let mut bytes = 0;
         let up_to = up_to.min(self.uncounted_log().tail(shard)?);
-        let (max_bytes, mut scan) = (self.max_batch_bytes().min(MAX_PAGE_BYTES), None);
+        let max_bytes = self.max_batch_bytes().min(MAX_PAGE_BYTES);
+        let mut scan = None;
         if page.through >= up_to {
             return Ok(());
         }

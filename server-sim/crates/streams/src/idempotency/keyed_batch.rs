@@ -39,7 +39,8 @@ pub(super) struct KeyPage {
 impl KeyedBatch {
     /// Returns the keys of a batch that has no LSN yet, if there are any.
     pub(super) fn new(annotations: &BatchAnnotations) -> Option<Self> {
-        let (all, mut batch) = (annotations.digests(), KeyedBatch::default());
+        let all = annotations.digests();
+        let mut batch = KeyedBatch::default();
         if all.contains(&NO_KEY) {
             let keyed: Vec<Digest>;
             (batch.positions, keyed) =

@@ -63,8 +63,8 @@ impl StreamShare {
     /// more.
     fn limit_for_new(&self) -> usize {
         let of_node = self.memory.used.load(Relaxed);
-        let (allowance, others) =
-            (LASTING.allowance(of_node), of_node.saturating_sub(self.used.load(Relaxed)));
+        let allowance = LASTING.allowance(of_node);
+        let others = of_node.saturating_sub(self.used.load(Relaxed));
         let late_share = allowance.saturating_add(allowance / 4).saturating_sub(others) / 2;
         self.limit(NEW_KEYS_FACTOR).min(allowance.saturating_sub(others).max(late_share))
     }

@@ -50,7 +50,8 @@ impl Default for KeyRegistry {
 impl KeyRegistry {
     pub(super) fn with_memory(bytes: usize) -> Self {
         let (shares, shards, refusal_warnings, preparing) = Default::default();
-        let (memory, reads) = (KeyMemory::new(bytes), Semaphore::new(MAX_READS));
+        let memory = KeyMemory::new(bytes);
+        let reads = Semaphore::new(MAX_READS);
         KeyRegistry { memory, shares, shards, reads, refusal_warnings, preparing }
     }
 
@@ -63,7 +64,8 @@ impl KeyRegistry {
                 .entry(stream)
                 .or_insert_with(|| StreamShare::new(self.memory.clone()))
                 .clone();
-            let (index, last_used) = (KeyIndex::new(share), Instant::now());
+            let index = KeyIndex::new(share);
+            let last_used = Instant::now();
             Arc::new(ShardKeys { shard, index, scan: None, saved_through: 0, last_used }.into())
         };
         self.shards.lock().entry(shard).or_insert_with(new).clone()
@@ -122,7 +124,8 @@ impl ShardKeys {
     fn push(&mut self, streams: &Streams, mut batch: KeyedBatch) -> bool {
         // A time from a clock that was ahead would keep all later keys from expiring.
         batch.time_ms = batch.time_ms.min(streams.now_ms());
-        let (lsn, fits) = (batch.lsn, self.index.push(batch));
+        let lsn = batch.lsn;
+        let fits = self.index.push(batch);
         if fits && let Some(scan) = &mut self.scan {
             scan.through = lsn;
         }

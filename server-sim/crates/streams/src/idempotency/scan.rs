@@ -35,7 +35,8 @@ impl KeyScan {
     async fn skipping(self, streams: &Streams, unreadable_through: Lsn) -> Result<Self> {
         let mut next_page = None;
         if let Some(pages) = streams.find_key_log(self.shard).await? {
-            let (log, start_ms) = (streams.uncounted_log(), streams.window_start_ms(self.shard)?);
+            let log = streams.uncounted_log();
+            let start_ms = streams.window_start_ms(self.shard)?;
             // Another node may have saved keys that this one has not observed.
             log.catch_up(&[self.shard]).await?;
             next_page = Some((pages, log.find_time(pages, start_ms).await?));
@@ -58,7 +59,8 @@ impl KeyScan {
         let limits = ReadLimits { max_batches: MAX_READ_BATCHES, max_bytes: scaled(MAX_READ_BYTES) };
         let _permit = streams.keys.reads.acquire().await;
         self.skip_keyless(streams)?;
-        let (mut found, tail) = (Vec::new(), log.tail(self.shard)?);
+        let mut found = Vec::new();
+        let tail = log.tail(self.shard)?;
         if let Some((pages, from)) = self.next_page {
             let ReadChunk { batches, next, .. } = log.read(pages, from, limits).await?;
             self.next_page = (next > from).then_some((pages, next));

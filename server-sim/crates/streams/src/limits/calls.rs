@@ -189,7 +189,8 @@ where
         let limits = &self.limits;
         let method = request.uri().path().rsplit('/').next().unwrap_or_default();
         let list = LIST_CALLS.contains(&method);
-        let (streaming, append) = (STREAMING_CALLS.contains(&method), method == "Append");
+        let streaming = STREAMING_CALLS.contains(&method);
+        let append = method == "Append";
         let holding = REQUEST_HOLDING_CALLS.contains(&method);
         let call = match limits.permit(method) {
             Ok(call) => call,

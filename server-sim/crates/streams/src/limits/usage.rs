@@ -55,7 +55,8 @@ impl PermitPool {
     /// Returns the current usage.
     pub fn usage(&self) -> Usage {
         let free = self.room.available_permits() as u64;
-        let (max, refused) = (u64::from(self.max), self.refused.load(Ordering::Relaxed));
+        let max = u64::from(self.max);
+        let refused = self.refused.load(Ordering::Relaxed);
         Usage { limit: self.limit, used: max.saturating_sub(free), most: max, refused: Some(refused) }
     }
 }

@@ -32,7 +32,8 @@ impl NamedProducers {
         let (names, _) = self.load(stream).await?;
         let mut listed = Vec::new();
         for (at, slot) in (0..=u16::MAX).zip(&names.slots).filter(|(_, slot)| !slot.is_free()) {
-            let (name, last_used_ms) = (slot.name.clone(), slot.opened_ms);
+            let name = slot.name.clone();
+            let last_used_ms = slot.opened_ms;
             listed.push((
                 at,
                 slot,

@@ -72,7 +72,8 @@ impl Names {
 
     /// Lets an expired name be used again. Returns whether it had expired.
     pub fn forget_expired(&mut self, name: &str) -> bool {
-        let (before, forgotten) = (self.expired.len(), hash(name));
+        let before = self.expired.len();
+        let forgotten = hash(name);
         self.expired.retain(|expired| *expired != forgotten);
         self.expired.len() < before
     }

@@ -134,7 +134,8 @@ impl Position {
         readers: &HashMap<String, u64>,
         reader_key: fn(&str) -> String,
     ) -> Result<HashMap<String, Lsn>> {
-        let (mut positions, mut unknown) = (HashMap::new(), Vec::new());
+        let mut positions = HashMap::new();
+        let mut unknown = Vec::new();
         for (key, found) in meta.list(PREFIX).await? {
             let id = key.strip_prefix(PREFIX).unwrap_or_default();
             let (reader, next) = parse(id, &found)?;

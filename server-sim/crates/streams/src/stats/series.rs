@@ -173,7 +173,8 @@ impl<const N: usize> History<N> {
         let marks = LEVELS.iter().zip(&self.levels).rev();
         let marks = marks.flat_map(|(level, marks)| marks.iter().map(|mark| (level.stride, mark)));
         let mut before: Option<(Duration, Duration, f64)> = None;
-        let (mut after, mut grown) = (now, total);
+        let mut after = now;
+        let mut grown = total;
         for (stride, mark) in marks {
             let value = mark.totals.get(which).map_or(0.0, |total| *total as f64);
             let begin = time(mark.tick);

@@ -94,7 +94,8 @@ impl Cancellations {
     pub(super) fn applied_to(&self, snapshot: &Snapshot) -> Snapshot {
         let mut open = Vec::new();
         for records in &snapshot.open {
-            let (mut start, cancelled) = (records.indexes.start, self.among(records.lsn, &records.indexes));
+            let mut start = records.indexes.start;
+            let cancelled = self.among(records.lsn, &records.indexes);
             for end in cancelled.map(|record| record.first).chain([records.indexes.end]) {
                 open.extend((start < end).then(|| OpenRecords { indexes: start..end, ..records.clone() }));
                 start = end.saturating_add(1);
@@ -105,7 +106,8 @@ impl Cancellations {
 
     /// Counts the records from `first` on.
     pub(super) fn tally_from(&self, first: Part) -> DueTally {
-        let (records, now_ms) = (self.records.range(first..), now_ms());
+        let records = self.records.range(first..);
+        let now_ms = now_ms();
         records.fold(DueTally::default(), |sum, (_, (_, due_ms))| sum + DueTally::of(1, *due_ms, now_ms))
     }
 

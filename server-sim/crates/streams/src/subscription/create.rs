@@ -96,7 +96,8 @@ impl Subscriptions {
         hold_records: bool,
     ) -> Result<Arc<Definition>> {
         settings.check()?;
-        let (this, caller) = (self.clone(), caller.clone());
+        let this = self.clone();
+        let caller = caller.clone();
         in_task(async move {
             for _ in 0..MAX_ATTEMPTS {
                 if let Some(created) = this.try_create(&caller, &new, settings, hold_records).await? {

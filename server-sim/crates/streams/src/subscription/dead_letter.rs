@@ -146,8 +146,8 @@ impl DeadLetters {
     }
 
     fn push(&mut self, record: &HStreamRecord, id: RecordId, kind: CompressionType) -> Result<(), String> {
-        let (shard, bytes) =
-            (self.shard_of(record.header.as_ref().map_or("", |header| &header.key))?, added_len(record));
+        let shard = self.shard_of(record.header.as_ref().map_or("", |header| &header.key))?;
+        let bytes = added_len(record);
         let open = self.open.entry(shard).or_default();
         if open.batch.records() > 0 && (open.kind != kind || !open.batch.has_room(bytes, BATCH_BYTES)) {
             self.finished.push(std::mem::take(open).finish(shard)?);

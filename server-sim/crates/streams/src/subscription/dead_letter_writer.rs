@@ -33,7 +33,9 @@ impl LiveSubscription {
     /// Runs each [`Job::Reject`](super::state::Job::Reject) that the dispatcher sends.
     pub(super) async fn write_dead_letters(&self, mut jobs: mpsc::Receiver<Vec<RejectedBatch>>) {
         let subscription = &self.definition.id;
-        let (mut records, mut count_at, mut warn_at) = (0, Instant::now(), Instant::now());
+        let mut records = 0;
+        let mut count_at = Instant::now();
+        let mut warn_at = Instant::now();
         loop {
             let batches = tokio::select! {
                 biased;

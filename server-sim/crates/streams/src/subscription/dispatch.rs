@@ -75,7 +75,8 @@ impl LiveSubscription {
             }
             open.then(|| moved(shard, tail))
         };
-        let (mut trims_due, mut small_jobs) = (Instant::now(), 0);
+        let mut trims_due = Instant::now();
+        let mut small_jobs = 0;
         // The batch that was admitted last. Its records are usually sent next.
         let mut admitted: Option<(ShardId, StoredBatch)> = None;
         let mut waiting = WaitingBatches::default();
@@ -303,7 +304,8 @@ impl LiveSubscription {
             && self.state().has_delayed_records(shard, lsn)
         {
             let needed = self.state().remainder(shard, lsn);
-            let (cache, incarnation) = (self.batch_cache.clone(), self.incarnation());
+            let cache = self.batch_cache.clone();
+            let incarnation = self.incarnation();
             let _ = tokio::task::spawn_blocking(move || {
                 cache.keep_remainder(incarnation, shard, lsn, &batch, &needed)
             })
@@ -350,7 +352,8 @@ impl LiveSubscription {
             self.count_if_removed(shard, first, records);
         }
         for batch in chunk.batches.into_iter().filter(|batch| batches.binary_search(&batch.lsn).is_ok()) {
-            let (lsn, indexes) = (batch.lsn, 0..batch.records);
+            let lsn = batch.lsn;
+            let indexes = 0..batch.records;
             let keys =
                 Unpacked::open_aside(batch).await.ok().and_then(|batch| key_order::keys(&batch, &indexes));
             self.state().restore_keys(shard, lsn, &keys.unwrap_or_default());
@@ -364,7 +367,8 @@ impl LiveSubscription {
         plan: &Redelivery,
         waiting: &mut WaitingBatches,
     ) -> Result<Option<StoredBatch>, StoreError> {
-        let (shard, lsn) = (plan.shard, plan.lsn);
+        let shard = plan.shard;
+        let lsn = plan.lsn;
         if let Some(batch) = waiting.take(shard, lsn) {
             return Ok((self.log.trim_point(shard)? <= lsn).then_some(batch));
         }

@@ -63,7 +63,8 @@ impl JobPage {
                 .parse()
                 .map_err(|_| invalid("the cursor is invalid; pass that of the previous page".into()))?,
         };
-        let (shard, next) = (from.shard_id, Part::of(from));
+        let shard = from.shard_id;
+        let next = Part::of(from);
         Ok(JobPage { jobs: Vec::new(), limit: limit as usize, may_read, shard, next, bytes: 0, records: 0 })
     }
 
@@ -136,12 +137,15 @@ impl Subscriptions {
         shards.retain(|shard| *shard >= page.shard);
         shards.sort_unstable();
         self.log.catch_up(&shards).await?;
-        let (log, deadline, mut reads) = (self.streams.uncounted_log(), Instant::now() + MAX_TIME, 0);
+        let log = self.streams.uncounted_log();
+        let deadline = Instant::now() + MAX_TIME;
+        let mut reads = 0;
         for shard in shards {
             if shard != page.shard {
                 (page.shard, page.next) = (shard, Part::default());
             }
-            let (tail, mut max_bytes) = (log.tail(shard).unwrap_or(0), 0);
+            let tail = log.tail(shard).unwrap_or(0);
+            let mut max_bytes = 0;
             while let Some(from) = source.find(shard, page.next).filter(|from| from.lsn <= tail) {
                 let is_consecutive = std::mem::replace(&mut page.next, from).lsn == from.lsn;
                 if page.is_done() || reads == MAX_READS || (reads > 0 && Instant::now() >= deadline) {

@@ -141,8 +141,8 @@ impl Subscriptions {
         cancelled: Option<&Cancellations>,
     ) -> Result<Progress> {
         let first_stored = self.log.trim_point(stored.shard).unwrap_or(0);
-        let (mut progress, mut unread) =
-            (stored, Part::start_of(first_stored.max(stored.committed.saturating_add(1))));
+        let mut progress = stored;
+        let mut unread = Part::start_of(first_stored.max(stored.committed.saturating_add(1)));
         if let Some((snapshot, _)) = snapshot
             && let Some((scheduled, _)) =
                 self.stored_tally(definition.incarnation, stored.shard, stored.committed, snapshot).await?
@@ -181,7 +181,8 @@ impl Subscriptions {
             true => self.all_stored().await,
             false => Some(Stored::default()),
         };
-        let (mut lags, mut waiting) = (Vec::with_capacity(entries.len()), Vec::new());
+        let mut lags = Vec::with_capacity(entries.len());
+        let mut waiting = Vec::new();
         for entry in &entries {
             // Most summaries need no lookup. The others wait together, so that their waits do not add up.
             let mut summary = Box::pin(self.summary(entry, stored.as_ref()));
@@ -235,7 +236,8 @@ impl Subscriptions {
         let (checkpoints, acknowledged, snapshots) =
             timeout(CHECKPOINT_READ_TIMEOUT, listed).await.ok()?.ok()?;
         let cancelled = Cancellations::decode_all(&acknowledged);
-        let (checkpoints, acknowledged) = (by_shard(&checkpoints), by_shard(&acknowledged));
+        let checkpoints = by_shard(&checkpoints);
+        let acknowledged = by_shard(&acknowledged);
         Some(Stored { checkpoints, acknowledged, snapshots: Snapshot::decode_all(&snapshots), cancelled })
     }
 
@@ -246,7 +248,8 @@ impl Subscriptions {
         deadline: Instant,
     ) -> Result<MeasuredLag<ShardLag>, StoreError> {
         let &Progress { shard, committed, delivered, unacked, undelivered, .. } = progress;
-        let (tail, readable) = (self.log.tail(shard)?, self.log.trim_point(shard)?);
+        let tail = self.log.tail(shard)?;
+        let readable = self.log.trim_point(shard)?;
         let batches = tail.saturating_sub(committed.max(readable.saturating_sub(1)));
         let open = self.open_records(entry, progress, deadline).await?;
         let value = ShardLag {
@@ -279,7 +282,8 @@ impl Subscriptions {
         };
         let open = settled.filter(|lsn| *lsn < delivered).map(|lsn| self.log.measure(shard, lsn));
         let (open, new) = join(OptionFuture::from(open), self.log.measure(shard, delivered)).await;
-        let (open, new) = (open.transpose()?, new?);
+        let open = open.transpose()?;
+        let new = new?;
         let all_new = Lag { records: new.lag.records.saturating_sub(begun), ..new.lag };
         let due_new = unread.as_ref().map_or(all_new, |unread| unread.lag(all_new));
         let uncancelled = due_new.records.saturating_sub(progress.cancelled.due);

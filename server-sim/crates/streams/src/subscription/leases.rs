@@ -89,8 +89,10 @@ impl Leases {
     ) -> Self {
         let mut leases = Leases { has_changed: !stored.leases.is_empty(), ..Leases::default() };
         for (instance, &(duration_ms, applied)) in &stored.leases {
-            let (id, duration) = (next_id(), Duration::from_millis(duration_ms.min(*LEASE_MS.end())));
-            let (instance, is_continued) = (instance.clone(), stored.complete == Some(incarnation));
+            let id = next_id();
+            let duration = Duration::from_millis(duration_ms.min(*LEASE_MS.end()));
+            let instance = instance.clone();
+            let is_continued = stored.complete == Some(incarnation);
             leases.insert(
                 id,
                 Lease {

@@ -125,8 +125,8 @@ impl LiveSubscription {
                 ),
             )
             .await?;
-        let (mut pages, mut schedules) =
-            (BTreeMap::new(), read_schedules(&definition, &snapshots, &*meta).await?);
+        let mut pages = BTreeMap::new();
+        let mut schedules = read_schedules(&definition, &snapshots, &*meta).await?;
         let starts = definition.start.iter().map(|(&shard, &first)| {
             let checkpoint = checkpoints.get(&shard).copied();
             let done = checkpoint.unwrap_or(0).max(first.saturating_sub(1));

@@ -43,8 +43,8 @@ impl JobSource for OpenJobs {
         let times = due_times(batch, self.now_ms);
         let state = self.live.state();
         let describe = |first: u32| {
-            let (record, due_ms) =
-                (Part { lsn: batch.lsn, first }, times.get(first as usize).copied().unwrap_or(0));
+            let record = Part { lsn: batch.lsn, first };
+            let due_ms = times.get(first as usize).copied().unwrap_or(0);
             let job =
                 state.open_job(shard, record, due_ms, self.now).filter(|job| job.state == self.wanted)?;
             let job = JobInfo {
@@ -62,7 +62,8 @@ impl JobSource for OpenJobs {
         if jobs.is_empty() {
             return;
         }
-        let (unpacked, is_retried) = (page.unpack(batch), self.live.streams.hides(shard));
+        let unpacked = page.unpack(batch);
+        let is_retried = self.live.streams.hides(shard);
         for (index, job) in jobs {
             let encoded = unpacked.as_ref().and_then(|unpacked| unpacked.records().get(index));
             let original_id = encoded.filter(|_| is_retried).and_then(original_id);
@@ -95,7 +96,8 @@ impl Subscriptions {
             JobState::Scheduled => self.find_undue(&entry, &live, &page).await?,
             _ => BTreeMap::new(),
         };
-        let (now, shards) = (Instant::now(), self.get(id)?.start.keys().copied().collect());
+        let now = Instant::now();
+        let shards = self.get(id)?.start.keys().copied().collect();
         live.refresh();
         self.fill_page(page, shards, Arc::new(OpenJobs { live, wanted, undue, now, now_ms: now_ms() })).await
     }
@@ -111,7 +113,8 @@ impl Subscriptions {
         let ids: Vec<_> = shards.iter().map(|at| at.shard).collect();
         self.log.catch_up(&ids).await?;
         self.streams.catch_up().await?;
-        let (mut undue, deadline) = (BTreeMap::new(), Instant::now() + MAX_TIME);
+        let mut undue = BTreeMap::new();
+        let deadline = Instant::now() + MAX_TIME;
         for at in shards {
             let Some(listed) = page.start_in(at.shard) else { continue };
             let unread = Part::start_of(at.delivered.saturating_add(1));

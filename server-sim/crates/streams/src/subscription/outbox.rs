@@ -166,7 +166,8 @@ impl Inner {
 
     /// Takes the start of the first message's payload, if that exceeds the message size.
     fn take_piece(&mut self) -> Option<StreamingFetchResponse> {
-        let (size, (message, bytes, charge)) = (self.message_size?, self.queue.front_mut()?);
+        let size = self.message_size?;
+        let (message, bytes, charge) = self.queue.front_mut()?;
         let record = message.received_records.as_mut()?.record.as_mut()?;
         let rest = record.payload.len().checked_sub(size).filter(|rest| *rest > 0)?;
         let piece = BatchedRecord { payload: record.payload.split_to(size), ..BatchedRecord::default() };

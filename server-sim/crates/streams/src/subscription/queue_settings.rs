@@ -65,7 +65,8 @@ impl QueueSettings {
     /// [`Class::InvalidRequest`].
     #[doc(hidden)]
     pub fn check(&self) -> Result<()> {
-        let (base, max) = (self.backoff_base_ms, self.backoff_max_ms);
+        let base = self.backoff_base_ms;
+        let max = self.backoff_max_ms;
         let text = if base.max(max) > MAX_DELAY_MS {
             format!("backoff_base_ms and backoff_max_ms must be at most {MAX_DELAY_MS} (one day)")
         } else if max > 0 && base == 0 {

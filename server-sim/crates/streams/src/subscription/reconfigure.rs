@@ -154,7 +154,8 @@ impl Subscriptions {
                 self.serve(id, Claiming::IfPlacedHere).await?;
             }
         }
-        let (this, caller) = (self.clone(), caller.clone());
+        let this = self.clone();
+        let caller = caller.clone();
         in_task(async move {
             let _guard = entry.operation_lock.lock().await;
             let old = this.settled_definition(&entry, &claim).await?;

@@ -134,7 +134,8 @@ impl RecordState {
     }
 
     fn unheld(self, stage: Stage, deadline: Option<Instant>) -> Self {
-        let (holder, message) = (ConsumerId::NONE, NO_MESSAGE);
+        let holder = ConsumerId::NONE;
+        let message = NO_MESSAGE;
         RecordState { stage, holder, message, deadline, is_abandoned: false, is_alone: false, ..self }
     }
 

@@ -99,7 +99,8 @@ impl Graph {
         let start: Vec<&Id> = self.resources.keys().filter(|id| is_connected(id) && matches(id)).collect();
         let mut distances = BTreeMap::new();
         for edges in directions {
-            let (mut visited, mut front) = (BTreeSet::from_iter(start.clone()), start.clone());
+            let mut visited = BTreeSet::from_iter(start.clone());
+            let mut front = start.clone();
             let mut distance = 0;
             while !front.is_empty() {
                 distances.extend(front.iter().map(|id| (*id, distance)));

@@ -109,8 +109,10 @@ impl Batches {
             false => None,
         };
         let max_record_bytes = usize::try_from(node.config.max_record_size).unwrap_or(usize::MAX);
-        let (batcher, ids) = (ShardBatcher::new(max_record_bytes, None), Some(Ids::default()));
-        let (appends, spans) = (FuturesUnordered::new(), BTreeMap::new());
+        let batcher = ShardBatcher::new(max_record_bytes, None);
+        let ids = Some(Ids::default());
+        let appends = FuturesUnordered::new();
+        let spans = BTreeMap::new();
         Ok(Batches {
             node,
             stream,

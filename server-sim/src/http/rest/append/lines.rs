@@ -34,7 +34,8 @@ pub(super) async fn append(
 ) -> Result<Stored, AppendFailure> {
     let mut batches = batches.without_ids();
     let mut body = body.into_data_stream();
-    let (mut lines, max_bytes) = (Lines::default(), context.max_body);
+    let mut lines = Lines::default();
+    let max_bytes = context.max_body;
     // An idle request holds no memory.
     let mut turn: Option<(Charge, Instant)> = None;
     loop {

@@ -183,7 +183,8 @@ impl Received {
         charge: Charge,
     ) -> Result<Response, Problem> {
         let mut ids = Vec::with_capacity(self.records);
-        let (mut records, mut later) = (Text::default(), Vec::new());
+        let mut records = Text::default();
+        let mut later = Vec::new();
         for received in self.batches {
             let batch = received.record_ids.clone();
             match Unpacked::open(received.clone(), &memory).await {

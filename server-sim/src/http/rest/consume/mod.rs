@@ -107,7 +107,8 @@ async fn ack(
         None => lease.ids(),
         Some(records) => leased_ids(&lease, &records)?,
     };
-    let (acknowledged, name) = (ack_ids.len(), new_consumer_name());
+    let acknowledged = ack_ids.len();
+    let name = new_consumer_name();
     let message = StreamingFetchRequest { subscription_id, consumer_name: name.clone(), ack_ids };
     let mut request = calls.request(futures::stream::iter([message]));
     let keys = request.metadata_mut();

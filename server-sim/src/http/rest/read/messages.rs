@@ -74,7 +74,8 @@ impl Service<http::Request<Body>> for TappedChannel {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let (response, tap) = (self.channel.call(request), self.tap.clone());
+        let response = self.channel.call(request);
+        let tap = self.tap.clone();
         Box::pin(async move {
             let mut response = response.await?;
             std::mem::swap(response.body_mut(), &mut *tap.0.lock());

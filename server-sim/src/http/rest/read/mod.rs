@@ -81,7 +81,9 @@ async fn read_records(
     // An open read buffers records, so it begins only when the page has its memory.
     let charge = calls.context.memory.answer(RESPONSE_BYTES).await?;
     let mut source = Source::open(&calls, &stream, &wanted, Some(limit), false).await?;
-    let (mut page, mut gaps, mut records) = (Text::default(), Vec::new(), 0);
+    let mut page = Text::default();
+    let mut gaps = Vec::new();
+    let mut records = 0;
     page.push(PAGE_PREFIX);
     while records < limit && page.len() < MAX_PAGE_BYTES {
         match source.next().await? {

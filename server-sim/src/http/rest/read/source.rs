@@ -135,7 +135,8 @@ impl Source {
         let first = if let Position::Record(id) = from { Some(id) } else { None };
         let last = if let Some(Position::Record(id)) = until { Some(id) } else { None };
         let mut next = first;
-        let (tap, charged) = (BodyTap::default(), is_long.then(|| calls.context.memory.clone()));
+        let tap = BodyTap::default();
+        let charged = is_long.then(|| calls.context.memory.clone());
         let mut client = HStreamApiClient::new(tap.on(calls.context.loopback.own_channel()));
         let messages = match choice.shard {
             Some(shard_id) => {
@@ -175,7 +176,8 @@ impl Source {
             Err(status) if ends_before_it_begins(&status) => futures::stream::empty().boxed(),
             Err(status) => return Err(calls.about_stream(stream, status).await),
         };
-        let (batches, key) = (VecDeque::new(), wanted.key.clone());
+        let batches = VecDeque::new();
+        let key = wanted.key.clone();
         let memory = calls.context.memory.clone();
         Ok(Source {
             messages,
@@ -202,7 +204,8 @@ impl Source {
             if let Some(open) = &mut self.open
                 && let Some((id, stored)) = open.records.pop_front()
             {
-                let (time, charge) = (open.time, open.charge.clone());
+                let time = open.time;
+                let charge = open.charge.clone();
                 if self.last.is_some_and(|last| id > last) {
                     return Ok(None);
                 }

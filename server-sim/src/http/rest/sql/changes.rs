@@ -87,7 +87,8 @@ async fn write(
     memory: &ResponseMemory,
     writer: &mut BodyWriter,
 ) -> Result<(), End> {
-    let (mut ended, mut warnings_due) = (pin!(ended), Instant::now() + WARNING_INTERVAL);
+    let mut ended = pin!(ended);
+    let mut warnings_due = Instant::now() + WARNING_INTERVAL;
     loop {
         // A step must not be cancelled.
         let mut next = pin!(watch.next());

@@ -217,7 +217,8 @@ impl Columns {
 
     /// Returns whether all fields of this object are declared.
     fn cover(&self, object: &str, scope: Scope) -> Result<bool, Malformed> {
-        let (mut lookup, mut covered) = (self.lookup(scope), true);
+        let mut lookup = self.lookup(scope);
+        let mut covered = true;
         members(object, |name, value| covered = covered && lookup.covers(name, value))?;
         Ok(covered)
     }

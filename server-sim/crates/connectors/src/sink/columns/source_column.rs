@@ -55,7 +55,8 @@ impl SourceColumn {
 /// Parses `decimal(12,2)`.
 fn decimal_digits(name: &str) -> Option<(usize, usize)> {
     let (precision, scale) = name.strip_prefix("decimal(")?.strip_suffix(')')?.split_once(',')?;
-    let (precision, scale): (usize, usize) = (precision.parse().ok()?, scale.parse().ok()?);
+    let precision: usize = precision.parse().ok()?;
+    let scale: usize = scale.parse().ok()?;
     Some((precision.checked_sub(scale)?, scale))
 }
 

@@ -20,7 +20,8 @@ use tokio::time::Instant;
 impl Feed<'_> {
     /// Writes lines into the buffer until it is full or a state is due.
     pub(super) async fn fill(&mut self) -> Result<Filled, Failure> {
-        let (context, settings) = (self.stream_context, &self.stream_context.run.settings);
+        let context = self.stream_context;
+        let settings = &self.stream_context.run.settings;
         let follows_commits = context.has_tables() && settings.view.is_some();
         let follows_snapshots =
             context.has_tables() && settings.view.is_none() && settings.input != Input::Rows;
@@ -53,8 +54,11 @@ impl Feed<'_> {
             let finds_truncation = refuses_truncation
                 || self.schema.wrapped().is_some()
                 || (declaration.is_some() && context.extension().changes);
-            let (mut is_refused, mut needs_check) = (false, false);
-            let (start, mut records, mut declared) = (self.buffer.len(), 0, true);
+            let mut is_refused = false;
+            let mut needs_check = false;
+            let start = self.buffer.len();
+            let mut records = 0;
+            let mut declared = true;
             while records < room && self.buffer.len() < self.at_once && misfits.len() < MAX_WAITING {
                 let Some((index, record)) = batch.next() else { break };
                 let truncates =
@@ -99,7 +103,9 @@ impl Feed<'_> {
                 batch.pass();
                 records += 1;
             }
-            let (shard, reached, ends) = (batch.shard, batch.reached(), batch.next().is_none());
+            let shard = batch.shard;
+            let reached = batch.reached();
+            let ends = batch.next().is_none();
             if follows_commits && records > 0 {
                 self.bounds.is_in_commit = !ends || batch.is_continued;
             }
@@ -147,7 +153,8 @@ impl Feed<'_> {
     }
 
     async fn open(&mut self, shard: ShardId, batch: StoredBatch, skip: u32) -> Result<(), Failure> {
-        let (lsn, records) = (batch.lsn, batch.records);
+        let lsn = batch.lsn;
+        let records = batch.records;
         let latest_ms = self.reached.get(&shard).map_or(0, |reached| reached.latest_ms);
         match BatchCursor::open(shard, batch, skip).await {
             Ok(mut batch) => {

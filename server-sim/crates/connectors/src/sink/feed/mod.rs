@@ -297,7 +297,8 @@ impl<'a> Feed<'a> {
     fn end_due(&self) -> Option<Instant> {
         let Sent { amount, began } = self.all;
         // A process that was started only to look for a failover must not poll an idle database forever.
-        let (context, settings) = (self.stream_context, &self.stream_context.run.settings);
+        let context = self.stream_context;
+        let settings = &self.stream_context.run.settings;
         let is_temporary = context.has_tables() && settings.view.is_none() && !settings.keep_position;
         let began = began.or(self.idle_since.filter(|_| is_temporary));
         Some(self.limits.end_due(
@@ -360,7 +361,8 @@ impl<'a> Feed<'a> {
     async fn wait(&mut self) -> Result<(), Failure> {
         self.in_a_row = 0;
         let now = Instant::now();
-        let (state, end) = (self.state_due(), self.end_due());
+        let state = self.state_due();
+        let end = self.end_due();
         let due = [state, end, self.rollback_due(), self.space_check_due()].into_iter().flatten().min();
         let next = state.map(|due| (due, Next::State)).or_else(|| Some((end?, Next::End)));
         let next = next.map(|(due, next)| (SystemTime::now() + due.saturating_duration_since(now), next));

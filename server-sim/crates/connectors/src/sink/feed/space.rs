@@ -35,7 +35,8 @@ impl Feed<'_> {
 
     /// Waits until further records fit. Ends the input instead if the destination must write its buffers now.
     pub(super) async fn await_space(&mut self) -> Option<FeedEnd> {
-        let (context, mut warned) = (self.stream_context, None);
+        let context = self.stream_context;
+        let mut warned = None;
         let end = loop {
             let Some(room) = self.room().filter(|room| *room < AMPLE_BYTES) else { break None };
             if self.all.began.is_some()

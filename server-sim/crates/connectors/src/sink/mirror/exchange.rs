@@ -95,7 +95,8 @@ impl Mirror<'_> {
 
     /// Writes the buffer, and handles the output meanwhile.
     pub async fn flush(&mut self) -> Result<(), Halt> {
-        let (mut written, mut is_released) = (0, false);
+        let mut written = 0;
+        let mut is_released = false;
         while let Some(rest) = self.buffer.get(written..).filter(|rest| !rest.is_empty()) {
             if !self.run.claim.is_valid() {
                 return Err(Failure::lost().into());
@@ -296,8 +297,8 @@ impl Mirror<'_> {
     async fn note_rejected(&mut self) -> Result<(), Failure> {
         let rejected = std::mem::take(&mut self.rejected);
         let Some(Rejected { record, reason }) = rejected.first() else { return Ok(()) };
-        let (rejections, tables) =
-            (Rejections { run: self.run, errors: &self.errors, reading: READING }, &self.tables);
+        let rejections = Rejections { run: self.run, errors: &self.errors, reading: READING };
+        let tables = &self.tables;
         let text = format!("it has skipped records, such as {record}: {}", rejections.shown(reason));
         self.run.log.line(Level::WARN, &text);
         self.run.progress.note_instead(|note| note.starts_with("it has skipped records"), text);

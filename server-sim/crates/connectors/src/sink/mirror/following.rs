@@ -31,7 +31,8 @@ pub(super) fn source_is_gone(source: &str) -> Failure {
 impl Mirror<'_> {
     /// Advances to `first`, and then to each later commit, until the run is stopped.
     pub async fn follow(&mut self, log: ShardId, first: Commit) -> Result<(), Halt> {
-        let (run, sink) = (self.run, &self.sources.definition);
+        let run = self.run;
+        let sink = &self.sources.definition;
         let mut commits = CommitReader::open(run.records.clone(), log, first.lsn).map_err(Failure::from)?;
         if !self.listen_until(|mirror| mirror.start.is_some()).await? {
             return Ok(());
@@ -42,7 +43,8 @@ impl Mirror<'_> {
         let from = positions_after(self.tables.iter().map(|table| table.position.offsets.clone()));
         self.lanes.log =
             run.streams.count_reads(&self.sources.context.reader(sink), &from, run.records.clone()).await;
-        let (mut is_backlog, mut upkeep_at) = (true, Instant::now());
+        let mut is_backlog = true;
+        let mut upkeep_at = Instant::now();
         loop {
             if upkeep_at <= Instant::now() {
                 is_backlog |= self.resume_tables().await? | self.admit_other_writers().await?;
@@ -98,7 +100,8 @@ impl Mirror<'_> {
 
     fn stop_of_source(&self) -> Option<Condition> {
         let (catalog, name) = (self.sources.context.catalog.read(), self.sources.definition.source()?);
-        let (source, status) = (catalog.definition(name)?, catalog.status(name)?);
+        let source = catalog.definition(name)?;
+        let status = catalog.status(name)?;
         let activity = (**status).clone().under(source.intent).activity;
         let state = if activity == Activity::Paused { TableState::InSync } else { TableState::Failed };
         stop_reason(source, activity).map(|reason| Condition { state, reason })
@@ -123,7 +126,8 @@ impl Mirror<'_> {
             0 => commit.time_ms.saturating_mul(1000).cast_signed(),
             time => time,
         };
-        let (mut is_listed, mut has_new) = (vec![false; self.tables.len()], false);
+        let mut is_listed = vec![false; self.tables.len()];
+        let mut has_new = false;
         for listed in commit.tables {
             let known = self.by_name.get(&listed.table).copied();
             let is_same = |table: &Table| table.commit.stream_id == listed.stream_id;
@@ -168,7 +172,8 @@ impl Mirror<'_> {
 
     /// Returns `None` for a table that has no records for this sink.
     async fn open_table(&mut self, log: ShardId, listed: &TableCommit) -> Result<Option<Table>, Failure> {
-        let (run, stream) = (self.run, &listed.stream);
+        let run = self.run;
+        let stream = &listed.stream;
         if !self.sources.definition.mirrored.as_ref().is_some_and(|source| source.writes(stream)) {
             let text = format!(
                 "the source now writes stream {stream:?}; reset the sink, which checks its rights again"
@@ -225,7 +230,8 @@ impl Mirror<'_> {
     /// Tries the failed tables again whose delay has passed. Returns whether there is one.
     async fn resume_tables(&mut self) -> Result<bool, Failure> {
         let is_included = self.run.program.is_included();
-        let (now, mut has_resumed) = (Instant::now(), false);
+        let now = Instant::now();
+        let mut has_resumed = false;
         for table in &mut self.tables {
             if !table.commit.is_dropped
                 && table.has_stream

@@ -35,7 +35,8 @@ impl Lane {
 
     /// Takes the next record, with the offset that covers it.
     pub fn pop(&mut self) -> Option<(Bytes, ShardOffset)> {
-        let (record, index) = (self.records.pop_front()?, self.index);
+        let record = self.records.pop_front()?;
+        let index = self.index;
         self.index += 1;
         if self.records.is_empty() {
             (self.records, self.bytes) = (VecDeque::new(), 0);
@@ -88,7 +89,8 @@ pub(in crate::sink) struct Lanes {
 
 impl Lanes {
     pub fn new(log: Arc<dyn LogStore>) -> Lanes {
-        let (memory, max_bytes) = (ReadMemory::new(pool()), pool().total() / 2);
+        let memory = ReadMemory::new(pool());
+        let max_bytes = pool().total() / 2;
         Lanes { log, lanes: BTreeMap::new(), memory, max_bytes, read_at: Instant::now() }
     }
 

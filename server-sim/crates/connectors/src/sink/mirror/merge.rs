@@ -44,7 +44,9 @@ impl Mirror<'_> {
         for range in ranges {
             heads.extend(self.head(range).await?.map(|key| Reverse((key, range))));
         }
-        let (mut buffers, mut last, write_bytes) = (Buffers::default(), None, scaled(WRITE_BYTES));
+        let mut buffers = Buffers::default();
+        let mut last = None;
+        let write_bytes = scaled(WRITE_BYTES);
         while let Some(Reverse((_, range))) = heads.pop() {
             while let Some(key) = self.head(range).await? {
                 if heads.peek().is_some_and(|Reverse((other, _))| *other < key) {
@@ -128,8 +130,10 @@ impl Mirror<'_> {
 
     /// Appends the record that [`Mirror::head`] has loaded, or returns it as rejected.
     fn send(&mut self, Range { table, shard, .. }: Range, buffers: &mut Buffers) -> Option<Rejected> {
-        let (table, lane) = (self.tables.get_mut(table)?, self.lanes.get(shard)?);
-        let ((record, to), start) = (lane.pop()?, self.buffer.len());
+        let table = self.tables.get_mut(table)?;
+        let lane = self.lanes.get(shard)?;
+        let (record, to) = lane.pop()?;
+        let start = self.buffer.len();
         let is_object = table.send(&record, (shard, to, lane.time_ms), buffers, &mut self.buffer);
         let amount = Amount { records: 1, bytes: (self.buffer.len() - start) as u64 };
         self.open.began.get_or_insert_with(Instant::now);

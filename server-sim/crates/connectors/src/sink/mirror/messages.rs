@@ -40,7 +40,8 @@ pub(super) fn condition(out: &mut Vec<u8>, name: &StreamName, Condition { state,
 
 /// Says that a table has all its records. With `is_expected`, that is no failure.
 pub(super) fn dropped(out: &mut Vec<u8>, name: &StreamName, reason: &str, is_expected: bool) {
-    let (state, dropped) = (TableState::Failed, if is_expected { "expected" } else { "unexpected" });
+    let state = TableState::Failed;
+    let dropped = if is_expected { "expected" } else { "unexpected" };
     let table = json!({"stream_descriptor": name, "state": state, "reason": reason, "dropped": dropped});
     line(out, &json!({"type": "TABLE", "table": table}));
 }
@@ -82,7 +83,8 @@ pub(super) struct RecordLines {
 
 impl RecordLines {
     pub fn new(table: &StreamName) -> RecordLines {
-        let (name, namespace) = (json!(table.name), json!(table.namespace));
+        let name = json!(table.name);
+        let namespace = json!(table.namespace);
         let head = format!(r#"{{"type":"RECORD","record":{{"stream":{name},"namespace":{namespace},"#);
         RecordLines { shared: head.len(), head: head.into_bytes(), batch: None }
     }

@@ -81,7 +81,8 @@ pub(super) async fn run(run: &Run, sources: &SourceSchemas) -> Result<End, Failu
         return Ok(End::Stopped);
     };
     let (log, commit) = first?;
-    let (saver, stall_timer) = (Saver::default(), StallTimer::default());
+    let saver = Saver::default();
+    let stall_timer = StallTimer::default();
     // The tables follow in the input, once the destination has reported its position.
     let catalog = with_options(ConfiguredCatalog { streams: Vec::new() }.file(), &run.settings);
     let mut process = start(run, &run.folder, &run.config, &catalog).await?;
@@ -113,7 +114,8 @@ pub(super) async fn run(run: &Run, sources: &SourceSchemas) -> Result<End, Failu
 }
 
 async fn first_commit(run: &Run, sources: &SourceSchemas) -> Result<(ShardId, Commit), Failure> {
-    let (context, source) = (&sources.context, sources.definition.source().unwrap_or_default());
+    let context = &sources.context;
+    let source = sources.definition.source().unwrap_or_default();
     let mut polls = 0_u32;
     loop {
         if let Some(found) = newest(context, &sources.definition).await? {

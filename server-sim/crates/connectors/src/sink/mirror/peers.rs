@@ -14,7 +14,8 @@ pub(super) async fn catalog(
     context: &ConnectorContext,
     streams: Vec<ConfiguredStream>,
 ) -> Result<String, Failure> {
-    let (time_ms, cluster) = (now_ms(), StoreId::of(&*context.meta).await?);
+    let time_ms = now_ms();
+    let cluster = StoreId::of(&*context.meta).await?;
     context.catalog.catch_up().await?;
     let known = context.catalog.read();
     // A mirror that is being deleted may still write.

@@ -78,8 +78,8 @@ impl Capture<'_> {
         }
         target.read_key(row.data, key);
         let ChangedRow { operation, emitted_at, old, data, .. } = *row;
-        let (index, change) =
-            (target.position, Change { operation, position, mark, emitted_at, old, key, data });
+        let index = target.position;
+        let change = Change { operation, position, mark, emitted_at, old, key, data };
         if let Some(defect) =
             row.rejected.as_deref().map(Defect::Rejected).or_else(|| self.oversize(&change, target))
         {
@@ -139,7 +139,8 @@ impl Capture<'_> {
         mark: Option<SnapshotMark>,
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
-        let (operation, data) = (Operation::Truncate, field::TRUNCATE_RECORD);
+        let operation = Operation::Truncate;
+        let data = field::TRUNCATE_RECORD;
         let change = Change { operation, position, mark, emitted_at: "", old: None, key: "", data };
         let stream = self.tables[index].stream.clone();
         if mark.is_some() {
@@ -163,8 +164,10 @@ impl Capture<'_> {
         if self.is_stored(index, shard, change.position) {
             return Ok(());
         }
-        let (target, batcher) = (&mut output.targets[index], &mut output.appender.batcher);
-        let (queue, before) = (target.queue(batcher, shard), batcher.pending_bytes());
+        let target = &mut output.targets[index];
+        let batcher = &mut output.appender.batcher;
+        let queue = target.queue(batcher, shard);
+        let before = batcher.pending_bytes();
         let record = change.encode(&mut self.header, target, &self.sequence.transaction);
         // The size of a row was checked before.
         batcher.push_with_excess(queue, &record, MAX_BATCH_EXCESS).map_err(|_| truncation::too_large())?;
@@ -197,7 +200,8 @@ impl Capture<'_> {
 
     /// The attributes that [`Change::encode`] adds do not count, up to [`MAX_BATCH_EXCESS`].
     fn oversize(&mut self, change: &Change<'_>, target: &Target) -> Option<Defect<'static>> {
-        let (transaction, table) = (&self.sequence.transaction, &self.tables[target.position].name);
+        let transaction = &self.sequence.transaction;
+        let table = &self.tables[target.position].name;
         let texts = [
             change.data,
             change.key,

@@ -136,8 +136,8 @@ impl Condition {
             self.gap.get_or_insert_with(|| format!("a row was skipped: {why}"));
             return;
         };
-        let (hash, shown) =
-            (xxh3_64(key.as_bytes()), mask(&key).chars().take(MAX_KEY_CHARS).collect::<String>());
+        let hash = xxh3_64(key.as_bytes());
+        let shown = mask(&key).chars().take(MAX_KEY_CHARS).collect::<String>();
         self.skipped.retain(|(known, _)| *known != hash);
         if self.skipped.len() == MAX_SKIPPED_ROWS {
             self.gap = Some(format!(

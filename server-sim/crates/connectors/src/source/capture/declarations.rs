@@ -37,7 +37,8 @@ impl Capture<'_> {
 
     async fn add_table(&mut self, declared: &AirbyteStream, output: &mut Output<'_>) -> Result<(), Failure> {
         let index = output.add_target(declared).await?;
-        let (name, stream) = (declared.name.to_string(), output.targets[index].stream.clone());
+        let name = declared.name.to_string();
+        let stream = output.targets[index].stream.clone();
         self.run.progress.resolve(&name);
         let earlier = self.tables.iter().position(|table| !table.is_captured && table.name == name);
         let mut earlier = earlier.map(|index| self.tables.remove(index));
@@ -64,7 +65,8 @@ impl Capture<'_> {
     /// A link keeps its schemas, because `discover` describes the present, and older changes may follow.
     pub(super) async fn link(&mut self, first: usize, output: &Output<'_>) -> Result<(), Failure> {
         let targets: Vec<&Target> = output.targets.iter().skip(first).collect();
-        let (meta, log) = (&*self.context.meta, self.log.shard);
+        let meta = &*self.context.meta;
+        let log = self.log.shard;
         let reads: Vec<_> = targets.iter().map(|target| Link::get(meta, target.stream.id.0, log)).collect();
         let mut values = Vec::new();
         for (target, link) in targets.into_iter().zip(concurrently::try_all(reads).await?) {

@@ -14,8 +14,8 @@ const WAITING: &str = "waiting tables";
 impl Capture<'_> {
     /// Handles a TABLE message.
     pub(super) fn report(&mut self, report: TableReport) {
-        let (name, reason) =
-            (report.stream.to_string(), self.run.log.mask(&report.reason.unwrap_or_default()));
+        let name = report.stream.to_string();
+        let reason = self.run.log.mask(&report.reason.unwrap_or_default());
         match (self.tables.iter().position(|table| table.name == name), report.state) {
             (Some(index), state) => {
                 self.update(index, |condition| condition.report(state, &reason));

@@ -48,7 +48,8 @@ pub(super) async fn find_log(run: &Run) -> Result<Option<ShardId>, Failure> {
 
 /// Creates the source's log, and returns its shard.
 pub(super) async fn create_log(run: &Run) -> Result<ShardId, Failure> {
-    let (name, replication_factor) = (log_name(run.producer), Some(ShardSpec::AS_METADATA));
+    let name = log_name(run.producer);
+    let replication_factor = Some(ShardSpec::AS_METADATA);
     let created = run.streams.create(NewStream { name, replication_factor, backlog_secs: 0, shard_count: 1 });
     Ok(only_shard(&*created.await.map_err(unavailable)?))
 }

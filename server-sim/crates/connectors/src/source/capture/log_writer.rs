@@ -134,14 +134,17 @@ impl<'r> LogWriter<'r> {
         for (shard, end) in commit.tables.iter_mut().flat_map(|table| &mut table.ends) {
             *end = self.ends.get(shard).copied().unwrap_or_default();
         }
-        let (run, shard) = (self.run, self.shard);
+        let run = self.run;
+        let shard = self.shard;
         let stamp =
             ProducerStamp { id: run.producer, epoch: run.number, sequence: self.sent - self.inherited };
         self.sent += 1;
         (commit.number, commit.time_ms) = (self.sent, self.time_ms);
         let batch = NewBatch { producer: Some(stamp), ..commit.encode()? };
         self.bytes = u32::try_from(batch.bytes.len()).unwrap_or(u32::MAX);
-        let (streams, claim, name) = (run.streams.clone(), run.claim.clone(), log_name(run.producer));
+        let streams = run.streams.clone();
+        let claim = run.claim.clone();
+        let name = log_name(run.producer);
         self.appending.spawn(async move {
             Ok(append(streams.uncounted_log(), &claim, &name, shard, &batch).await?.lsn)
         });
@@ -154,7 +157,8 @@ impl<'r> LogWriter<'r> {
         let lsn = ended.map_err(|error| Failure::passing(format!("a commit was not stored: {error}")))??;
         self.durable = self.sent;
         if let Some(up_to) = self.next_trim.add(lsn, self.bytes) {
-            let (log, shard) = (self.run.records.clone(), self.shard);
+            let log = self.run.records.clone();
+            let shard = self.shard;
             background::spawn(async move {
                 if let Err(error) = log.trim(shard, up_to).await {
                     tracing::debug!(shard, %error, "cannot trim a commit log; the next trim removes these entries too");

@@ -54,7 +54,8 @@ impl Recovered {
     pub async fn load(run: &Run, targets: &Targets, states: &mut States) -> Result<Recovered, Failure> {
         let mut recovered = Recovered { log: find_log(run).await?, ..Recovered::default() };
         let mut earlier = recovered.read_tables(run).await?;
-        let (policy, mut discarded) = (Policy::of(run), Vec::new());
+        let policy = Policy::of(run);
+        let mut discarded = Vec::new();
         let resumed: HashSet<String> = states.streams().into_iter().map(ToString::to_string).collect();
         for target in targets.iter() {
             let name = target.name.to_string();
@@ -98,7 +99,8 @@ impl Recovered {
     /// Names the newest stored transaction and its timeline. It can be later than the saved state, and a failover can
     /// lose it.
     pub fn written(&self) -> Option<String> {
-        let (transaction, timeline) = (self.newest().transaction, self.state.timeline.as_ref()?);
+        let transaction = self.newest().transaction;
+        let timeline = self.state.timeline.as_ref()?;
         (transaction > 0).then(|| format!("{transaction} {timeline}"))
     }
 
@@ -110,7 +112,8 @@ impl Recovered {
 
     /// Reads the last entry, and returns those of its tables whose streams still exist, by stream id.
     async fn read_tables(&mut self, run: &Run) -> Result<BTreeMap<u64, Table>, StoreError> {
-        let (log, mut tables) = (&*run.records, BTreeMap::new());
+        let log = &*run.records;
+        let mut tables = BTreeMap::new();
         let Some(shard) = self.log else { return Ok(tables) };
         let Some(last) = last_commit(log, shard).await? else { return Ok(tables) };
         self.state = serde_json::from_slice(&last.writer_state).map_err(|error| {
@@ -162,7 +165,8 @@ async fn search(
     epoch: u32,
 ) -> Result<bool, StoreError> {
     let mut cursor = Cursor::open(log, shard, end + 1, Some(tail))?;
-    let (mut foreign_bytes, mut is_complete) = (0, true);
+    let mut foreign_bytes = 0;
+    let mut is_complete = true;
     while let Step::Batches(batches) = cursor.step(log, READ_LIMITS).await? {
         is_complete &= cursor.gap().is_none();
         for batch in batches {

@@ -199,7 +199,8 @@ impl Capture<'_> {
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
         let Snapshot { rows: 1.., emitted_at, key, data, .. } = snapshot else { return Ok(()) };
-        let (operation, position) = (Operation::Snapshot, self.sequence.snapshot_record());
+        let operation = Operation::Snapshot;
+        let position = self.sequence.snapshot_record();
         let shard = output.targets[index].shard(key)?;
         self.write(
             index,

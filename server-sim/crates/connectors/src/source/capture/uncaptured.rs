@@ -24,7 +24,8 @@ pub(super) struct UncapturedTables {
 impl UncapturedTables {
     /// The list of the last run stays until this one has examined the database, so that copies never look complete.
     pub fn inherit(stored: Vec<Uncaptured>) -> UncapturedTables {
-        let (has_inherited, hash) = (!stored.is_empty(), hash_of(&stored));
+        let has_inherited = !stored.is_empty();
+        let hash = hash_of(&stored);
         let entry =
             |Uncaptured { namespace, name, reason }| (StreamName { namespace, name }, (reason, false));
         UncapturedTables { tables: stored.into_iter().map(entry).collect(), has_inherited, hash }

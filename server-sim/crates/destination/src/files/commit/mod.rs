@@ -189,7 +189,8 @@ impl Committer {
     fn publish(&mut self, Commit { files, shards, .. }: Commit) -> Result<()> {
         let results = self.storage.publish(&files)?;
         let may_have_expired = now_ms().saturating_sub(self.manifest.time_ms) > UPLOAD_LIFETIME_MS;
-        let (mut lost, mut folders) = (Vec::new(), BTreeSet::new());
+        let mut lost = Vec::new();
+        let mut folders = BTreeSet::new();
         for (file, result) in files.into_iter().zip(results) {
             if result == Publication::Damaged || (result == Publication::Missing && may_have_expired) {
                 let target = &file.target;

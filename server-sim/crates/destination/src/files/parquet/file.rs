@@ -59,7 +59,8 @@ impl ParquetFile {
     fn write_rows(&mut self, rows: &Bytes) -> ParquetResult<()> {
         // The offset of the next unwritten cell of each row.
         let mut cursors = Vec::new();
-        let (mut offset, columns) = (0, self.columns());
+        let mut offset = 0;
+        let columns = self.columns();
         while offset < rows.len() {
             cursors.push(offset);
             for _ in 0..columns {
@@ -108,7 +109,8 @@ impl Cells<'_> {
         out: &mut ColumnWriterImpl<'_, T>,
         value: impl Fn(Range<usize>) -> T::T,
     ) -> ParquetResult<()> {
-        let (mut values, mut levels) = (Vec::new(), Vec::new());
+        let mut values = Vec::new();
+        let mut levels = Vec::new();
         for cursors in self.cursors.chunks_mut(BATCH) {
             values.clear();
             levels.clear();

@@ -159,7 +159,8 @@ impl Layout {
         if let Some(position) = self.positions.get(name) {
             return *position;
         }
-        let (position, kind) = (self.columns.len(), self.choose(name, kind));
+        let position = self.columns.len();
+        let kind = self.choose(name, kind);
         self.positions.insert(name.to_owned(), position);
         self.columns.push((name.to_owned(), kind));
         position
@@ -216,7 +217,8 @@ impl Layout {
         values.clear();
         cells.clear();
         cells.resize(columns.len(), None);
-        let (mut next, mut has_extra) = (0, false);
+        let mut next = 0;
+        let mut has_extra = false;
         for (name, json) in fields.iter() {
             // Most records have their fields in the order of the columns.
             let is_next = columns.get(next).is_some_and(|(column, _)| column == name);
@@ -231,7 +233,8 @@ impl Layout {
                 }
             };
             next = position + 1;
-            let (start, kind) = (values.len(), columns[position].1);
+            let start = values.len();
+            let kind = columns[position].1;
             cells[position] = match json {
                 "null" => None,
                 _ if position == self.time => None,

@@ -45,7 +45,8 @@ impl ColumnTypes {
     /// Describes one of these columns that has another type in the earlier files.
     pub fn type_change(&self, columns: &[(String, ColumnKind)]) -> Option<String> {
         columns.iter().find_map(|(field, kind)| {
-            let (before, now) = (type_name(self.get(field)?), type_name(*kind));
+            let before = type_name(self.get(field)?);
+            let now = type_name(*kind);
             (before != now).then(|| format!("the column {field:?} has changed from {before} to {now}"))
         })
     }
@@ -102,7 +103,8 @@ fn successor(earlier: ColumnKind, wanted: ColumnKind) -> ColumnKind {
         // The declaration stays an integer after a value has widened the column.
         (Number, Integer) => Number,
         (Integer | Decimal(..), Integer | Decimal(..)) => {
-            let ((whole, scale), (other_whole, other_scale)) = (digits(earlier), digits(wanted));
+            let (whole, scale) = digits(earlier);
+            let (other_whole, other_scale) = digits(wanted);
             let scale = scale.max(other_scale);
             let precision = whole.max(other_whole).saturating_add(scale);
             if precision <= MAX_PRECISION { Decimal(precision, scale) } else { Text }

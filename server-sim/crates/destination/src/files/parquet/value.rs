@@ -90,7 +90,8 @@ fn scaled(number: &str, scale: u8) -> Option<i128> {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     // Trailing zeros are only counted, because the number may have more of them than the result.
-    let (mut digits, mut zeros) = (0_i128, 0_u32);
+    let mut digits = 0_i128;
+    let mut zeros = 0_u32;
     for digit in whole.chars().chain(fraction.chars()) {
         match digit.to_digit(10)? {
             0 if digits == 0 => {}

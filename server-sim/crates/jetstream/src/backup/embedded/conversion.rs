@@ -36,14 +36,17 @@ pub(in crate::backup) fn transfers<'a>(
 ) -> Result<Vec<Transfer<'a>>, BackupError> {
     check_limits(export, target)?;
     let stream = |part: Part| part.stream(&target.connection, &target.jetstream, replicas);
-    let (mut transfers, mut all, mut ends) = (Vec::new(), Vec::new(), Vec::new());
+    let mut transfers = Vec::new();
+    let mut all = Vec::new();
+    let mut ends = Vec::new();
     for (number, file) in (0..).zip(&export.records) {
         let shards = place(export, number);
         if shards.is_empty() {
             continue;
         }
         all.extend_from_slice(&shards);
-        let (part, extent) = (Part::Lane(LaneId { replicas, number }), lane_extent(&shards));
+        let part = Part::Lane(LaneId { replicas, number });
+        let extent = lane_extent(&shards);
         ends.extend(shards.iter().map(|placed| (placed.range.shard, end_lsn(extent.last))));
         transfers.push(Transfer::new(part, stream(part), extent, move || {
             Ok(LaneMessages::new(Batches::open(file)?, shards.clone()))
@@ -74,7 +77,8 @@ fn check_limits(export: &VerifiedExport, target: &Target) -> Result<(), BackupEr
         .iter()
         .map(|(key, found)| key.len() + found.value.len())
         .fold(export.largest_batch, usize::max);
-    let (needed, max) = (largest + FRAME_OVERHEAD, target.connection.max_payload());
+    let needed = largest + FRAME_OVERHEAD;
+    let max = target.connection.max_payload();
     if needed > max {
         return unusable(format!(
             "it needs messages of {needed} bytes, and max_payload of the NATS servers is {max}; raise it"

@@ -80,7 +80,8 @@ impl<'a> LaneMessages<'a> {
             };
             let PlacedShard { shard, range, size } = cursor.placed;
             if range.tail == range.trimmed {
-                let (tail, stamped) = (Some(range.stored(range.tail)), cursor.placed.stamped());
+                let tail = Some(range.stored(range.tail));
+                let stamped = cursor.placed.stamped();
                 let mark =
                     FrameHeader::Mark(Mark { id: rand::random(), tail, time_ms: shard.time_ms, stamped });
                 return Ok(Some(Stored { time_ns, ..message(range.shard, range.mark_seq(), &mark, None) }));

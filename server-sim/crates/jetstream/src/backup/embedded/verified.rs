@@ -36,7 +36,8 @@ impl VerifiedExport {
     pub fn read(folder: &Path, manifest: &Manifest) -> Result<VerifiedExport, BackupError> {
         let listed = |name: &str| ListedFile::find(folder, &manifest.files, name);
         let misplaced = |path: &Path| Err(BackupError::damaged(path, "an entry is out of place"));
-        let (path, mut state) = (folder.join(STATE_FILE), StoreState::default());
+        let path = folder.join(STATE_FILE);
+        let mut state = StoreState::default();
         listed(STATE_FILE)?.verify(|message| {
             match item_in(&path, message)? {
                 Item::Summary { last_version, .. } => state.last_version = last_version,
@@ -48,11 +49,13 @@ impl VerifiedExport {
             }
             Ok(())
         })?;
-        let (mut sizes, mut largest_batch) = (HashMap::<ShardId, ShardSize>::new(), 0);
+        let mut sizes = HashMap::<ShardId, ShardSize>::new();
+        let mut largest_batch = 0;
         let records = (0..RECORD_FILES).map(|number| listed(&records_file(number)));
         let records: Vec<ListedFile> = records.collect::<Result<_, _>>()?;
         for (number, file) in (0..).zip(&records) {
-            let (path, mut previous) = (file.path.as_path(), (0, 0));
+            let path = file.path.as_path();
+            let mut previous = (0, 0);
             file.verify(|message| {
                 let Item::Batch(id, batch) = item_in(path, message)? else { return misplaced(path) };
                 let shard = state.shards.binary_search_by_key(&id, |shard| shard.spec.shard).ok();

@@ -59,7 +59,8 @@ impl EmbeddedBackup {
         create_folder(folder)?;
         let state = ItemFile::create(folder, STATE_FILE.to_owned())?;
         let records = (0..RECORD_FILES).map(|number| ItemFile::create(folder, records_file(number)));
-        let (records, progress) = (records.collect::<Result<_, _>>()?, Progress::default());
+        let records = records.collect::<Result<_, _>>()?;
+        let progress = Progress::default();
         Ok(EmbeddedBackup {
             folder: folder.to_owned(),
             state,

@@ -330,7 +330,10 @@ impl Writer {
             priority: Priority::Freeing,
             since,
         };
-        let (mut body_bytes, mut header_bytes, mut fingerprints, mut has_room) = (0, 0, Vec::new(), true);
+        let mut body_bytes = 0;
+        let mut header_bytes = 0;
+        let mut fingerprints = Vec::new();
+        let mut has_room = true;
         for waiting in self.line.iter().take(MAX_FRAME_BATCHES) {
             let own: &[u32] = waiting.condition.fingerprints().map_or(&[], |own| own);
             body_bytes += waiting.batch.bytes.len();
@@ -375,7 +378,9 @@ impl Writer {
         let Some(FrameHeader::Frame(frame)) = frame_header else { return };
         for (at, batch) in frame.batches.iter().enumerate() {
             let Some(stamp) = batch.stamp else { continue };
-            let (lsn, records, time_ms) = (lsn::lsn(seq, at), batch.records, frame.time_ms);
+            let lsn = lsn::lsn(seq, at);
+            let records = batch.records;
+            let time_ms = frame.time_ms;
             if let Some(table) = &mut self.table {
                 table.record(&stamp, lsn, records, time_ms);
             } else if let Some(gathered) = &mut self.gathered {

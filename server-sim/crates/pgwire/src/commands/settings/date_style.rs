@@ -2,7 +2,9 @@
 
 /// Returns a value such as `ISO, MDY`. A part that `lower` does not name stays as in `current`.
 pub(super) fn normalize(lower: &str, current: &str) -> Option<String> {
-    let (mut form, mut order, mut others) = (None, None, current.split_once(", ")?);
+    let mut form = None;
+    let mut order = None;
+    let mut others = current.split_once(", ")?;
     for word in lower.split(',').map(str::trim) {
         let earlier = form;
         match word {

@@ -38,7 +38,8 @@ impl Capture<'_> {
             self.catch_up().await?;
         }
         let Some(index) = self.roster.next_snapshot(config) else { return Ok(()) };
-        let (mut session, mut next) = (self.origin.session().await?, None);
+        let mut session = self.origin.session().await?;
+        let mut next = None;
         let mut view =
             snapshot::begin(&mut session, &self.roster.entries[index].name, &self.position, config).await?;
         let mut lookout = None;
@@ -83,8 +84,10 @@ impl Capture<'_> {
     }
 
     async fn copy(&mut self, index: usize, view: ReadView, session: &mut Session) -> Result<(), Failure> {
-        let (config, entry) = (self.origin.config, &mut self.roster.entries[index]);
-        let (stream, definition) = (config.stream(&entry.name), &view.description.definition);
+        let config = self.origin.config;
+        let entry = &mut self.roster.entries[index];
+        let stream = config.stream(&entry.name);
+        let definition = &view.description.definition;
         entry.require_key(&definition.key)?;
         config.track_omissions(&entry.name, definition, false);
         let mut state = TableState::described(&entry.name, &view.description, config);
@@ -99,7 +102,8 @@ impl Capture<'_> {
             }
         }
         let mut table = Table::new(&entry.name, state, &self.origin).await?;
-        let (mut parts, mut warning) = (None, None);
+        let mut parts = None;
+        let mut warning = None;
         if let Some(rows) = config.policy.part_rows.filter(|_| config.takes_snapshots) {
             match key_order::parts(session, &entry.name, &table, rows, &self.emitter).await? {
                 Ok(divided) => parts = Some((divided, self.state())),
@@ -147,7 +151,8 @@ impl Capture<'_> {
 
     /// Lets the other tables continue until the next attempt.
     fn postpone(&mut self, index: usize, obstacle: Obstacle) -> Result<(), Failure> {
-        let (config, entry) = (self.origin.config, &mut self.roster.entries[index]);
+        let config = self.origin.config;
+        let entry = &mut self.roster.entries[index];
         let attempts = entry.postponed.map_or(0, |(_, attempts)| attempts);
         let pause = MIN_PAUSE.saturating_mul(2_u32.saturating_pow(attempts)).min(MAX_PAUSE);
         entry.postponed = Some((Instant::now() + pause, attempts.saturating_add(1)));

@@ -78,7 +78,8 @@ impl Capture<'_> {
     /// Applies the step that was received last.
     pub(super) async fn accept(&mut self, step: Step) -> Result<(), Interruption> {
         let Some(Transactions { binlog, .. }) = &self.reader else { return Err(stopped()) };
-        let (location, created) = (binlog.location.clone(), binlog.created);
+        let location = binlog.location.clone();
+        let created = binlog.created;
         let mut interval = QUIET_STATE_INTERVAL;
         match step {
             Step::End => return Err(stopped()),

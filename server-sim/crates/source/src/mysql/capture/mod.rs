@@ -94,7 +94,8 @@ impl Capture<'_> {
     /// Asks the server about new and altered tables, and about GTIDs that it did not have before.
     async fn refresh(&mut self) -> Result<(), Failure> {
         self.save_if_moved()?;
-        let (mut session, before) = (self.origin.session().await?, self.origin.captured.clone());
+        let mut session = self.origin.session().await?;
+        let before = self.origin.captured.clone();
         self.roster.refresh(&mut session, &mut self.origin, &mut self.emitter).await?;
         if self.origin.captured.tables != before.tables {
             // Their changes were collected for the former tables. They are read again at their commit.

@@ -42,7 +42,8 @@ impl<'a> Capture<'a> {
     ) -> Result<Capture<'a>> {
         let mut session = Session::open(config).await?;
         check::require_log_settings(&session)?;
-        let (origin, mut roster) = (Origin::new(config, &session), Roster::default());
+        let origin = Origin::new(config, &session);
+        let mut roster = Roster::default();
         for name in names(config, selected, state, &mut session).await? {
             let table = Table::restore(&name, state, &origin).await?;
             let mut entry = Entry::new(name, table);
@@ -93,7 +94,8 @@ impl<'a> Capture<'a> {
         timeline: Option<Timeline>,
         session: &mut Session,
     ) -> std::result::Result<(), Interruption> {
-        let (config, end) = (self.origin.config, self.position.location.number());
+        let config = self.origin.config;
+        let end = self.position.location.number();
         let file = resume::verify(config, session, &saved).await?;
         // MariaDB servers may share their id, and GTIDs can outlive a reset of the files.
         let mut is_same_log = saved.server == session.server

@@ -42,7 +42,8 @@ pub struct Connection {
 
 impl Connection {
     pub(super) fn new(transport: Transport, doing: String) -> Connection {
-        let (transport, scratch) = (Arc::new(transport), vec![0; READ_BYTES]);
+        let transport = Arc::new(transport);
+        let scratch = vec![0; READ_BYTES];
         Connection {
             transport,
             received: BytesMut::new(),

@@ -117,7 +117,8 @@ fn connect(Server { host, port, .. }: &Server) -> io::Result<Socket> {
 }
 
 fn offers_tls(mut socket: &Socket) -> io::Result<bool> {
-    let (mut request, mut answer) = (BytesMut::new(), [0]);
+    let mut request = BytesMut::new();
+    let mut answer = [0];
     frontend::ssl_request(&mut request);
     socket.write_all(&request)?;
     socket.read_exact(&mut answer)?;

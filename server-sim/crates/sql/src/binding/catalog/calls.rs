@@ -90,8 +90,8 @@ impl Binder<'_> {
             .into_iter()
             .zip(function.parameters)
             .map(|(value, to)| self.catalog_argument(at, name, value, *to));
-        let (arguments, returns) =
-            (arguments.collect::<Result<Vec<_>, _>>()?, function.returns.static_type());
+        let arguments = arguments.collect::<Result<Vec<_>, _>>()?;
+        let returns = function.returns.static_type();
         self.note_session_use(needs);
         if needs < SessionUse::Facts {
             let session = self.catalog.session.clone().unwrap_or_default();

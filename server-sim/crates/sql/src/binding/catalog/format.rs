@@ -12,7 +12,10 @@ use hstreamdb_proto::sql_error::SqlState;
 /// Returns the template with only `%s` and `%%`, and the position and the letter of each `%s`. Returns `None` if the
 /// template has that form already, or is invalid.
 fn parse(template: &str) -> Option<(String, Vec<(usize, char)>)> {
-    let (mut plain, mut directives, mut rest, mut position) = (String::new(), Vec::new(), template, 0_usize);
+    let mut plain = String::new();
+    let mut directives = Vec::new();
+    let mut rest = template;
+    let mut position = 0_usize;
     while let Some((before, after)) = rest.split_once('%') {
         plain.push_str(before);
         if let Some(after) = after.strip_prefix('%') {

@@ -121,8 +121,8 @@ pub(crate) fn relation(name: &str, query: &Query, context: &Context) -> Result<R
         })?;
         return Ok(relation);
     }
-    let (mut relation, types) =
-        (Relation::of_schema(name, RelationKind::View, schema.as_ref()), column_types(query, context));
+    let mut relation = Relation::of_schema(name, RelationKind::View, schema.as_ref());
+    let types = column_types(query, context);
     for (column, declared) in
         relation.columns.iter_mut().zip(schema.iter().flat_map(|schema| &schema.columns))
     {

@@ -58,7 +58,8 @@ impl Binder<'_> {
 
     /// `ARRAY_AGG` of no rows is NULL, where `ARRAY` is empty.
     pub(super) fn or_empty(&self, at: usize, array: Bound) -> Result<Bound, SqlError> {
-        let (types, empty) = (array.types, Bound::constant(Value::Json("[]".into())));
+        let types = array.types;
+        let empty = Bound::constant(Value::Json("[]".into()));
         Ok(Bound { types, ..self.plain_call(at, Operation::StrictCoalesce, vec![array, empty])? })
     }
 }

@@ -71,7 +71,9 @@ pub(super) fn each_over_rows(block: &mut Block, mut each: impl FnMut(&mut Expres
 
 /// The outer columns that some blocks, and the subqueries in their `FROM`, read.
 pub(super) fn outer_columns(blocks: &mut [Block], roots: &[usize], known: &Placeholders) -> Vec<usize> {
-    let (mut numbers, mut seen, mut rest) = (BTreeSet::new(), HashSet::new(), roots.to_vec());
+    let mut numbers = BTreeSet::new();
+    let mut seen = HashSet::new();
+    let mut rest = roots.to_vec();
     while let Some(index) = rest.pop() {
         if seen.insert(index) {
             let block = &mut blocks[index];
@@ -134,7 +136,8 @@ pub(super) fn unqualify_columns(block: &mut Block) {
     if block.is_joined() || block.owners.iter().all(Option::is_none) {
         return;
     }
-    let (mut columns, mut places) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut places = Vec::new();
     for (column, owner) in std::mem::take(&mut block.select.columns).into_iter().zip(&block.owners) {
         let column = owner.as_ref().map_or(column, |(_, own)| own.clone());
         let place = columns.iter().position(|known| *known == column).unwrap_or(columns.len());
@@ -180,7 +183,8 @@ pub(super) fn column_of(block: &mut Block, table: usize, name: &str) -> Expressi
 
 /// Appends an item, with a name that no other has.
 pub(super) fn add_item(block: &mut Block, name: &str, expression: Expression) {
-    let (taken, mut name) = (names(&block.select.items), name.to_owned());
+    let taken = names(&block.select.items);
+    let mut name = name.to_owned();
     while taken.contains(&name) {
         name.push('_');
     }
@@ -193,7 +197,8 @@ pub(super) fn group_by(block: &mut Block, value: Expression, number_type: Option
     if let Some(known) = grouping.by.iter().position(|key| key.expression == value) {
         return Expression::Column(known);
     }
-    let (place, columns) = (grouping.by.len(), &block.select.columns);
+    let place = grouping.by.len();
+    let columns = &block.select.columns;
     let identity = identity::of(&value, columns);
     let text = match &value {
         Expression::Column(column) => columns[*column].name().to_owned(),
@@ -243,7 +248,8 @@ pub(super) fn split(block: &mut Block, index: usize, adds_empty_group: bool) -> 
 /// Keeps the blocks that `root` reads, orders them so that each reads only earlier ones, and counts their uses.
 pub(super) fn in_order(blocks: Vec<Block>, root: usize) -> Vec<Block> {
     let mut blocks: Vec<Option<Block>> = blocks.into_iter().map(Some).collect();
-    let (mut ordered, mut places) = (Vec::<Block>::new(), vec![None; blocks.len()]);
+    let mut ordered = Vec::<Block>::new();
+    let mut places = vec![None; blocks.len()];
     let mut path = vec![root];
     while let Some(&index) = path.last() {
         let mut inputs = blocks[index].iter().flat_map(|block| &block.tables).flat_map(members);

@@ -245,7 +245,8 @@ impl Rewriter<'_> {
     /// Fails if a continuous query sees the rows of a block's `FROM` only once, when they arrive. A domain must be
     /// joined with all.
     fn check_not_stream(&self, site: &Site, block: usize) -> Result<(), SqlError> {
-        let (mut seen, mut rest) = (HashSet::new(), vec![block]);
+        let mut seen = HashSet::new();
+        let mut rest = vec![block];
         while let Some(index) = rest.pop() {
             for table in &self.blocks[index].tables {
                 if matches!(table.rows, Rows::Source(source) if self.is_stream.get(source) == Some(&true)) {
@@ -295,7 +296,8 @@ fn rows_for(block: &Block, count: usize, value: &Expression) -> (Block, Vec<Expr
         }
         None => (0..count).collect(),
     };
-    let (mut copy, mut columns) = (subquery_of(block, Vec::new()), Vec::new());
+    let mut copy = subquery_of(block, Vec::new());
+    let mut columns = Vec::new();
     for (column, owner) in block.select.columns.iter().zip(&block.owners) {
         columns.push(Expression::Column(copy.owners.len()));
         let owner = match owner {
@@ -329,7 +331,8 @@ fn rows_for(block: &Block, count: usize, value: &Expression) -> (Block, Vec<Expr
 /// Applies `LIMIT`, `OFFSET` and `DISTINCT ON` to the rows of each key. Returns `false` if that is not possible.
 fn limit_each_key(block: &mut Block, keys: Vec<Expression>) -> bool {
     let select = &mut block.select;
-    let (order, offset) = (std::mem::take(&mut select.order), std::mem::take(&mut select.offset));
+    let order = std::mem::take(&mut select.order);
+    let offset = std::mem::take(&mut select.offset);
     let limit = select.limit.take();
     if limit.is_none() && offset == 0 {
         if select.distinct_keys > 0 {

@@ -218,7 +218,8 @@ impl Binder<'_> {
         let value = test.value.map(|value| self.bind(value)).transpose()?;
         let mut conditions = self.lateral_condition(at, &resolved.0)?;
         let qualifiers: Vec<String> = written.into_iter().flat_map(ast_qualifier).collect();
-        let (name, outer) = (qualifiers.first().cloned(), self.qualifiers.clone());
+        let name = qualifiers.first().cloned();
+        let outer = self.qualifiers.clone();
         let table = self.push_table(name.as_deref().unwrap_or("subquery"), qualifiers, resolved, false)?;
         written.iter().try_for_each(|written| self.rename_columns(written, table))?;
         self.scope.preferred = Some(table);
@@ -388,7 +389,8 @@ impl Binder<'_> {
         if columns.len() != row.len() {
             return Err(self.needs_columns(at, row.len()));
         }
-        let (mut operands, mut values) = (Vec::new(), Vec::new());
+        let mut operands = Vec::new();
+        let mut values = Vec::new();
         for (index, (operand, column)) in row.iter().zip(columns).enumerate() {
             let operand = self.bind(operand)?;
             if has_call(&operand.expression) {
@@ -402,7 +404,8 @@ impl Binder<'_> {
             self.note_key(column.types);
             // The comparison may convert either side. An outer column stands in for the subquery's meanwhile.
             let stand_in = outer_column(self.placeholders.outer_columns.len());
-            let (level, expression) = (self.outer.len(), Expression::Column(index));
+            let level = self.outer.len();
+            let expression = Expression::Column(index);
             self.placeholders.outer_columns.push(OuterColumn {
                 level,
                 expression,
@@ -478,8 +481,8 @@ impl Binder<'_> {
         root: Block,
         purpose: Purpose,
     ) -> Result<(Vec<Block>, Block), SqlError> {
-        let (mut blocks, placeholders) =
-            (std::mem::take(&mut self.subqueries), std::mem::take(&mut self.placeholders));
+        let mut blocks = std::mem::take(&mut self.subqueries);
+        let placeholders = std::mem::take(&mut self.placeholders);
         if !placeholders.needs_rewrite {
             return Ok((blocks, root));
         }

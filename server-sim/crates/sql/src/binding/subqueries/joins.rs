@@ -60,7 +60,8 @@ fn first_subquery<'e>(expressions: impl IntoIterator<Item = &'e mut Expression>)
 impl Rewriter<'_> {
     /// Rewrites a block and all that it reads, and returns them in the order of [`blocks::in_order`].
     pub(super) fn run(mut self, root: usize) -> Result<Vec<Block>, SqlError> {
-        let (mut done, mut rest) = (HashSet::new(), vec![root]);
+        let mut done = HashSet::new();
+        let mut rest = vec![root];
         while let Some(block) = rest.pop() {
             if !done.insert(block) {
                 continue;
@@ -125,7 +126,8 @@ impl Rewriter<'_> {
 
     /// Rewrites a subquery in the expressions over the rows of a block.
     fn rewrite(&mut self, mut site: Site, placeholder: &Expression) -> Result<(), SqlError> {
-        let (index, position) = (site.block, site.position);
+        let index = site.block;
+        let position = site.position;
         let copies = occurrences(self.blocks[index].row_expressions(), placeholder);
         let mut rest = conditions(&self.blocks[index]);
         let is_own = |condition: &Expression| {
@@ -207,7 +209,8 @@ impl Rewriter<'_> {
             Form::Any(Comparison::Equal, values) => values.clone(),
             _ => return Ok(false),
         };
-        let (subquery, operands) = (self.keyed(site, site.subquery.blocks[0])?, site.operands.clone());
+        let subquery = self.keyed(site, site.subquery.blocks[0])?;
+        let operands = site.operands.clone();
         let kind = if is_negated { JoinKind::Anti } else { JoinKind::Semi };
         if values.is_empty() && subquery.keys.is_empty() {
             self.join_summary(site, (kind, &subquery), (&TRUE, &[Fact::HasRows]), |facts| facts.to_vec())?;
@@ -312,8 +315,8 @@ impl Rewriter<'_> {
             Comparison::Less | Comparison::LessOrEqual => &[Fact::Max],
             Comparison::Greater | Comparison::GreaterOrEqual => &[Fact::Min],
         };
-        let (left, wanted) =
-            ((JoinKind::Left, subquery), [&[Fact::HasRows, Fact::HasNull], extremes].concat());
+        let left = (JoinKind::Left, subquery);
+        let wanted = [&[Fact::HasRows, Fact::HasNull], extremes].concat();
         let facts = self.join_summary(site, left, (value, &wanted), |_| Vec::new())?;
         let test = |value: &Expression| compare(operand.clone(), comparison, value.clone());
         let is_found = match comparison {

@@ -45,8 +45,8 @@ fn aggregate(block: &mut Block, name: &str, value: &Expression) -> Result<Expres
 
 /// Turns the `DISTINCT` of a block without a grouping into `GROUP BY`.
 pub(super) fn group_distinct(block: &mut Block, features: &FeatureUse) -> Result<(), Fault> {
-    let (mut items, mut order) =
-        (std::mem::take(&mut block.select.items), std::mem::take(&mut block.select.order));
+    let mut items = std::mem::take(&mut block.select.items);
+    let mut order = std::mem::take(&mut block.select.order);
     (block.select.is_distinct, block.select.grouping) = (false, Some(Grouping::default()));
     for value in items.iter_mut().filter_map(Item::expression) {
         blocks::group_by(block, features.key_of(value.clone()), None);
@@ -65,7 +65,8 @@ fn fact(block: &mut Block, fact: Fact, value: &Expression) -> Result<(&'static s
     Ok(match fact {
         Fact::HasRows => ("has rows", compare(aggregate(block, "COUNT", &TRUE)?, Comparison::Greater, ZERO)),
         Fact::HasNull => {
-            let (rows, values) = (aggregate(block, "COUNT", &TRUE)?, aggregate(block, "COUNT", value)?);
+            let rows = aggregate(block, "COUNT", &TRUE)?;
+            let values = aggregate(block, "COUNT", value)?;
             ("has NULL", compare(rows, Comparison::Greater, values))
         }
         Fact::Rows => ("rows", aggregate(block, "COUNT", &TRUE)?),
@@ -94,7 +95,8 @@ impl Rewriter<'_> {
         let keys = columns.len() - keys..columns.len();
         let keys: Vec<Expression> =
             keys.map(|key| blocks::group_by(&mut block, Expression::Column(key), None)).collect();
-        let (alias, columns) = ("subquery".to_owned(), self.blocks[subquery].columns());
+        let alias = "subquery".to_owned();
+        let columns = self.blocks[subquery].columns();
         block.tables.push(Table { alias, rows: Rows::Blocks(vec![subquery]), columns, join: None });
         let key = self.features.key_of(value.clone());
         for wanted in facts {

@@ -30,8 +30,10 @@ impl Binder<'_> {
         if let Some(why) = obstacle(&old, alterations) {
             return Err(self.error(target.at, why));
         }
-        let (mut schema, mut renames) = (Schema::clone(&old.schema), BTreeMap::new());
-        let (mut dropped, mut widened): (Vec<String>, _) = (Vec::new(), Vec::new());
+        let mut schema = Schema::clone(&old.schema);
+        let mut renames = BTreeMap::new();
+        let mut dropped: Vec<String> = Vec::new();
+        let mut widened = Vec::new();
         for alteration in alterations {
             match alteration {
                 Alteration::Add { column, if_not_exists: true }
@@ -73,8 +75,8 @@ impl Binder<'_> {
                 }
                 Alteration::FollowSource => {}
                 Alteration::Type(name, tokens) => {
-                    let (index, new) =
-                        (self.target_column(&target.name, &schema, name)?, self.canonical_type(tokens)?);
+                    let index = self.target_column(&target.name, &schema, name)?;
+                    let new = self.canonical_type(tokens)?;
                     let column = &mut schema.columns[index];
                     let effect = checked_widening(column, &new, schema.primary_key.contains(&column.name));
                     let effect = effect.map_err(|why| self.bind_error(tokens.start, why))?;
@@ -94,7 +96,8 @@ impl Binder<'_> {
             lineage.migrate(&old.schema, &schema, &renames);
         }
         let statement = with_definition(stored, |table, source| {
-            let (name, columns) = (source.token(table.target.at), column_list(&schema, &defaults));
+            let name = source.token(table.target.at);
+            let columns = column_list(&schema, &defaults);
             let tail = tail(table, source, matches!(alterations, [Alteration::FollowSource]), &lineage);
             Ok(format!("CREATE TABLE {name} ({columns}) {tail}").trim_end().to_owned())
         })?;
@@ -142,7 +145,9 @@ fn obstacle(table: &TablePlan, alterations: &[Alteration]) -> Option<&'static st
 }
 
 fn checked_widening(column: &SchemaColumn, new: &str, is_key: bool) -> Result<Widening, Fault> {
-    let (name, from, to) = (&column.name, ColumnType::parse(&column.data_type)?, ColumnType::parse(new)?);
+    let name = &column.name;
+    let from = ColumnType::parse(&column.data_type)?;
+    let to = ColumnType::parse(new)?;
     match widening(from, to) {
         // A date has another row id than its midnight.
         Some(Widening::ConvertsValues) if is_key && from.scalar == Scalar::Date => {

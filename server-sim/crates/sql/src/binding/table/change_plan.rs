@@ -155,8 +155,9 @@ impl Binder<'_> {
             let column = listed.map_or(Some(&position), |listed| listed.get(position));
             self.expect(&value.expr, || Some(scope.table.columns.get(*column?)?.declared.data_type?.into()));
         }
-        let (at, mut parameters, (blocks, options)) =
-            (written.at, Parameters::default(), self.query(select, Purpose::Read)?);
+        let at = written.at;
+        let mut parameters = Parameters::default();
+        let (blocks, options) = self.query(select, Purpose::Read)?;
         if options != Options::default() || blocks.change_column.is_some() {
             return Err(self.error(at, continuous));
         }
@@ -172,8 +173,8 @@ impl Binder<'_> {
             );
         }
         // Windowed groups may have their bounds as further columns.
-        let (positions, mut values) =
-            (self.positions(at, scope.table, listed, self.result.len())?, Vec::new());
+        let positions = self.positions(at, scope.table, listed, self.result.len())?;
+        let mut values = Vec::new();
         for (column, position) in scope.table.columns.iter().zip(positions) {
             let Some(position) = position else {
                 values.push(Expression::Constant(self.column_value(scope, at, column, None)?));
@@ -219,7 +220,9 @@ impl Binder<'_> {
             .iter()
             .map(|name| named(&format!("{alias}.{}", quoted(name)), "key", name))
             .collect();
-        let (mut parameters, mut assignments, mut computed) = (Parameters::default(), Vec::new(), Vec::new());
+        let mut parameters = Parameters::default();
+        let mut assignments = Vec::new();
+        let mut computed = Vec::new();
         for ((_, written), column) in action.assignments.iter().zip(self.assigned_columns(table, action)?) {
             if let Some(value) = self.assigned_literal(scope, column, written)? {
                 assignments.push((column, Expression::Constant(value)));

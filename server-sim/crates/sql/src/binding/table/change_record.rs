@@ -48,7 +48,8 @@ pub(super) fn change_record(
 ) -> Result<Output, Fault> {
     let mut id = Vec::new();
     write_id(&mut id, key);
-    let (partition, mut out) = (partition_key(&id), Vec::new());
+    let partition = partition_key(&id);
+    let mut out = Vec::new();
     let written = record::write(&mut out, &partition, |out| {
         if !matches!(change, Change::Upsert(_)) {
             object(out, field::KEY, |out| columns(out, table, table.key.iter().copied().zip(key)))?;

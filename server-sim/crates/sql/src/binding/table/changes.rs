@@ -70,7 +70,8 @@ impl Binder<'_> {
 
     fn insert_rows(&mut self, scope: RowScope<'_>, insert: &Insert) -> Result<Option<Command>, SqlError> {
         let (Inserted::Values(rows), table) = (&insert.rows, scope.table) else { return Ok(None) };
-        let (listed, mut changes) = (self.inserted_columns(table, insert)?, Changes::new(table));
+        let listed = self.inserted_columns(table, insert)?;
+        let mut changes = Changes::new(table);
         for written in rows {
             let row = self.inserted_row(scope, listed.as_deref(), written)?;
             let key: Vec<Value<'static>> = table.key.iter().map(|column| row[*column].clone()).collect();
@@ -96,8 +97,11 @@ impl Binder<'_> {
         let Some(text) = action.condition.as_ref().filter(|_| !action.reads_other_rows) else {
             return Ok(None);
         };
-        let (at, table, condition) = (text.at, scope.table, self.row_text(scope, Clause::Where, text)?);
-        let (fixed, mut changes) = (condition.expression.clone().at(scope.now), Changes::new(table));
+        let at = text.at;
+        let table = scope.table;
+        let condition = self.row_text(scope, Clause::Where, text)?;
+        let fixed = condition.expression.clone().at(scope.now);
+        let mut changes = Changes::new(table);
         let Some(keys) = candidates(&fixed, &table.key).filter(|_| !is_volatile(&fixed)) else {
             return Ok(None);
         };
@@ -111,7 +115,8 @@ impl Binder<'_> {
         } else {
             Change::Update(None, &deferred)
         };
-        let (mut seen, mut row) = (HashSet::new(), vec![Value::Null; table.columns.len()]);
+        let mut seen = HashSet::new();
+        let mut row = vec![Value::Null; table.columns.len()];
         for key in keys {
             let key = key
                 .into_iter()
@@ -132,7 +137,8 @@ impl Binder<'_> {
 
     /// Checks that the results of a continuous `INSERT INTO table SELECT …` are rows of the table.
     pub(super) fn check_selected(&mut self, table: &TablePlan, select: &ast::Select) -> Result<(), SqlError> {
-        let (at, (blocks, _)) = (select.tokens.start, self.query(select, Purpose::Stream)?);
+        let at = select.tokens.start;
+        let (blocks, _) = self.query(select, Purpose::Stream)?;
         if let Some(name) =
             blocks.change_column.as_ref().filter(|name| table.schema.position(name, false).is_some())
         {
@@ -179,8 +185,10 @@ impl Binder<'_> {
         if columns.iter().any(|column| scope.table.key.contains(column)) {
             return Ok(None);
         }
-        let (mut deferred, mut parameters) = (Deferred::default(), Parameters::default());
-        let (mut uses_now, mut is_repeatable) = (false, true);
+        let mut deferred = Deferred::default();
+        let mut parameters = Parameters::default();
+        let mut uses_now = false;
+        let mut is_repeatable = true;
         let mut keep = |stored: Stored| {
             uses_now |= stored.expression.uses_now();
             is_repeatable &=
@@ -196,8 +204,8 @@ impl Binder<'_> {
             }
             let stored = self.assigned_expression(scope, column, &written.text)?;
             if stored.expression.columns().is_empty() {
-                let (constant, declared) =
-                    (stored.expression.at(scope.now), &scope.table.columns[column].declared);
+                let constant = stored.expression.at(scope.now);
+                let declared = &scope.table.columns[column].declared;
                 let value = constant
                     .evaluate(&[])
                     .and_then(|value| declared.fit(assign(declared, value.into_owned())?));

@@ -215,8 +215,8 @@ impl Binder<'_> {
         column: usize,
         text: &Text,
     ) -> Result<Stored, SqlError> {
-        let (stored, declared) =
-            (self.row_text(scope, Clause::Set, text)?, &scope.table.columns[column].declared);
+        let stored = self.row_text(scope, Clause::Set, text)?;
+        let declared = &scope.table.columns[column].declared;
         let value = Bound { expression: stored.expression, types: stored.types };
         let stored =
             Stored { expression: self.zoned_for(text.at, value, declared.data_type)?.expression, ..stored };
@@ -319,7 +319,9 @@ impl Binder<'_> {
         written: &Text,
         parameters: &mut Parameters,
     ) -> Result<String, SqlError> {
-        let (at, table, mut text) = (written.at, scope.table, String::new());
+        let at = written.at;
+        let table = scope.table;
+        let mut text = String::new();
         for piece in &written.pieces {
             match piece {
                 Piece::Text(piece) => text.push_str(piece),
@@ -349,8 +351,8 @@ impl Binder<'_> {
                         text.push_str(&quoted(&excluded_name(column)));
                         continue;
                     };
-                    let (name, value) =
-                        (format!("excluded_{column}"), excluded.get(column).unwrap_or(&Value::Null));
+                    let name = format!("excluded_{column}");
+                    let value = excluded.get(column).unwrap_or(&Value::Null);
                     // JSON would turn a whole float into an integer.
                     text.push_str(&match value {
                         Value::Float(_) => format!("CAST(${name} AS DOUBLE PRECISION)"),

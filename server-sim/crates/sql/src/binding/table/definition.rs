@@ -51,7 +51,8 @@ pub(super) fn cached_plan(text: &str) -> Result<Arc<TablePlan>, SqlError> {
 
 /// Binds the query of a table. The root block selects the table's columns.
 pub(crate) fn blocks(query: &Query, context: &Context) -> Result<Blocks, SqlError> {
-    let (table, features) = (plan(&query.text)?, FeatureUse::new(context));
+    let table = plan(&query.text)?;
+    let features = FeatureUse::new(context);
     if !features.try_use(feature::TABLE) {
         return Err(SqlError {
             class: "Bind",
@@ -87,7 +88,8 @@ pub(super) fn bind(
     table: &CreateTable,
     source: &Source<'_>,
 ) -> Result<(TablePlan, Query, Options), SqlError> {
-    let (name, mut binder) = (table.target.name.clone(), Binder::new(source, &Context::latest())?);
+    let name = table.target.name.clone();
+    let mut binder = Binder::new(source, &Context::latest())?;
     let schema = binder.declaration(&table.columns, SchemaKind::Table)?;
     if schema.primary_key.is_empty() {
         let message = format!(
@@ -124,7 +126,8 @@ pub(super) fn bind(
         is_view: true,
     };
     let source = binder.source_options(table, &mut columns)?;
-    let (follows, change_column) = (table.follows.clone(), binder.change_column.take());
+    let follows = table.follows.clone();
+    let change_column = binder.change_column.take();
     Ok((
         TablePlan { name, schema: Arc::new(schema), columns, key, follows, change_column, source },
         query,
@@ -179,7 +182,8 @@ impl Binder<'_> {
         column: &DeclaredColumn,
     ) -> Result<Expression, SqlError> {
         (self.is_postgres, self.is_definition) = (true, true);
-        let (at, bound) = (value.tokens.start, self.without_columns(value)?);
+        let at = value.tokens.start;
+        let bound = self.without_columns(value)?;
         let expression = self.zoned_for(at, bound, column.data_type)?.expression;
         if !expression.columns().is_empty() || is_volatile(&expression) {
             return Err(self.error(at, "a DEFAULT must be a constant, or be computed from NOW()"));

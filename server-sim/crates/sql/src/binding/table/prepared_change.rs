@@ -124,7 +124,8 @@ impl Binder<'_> {
 
 /// See [`Internals::prepared_change`](hstream_query::internal::Internals::prepared_change).
 pub(crate) fn prepared_change(context: &Context) -> Option<Command> {
-    let (prepared, typed) = (context.attachment.get::<PreparedChange>()?, context.typed_parameters.as_ref()?);
+    let prepared = context.attachment.get::<PreparedChange>()?;
+    let typed = context.typed_parameters.as_ref()?;
     if typed.sets.iter().any(|set| *set.types != *prepared.types) {
         return None;
     }
@@ -133,7 +134,8 @@ pub(crate) fn prepared_change(context: &Context) -> Option<Command> {
     binder.rules = context.rules();
     let mut run =
         Run { prepared: &prepared, binder, now: Utc::now().trunc_subsecs(6), room: step_limit(MAX_BYTES) };
-    let ((first, further), begun) = (typed.sets.split_first()?, Instant::now());
+    let (first, further) = typed.sets.split_first()?;
+    let begun = Instant::now();
     let mut plan = run.plan(first)?;
     match (typed.repetition, &mut plan.action) {
         (Repetition::Rows, ChangeAction::Insert(NewRows::Values(rows), _)) => {
@@ -158,7 +160,8 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn plan(&mut self, set: &ParameterSet) -> Option<ChangePlan> {
-        let (mut plan, budget) = (self.prepared.plan.clone(), &mut ValueBudget::default());
+        let mut plan = self.prepared.plan.clone();
+        let budget = &mut ValueBudget::default();
         for expression in plan.row_expressions() {
             fill(expression, set, budget).ok()?;
             *expression = std::mem::replace(expression, Expression::Constant(Value::Null)).at(self.now);

@@ -142,7 +142,8 @@ fn kept_fills(
 ) -> BTreeMap<String, String> {
     let kept = new.columns.iter().filter_map(|column| {
         let name = *earlier.get(&column.name)?;
-        let (fill, index) = (old.source.lineage.fills.get(name)?, old.schema.position(name, true)?);
+        let fill = old.source.lineage.fills.get(name)?;
+        let index = old.schema.position(name, true)?;
         (old.columns[index].default.is_some() && old.schema.columns[index].data_type == column.data_type)
             .then(|| (column.name.clone(), fill.clone()))
     });

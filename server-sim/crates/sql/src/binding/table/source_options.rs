@@ -47,7 +47,8 @@ pub(super) fn setting_text(setting: &Setting, source: &Source<'_>) -> String {
 
 /// Reads JSON text as a column would read it from a record. Returns `None` if it does not fit.
 fn value_in_record(column: &DeclaredColumn, json: &str) -> Option<Value<'static>> {
-    let (record, mut encoded) = (format!("{{{}:{json}}}", serde_json::json!(column.name)), Vec::new());
+    let record = format!("{{{}:{json}}}", serde_json::json!(column.name));
+    let mut encoded = Vec::new();
     struct_codec::write_wanted(&mut encoded, record.as_bytes(), &|_| true).ok()?;
     struct_codec::write_exact_fields(&mut encoded, record.as_bytes(), &|_| column.keeps_digits());
     let fields = struct_codec::entries(&encoded).map_while(|entry| entry);
@@ -63,7 +64,8 @@ impl Binder<'_> {
     ) -> Result<SourceOptions, SqlError> {
         let mut options = SourceOptions::default();
         for setting in table.options.iter().filter(|setting| is_source_option(setting)) {
-            let (name, at) = (setting.name.to_ascii_uppercase(), setting.value.tokens.start);
+            let name = setting.name.to_ascii_uppercase();
+            let at = setting.value.tokens.start;
             options.is_written = true;
             match name.as_str() {
                 _ if table.follows.is_none() => {

@@ -28,8 +28,8 @@ impl Binder<'_> {
             return Ok(table);
         };
         with_definition(definition, |written, source| {
-            let (mut table, mut binder) =
-                (Arc::unwrap_or_clone(table), Binder::new(source, &Context::latest())?);
+            let mut table = Arc::unwrap_or_clone(table);
+            let mut binder = Binder::new(source, &Context::latest())?;
             (binder.is_postgres, binder.rules.session.zone) = (true, zone);
             for (column, written) in table.columns.iter_mut().zip(&written.columns.columns) {
                 if let Some(default) = written.default.as_ref().filter(|_| may_depend_on_zone(column)) {

@@ -243,7 +243,8 @@ impl FieldWatch {
     ) -> bool {
         let Some(watched) = self.sources.get_mut(&source) else { return false };
         watched.records += records.len();
-        let (mut found, mut has_closed) = (BTreeSet::new(), false);
+        let mut found = BTreeSet::new();
+        let mut has_closed = false;
         let reads_changes = self.reads_changes;
         let members = |object| struct_codec::members(object).map_while(|one| one);
         let fields =

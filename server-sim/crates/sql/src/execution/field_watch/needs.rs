@@ -57,8 +57,8 @@ impl Needs {
         }
         let mut blocks: Vec<Block> = blocks.subqueries.into_iter().chain([blocks.root]).collect();
         let over_rows: Vec<Vec<Expression>> = blocks.iter_mut().map(expressions_over_rows).collect();
-        let (mut needs, mut origins) =
-            (Needs::default(), Origins { blocks: &blocks, known: BTreeMap::new() });
+        let mut needs = Needs::default();
+        let mut origins = Origins { blocks: &blocks, known: BTreeMap::new() };
         for (block, expressions) in blocks.iter().zip(&over_rows).filter(|(block, _)| block.uses > 0) {
             let mut uses = Uses { block, columns: BTreeSet::new(), orders: sorted_columns(block) };
             expressions.iter().for_each(|expression| uses.add(expression));
@@ -258,7 +258,8 @@ impl Origins<'_> {
     }
 
     fn in_block(&mut self, index: usize, field: &str) -> Option<BTreeSet<usize>> {
-        let (key, block) = ((index, field.to_owned()), self.blocks.get(index)?);
+        let key = (index, field.to_owned());
+        let block = self.blocks.get(index)?;
         if let Some(known) = self.known.get(&key) {
             return known.clone();
         }

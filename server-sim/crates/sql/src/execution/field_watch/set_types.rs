@@ -70,7 +70,8 @@ impl SetTypes {
             let side = self.sides.iter().find(|side| side.kind.is_some_and(|kind| kinds.contains(&kind)));
             side.map(|side| &side.need.field)
         };
-        let (numbers, strings) = (with(&[Type::Integer, Type::Float, Type::Decimal])?, with(&[Type::Text])?);
+        let numbers = with(&[Type::Integer, Type::Float, Type::Decimal])?;
+        let strings = with(&[Type::Text])?;
         let message = format!(
             "{} compares the numbers in {numbers} with the strings in {strings}, which are never equal; write CAST({strings} AS \
              DECIMAL)",

@@ -34,7 +34,8 @@ impl Backlog {
     pub(super) fn take<'r>(&mut self, max_rows: usize, records: &'r mut Vec<Bytes>) -> Vec<Rows<'r>> {
         records.extend(self.records.drain(..max_rows.min(self.records.len())));
         self.bytes -= records.iter().map(Bytes::len).sum::<usize>();
-        let (mut taken, mut rest) = (Vec::new(), records.as_slice());
+        let mut taken = Vec::new();
+        let mut rest = records.as_slice();
         while !rest.is_empty()
             && let Some((batch, count)) = self.batches.pop_front()
         {

@@ -151,7 +151,8 @@ impl StoredQuery {
 
     /// The limit applies to state. The rows of one step have a fixed bound.
     fn check_memory(&mut self) -> Result<(), SqlError> {
-        let (operators, header) = (self.pipeline.held_bytes(), self.header.held_bytes());
+        let operators = self.pipeline.held_bytes();
+        let header = self.header.held_bytes();
         let shortage = self.memory.resize_blocking(operators + header).err();
         if operators + header <= self.max_bytes && shortage.is_none() {
             return Ok(());
@@ -177,7 +178,8 @@ impl StoredQuery {
         } else if !is_busy && self.backlog.is_empty() && self.pushed_ends.is_empty() {
             return self.read_snapshot();
         }
-        let (max_rows, mut records) = (if is_busy { 0 } else { self.max_step_rows() }, Vec::new());
+        let max_rows = if is_busy { 0 } else { self.max_step_rows() };
+        let mut records = Vec::new();
         let batches = self.backlog.take(max_rows, &mut records);
         self.step(&batches, self.backlog.is_empty()).map(|()| true)
     }
@@ -189,7 +191,8 @@ impl StoredQuery {
         let Some(ViewRead::Snapshot { source, input, records }) = &mut self.views.current else {
             return Ok(false);
         };
-        let (input, (records, is_last)) = (*input, records.take(max_rows)?);
+        let input = *input;
+        let (records, is_last) = records.take(max_rows)?;
         let batch = Rows { source: *source, shard: 0, lsn: 0, time_ms: 0, first: 0, records: &records };
         self.watch.observe(&[batch]);
         if is_last {

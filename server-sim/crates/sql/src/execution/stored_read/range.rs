@@ -173,7 +173,8 @@ impl Analysis<'_> {
             }
             Some(start)
         };
-        let (equal, greater) = (first_time(|order| order.is_ge())?, first_time(|order| order.is_gt())?);
+        let equal = first_time(|order| order.is_ge())?;
+        let greater = first_time(|order| order.is_gt())?;
         Some(match comparison {
             Comparison::Equal => equal..greater,
             Comparison::NotEqual => ALL_TIMES,

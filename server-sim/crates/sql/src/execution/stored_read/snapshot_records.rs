@@ -28,14 +28,17 @@ impl SnapshotRecords {
         path: AccessPath,
         columns: Vec<String>,
     ) -> Result<SnapshotRecords, SqlError> {
-        let (cursor, layout) = (Cursor::new(&rows, path)?, Layout::new(&rows, columns.iter().enumerate()));
+        let cursor = Cursor::new(&rows, path)?;
+        let layout = Layout::new(&rows, columns.iter().enumerate());
         Ok(SnapshotRecords { rows, cursor, columns, layout })
     }
 
     /// Returns the next records, and whether they are the last.
     pub(super) fn take(&mut self, max_rows: usize) -> Result<(Vec<Bytes>, bool), SqlError> {
         let SnapshotRecords { rows, cursor, columns, layout } = self;
-        let (mut bytes, mut ends, mut fields) = (Vec::new(), Vec::new(), vec![None; columns.len()]);
+        let mut bytes = Vec::new();
+        let mut ends = Vec::new();
+        let mut fields = vec![None; columns.len()];
         let flow = cursor.visit(rows, &mut |row| {
             #[cfg(test)]
             crate::execution::view_read::lookup_tests::count_visit();
@@ -50,7 +53,8 @@ impl SnapshotRecords {
             let is_full = ends.len() >= max_rows || bytes.len() >= STEP_BYTES;
             Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
-        let (bytes, mut start) = (Bytes::from(bytes), 0);
+        let bytes = Bytes::from(bytes);
+        let mut start = 0;
         let records = ends.into_iter().map(|end| bytes.slice(std::mem::replace(&mut start, end)..end));
         Ok((records.collect(), flow.is_continue()))
     }

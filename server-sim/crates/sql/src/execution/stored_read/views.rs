@@ -60,8 +60,8 @@ impl Views {
         let pending = uses.into_iter().filter_map(|view| {
             let source = view.source;
             let Source::ViewRows { columns, .. } = context.sources.get(source)? else { return None };
-            let (columns, schema) =
-                (columns.clone(), context.schemas.get(select.sources.get(source)?).cloned());
+            let columns = columns.clone();
+            let schema = context.schemas.get(select.sources.get(source)?).cloned();
             Some(Pending { source, uses: vec![view], columns, schema, rows: None, bytes: 0, estimate: None })
         });
         Views { pending: pending.collect(), current: None }
@@ -192,7 +192,8 @@ impl Pending {
     }
 
     fn begin(self, filters: &[SourceFilter]) -> Result<ViewRead, SqlError> {
-        let (source, first) = (self.source, &self.uses[0]);
+        let source = self.source;
+        let first = &self.uses[0];
         let Some(rows) = self.rows.clone() else {
             let filters = Vec::from_iter(self.uses.iter().map(|view| self.filter(view, filters).0));
             let fetch = fetch(&self.columns, &first.read, &Vec::from_iter(&filters), self.schema.as_deref());

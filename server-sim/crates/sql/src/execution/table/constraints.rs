@@ -26,7 +26,8 @@ pub(super) fn duplicate_key(table: &TablePlan, row: &[Value<'_>]) -> ChangeError
     let key = table.key.iter().map(|index| (&table.columns[*index].declared, &row[*index]));
     let (names, values): (Vec<_>, Vec<_>) =
         key.map(|(column, value)| (identifier(&column.name), printed(column, value))).unzip();
-    let (name, values) = (&table.name, cut(values.join(", "), MAX_LIST_BYTES));
+    let name = &table.name;
+    let values = cut(values.join(", "), MAX_LIST_BYTES);
     let violation = Violation {
         table: name.clone(),
         column: None,

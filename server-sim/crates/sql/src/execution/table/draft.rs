@@ -136,7 +136,8 @@ impl<'a> Draft<'a> {
     }
 
     fn add_returned(&mut self, values: &[Value<'_>]) -> Result<(), SqlError> {
-        let (mut row, max_bytes) = (Vec::new(), self.limits.execution.max_returned_bytes);
+        let mut row = Vec::new();
+        let max_bytes = self.limits.execution.max_returned_bytes;
         for (name, item) in self.returning {
             let written = item
                 .evaluate(values)

@@ -89,7 +89,8 @@ impl<'a> Evaluation<'a> {
                 );
             }
         };
-        let (rows, columns) = (self.rows, &self.table.columns);
+        let rows = self.rows;
+        let columns = &self.table.columns;
         let find = |name: &String| {
             let position = columns.iter().position(|column| column.declared.name == *name)?;
             Some((position, columns[position].declared.types()))
@@ -152,7 +153,8 @@ impl<'a> Evaluation<'a> {
         conflict: &Conflict,
     ) -> Result<(), ChangeError> {
         let new = values.enumerate().map(|(column, value)| self.assigned(column, value));
-        let (new, mut key) = (new.collect::<Result<Values<'_>, _>>()?, Vec::new());
+        let new = new.collect::<Result<Values<'_>, _>>()?;
+        let mut key = Vec::new();
         check_not_null(self.table, &new, 0..new.len(), self.limits.execution.shows_values)?;
         ordered_key::write(&mut key, self.table.key.iter().map(|column| &new[*column]));
         match (conflict, self.rows.get(&key), draft.rows.contains_key(&key)) {

@@ -49,8 +49,8 @@ pub(crate) struct OwnedTable {
 impl OwnedTable {
     pub(crate) fn new(plan: TablePlan, context: &Context) -> OwnedTable {
         let check = plan.follows.is_some().then(|| SourceCheck::new(context.captured.clone()));
-        let (table, prefix) =
-            (Table::new(plan, false, check), state_prefix(context.generation, MAX_SOURCES as u8));
+        let table = Table::new(plan, false, check);
+        let prefix = state_prefix(context.generation, MAX_SOURCES as u8);
         OwnedTable {
             table,
             prefix,
@@ -65,7 +65,9 @@ impl OwnedTable {
 
     /// Applies one statement completely or not at all, and deducts its size from the limits.
     fn apply(&mut self, plan: &ChangePlan, remaining: &mut Execution<'_>) -> Result<Applied, ChangeError> {
-        let (table, rows, execution) = (&self.table.plan, self.table.store(), *remaining);
+        let table = &self.table.plan;
+        let rows = self.table.store();
+        let execution = *remaining;
         // Even an error would rest on rows that lack the waiting changes.
         execution.store.check_rows(0, true)?;
         let draft =
@@ -99,7 +101,8 @@ impl OwnedTable {
     }
 
     fn current_notes(&self) -> Option<Arc<TableNotes>> {
-        let (plan, check) = (&self.table.plan, self.table.check.as_ref()?);
+        let plan = &self.table.plan;
+        let check = self.table.check.as_ref()?;
         let lineage = plan.source.lineage.clone();
         Some(Arc::new(TableNotes {
             lineage,
@@ -111,7 +114,9 @@ impl OwnedTable {
 
 /// Estimates the size that the deletions of all rows have in a change log, and returns the content of some.
 fn sample(rows: &RowStore) -> (usize, Vec<u8>) {
-    let (stride, mut bytes, mut content) = (rows.len().div_ceil(SAMPLED_ROWS).max(1), 0, Vec::new());
+    let stride = rows.len().div_ceil(SAMPLED_ROWS).max(1);
+    let mut bytes = 0;
+    let mut content = Vec::new();
     for row in rows.iter().step_by(stride) {
         let start = content.len();
         content.extend_from_slice(row.key);
@@ -141,7 +146,8 @@ impl TableOperator for OwnedTable {
             .downcast_ref::<ChangePlan>()
             .filter(|_| execution.inputs.len() == statement.reads.len());
         let plan = plan.ok_or_else(|| Cause::Internal.error("the statement lacks its plan or its inputs"))?;
-        let (table, rows) = (&self.table.plan, self.table.store());
+        let table = &self.table.plan;
+        let rows = self.table.store();
         if let (ChangeAction::Delete(Matches::Where(None)), []) = (&plan.action, &plan.returning[..])
             && let Some(record) = truncation(table)
         {
@@ -154,7 +160,8 @@ impl TableOperator for OwnedTable {
             self.effects.echoes.push(record);
             return Ok(Applied { row_count, is_truncation: true, ..Applied::default() });
         }
-        let (mut execution, begun) = (*execution, Instant::now());
+        let mut execution = *execution;
+        let begun = Instant::now();
         let mut applied = self.apply(plan, &mut execution)?;
         applied.counts.extend((!plan.further.is_empty()).then_some(applied.row_count));
         for plan in plan.further.iter().take_while(|_| begun.elapsed() < MAX_BATCH_DURATION) {
@@ -213,7 +220,8 @@ impl Operator for OwnedTable {
     }
 
     fn step(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
-        let (mut outcome, mut changes) = (std::mem::take(&mut self.outcome), Vec::new());
+        let mut outcome = std::mem::take(&mut self.outcome);
+        let mut changes = Vec::new();
         (self.watermark_ms, self.uncommitted_bytes) = (Some(watermark_ms), 0);
         self.effects.changes.append(self.table.apply_all(batches, watermark_ms, &mut outcome)?);
         add_prefix(&self.prefix, outcome.changes.finish(), &mut changes);

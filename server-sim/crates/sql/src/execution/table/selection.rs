@@ -81,8 +81,8 @@ pub(super) fn each_result(
     let Some(target) = selection.target else {
         return limits.execution.inputs.iter().flatten().try_for_each(take);
     };
-    let (mut context, mut inputs) =
-        (selection.context.clone(), Vec::from_iter(limits.execution.inputs.iter().map(Vec::as_slice)));
+    let mut context = selection.context.clone();
+    let mut inputs = Vec::from_iter(limits.execution.inputs.iter().map(Vec::as_slice));
     context.streams_rows = true;
     inputs.insert(target, &[]);
     let mut query = stored_read::query(&selection.query, &context, MAX_STATE_BYTES)?;
@@ -117,7 +117,8 @@ fn advance(query: &mut dyn FiniteQuery, inputs: &mut [&[Bytes]]) -> Result<Vec<B
 }
 
 fn take_records(rows: &mut &[Bytes]) -> Vec<Bytes> {
-    let (mut buffer, mut lengths) = (Vec::new(), Vec::new());
+    let mut buffer = Vec::new();
+    let mut lengths = Vec::new();
     while buffer.len() < PAGE_BYTES
         && let Some(fields) = rows.split_off_first()
     {

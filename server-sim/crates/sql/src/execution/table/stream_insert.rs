@@ -22,7 +22,8 @@ pub(crate) fn write_selected(
         .downcast_ref()
         .ok_or_else(|| Cause::Internal.error("the statement lacks its plan"))?;
     let failure = |why: Fault| Cause::Evaluation.error(why);
-    let (result, mut key) = (decoded(&plan.selection.columns, result).map_err(failure)?, String::new());
+    let result = decoded(&plan.selection.columns, result).map_err(failure)?;
+    let mut key = String::new();
     for (index, (column, value)) in plan.columns.iter().enumerate() {
         let value = match value.evaluate(&result).and_then(|value| assign(column, value)).map_err(failure)? {
             Value::Null => column.fit(Value::Null).map_err(|why| Cause::NotNull.error(why))?,

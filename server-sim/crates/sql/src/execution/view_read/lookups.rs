@@ -21,12 +21,15 @@ pub(super) struct Lookups {
 impl Lookups {
     /// Returns `None` if the read must visit all rows.
     pub(super) fn new(request: &Request, source: &dyn Source, schema: Option<&Schema>) -> Option<Lookups> {
-        let (filter, Key { columns, max_lookups }) = (request.filter.as_ref()?, key_of(source, schema)?);
+        let filter = request.filter.as_ref()?;
+        let Key { columns, max_lookups } = key_of(source, schema)?;
         let indexes: Vec<usize> = columns.iter().map(|(column, _)| *column).collect();
-        let (mut keys, mut seen) = (Vec::<Vec<Value<'static>>>::new(), HashSet::new());
+        let mut keys = Vec::<Vec<Value<'static>>>::new();
+        let mut seen = HashSet::new();
         for key in candidates(filter, &indexes)? {
             let key = key.iter().zip(&columns).map(|(constant, (_, types))| stored_form(constant, *types));
-            let (key, mut id) = (key.collect::<Option<Vec<_>>>()?, Vec::new());
+            let key = key.collect::<Option<Vec<_>>>()?;
+            let mut id = Vec::new();
             if keys
                 .first()
                 .is_some_and(|first| !first.iter().zip(&key).all(|(one, other)| is_like(one, other)))
@@ -73,7 +76,8 @@ impl Lookups {
 
 /// The key of a source, with the types that its schema adds.
 pub(crate) fn key_of(source: &dyn Source, schema: Option<&Schema>) -> Option<Key> {
-    let (mut key, names) = (source.key()?, source.columns());
+    let mut key = source.key()?;
+    let names = source.columns();
     for (column, types) in key.columns.iter_mut().filter(|(_, types)| types.declared().is_none()) {
         let known = column_types(schema, names.get(*column)?);
         if *types == Types::ANY || (*types == known && known.declared().is_some()) {

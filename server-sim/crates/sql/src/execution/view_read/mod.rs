@@ -103,8 +103,9 @@ fn run_over(
     if let Some((condition, _)) = &mut select.filter {
         resolve_aliases(condition, &select.columns, &columns);
     }
-    let (query, listed, is_strict) =
-        (select.query.clone(), columns.len(), select.rules.strict && !skips_errors);
+    let query = select.query.clone();
+    let listed = columns.len();
+    let is_strict = select.rules.strict && !skips_errors;
     for column in &named {
         if matches!(column, Column::Field(name) if !columns.contains(&name.as_str())) {
             columns.push(column.name());

@@ -40,7 +40,8 @@ impl Unread {
             };
             request.order.iter_mut().filter(is_key).for_each(|sort| sort.nulls_first = sort.is_descending);
         }
-        let (mut search, store) = (request.search(), &rows.rows);
+        let mut search = request.search();
+        let store = &rows.rows;
         // The view's own order decides ties.
         if !rows.order.is_empty() {
             search.order = &[];
@@ -74,7 +75,8 @@ impl Reading {
         if has_page(evaluation) {
             return Ok(true);
         }
-        let (mut values, mut is_complete) = (vec![Value::Null; request.needed.len()], false);
+        let mut values = vec![Value::Null; request.needed.len()];
+        let mut is_complete = false;
         let flow = cursor.visit(rows, &mut |row| {
             layout.read(row, &mut values)?;
             is_complete = evaluation.add(request, &values)?.is_break();

@@ -80,14 +80,15 @@ impl ResultRows {
         max_bytes: usize,
         failures: &mut Failures,
     ) -> Vec<Bytes> {
-        let (mut page, mut ends) =
-            (Vec::with_capacity(self.row_bytes.min(max_bytes.saturating_add(MAX_BLOCK_BYTES))), Vec::new());
+        let mut page = Vec::with_capacity(self.row_bytes.min(max_bytes.saturating_add(MAX_BLOCK_BYTES)));
+        let mut ends = Vec::new();
         while (ends.is_empty() || page.len() < max_bytes)
             && self.write_next(columns, &mut page, failures).is_some()
         {
             ends.push(page.len());
         }
-        let (page, mut start) = (Bytes::from(page), 0);
+        let page = Bytes::from(page);
+        let mut start = 0;
         ends.into_iter().map(|end| page.slice(std::mem::replace(&mut start, end)..end)).collect()
     }
 }

@@ -26,7 +26,8 @@ impl RowSnapshot for CurrentRows {
     }
 
     fn page(&self, after: &[u8], max_bytes: usize) -> Vec<KeyedRow> {
-        let (mut page, mut lengths) = (Vec::new(), Vec::new());
+        let mut page = Vec::new();
+        let mut lengths = Vec::new();
         for row in self.rows.range(&KeyRange::after(after)) {
             page.extend_from_slice(row.key);
             let start = page.len();

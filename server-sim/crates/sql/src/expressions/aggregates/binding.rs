@@ -142,7 +142,8 @@ impl Call {
     }
 
     fn check_count(&self, min: usize, max: usize) -> Result<(), Fault> {
-        let (name, found) = (&self.name, self.arguments.len());
+        let name = &self.name;
+        let found = self.arguments.len();
         if (min..=max).contains(&found) {
             return Ok(());
         }

@@ -90,7 +90,8 @@ impl Accumulator for CollectFields {
 
     fn add(&self, state: &mut Fields, row: &[Value<'_>]) -> Result<(), LeftOut> {
         let [name, value] = row else { return Ok(()) };
-        let (name, value) = (name.to_text().into_owned(), value.to_json());
+        let name = name.to_text().into_owned();
+        let value = value.to_json();
         let name_bytes = name.len();
         state.text_bytes += name_bytes + value.len();
         state.text_bytes -= state.by_name.insert(name, value).map_or(0, |earlier| name_bytes + earlier.len());

@@ -140,7 +140,8 @@ impl Inputs {
             }
             return;
         }
-        let (count, mut inputs) = (self.values + usize::from(self.has_filter), Vec::new());
+        let count = self.values + usize::from(self.has_filter);
+        let mut inputs = Vec::new();
         for (number, row) in rows.enumerate() {
             inputs.clear();
             inputs.extend((first..first + count).map(|input| evaluated.result(input, row)));

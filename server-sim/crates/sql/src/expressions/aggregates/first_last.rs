@@ -33,7 +33,8 @@ impl Pick {
     }
 
     fn offer(&self, picked: &mut Picked, row: &[Value<'_>], arrival: u64) -> Result<(), LeftOut> {
-        let (keys, held) = (row.get(1..).unwrap_or_default(), picked.row.get(1..).unwrap_or_default());
+        let keys = row.get(1..).unwrap_or_default();
+        let held = picked.row.get(1..).unwrap_or_default();
         let displaced = match keys.first().filter(|_| self.is_ranked) {
             Some(key) => displaces(&ranked(key)?, held.first())?,
             None => None,

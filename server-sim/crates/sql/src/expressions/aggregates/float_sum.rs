@@ -16,7 +16,8 @@ pub(super) struct FloatSum(Vec<(u8, i128)>);
 impl FloatSum {
     pub(super) fn add(&mut self, term: f64) {
         let bits = term.abs().to_bits();
-        let (exponent, fraction) = ((bits >> FRACTION_BITS) as usize, bits & ((1 << FRACTION_BITS) - 1));
+        let exponent = (bits >> FRACTION_BITS) as usize;
+        let fraction = bits & ((1 << FRACTION_BITS) - 1);
         let mantissa = fraction | u64::from(exponent > 0) << FRACTION_BITS;
         self.add_shifted(mantissa, exponent.saturating_sub(1), term < 0.0);
     }
@@ -41,7 +42,8 @@ impl FloatSum {
 
     /// The digits of the sum times `sign` after all carries, or `None` if that number is negative.
     fn carried(&self, sign: i128) -> Option<[u64; DIGITS]> {
-        let (mut known, mut carry) = (self.0.iter().peekable(), 0_i128);
+        let mut known = self.0.iter().peekable();
+        let mut carry = 0_i128;
         let digits = std::array::from_fn(|position| {
             let digit =
                 known.next_if(|(own, _)| usize::from(*own) == position).map_or(0, |(_, digit)| *digit);
@@ -61,7 +63,8 @@ impl FloatSum {
         let is_inexact = digits[..low].iter().any(|digit| *digit != 0);
         let leading = u128::from(digits[low + 1]) << 64 | u128::from(digits[low]) | u128::from(is_inexact);
         let dropped = (leading.ilog2() as usize).saturating_sub(FRACTION_BITS);
-        let (mantissa, rest) = (leading >> dropped, leading & ((1 << dropped) - 1));
+        let mantissa = leading >> dropped;
+        let rest = leading & ((1 << dropped) - 1);
         let rounds_up = 2 * rest + (mantissa & 1) > 1 << dropped;
         // The leading bit of the mantissa, and a carry out of it, add to the exponent.
         let bits = (((64 * low + dropped) as u128) << FRACTION_BITS) + mantissa + u128::from(rounds_up);

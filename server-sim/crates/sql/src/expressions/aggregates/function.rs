@@ -191,7 +191,9 @@ impl Function {
 
     /// Creates an empty state column. The format matters only for the aggregates that both formats have.
     pub(crate) fn column(&self, format: StateFormat) -> Box<dyn Column> {
-        let (inputs, is_distinct, order) = (self.inputs, self.is_distinct, self.order.clone());
+        let inputs = self.inputs;
+        let is_distinct = self.is_distinct;
+        let order = self.order.clone();
         let by = |is_descending| vec![Direction { is_descending, nulls_first: false }];
         match self.kind.clone() {
             Kind::Count if is_distinct && format.lists_distinct_hashes() => {

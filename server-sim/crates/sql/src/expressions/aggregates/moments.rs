@@ -34,7 +34,8 @@ impl Moments {
         if self.count == 0 || other.count == 0 {
             return if self.count == 0 { other } else { self };
         }
-        let (count, delta) = (self.count + other.count, other.mean - self.mean);
+        let count = self.count + other.count;
+        let delta = other.mean - self.mean;
         let squares = self.squares + other.squares + delta * delta * self.weight(other);
         match finite(squares) {
             Some(squares) => {
@@ -61,8 +62,9 @@ impl Moments {
     }
 
     fn read(rest: &mut &[u8]) -> Option<Moments> {
-        let (count, mean, squares) =
-            (varint(rest).filter(|count| *count < 1 << 62)?, float(rest)?, float(rest)?);
+        let count = varint(rest).filter(|count| *count < 1 << 62)?;
+        let mean = float(rest)?;
+        let squares = float(rest)?;
         Some(Moments { count, mean, squares: if squares < 0.0 { f64::INFINITY } else { squares } })
     }
 }

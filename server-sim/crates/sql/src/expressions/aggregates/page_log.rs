@@ -90,7 +90,8 @@ impl PageStore {
     }
 
     pub(super) fn restore_page(&mut self, mut key: &[u8], page: &[u8]) -> Option<()> {
-        let (id, index) = (varint(&mut key)?, varint(&mut key)?);
+        let id = varint(&mut key)?;
+        let index = varint(&mut key)?;
         (key.is_empty() && page.len() == PAGE_BYTES && id < u64::MAX / 2).then(|| {
             self.last_id = self.last_id.max(id);
             self.restored.insert((id, index), page.into());
@@ -104,13 +105,15 @@ impl PageStore {
 
     /// Returns the size of the stored pages that a reference describes.
     pub(super) fn paged_bytes(&self, mut reference: &[u8]) -> Option<usize> {
-        let (_, pages) = (varint(&mut reference)?, varint(&mut reference)?);
+        let _ = varint(&mut reference)?;
+        let pages = varint(&mut reference)?;
         Some(usize::try_from(pages).ok()?.min(self.restored.len()) * PAGE_BYTES)
     }
 
     /// Assembles the log that a reference describes. Returns `None` if a page is missing.
     pub(super) fn restore_log(&mut self, mut reference: &[u8]) -> Option<Log> {
-        let (id, pages) = (varint(&mut reference)?, varint(&mut reference)?);
+        let id = varint(&mut reference)?;
+        let pages = varint(&mut reference)?;
         let stored_pages = usize::try_from(pages).ok().filter(|pages| *pages <= self.restored.len())?;
         let mut bytes = Vec::with_capacity(stored_pages * PAGE_BYTES + reference.len());
         for index in 0..pages {

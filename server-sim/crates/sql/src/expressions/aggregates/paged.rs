@@ -134,9 +134,11 @@ impl<A: Accumulator> Logger<A> {
     /// Rebuilds the index and the state of a group from its log. `check` receives their size as they grow. Returns
     /// `None` if the log is corrupt, or if `check` does.
     fn rebuild(&self, open: &mut Open<A::State>, mut check: impl FnMut(usize) -> Option<()>) -> Option<()> {
-        let (mut offset, mut checked_bytes) = (0, 0);
+        let mut offset = 0;
+        let mut checked_bytes = 0;
         while let Some(mut rest @ [_, ..]) = open.log.bytes.get(offset..) {
-            let (key, row) = (sized(&mut rest)?, sized(&mut rest)?);
+            let key = sized(&mut rest)?;
+            let row = sized(&mut rest)?;
             let start = std::mem::replace(&mut offset, open.log.bytes.len() - rest.len());
             // A log holds only entries that were accepted.
             if self.is_duplicate(open, key) {

@@ -109,7 +109,8 @@ fn interpolate(from: &Value<'_>, to: &Value<'_>, weight: f64) -> Option<Value<'s
     Some(Value::Interval(match i64::try_from(offset + i128::from(from.micros)) {
         Ok(micros) => Interval { micros, ..*from },
         Err(_) => {
-            let (length, day) = (start + offset, i128::from(86_400 * SECOND));
+            let length = start + offset;
+            let day = i128::from(86_400 * SECOND);
             Interval { months: 0, days: (length / day).try_into().ok()?, micros: (length % day) as i64 }
         }
     }))

@@ -143,7 +143,9 @@ impl Stored for ApproximatePercentile {
         else {
             return None;
         };
-        let (min, max, mut key) = (float(&mut rest)?, float(&mut rest)?, signed(&mut rest)?);
+        let min = float(&mut rest)?;
+        let max = float(&mut rest)?;
+        let mut key = signed(&mut rest)?;
         let mut buckets = vec![(key, varint(&mut rest)?)];
         while !rest.is_empty() {
             key = key.checked_add_unsigned(varint(&mut rest)? << zeros)?;

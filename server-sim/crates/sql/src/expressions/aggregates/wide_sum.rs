@@ -104,7 +104,8 @@ impl ExactSum {
 
     /// Writes the form and the sum.
     pub(super) fn write(self, out: &mut Vec<u8>) {
-        let (scale, is_wide) = (self.sum.scale as u8, self.terms == Terms::Wide);
+        let scale = self.sum.scale as u8;
+        let is_wide = self.terms == Terms::Wide;
         match i128::try_from(self.sum.mantissa) {
             Ok(mantissa) if self.sum.scale <= NARROW_DIGITS => {
                 out.extend([Self::SHORT_FORM, if self.has_decimal_term() { scale + 1 } else { 0 }]);
@@ -155,7 +156,8 @@ impl IntervalSum {
     /// Divides the sum by a positive count. As in PostgreSQL, a month that remains has 30 days. The result is NULL if
     /// it is too large for an interval.
     pub(super) fn divided(self, count: i64) -> Value<'static> {
-        let ([months, days, micros], count) = (self.0, i128::from(count));
+        let [months, days, micros] = self.0;
+        let count = i128::from(count);
         let days = days.saturating_add(months % count * 30);
         let micros = divide(micros.saturating_add((days % count).saturating_mul(MICROS_PER_DAY)), count);
         match ((months / count).try_into(), (days / count).try_into(), micros.try_into()) {

@@ -118,7 +118,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .doc("array", "The sum of the elements that are not NULL, or NULL if there are none.")
     .example("ARRAY_SUM([1, NULL, 2.5])", "3.5"),
     Function::new("ARRAY_TO_STRING", &[JSON, TEXT, TEXT], TEXT, |of| {
-        let (elements, for_null) = (values(&of[0])?, of.get(2).map(text).transpose()?);
+        let elements = values(&of[0])?;
+        let for_null = of.get(2).map(text).transpose()?;
         let parts = elements.iter().filter_map(|value| {
             if value.is_null() { for_null.map(Cow::from) } else { Some(value.to_text()) }
         });
@@ -164,8 +165,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .doc("arrays", "Concatenates the arrays in an array.")
     .example("FLATTEN([[1], [2, 3]])", "[1,2,3]"),
     Function::new("GENERATE_SERIES", &[NUMBER; 3], JSON, |of| {
-        let (first, end, stride) =
-            (whole_number(&of[0])?, whole_number(&of[1])?, of.get(2).map_or(Ok(1), whole_number)?);
+        let first = whole_number(&of[0])?;
+        let end = whole_number(&of[1])?;
+        let stride = of.get(2).map_or(Ok(1), whole_number)?;
         if stride == 0 {
             return Err("the step is 0".into());
         }

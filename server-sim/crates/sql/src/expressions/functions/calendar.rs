@@ -146,7 +146,8 @@ pub(super) fn truncate_with(
     zone: Zone,
     to_utc: impl Fn(Zone, NaiveDateTime) -> DateTime<Utc>,
 ) -> Result<DateTime<Utc>, Fault> {
-    let (local, Interval { months, micros, .. }) = (zone.to_local(time), unit.interval());
+    let local = zone.to_local(time);
+    let Interval { months, micros, .. } = unit.interval();
     let date = match unit {
         Unit::Day => Some(local.date()),
         Unit::Week => local.date().checked_sub_days(Days::new(local.weekday().num_days_from_monday().into())),

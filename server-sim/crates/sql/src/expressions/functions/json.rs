@@ -94,7 +94,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .doc("json, path", "Like `JSON_EXTRACT`, as a string.")
         .example(r#"JSON_VALUE('{"a": {"b": 7}}', '$.a.b')"#, r#""7""#),
     Function::new("JSONB_SET", &[DOCUMENT, DOCUMENT, ANY], JSON, |of| {
-        let (whole, path) = (document(&of[0])?, to_array(&of[1])?);
+        let whole = document(&of[0])?;
+        let path = to_array(&of[1])?;
         if whole.kind() != Type::Json {
             return Err(of[0].type_error("an object or an array"));
         }
@@ -199,12 +200,14 @@ fn with_value<'a>(whole: Value<'a>, path: &[Value<'_>], new: &Value<'_>) -> Outc
 }
 
 fn build_object<'a>(of: &[Value<'a>]) -> Outcome<'a> {
-    let (mut fields, mut size) = (BTreeMap::new(), 0);
+    let mut fields = BTreeMap::new();
+    let mut size = 0;
     for [name, value] in of.as_chunks().0 {
         if name.is_null() {
             return Err("a field name is NULL".into());
         }
-        let (name, value) = (name.to_text(), value.to_json());
+        let name = name.to_text();
+        let value = value.to_json();
         size += name.len() + value.len();
         check_size(size)?;
         fields.insert(name, value);

@@ -14,7 +14,8 @@ pub(crate) static ILIKE: Function =
 
 pub(crate) static SIMILAR_TO: Function =
     Function::compiling("SIMILAR TO", &[TEXT; 3], BOOLEAN, &[1, 2], |of| {
-        let (mut pattern, mut is_in_class) = (String::new(), false);
+        let mut pattern = String::new();
+        let mut is_in_class = false;
         for (character, is_escaped) in characters(of)? {
             match character {
                 _ if is_escaped && character.is_ascii_alphabetic() => pattern.extend(['\\', character]),
@@ -39,7 +40,8 @@ fn characters(of: &[Value<'_>]) -> Result<Vec<(char, bool)>, Fault> {
     let (escape, None) = (escapes.next(), escapes.next()) else {
         return Err("the escape must be one character".into());
     };
-    let (mut pattern, mut characters) = (text(&of[1])?.chars(), Vec::new());
+    let mut pattern = text(&of[1])?.chars();
+    let mut characters = Vec::new();
     while let Some(character) = pattern.next() {
         let is_escaped = Some(character) == escape;
         let character = if is_escaped {

@@ -43,7 +43,8 @@ fn child<'j>(json: &'j str, key: &Value<'_>) -> Result<Option<&'j str>, Fault> {
 
 /// Follows an array of keys and indexes.
 pub(super) fn path<'a>(value: &Value<'a>, path: &Value<'_>) -> Outcome<'a> {
-    let (mut found, path) = (value.clone(), to_array(path)?);
+    let mut found = value.clone();
+    let path = to_array(path)?;
     for key in values(&path)? {
         if found.is_null() {
             break;

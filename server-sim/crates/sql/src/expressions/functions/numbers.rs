@@ -136,7 +136,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .doc("x [, digits]", "Rounds towards zero, to an INTEGER or to `digits` after the point.")
     .example("TRUNC(-2.78, 1)", "-2.7"),
     Function::new("WIDTH_BUCKET", &[NUMBER; 4], NUMBER, |of| {
-        let (low, high, buckets) = (number(&of[1])?, number(&of[2])?, whole_number(&of[3])? as f64);
+        let low = number(&of[1])?;
+        let high = number(&of[2])?;
+        let buckets = whole_number(&of[3])? as f64;
         if buckets < 1.0 || low == high {
             return Err("the bounds must differ, and the count must be positive".into());
         }
@@ -180,7 +182,8 @@ fn to_whole<'a>(value: &Value<'_>, (round, strategy): Rounding) -> Outcome<'a> {
 
 /// Rounds the decimal digits that a number is written with, and keeps its type.
 fn to_digits<'a>(value: &Value<'_>, digits: &Value<'_>, (round, strategy): Rounding) -> Outcome<'a> {
-    let (float, digits) = (number(value)?, whole_number(digits)?.clamp(-308, 308) as i32);
+    let float = number(value)?;
+    let digits = whole_number(digits)?.clamp(-308, 308) as i32;
     let exact = value.to_exact_operand().and_then(|decimal| match u32::try_from(digits) {
         Ok(digits) => Some(decimal.round(digits, strategy).padded(digits)),
         Err(_) => decimal.round_whole(digits.unsigned_abs(), strategy),

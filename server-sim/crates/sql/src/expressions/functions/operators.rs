@@ -19,7 +19,8 @@ pub(crate) static BETWEEN: Function =
 /// `x BETWEEN SYMMETRIC a AND b`
 pub(crate) static BETWEEN_SYMMETRIC: Function =
     Function::new("BETWEEN SYMMETRIC", &[ANY; 3], BOOLEAN, |of| {
-        let (first, second) = (of[0].order(&of[1])?, of[0].order(&of[2])?);
+        let first = of[0].order(&of[1])?;
+        let second = of[0].order(&of[2])?;
         Ok(Value::Boolean(first.is_eq() || second.is_eq() || first != second))
     });
 
@@ -113,7 +114,8 @@ pub(crate) static DECLARED_PARTS: [Function; 4] = [
 
 /// `a @> b`
 pub(crate) static JSON_CONTAINS: Function = Function::new("@>", &[ANY; 2], BOOLEAN, |of| {
-    let (whole, part) = (document(&of[0])?.to_json(), document(&of[1])?.to_json());
+    let whole = document(&of[0])?.to_json();
+    let part = document(&of[1])?.to_json();
     let is_element = whole.starts_with('[') && !part.starts_with(['[', '{']);
     let part = if is_element { format!("[{part}]") } else { part };
     Ok(Value::Boolean(contains(&whole, &part, &mut { MAX_CONTAINMENT_BYTES })?))

@@ -37,7 +37,8 @@ fn clock(seconds: u64, micros: u64) -> String {
 
 /// Such as `1 year 2 mons -3 days +04:05:06`.
 fn interval(Interval { months, days, micros }: Interval) -> String {
-    let (mut parts, mut follows_negative) = (Vec::new(), false);
+    let mut parts = Vec::new();
+    let mut follows_negative = false;
     for (count, unit) in [(months / 12, "year"), (months % 12, "mon"), (days, "day")] {
         if count != 0 {
             let sign = if follows_negative && count > 0 { "+" } else { "" };

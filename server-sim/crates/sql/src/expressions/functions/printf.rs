@@ -28,7 +28,8 @@ pub(super) fn compile(of: &[Value<'_>]) -> Result<Kernel, Fault> {
 
 /// Returns the directives, and the text after the last one.
 fn parse(mut rest: &str) -> Option<(Vec<Directive>, String)> {
-    let (mut directives, mut literal) = (Vec::new(), String::new());
+    let mut directives = Vec::new();
+    let mut literal = String::new();
     while let Some((before, after)) = rest.split_once('%') {
         literal.push_str(before);
         let (options, after) = after.split_at(after.find(|c: char| !matches!(c, '0'..='9' | '-' | '.'))?);

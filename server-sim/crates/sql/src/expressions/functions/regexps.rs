@@ -82,7 +82,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::compiling("REGEXP_SPLIT_TO_ARRAY", &[TEXT; 3], JSON, &[1, 2], |of| {
         let regex = pattern(of, 2)?;
         kernel(move |of| {
-            let (whole, mut start) = (text(&of[0])?, 0);
+            let whole = text(&of[0])?;
+            let mut start = 0;
             let separators = regex.find_iter(whole).map(|found| found.range());
             let parts = separators.map(Some).chain([None]).filter_map(|separator| match separator {
                 // An empty match does not split at the ends of the string, or directly after a separator.
@@ -142,7 +143,8 @@ fn pattern(of: &[Value<'_>], flags: usize) -> Result<Regex, Fault> {
 }
 
 fn with_group(of: &[Value<'_>]) -> Result<(Regex, usize), Fault> {
-    let (regex, group) = (compile(text(&of[1])?, "")?, of.get(2).map_or(Ok(0), whole_number)?);
+    let regex = compile(text(&of[1])?, "")?;
+    let group = of.get(2).map_or(Ok(0), whole_number)?;
     let index = usize::try_from(group).ok().filter(|index| *index < regex.captures_len());
     Ok((regex, index.ok_or_else(|| format!("the pattern has no group {group}"))?))
 }
@@ -159,8 +161,10 @@ fn replacer(of: &[Value<'_>]) -> Result<Kernel, Fault> {
     let regex = pattern(of, 3)?;
     let limit = if of.get(3).map_or(Ok(""), text)?.contains('g') { usize::MAX } else { 1 };
     kernel(move |of| {
-        let (whole, replacement) = (text(&of[0])?, text(&of[2])?);
-        let (mut result, mut end) = (String::new(), 0);
+        let whole = text(&of[0])?;
+        let replacement = text(&of[2])?;
+        let mut result = String::new();
+        let mut end = 0;
         for groups in regex.captures_iter(whole).take(limit) {
             let found = groups.get_match();
             result.push_str(&whole[std::mem::replace(&mut end, found.end())..found.start()]);

@@ -151,7 +151,8 @@ fn encode<'a>(of: &[Value<'a>]) -> Outcome<'a> {
     if text(&of[1])?.eq_ignore_ascii_case("hex") {
         return Ok(encoded);
     }
-    let (mut lines, mut rest) = (String::new(), text(&encoded)?);
+    let mut lines = String::new();
+    let mut rest = text(&encoded)?;
     while let Some((line, after)) =
         rest.split_at_checked(BASE64_LINE).filter(|(line, _)| !line.ends_with('='))
     {

@@ -28,7 +28,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .doc("code", "The character with a Unicode code point.")
     .example("CHR(252)", r#""ü""#),
     Function::new("CHUNKSOF", &[NUMBER, TEXT], JSON, |of| {
-        let (count, mut rest) = (count(&of[0])?, text(&of[1])?);
+        let count = count(&of[0])?;
+        let mut rest = text(&of[1])?;
         array(std::iter::from_fn(|| {
             let (chunk, after) = rest.split_at(offset(rest, count));
             rest = after;
@@ -81,7 +82,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         )
         .example("FORMAT('%s is %s%%', 'a', 7)", r#""a is 7%""#),
     Function::new("INITCAP", &[TEXT], TEXT, |of| {
-        let (mut result, mut is_in_word) = (String::new(), false);
+        let mut result = String::new();
+        let mut is_in_word = false;
         for character in text(&of[0])?.chars() {
             if is_in_word {
                 result.extend(character.to_lowercase())
@@ -139,7 +141,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .doc("string", "Length in bytes.")
         .example("OCTET_LENGTH('Zürich')", "7"),
     Function::new("OVERLAY", &[TEXT, TEXT, NUMBER, NUMBER], TEXT, |of| {
-        let (whole, part) = (text(&of[0])?, text(&of[1])?);
+        let whole = text(&of[0])?;
+        let part = text(&of[1])?;
         let start = count(&of[2])?.checked_sub(1).ok_or_else(|| of[2].type_error("a position from 1"))?;
         let (before, rest) = whole.split_at(offset(whole, start));
         let replaced = of.get(3).map_or_else(|| Ok(part.chars().count()), count)?;
@@ -160,7 +163,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         )
         .example("PRINTF('%03d: %.2f', 7, 1.5)", r#""007: 1.50""#),
     Function::new("REPEAT", &[TEXT, NUMBER], TEXT, |of| {
-        let (text, count) = (text(&of[0])?, count(&of[1])?);
+        let text = text(&of[0])?;
+        let count = count(&of[1])?;
         check_size(text.len().saturating_mul(count))?;
         Ok(Value::text(text.repeat(count)))
     })
@@ -204,13 +208,15 @@ pub(super) static FUNCTIONS: &[Function] = &[
     )
     .example("SPLIT('/', 'a/b')", r#"["a","b"]"#),
     Function::new("SPLIT_INDEX", &[TEXT, TEXT, NUMBER], TEXT, |of| {
-        let (separator, index) = (text(&of[1])?, usize::try_from(whole_number(&of[2])?).ok());
+        let separator = text(&of[1])?;
+        let index = usize::try_from(whole_number(&of[2])?).ok();
         substring(&of[0], |text| nth_part(text, separator, index?, false))
     })
     .doc("string, separator, index", "The part with an index from 0, or NULL if there is none.")
     .example("SPLIT_INDEX('a/b/c', '/', 1)", r#""b""#),
     Function::new("SPLIT_PART", &[TEXT, TEXT, NUMBER], TEXT, |of| {
-        let (separator, n) = (text(&of[1])?, whole_number(&of[2])?);
+        let separator = text(&of[1])?;
+        let n = whole_number(&of[2])?;
         let index = magnitude(n).checked_sub(1).ok_or("parts are numbered from 1")?;
         substring(&of[0], |text| nth_part(text, separator, index, n < 0).or(Some("")))
     })
@@ -281,7 +287,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .doc("string", "Converts to upper case.")
         .example("UPPER('Zürich')", r#""ZÜRICH""#),
     Function::compiling("TRANSLATE", &[TEXT; 3], TEXT, &[1, 2], |of| {
-        let (mut replacements, mut to) = (HashMap::new(), text(&of[2])?.chars());
+        let mut replacements = HashMap::new();
+        let mut to = text(&of[2])?.chars();
         for from in text(&of[1])?.chars() {
             replacements.entry(from).or_insert(to.next());
         }
@@ -353,7 +360,9 @@ fn format<'a>(of: &[Value<'a>]) -> Outcome<'a> {
     if of[0].is_null() {
         return Ok(Value::Null);
     }
-    let (mut result, mut rest, mut arguments) = (String::new(), text(&of[0])?, of[1..].iter());
+    let mut result = String::new();
+    let mut rest = text(&of[0])?;
+    let mut arguments = of[1..].iter();
     while let Some((before, after)) = rest.split_once('%') {
         result.push_str(before);
         match after.as_bytes().first() {
@@ -371,7 +380,9 @@ fn format<'a>(of: &[Value<'a>]) -> Outcome<'a> {
 }
 
 fn pad<'a>(of: &[Value<'a>], combine: fn(&str, String) -> String) -> Outcome<'a> {
-    let (whole, length, fill) = (text(&of[0])?, count(&of[1])?, of.get(2).map_or(Ok(" "), text)?);
+    let whole = text(&of[0])?;
+    let length = count(&of[1])?;
+    let fill = of.get(2).map_or(Ok(" "), text)?;
     check_size(length)?;
     let padding = fill.chars().cycle().take(length.saturating_sub(whole.chars().count()));
     Ok(Value::text(combine(&whole[..offset(whole, length)], padding.collect())))

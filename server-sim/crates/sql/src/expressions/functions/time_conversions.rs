@@ -176,7 +176,8 @@ pub(super) fn zone(of: &[Value<'_>], index: usize) -> Result<Zone, Fault> {
 }
 
 fn formatter(of: &[Value<'_>], syntax: Syntax) -> Result<Kernel, Fault> {
-    let (format, zone) = (Format::new(&of[1], syntax)?, zone(of, 2)?);
+    let format = Format::new(&of[1], syntax)?;
+    let zone = zone(of, 2)?;
     kernel(move |of| format.write(formatted_time(&of[0], zone)?, zone).map(Value::text))
 }
 
@@ -197,7 +198,8 @@ fn parser(
     syntax: Syntax,
     finish: fn(DateTime<Utc>) -> Value<'static>,
 ) -> Result<Kernel, Fault> {
-    let (format, zone) = (Format::new(&of[1], syntax)?, zone(of, 2)?);
+    let format = Format::new(&of[1], syntax)?;
+    let zone = zone(of, 2)?;
     kernel(move |of| Ok(finish(format.read(&of[0], zone)?)))
 }
 
@@ -220,14 +222,18 @@ fn from_units(value: &Value<'_>, unit: i64) -> Result<DateTime<Utc>, Fault> {
 }
 
 fn make_date(of: &[Value<'_>]) -> Result<NaiveDate, Fault> {
-    let (year, month, day) = (whole_number(&of[0])?, whole_number(&of[1])?, whole_number(&of[2])?);
+    let year = whole_number(&of[0])?;
+    let month = whole_number(&of[1])?;
+    let day = whole_number(&of[2])?;
     let date =
         || NaiveDate::from_ymd_opt(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?);
     date().ok_or_else(|| format!("there is no date {year}-{month:02}-{day:02}").into())
 }
 
 fn make_time(of: &[Value<'_>]) -> Result<NaiveTime, Fault> {
-    let (hour, minute, second) = (whole_number(&of[0])?, whole_number(&of[1])?, number(&of[2])?);
+    let hour = whole_number(&of[0])?;
+    let minute = whole_number(&of[1])?;
+    let second = number(&of[2])?;
     let time = || {
         let micros = u32::try_from(whole((second * 1e6).round())?).ok()?;
         NaiveTime::from_hms_micro_opt(

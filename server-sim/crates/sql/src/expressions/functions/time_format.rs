@@ -86,7 +86,8 @@ pub(super) struct Format(Vec<(Item<'static>, Style)>);
 
 impl Format {
     pub(super) fn new(format: &Value<'_>, default: Syntax) -> Result<Format, Fault> {
-        let (pattern, mut compiled) = (text(format)?, Format(Vec::new()));
+        let pattern = text(format)?;
+        let mut compiled = Format(Vec::new());
         let result = match default.of(pattern) {
             _ if pattern.len() > MAX_FORMAT_BYTES => None,
             Syntax::Strftime => compiled.push(pattern, Style::default()),
@@ -122,7 +123,8 @@ impl Format {
     }
 
     fn read_percents(&mut self, pattern: &str, tokens: Tokens) -> Option<()> {
-        let (mut strftime, mut rest) = (String::new(), pattern);
+        let mut strftime = String::new();
+        let mut rest = pattern;
         while let Some(start) = rest.find('%') {
             let end = start + 1 + rest[start + 1..].chars().next()?.len_utf8();
             let token = &rest[start..end];
@@ -239,7 +241,8 @@ impl Format {
     ) -> Result<String, fmt::Error> {
         let mut out = String::new();
         for run in self.0.chunk_by(|(_, left), (_, right)| left.is_plain() && right.is_plain()) {
-            let (start, Style { case, width }) = (out.len(), run[0].1);
+            let start = out.len();
+            let Style { case, width } = run[0].1;
             let items = run.iter().map(|(item, _)| item);
             let text = DelayedFormat::new_with_offset(Some(local.date()), Some(local.time()), offset, items);
             write!(out, "{text:width$}")?;

@@ -18,7 +18,8 @@ pub(crate) static READ_TIME: Function =
     Function::compiling("CAST TO TIME", &[ANY; 4], ANY, &[1, 2, 3], compile);
 
 fn compile(of: &[Value<'_>]) -> Result<Kernel, Fault> {
-    let (to, number) = (ColumnType::parse(text(&of[1])?)?, whole_number(&of[2])?);
+    let to = ColumnType::parse(text(&of[1])?)?;
+    let number = whole_number(&of[2])?;
     let order = [DateOrder::Dmy, DateOrder::Ymd].into_iter().find(|order| *order as i64 == number);
     let reader = TimeReader { to: to.scalar, order: order.unwrap_or_default(), zone: zone(of, 3)? };
     kernel(move |of| match to.levels {

@@ -160,7 +160,9 @@ impl Template {
         if rest.len() > MAX_FORMAT_BYTES || Syntax::Postgres.of(rest) != Syntax::Postgres {
             return None;
         }
-        let (mut parts, mut is_basic, mut is_quoted) = (Vec::new(), !rest.contains('\\'), false);
+        let mut parts = Vec::new();
+        let mut is_basic = !rest.contains('\\');
+        let mut is_quoted = false;
         while !rest.is_empty() {
             if !is_quoted {
                 let is_filled = take(&mut rest, "FM").is_some();
@@ -198,7 +200,8 @@ impl Template {
     }
 
     pub(super) fn write(&self, time: DateTime<Utc>, zone: Zone) -> Result<String, Fault> {
-        let (mut out, local) = (String::with_capacity(self.parts.len() + 16), zone.to_local(time));
+        let mut out = String::with_capacity(self.parts.len() + 16);
+        let local = zone.to_local(time);
         for part in &self.parts {
             match part {
                 Part::Text(letter) => out.push(*letter),
@@ -271,7 +274,8 @@ struct Found {
 
 impl Token {
     fn write(&self, out: &mut String, local: NaiveDateTime, time: DateTime<Utc>, zone: Zone) -> fmt::Result {
-        let (start, padded) = (out.len(), |width| if self.is_padded { width } else { 0 });
+        let start = out.len();
+        let padded = |width| if self.is_padded { width } else { 0 };
         let offset = |form| time.with_timezone(&zone.offset_at(time)).format(form);
         let offset_minutes = || zone.offset_at(time).local_minus_utc().abs() / 60 % 60;
         match self.field {
@@ -302,8 +306,12 @@ impl Token {
     }
 
     fn write_interval(&self, out: &mut String, Interval { months, days, micros }: Interval) -> Option<()> {
-        let (start, months, days, seconds) = (out.len(), i64::from(months), i64::from(days), micros / SECOND);
-        let (years, hours) = (months / 12, seconds / 3600);
+        let start = out.len();
+        let months = i64::from(months);
+        let days = i64::from(days);
+        let seconds = micros / SECOND;
+        let years = months / 12;
+        let hours = seconds / 3600;
         let padded = |width| if self.is_padded { width } else { 0 };
         // The sign is part of the width only for days and fractions.
         let signed = |value: i64, digits: usize| (value, padded(digits + usize::from(value < 0)));

@@ -90,7 +90,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .doc("time, interval", "Subtracts an interval, or a number of days.")
     .example("DATE_SUB('2024-03-01', 1)", r#""2024-02-29T00:00:00Z""#),
     Function::compiling("DATE_TRUNC", &[TEXT, INSTANT, TEXT], TIMESTAMP, &[0, 2], |of| {
-        let (unit, zone) = (unit(&of[0])?, of.get(2).map_or(Ok(Zone::UTC), |name| time::zone(text(name)?))?);
+        let unit = unit(&of[0])?;
+        let zone = of.get(2).map_or(Ok(Zone::UTC), |name| time::zone(text(name)?))?;
         kernel(move |of| calendar::truncate(instant(&of[1])?, unit, zone).map(Value::Timestamp))
     })
     .optional(1)
@@ -106,7 +107,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::compiling("TIMESTAMPADD", &[TEXT, NUMBER, INSTANT], TIMESTAMP, &[0], |of| {
         let length = unit(&of[0])?.interval();
         kernel(move |of| {
-            let (start, added) = (instant(&of[2])?, length.times(number(&of[1])?));
+            let start = instant(&of[2])?;
+            let added = length.times(number(&of[1])?);
             Ok(Value::Timestamp(added.and_then(|added| time::add(start, added)).ok_or(OUT_OF_RANGE)?))
         })
     })

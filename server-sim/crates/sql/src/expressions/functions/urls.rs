@@ -104,7 +104,8 @@ fn host_and_port(url: &str) -> Option<(&str, Option<&str>)> {
 }
 
 fn parameter<'a>(url: &Value<'_>, name: &Value<'_>) -> Outcome<'a> {
-    let (query, name) = (split(text(url)?).query, text(name)?);
+    let query = split(text(url)?).query;
+    let name = text(name)?;
     let mut pairs = query
         .into_iter()
         .flat_map(|query| query.split('&'))

@@ -73,12 +73,14 @@ pub(crate) static FUNCTIONS: &[Function] = &[
         kernel(move |of| shifted(&of[0], distance(&of[1])?.negative(), zone))
     }),
     Function::compiling("TIMESTAMPADD", &[TEXT, NUMBER, INSTANT, TEXT], TIMESTAMP, &[0, 3], |of| {
-        let (length, zone) = (unit(&of[0])?.interval(), zone(of, 3)?);
+        let length = unit(&of[0])?.interval();
+        let zone = zone(of, 3)?;
         kernel(move |of| shifted(&of[2], length.times(number(&of[1])?), zone))
     }),
     Function::compiling("DATE_PART", &[TEXT, ANY, TEXT], NUMBER, &[0, 2], date_part),
     Function::compiling("DATE_TRUNC", &[TEXT, INSTANT, TEXT], TIMESTAMP, &[0, 2], |of| {
-        let (unit, zone) = (unit(&of[0])?, zone(of, 2)?);
+        let unit = unit(&of[0])?;
+        let zone = zone(of, 2)?;
         kernel(move |of| {
             calendar::truncate_with(instant(&of[1])?, unit, zone, Zone::to_later_utc).map(Value::Timestamp)
         })
@@ -149,7 +151,8 @@ fn shifted<'a>(time: &Value<'_>, by: Option<Interval>, zone: Zone) -> Outcome<'a
 }
 
 fn arithmetic(of: &[Value<'_>], operator: Arithmetic) -> Result<Kernel, Fault> {
-    let (zone, adds) = (zone(of, 2)?, operator == Arithmetic::Add);
+    let zone = zone(of, 2)?;
+    let adds = operator == Arithmetic::Add;
     kernel(move |of| {
         let (time, by) = if adds && instant(&of[0]).is_err() { (&of[1], &of[0]) } else { (&of[0], &of[1]) };
         match (instant(time), calendar::interval(by)) {

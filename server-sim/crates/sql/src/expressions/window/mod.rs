@@ -74,7 +74,8 @@ impl Window {
             let what = if rules.month_windows { "the gap of a session" } else { "a window" };
             return Err(format!("{what} cannot use months or years, whose length varies").into());
         }
-        let ((unit, size), (step_unit, step)) = (length(spec.size)?, length(step)?);
+        let (unit, size) = length(spec.size)?;
+        let (step_unit, step) = length(step)?;
         if spec.kind == Kind::Session {
             if spec.zone.is_some() || spec.offset.is_some() {
                 return Err(
@@ -90,7 +91,8 @@ impl Window {
                     .into(),
             );
         }
-        let (size_text, step_text) = (unit_text(unit, size), unit_text(unit, step));
+        let size_text = unit_text(unit, size);
+        let step_text = unit_text(unit, step);
         if step > size && !rules.hop_may_skip {
             return Err(format!(
                 "a step of {step_text} is longer than the window of {size_text} and would skip records: the order is HOP(stream, [time,] size, step)"

@@ -50,7 +50,8 @@ struct Crossing {
 impl ClockCondition {
     /// Returns `None` if the times of the changes cannot be found.
     pub(super) fn new(condition: &Expression, columns: usize) -> Option<ClockCondition> {
-        let (crossings, period) = (Vec::new(), None);
+        let crossings = Vec::new();
+        let period = None;
         let mut found = ClockCondition {
             condition: with_column(condition, columns),
             crossings,
@@ -144,7 +145,8 @@ impl Crossing {
         // Most operands approach each other at the speed of the clock, and these two probes then end the search.
         let guess = self.distance(row).map(|distance| start.saturating_add(distance.max(1)));
         let mut probes = guess.into_iter().flat_map(|guess| [guess, guess - 1]);
-        let (mut same, mut changed) = (start, end);
+        let mut same = start;
+        let mut changed = end;
         while changed - same > 1 {
             let probe =
                 probes.find(|probe| (same + 1..changed).contains(probe)).unwrap_or(same.midpoint(changed));

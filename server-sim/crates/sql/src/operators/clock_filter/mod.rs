@@ -154,7 +154,9 @@ impl ClockFilter {
     fn test(&mut self, input: &Input<'_>, cause: Cause, outcome: &mut Outcome) {
         let records =
             Records::read(input.batches, None, |row, why| outcome.errors.leave_out(NO_ROW, row, why));
-        let (mut values, mut key, mut state) = (Vec::new(), Vec::new(), Vec::new());
+        let mut values = Vec::new();
+        let mut key = Vec::new();
+        let mut state = Vec::new();
         for index in 0..records.len() {
             self.numbered += u64::from(input.ids.is_empty());
             let number = self.numbered.to_be_bytes();
@@ -237,7 +239,8 @@ impl Node for ClockFilter {
         let watermark = if (0..=MAX_TIME_MS).contains(&input.watermark) { input.watermark * 1000 } else { 0 };
         self.now = self.now.max(wall).max(watermark);
 
-        let (numbered, mut key) = (self.numbered, Vec::new());
+        let numbered = self.numbered;
+        let mut key = Vec::new();
         for id in input.deleted {
             self.seek(id, &mut key).into_iter().for_each(|row| self.remove(row, outcome));
             outcome.rows.delete(id);

@@ -58,7 +58,8 @@ impl Cursor {
     fn in_view_order(mut self, rows: &CurrentRows) -> Result<Cursor, SqlError> {
         let names =
             Vec::from_iter((1..=rows.order.len()).map(|number| hidden_field(&format!("ORDER BY {number}"))));
-        let (layout, mut all) = (Layout::new(rows, names.iter().enumerate()), Vec::new());
+        let layout = Layout::new(rows, names.iter().enumerate());
+        let mut all = Vec::new();
         let _ = self.visit(rows, &mut |row| {
             let mut keys = vec![Value::Null; names.len()];
             layout.read(row, &mut keys)?;

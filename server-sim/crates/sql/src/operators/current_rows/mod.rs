@@ -84,7 +84,8 @@ impl Source for CurrentRows {
         _: &[Option<&Value<'static>>],
         each: &mut RowVisitor<'_>,
     ) -> Result<(), SqlError> {
-        let (layout, mut values) = (Layout::of_needed(self, needed), vec![Value::Null; needed.len()]);
+        let layout = Layout::of_needed(self, needed);
+        let mut values = vec![Value::Null; needed.len()];
         let mut cursor = Cursor::new(self, AccessPath::scan())?;
         cursor.visit(self, &mut |row| layout.read(row, &mut values).map(|()| each(&values))).map(drop)
     }

@@ -121,7 +121,9 @@ impl ContinuousGroups {
         mut expired: Vec<u32>,
         sink: &mut FlowSink<'_>,
     ) -> Result<Changes, SqlError> {
-        let (has_ttl, has_empty_row, groups) = (self.has_ttl(), self.has_empty_row(), &mut self.groups);
+        let has_ttl = self.has_ttl();
+        let has_empty_row = self.has_empty_row();
+        let groups = &mut self.groups;
         let is_final =
             groups.emit == Emit::Closed || groups.view.as_ref().is_some_and(|view| view.is_final());
 

@@ -98,7 +98,8 @@ impl GroupingIdentity {
 
 /// Splits expressions at the commas outside quotes and brackets.
 fn split_list(text: &str) -> Vec<&str> {
-    let (mut quote, mut depth) = (None, 0);
+    let mut quote = None;
+    let mut depth = 0;
     let is_separator = |character: char| {
         match (quote, character) {
             (Some(open), _) => quote = (open != character).then_some(open),

@@ -122,8 +122,11 @@ fn heap_bytes(entry: &Entry) -> usize {
 impl GroupEntries {
     /// Follows the `changed` groups and the expired windows, and adds about `budget` bytes of new groups.
     fn update(&mut self, index: &mut Index, groups: &ViewGroups<'_>, changed: &[u32], mut budget: usize) {
-        let (table, known) = (&*groups.table, self.open.len() as u32);
-        let (mut values, mut entry, mut buffer) = (Vec::new(), Vec::new(), Vec::new());
+        let table = &*groups.table;
+        let known = self.open.len() as u32;
+        let mut values = Vec::new();
+        let mut entry = Vec::new();
+        let mut buffer = Vec::new();
         for group in changed.iter().copied().filter(|group| *group < known).chain(known..table.end()) {
             if group >= known {
                 if budget == 0 {
@@ -154,7 +157,8 @@ impl GroupEntries {
         while let Some(first) =
             self.closed.first_entry().filter(|first| !closed.parts.contains_key(first.key()))
         {
-            let ((_, entries), mut buffer) = (first.remove(), Vec::new());
+            let (_, entries) = first.remove();
+            let mut buffer = Vec::new();
             let mut rest = &entries[..];
             while let Some((id, entry)) = sized(&mut rest).zip(sized(&mut rest)) {
                 index.replace(id, entry, &[], &mut buffer);
@@ -170,7 +174,8 @@ impl GroupEntries {
         groups: &ViewGroups<'_>,
         mut budget: usize,
     ) {
-        let (mut entry, mut buffer) = (Vec::new(), Vec::new());
+        let mut entry = Vec::new();
+        let mut buffer = Vec::new();
         while let Some(part) = self.unread.pop_first() {
             let Some(stored) = closed.parts.get(&part) else { continue };
             let (offset, entries) = self.closed.entry(part).or_default();

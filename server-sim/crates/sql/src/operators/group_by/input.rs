@@ -129,13 +129,15 @@ impl Input {
         results: &mut Results,
     ) -> Result<(), SqlError> {
         self.reader.scan.refresh_now();
-        let (reader, mut rest) = (&self.reader, batches.iter().copied().collect());
+        let reader = &self.reader;
+        let mut rest = batches.iter().copied().collect();
         let chunk_rows = PARALLEL_CHUNK_FACTOR * reader.scan.chunk_rows();
         let chunks = std::iter::repeat_with(|| take_front(&mut rest, chunk_rows));
         let chunks: Vec<_> = chunks.take_while(|chunk| !chunk.is_empty()).collect();
         let turns = Turns::new((table, windows, results, Ok(())));
         in_parallel(MAX_THREADS.min(chunks.len() / MIN_CHUNKS_PER_THREAD), || {
-            let (mut rows, mut errors) = (self.rows.clone(), Results::default());
+            let mut rows = self.rows.clone();
+            let mut errors = Results::default();
             loop {
                 let mut task = turns.start();
                 let Some(batches) = chunks.get(task.number) else { return };
@@ -214,7 +216,8 @@ impl Reader {
         check: &dyn Fn(&Table) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
         let count = chunk.evaluated.rows.len();
-        let (mut groups, mut is_reported) = (Vec::with_capacity(count), vec![false; count]);
+        let mut groups = Vec::with_capacity(count);
+        let mut is_reported = vec![false; count];
         for back in 0..windows.per_row() {
             windows.assign(table, rows, back, &mut groups, |index, late| {
                 // A row that is late for several windows counts once.

@@ -118,7 +118,8 @@ impl GroupBy {
     /// Creates the operator. The query must have a grouping.
     pub(crate) fn new(mut select: Select, identity_of: IdentityOf) -> GroupBy {
         let grouping = select.grouping.take().unwrap_or_default();
-        let (is_view, shape) = (select.query.is_view, grouping.window.as_ref().map(|window| window.shape));
+        let is_view = select.query.is_view;
+        let shape = grouping.window.as_ref().map(|window| window.shape);
         let input = Input::new(&select, &grouping);
         let schema = StateSchema::new(&grouping, select.rules.state_format, identity_of);
         let mut windows = Windows::new(shape, grouping.grace.unwrap_or(GRACE_MS), grouping.ttl);
@@ -340,7 +341,8 @@ impl GroupBy {
 
     /// Like [`GroupBy::retire`], and evicts the closed windows that are due.
     fn retire_and_evict(&mut self, expired: &[u32], progress: &Progress) -> Changes {
-        let (mut changes, ages) = (self.retire(expired, progress.wall), (progress.age, self.clock.oldest()));
+        let mut changes = self.retire(expired, progress.wall);
+        let ages = (progress.age, self.clock.oldest());
         self.closed_windows.iter_mut().for_each(|closed| closed.remove(ages, &mut changes));
         changes
     }
@@ -380,7 +382,8 @@ impl GroupBy {
 
     fn view_rows(&self) -> Option<ViewRows<'_>> {
         let GroupBy { table, schema, windows, .. } = self;
-        let (view, closed_windows) = (self.view.as_ref()?, self.closed_windows.as_ref());
+        let view = self.view.as_ref()?;
+        let closed_windows = self.closed_windows.as_ref();
         Some(ViewRows { view, table, evicted: &windows.evicted, closed_windows, schema, skipped: None })
     }
 }

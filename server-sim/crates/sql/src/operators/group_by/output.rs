@@ -151,7 +151,9 @@ impl Output {
         while !groups.is_empty() {
             let chunk_rows = self.evaluator.chunk_rows(self.needed.len()).min(groups.len());
             let mut rows = Chunk::new(self.needed.len(), chunk_rows);
-            let (mut values, mut count, mut bytes) = (Vec::new(), 0, 0);
+            let mut values = Vec::new();
+            let mut count = 0;
+            let mut bytes = 0;
             for group in groups.iter().take(chunk_rows) {
                 self.columns.read(table, *group, &self.needed, &mut values);
                 bytes += values.iter().map(Value::text_bytes).sum::<usize>();

@@ -149,7 +149,9 @@ impl StateSchema {
         let (format @ (1 | 2), mut rest) = stored.split_first().map(|(format, rest)| (*format, rest))? else {
             return None;
         };
-        let (generation, grouping, next) = (varint(&mut rest)?, text(&mut rest)?, varint(&mut rest)?);
+        let generation = varint(&mut rest)?;
+        let grouping = text(&mut rest)?;
+        let next = varint(&mut rest)?;
         let mut known = Vec::new();
         while !rest.is_empty() {
             known.push((varint(&mut rest)?, text(&mut rest)?));

@@ -42,7 +42,8 @@ impl ValueGroups {
     fn group(&mut self, by: &[Value<'_>]) -> u32 {
         self.key.clear();
         by.iter().for_each(|value| state_codec::write(&mut self.key, value));
-        let (known, key_bytes) = (self.table.len(), self.key.len());
+        let known = self.table.len();
+        let key_bytes = self.key.len();
         let group = self.table.group(self.table.row(&self.key), Span::default());
         if self.table.len() > known {
             by.iter().for_each(|value| exact_codec::write(&mut self.key, value));
@@ -85,7 +86,8 @@ impl ValueGroups {
         mut each: impl FnMut(&[Value<'_>], &mut Failures) -> Result<ControlFlow<()>, E>,
     ) -> Result<(), E> {
         let having = grouping.having.as_ref().map(|(condition, _)| condition);
-        let (mut rest, mut row) = (self.exact_values.as_slice(), Vec::new());
+        let mut rest = self.exact_values.as_slice();
+        let mut row = Vec::new();
         let mut exact = std::iter::from_fn(move || Some((varint(&mut rest)?, sized(&mut rest)?))).peekable();
         for group in self.table.groups() {
             row.clear();

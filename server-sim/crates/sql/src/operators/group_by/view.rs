@@ -178,7 +178,8 @@ impl Source for ViewRows<'_> {
         path: &AccessPath,
         each: &mut RowVisitor<'_>,
     ) -> Result<(), SqlError> {
-        let (reader, index) = (RowReader::new(self, needed), path.index.map(|index| &self.indexes()[index]));
+        let reader = RowReader::new(self, needed);
+        let index = path.index.map(|index| &self.indexes()[index]);
         let mut ids =
             index.into_iter().flat_map(|index| path.ranges.iter().flat_map(|range| index.ids(range)));
         while let Some(id) = if path.is_descending { ids.next_back() } else { ids.next() } {
@@ -206,8 +207,10 @@ impl Source for ViewRows<'_> {
         equal: &[Option<&Value<'static>>],
         each: &mut RowVisitor<'_>,
     ) -> Result<(), SqlError> {
-        let (view, table) = (self.view, self.table);
-        let (reader, key) = (RowReader::new(self, needed), view.key(equal));
+        let view = self.view;
+        let table = self.table;
+        let reader = RowReader::new(self, needed);
+        let key = view.key(equal);
         // An aggregate without GROUP BY has one row, also over no input.
         if view.group_columns.first_aggregate == 0 && table.len() == 0 {
             let mut empty = table.another();

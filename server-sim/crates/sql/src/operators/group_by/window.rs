@@ -42,7 +42,8 @@ impl Windows {
             Some(_) => Some(grace),
             None => ttl,
         };
-        let (evicted, joined) = (Evicted::default(), Vec::new());
+        let evicted = Evicted::default();
+        let joined = Vec::new();
         Windows { shape, linger, closed: i64::MIN, next: i64::MAX, evicted, retains_closed: false, joined }
     }
 
@@ -195,7 +196,8 @@ impl Windows {
         if self.next > time {
             return;
         }
-        let (mut next, mut closed) = (i64::MAX, self.closed);
+        let mut next = i64::MAX;
+        let mut closed = self.closed;
         for end in table.spans().map(|(_, span)| self.end(span)) {
             (next, closed) = (next.min(end), if end <= time { closed.max(end) } else { closed });
         }

@@ -15,7 +15,8 @@ pub(crate) struct Arrange {
 
 impl Node for Arrange {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (input, mut entries) = (&inputs[0], Vec::new());
+        let input = &inputs[0];
+        let mut entries = Vec::new();
         input.deleted.iter().for_each(|id| outcome.rows.delete(id));
         input.settled.iter().for_each(|id| outcome.rows.settle(id));
         // A flow has one batch for each row.

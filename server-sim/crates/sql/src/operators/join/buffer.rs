@@ -61,7 +61,8 @@ impl Buffer {
 
     fn schedule(&mut self, number: u64) {
         let Some(segment) = self.log.segment(number) else { return };
-        let (mut last, mut unmatched) = (i64::MIN, Vec::new());
+        let mut last = i64::MIN;
+        let mut unmatched = Vec::new();
         for (index, _, row) in segment.rows() {
             last = last.max(row.time);
             if self.emits_unmatched && !segment.is_marked(index) {

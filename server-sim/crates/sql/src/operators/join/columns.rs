@@ -6,7 +6,8 @@ use crate::values::record::Column;
 
 /// Returns the columns that the expressions read, and makes the expressions refer to that list.
 pub(super) fn narrow(columns: &[Column], expressions: &mut [Expression]) -> Vec<Column> {
-    let (mut used, mut indexes) = (Vec::new(), vec![None; columns.len()]);
+    let mut used = Vec::new();
+    let mut indexes = vec![None; columns.len()];
     for expression in expressions {
         expression.substitute(&mut |column| {
             Expression::Column(*indexes[column].get_or_insert_with(|| {

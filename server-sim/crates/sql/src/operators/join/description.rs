@@ -43,7 +43,8 @@ pub(super) fn interval(plan: &JoinPlan, clock: &Clock) -> Vec<String> {
 
 /// `side` is the append-only side.
 pub(super) fn lookup(plan: &JoinPlan, side: usize) -> Vec<String> {
-    let (stream, table) = (&plan.sides[side].name, &plan.sides[1 - side].name);
+    let stream = &plan.sides[side].name;
+    let table = &plan.sides[1 - side].name;
     let mut sentences = method(plan);
     sentences.push(format!("Keeps the current rows of {table}, and looks up each row of {stream} once."));
     sentences

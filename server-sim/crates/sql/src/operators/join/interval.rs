@@ -45,7 +45,8 @@ pub(super) struct IntervalJoin {
 
 impl IntervalJoin {
     pub(super) fn new(plan: JoinPlan, mode: Mode) -> IntervalJoin {
-        let (hasher, clock) = (KeyHasher::default(), Clock::new(&plan, mode));
+        let hasher = KeyHasher::default();
+        let clock = Clock::new(&plan, mode);
         IntervalJoin {
             mode,
             readers: [0, 1].map(|side| Reader::new(&plan, side, &hasher)),
@@ -65,7 +66,9 @@ impl IntervalJoin {
 
     /// Appends the rows of an input to its log.
     fn read(&mut self, side: usize, input: &Input<'_>, outcome: &mut Outcome) -> Result<(), SqlError> {
-        let (clock, log, plan) = (&mut self.clock, &mut self.buffers[side].log, &self.plan);
+        let clock = &mut self.clock;
+        let log = &mut self.buffers[side].log;
+        let plan = &self.plan;
         self.readers[side].read(input, &mut outcome.errors, |Arrival { row, hash, has_time }, errors| {
             if has_time {
                 clock.note(side, &row);
@@ -109,12 +112,15 @@ impl IntervalJoin {
     /// Joins the first pending row of a side. Returns `false` if the step ends before the row is complete.
     #[inline]
     fn join_row(&mut self, probe: &mut Probe, budget: &mut Budget, outcome: &mut Outcome) -> bool {
-        let (side, kind, [left, right]) = (probe.side, self.plan.kind, &mut self.buffers);
+        let side = probe.side;
+        let kind = self.plan.kind;
+        let [left, right] = &mut self.buffers;
         let (own, other) = ordered(side, left, right);
         let address = own.log.head();
         let Some((hash, row)) = own.log.get(address) else { return true };
         let (first, last) = self.clock.partners(side, row.time);
-        let (marks_partners, mut is_complete) = (kind.tracks_matches(1 - side), true);
+        let marks_partners = kind.tracks_matches(1 - side);
+        let mut is_complete = true;
         for entry in other.index.entries(hash, probe.next.max((first, 0))).take_while(|entry| entry.0 <= last)
         {
             if !budget.take(outcome.rows.bytes()) {

@@ -39,7 +39,8 @@ impl KeyCollector {
 impl Node for KeyCollector {
     fn step(&mut self, inputs: &[Input<'_>], _: &mut Outcome) -> Result<i64, SqlError> {
         let (Some(input), Some(result)) = (inputs.first(), self.result.upgrade()) else { return Ok(END) };
-        let (KeyCollector { scan, seen, values, .. }, mut key) = (&mut *self, Vec::new());
+        let KeyCollector { scan, seen, values, .. } = &mut *self;
+        let mut key = Vec::new();
         if !input.batches.is_empty() {
             // The join reports the errors.
             scan.read(

@@ -119,7 +119,8 @@ impl Log {
         if self.open.rows.is_empty() {
             return;
         }
-        let (bytes, rows) = (self.open.bytes.clone(), self.open.rows.clone());
+        let bytes = self.open.bytes.clone();
+        let rows = self.open.rows.clone();
         let segment = Segment { bytes, rows, is_changed: true, ..Segment::default() };
         self.open.bytes.clear();
         self.open.rows.clear();
@@ -268,7 +269,8 @@ impl Log {
             segment.has_stored_marks = true;
             return Some(());
         }
-        let (mut rest, mut rows) = (value, Vec::new());
+        let mut rest = value;
+        let mut rows = Vec::new();
         while !rest.is_empty() {
             let start = value.len() - rest.len();
             rows.push((hasher.hash(Row::read(&mut rest)?.key)?, start));

@@ -69,7 +69,8 @@ impl<T: SideTable> LookupJoin<T> {
 
     /// Takes the changes of the table, and then the rows to look up.
     fn read(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<(), SqlError> {
-        let (side, must_wait) = (self.side, self.is_busy());
+        let side = self.side;
+        let must_wait = self.is_busy();
         let take = |hash: u64, change: &Row<'_>| match must_wait {
             true => self.pending.push(hash, change),
             false => self.table.apply((hash, change), 0, &mut outcome.changes),
@@ -143,7 +144,9 @@ impl<T: SideTable> LookupJoin<T> {
 
 impl<T: SideTable> Node for LookupJoin<T> {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (side, was_busy, before) = (self.side, self.is_busy(), outcome.changes.len());
+        let side = self.side;
+        let was_busy = self.is_busy();
+        let before = outcome.changes.len();
         self.condition.refresh_now();
         self.read(inputs, outcome)?;
 

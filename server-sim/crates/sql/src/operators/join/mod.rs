@@ -85,7 +85,8 @@ fn node_with<T: SideTable>(
         (is_left_updating, ..) => {
             let side = usize::from(is_left_updating);
             if plan.kind.tracks_matches(1 - side) {
-                let (stream, table) = (&plan.sides[side].name, &plan.sides[1 - side].name);
+                let stream = &plan.sides[side].name;
+                let table = &plan.sides[1 - side].name;
                 return refuse(&format!(
                     "each row of {stream} is looked up once, so the join cannot tell which rows of {table} have a match; \
                      use an inner join, or {stream} LEFT JOIN {table}"

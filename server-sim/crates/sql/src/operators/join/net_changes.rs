@@ -72,7 +72,8 @@ impl NetChanges {
     #[inline]
     pub(super) fn update(&mut self, before: Option<Joined<'_>>, after: Option<Joined<'_>>, origin: Origin) {
         let Some(result) = after.or(before) else { return };
-        let (known, index) = (self.changes.len(), self.change(result));
+        let known = self.changes.len();
+        let index = self.change(result);
         if self.has_old_rows && index == known {
             self.changes[index].old = before.map(|before| self.content(before, origin));
         }
@@ -119,7 +120,8 @@ impl NetChanges {
             match content {
                 None => out.delete(id),
                 Some(Content { origin, partition_key, fields }) => {
-                    let (partition_key, fields) = (&self.bytes[partition_key], &self.bytes[fields]);
+                    let partition_key = &self.bytes[partition_key];
+                    let fields = &self.bytes[fields];
                     Row { partition_key, fields, ..Row::EMPTY }.emit(&[], Some(id), origin, out);
                 }
             }

@@ -47,8 +47,10 @@ struct PackedRow<'a> {
 impl PackedRow<'_> {
     #[inline]
     fn parse(mut bytes: &[u8]) -> Option<PackedRow<'_>> {
-        let (id, number) = (sized(&mut bytes)?, varint(&mut bytes)?);
-        let (key, partition_key) = (sized(&mut bytes)?, sized(&mut bytes)?);
+        let id = sized(&mut bytes)?;
+        let number = varint(&mut bytes)?;
+        let key = sized(&mut bytes)?;
+        let partition_key = sized(&mut bytes)?;
         Some(PackedRow {
             id,
             matches: number >> 1,
@@ -139,7 +141,8 @@ impl PagedTable {
 
     /// Replaces the content of a slot. An empty row frees it.
     fn put(&mut self, slot: usize, row: &[u8]) {
-        let (number, index) = (slot / PAGE_SLOTS, slot % PAGE_SLOTS);
+        let number = slot / PAGE_SLOTS;
+        let index = slot % PAGE_SLOTS;
         let page = &mut self.pages[number];
         let before = [page.is_open(), page.used == 0];
         page.used = (page.used & !(1 << index)) | u16::from(!row.is_empty()) << index;
@@ -196,7 +199,8 @@ impl PagedTable {
     }
 
     fn restore_page(&mut self, number: usize, value: &[u8]) -> Option<()> {
-        let (mut rest, mut page) = (value, Page { bytes: value.to_vec(), ..Page::default() });
+        let mut rest = value;
+        let mut page = Page { bytes: value.to_vec(), ..Page::default() };
         for index in 0..PAGE_SLOTS {
             let encoded @ [_, ..] = sized(&mut rest)? else { continue };
             let row = PackedRow::parse(encoded)?;
@@ -218,7 +222,8 @@ impl SideTable for PagedTable {
     fn new(side: usize, hasher: &KeyHasher) -> PagedTable {
         let (heads, stored_heads, pages, open, empty, changed) = Default::default();
         let (ids, id_hasher, index, bytes, row, page) = Default::default();
-        let (side, hasher) = (side as u8, hasher.clone());
+        let side = side as u8;
+        let hasher = hasher.clone();
         PagedTable {
             side,
             hasher,
@@ -266,12 +271,13 @@ impl SideTable for PagedTable {
     }
 
     fn apply(&mut self, (hash, change): (u64, &Row<'_>), matches: u64, _: &mut Changes) {
-        let (Row { time: action, id, key, partition_key, fields, .. }, known) =
-            (*change, self.find(change.id));
+        let Row { time: action, id, key, partition_key, fields, .. } = *change;
+        let known = self.find(change.id);
         if action == DELETE {
             return known.into_iter().for_each(|slot| self.remove(slot, id));
         }
-        let (mut row, hash) = (std::mem::take(&mut self.row), (action == SET).then_some(hash));
+        let mut row = std::mem::take(&mut self.row);
+        let hash = (action == SET).then_some(hash);
         row.clear();
         PackedRow { id, matches, can_match: hash.is_some(), key, partition_key, fields: &[] }.write(&mut row);
         self.heads.pack(&mut row, fields);
@@ -310,7 +316,8 @@ impl SideTable for PagedTable {
         }
         self.stored_heads = self.heads.all().len();
         for number in std::mem::take(&mut self.changed) {
-            let (key, page) = (self.key(PAGE, number), &mut self.pages[number]);
+            let key = self.key(PAGE, number);
+            let page = &mut self.pages[number];
             // Shrinking in place would leave gaps that are too small for other pages.
             if page.bytes.capacity() > page.bytes.len() {
                 page.bytes = page.bytes.as_slice().into();

@@ -38,7 +38,8 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(plan: &JoinPlan, side: usize, hasher: &KeyHasher) -> Reader {
-        let (index, side) = (side, &plan.sides[side]);
+        let index = side;
+        let side = &plan.sides[side];
         let time = side.time.as_ref().filter(|_| plan.interval_ms.is_some());
         let mut expressions: Vec<_> = side.keys.iter().chain(time).cloned().collect();
         let columns = narrow(&plan.columns, &mut expressions);

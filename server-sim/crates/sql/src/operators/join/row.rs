@@ -48,10 +48,15 @@ impl<'a> Row<'a> {
     /// Decodes a row from the front of `rest`. Returns `None` if it is malformed.
     #[inline(always)]
     pub(super) fn read(rest: &mut &'a [u8]) -> Option<Row<'a>> {
-        let (time, time_ms) = (i64::from_le_bytes(take(rest)?), u64::from_le_bytes(take(rest)?));
-        let (shard, lsn) = (u64::from_le_bytes(take(rest)?), u64::from_le_bytes(take(rest)?));
+        let time = i64::from_le_bytes(take(rest)?);
+        let time_ms = u64::from_le_bytes(take(rest)?);
+        let shard = u64::from_le_bytes(take(rest)?);
+        let lsn = u64::from_le_bytes(take(rest)?);
         let origin = Origin { position: (shard, lsn, u32::from_le_bytes(take(rest)?)), time_ms };
-        let (id, key, partition_key, fields) = (sized(rest)?, sized(rest)?, sized(rest)?, sized(rest)?);
+        let id = sized(rest)?;
+        let key = sized(rest)?;
+        let partition_key = sized(rest)?;
+        let fields = sized(rest)?;
         Some(Row { time, origin, id, key, partition_key, fields })
     }
 

@@ -176,7 +176,8 @@ impl SideTable for Table {
 
     fn restore(&mut self, id: &[u8], mut value: &[u8], hasher: &KeyHasher) -> Option<()> {
         let rest = &mut value;
-        let (sequence, matches) = (signed(rest)?, signed(rest)?.try_into().ok()?);
+        let sequence = signed(rest)?;
+        let matches = signed(rest)?.try_into().ok()?;
         let row = Row::read(rest)?;
         let hash = hasher.hash(row.key).filter(|_| row.id == id && rest.is_empty())?;
         let slot = self.allocate(id, sequence);
@@ -194,7 +195,8 @@ impl SideTable for Table {
     }
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
-        let (mut key, mut value) = (Vec::new(), Vec::new());
+        let mut key = Vec::new();
+        let mut value = Vec::new();
         for slot in self.slots.iter().filter(|slot| u32::from(slot.part) == part && !slot.bytes.is_empty()) {
             key.clear();
             value.clear();

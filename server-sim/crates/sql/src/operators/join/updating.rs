@@ -71,10 +71,13 @@ impl<T: SideTable> UpdatingJoin<T> {
     ///
     /// `counts` receives the partners whose number of matches changes.
     fn compare(&self, probe: &mut Probe, work: &mut Work<'_>, counts: &mut Vec<(usize, u64)>) -> bool {
-        let (side, kind) = (probe.side, self.plan.kind);
-        let (own, other) = (&self.tables[side], &self.tables[1 - side]);
+        let side = probe.side;
+        let kind = self.plan.kind;
+        let own = &self.tables[side];
+        let other = &self.tables[1 - side];
         let Some((hash, change)) = self.pending[side].get(self.pending[side].head()) else { return true };
-        let (old, [old_fields, partner_fields]) = (own.find(change.id), &mut work.fields);
+        let old = own.find(change.id);
+        let [old_fields, partner_fields] = &mut work.fields;
         let (old_row, old_matches) = old.map_or((Row::EMPTY, 0), |slot| own.row(slot, old_fields));
         let old_hash = old.and_then(|slot| own.key_hash(slot));
         let new_hash = (change.time == SET).then_some(hash);
@@ -97,13 +100,15 @@ impl<T: SideTable> UpdatingJoin<T> {
                     return false;
                 }
                 let (partner, matches) = other.row(slot, partner_fields);
-                let (old_pair, pair) = (ordered(side, &old_row, &partner), ordered(side, &change, &partner));
+                let old_pair = ordered(side, &old_row, &partner);
+                let pair = ordered(side, &change, &partner);
                 let held = if hash == old_hash { self.condition.holds(old_pair) } else { Ok(false) };
                 let holds = if hash == new_hash { self.condition.holds(pair) } else { Ok(false) };
                 if let Some(failed) = work.failed.as_mut().filter(|_| held.is_err() || holds.is_err()) {
                     note_failure(failed, Joined::Pair(pair), holds.as_ref().err());
                 }
-                let (was_match, is_match) = (held == Ok(true), probe.count(holds, &change, work.errors));
+                let was_match = held == Ok(true);
+                let is_match = probe.count(holds, &change, work.errors);
                 if kind.emits_pairs() {
                     let (before, after) = (Joined::Pair(old_pair), Joined::Pair(pair));
                     work.net.update(was_match.then_some(before), is_match.then_some(after), change.origin);
@@ -202,7 +207,8 @@ fn note_failure(failed: &mut FailedRows, pair: Joined<'_>, why: Option<&Fault>) 
 
 impl<T: SideTable> Node for UpdatingJoin<T> {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (was_busy, before) = (self.is_busy(), outcome.changes.len());
+        let was_busy = self.is_busy();
+        let before = outcome.changes.len();
         for (side, input) in inputs.iter().enumerate() {
             self.read(side, input, outcome)?;
         }
@@ -241,8 +247,11 @@ impl<T: SideTable> Node for UpdatingJoin<T> {
 
     /// The slot of a row decides its part here, so no change may come between the calls.
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
-        let (kind, origin, mut net) = (self.plan.kind, Origin::at(time_ms), NetChanges::default());
-        let (mut fields, mut partner_fields) = (Vec::new(), Vec::new());
+        let kind = self.plan.kind;
+        let origin = Origin::at(time_ms);
+        let mut net = NetChanges::default();
+        let mut fields = Vec::new();
+        let mut partner_fields = Vec::new();
         for (side, own) in self.tables.iter().enumerate() {
             for slot in own.slots().filter(|slot| slot % PARTS as usize == part as usize) {
                 let (row, matches) = own.row(slot, &mut fields);

@@ -164,7 +164,9 @@ pub(super) struct StatelessChangelog {
 
 impl Node for StatelessChangelog {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (input, column, output) = (&inputs[0], &self.column, &mut outcome.rows);
+        let input = &inputs[0];
+        let column = &self.column;
+        let output = &mut outcome.rows;
         let old_records = input.old_records();
         let old = |id: &Bytes| {
             let (key, fields) = key_and_fields(old_records.get(&id[..])?);

@@ -17,7 +17,8 @@ pub(crate) fn classifier(table: TablePlan) -> Classifier {
 fn classify(table: &TablePlan, stored: &[Bytes], time_ms: u64) -> Vec<ChangeClass> {
     let batches = [Rows { source: 0, shard: 0, lsn: 0, time_ms, first: 0, records: stored }];
     let records = Records::read(&batches, None, |_, _| ());
-    let (mut classes, mut id) = (vec![ChangeClass::Invalid; stored.len()], Vec::new());
+    let mut classes = vec![ChangeClass::Invalid; stored.len()];
+    let mut id = Vec::new();
     for row in 0..records.len() {
         if let Some(class) = class_of(table, &change_fields(table, &records, row), time_ms, &mut id) {
             classes[records.place(row).2 as usize] = class;

@@ -33,7 +33,9 @@ pub(super) fn with_former_fields(lineage: &Lineage, changes: ChangeBuffer) -> Ch
     if lineage.former_names.is_empty() {
         return changes;
     }
-    let (mut extended, mut old, mut new) = (ChangeBuffer::default(), Vec::new(), Vec::new());
+    let mut extended = ChangeBuffer::default();
+    let mut old = Vec::new();
+    let mut new = Vec::new();
     for ((time_ms, record), change) in changes.records().zip(changes.iter()) {
         let [old, new] = [(change.old, &mut old), (change.new, &mut new)].map(|(row, out)| {
             row?.clone_into(out);

@@ -25,7 +25,8 @@ pub(super) fn inexact_columns(
 }
 
 fn is_exact(json: &str) -> bool {
-    let (mut are_exact, mut has_label) = (true, false);
+    let mut are_exact = true;
+    let mut has_label = false;
     let _ = match json.as_bytes().first() {
         Some(b'[') => elements(json, |element| are_exact = are_exact && is_exact(element)),
         Some(b'{') => members(json, |name, value| {

@@ -55,7 +55,8 @@ impl KeyedChangelog {
     }
 
     fn hash(&self, row: Row<'_>) -> KeyHash {
-        let (mut texts, mut encoded) = (Vec::new(), Vec::new());
+        let mut texts = Vec::new();
+        let mut encoded = Vec::new();
         for value in self.values(row) {
             // This gives equal numbers the same text.
             encoded.clear();
@@ -93,7 +94,9 @@ impl KeyedChangelog {
     }
 
     fn insert(&mut self, id: &[u8], row: Row<'_>, changes: &mut Changes) -> KeyHash {
-        let (hash, key, mut state) = (self.hash(row), [&[ROW], id].concat(), Vec::new());
+        let hash = self.hash(row);
+        let key = [&[ROW], id].concat();
+        let mut state = Vec::new();
         let change = self.latest(hash).map_or(0, |(change, _)| change.saturating_add(1));
         write_varint(&mut state, change);
         write_sized(&mut state, row.key.as_bytes());
@@ -106,8 +109,11 @@ impl KeyedChangelog {
 
 impl Node for KeyedChangelog {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (input, Outcome { rows: output, changes, .. }) = (&inputs[0], outcome);
-        let (now, mut vacated, mut upserts) = (Origin::at(input.watermark), Vec::new(), Vec::new());
+        let input = &inputs[0];
+        let Outcome { rows: output, changes, .. } = outcome;
+        let now = Origin::at(input.watermark);
+        let mut vacated = Vec::new();
+        let mut upserts = Vec::new();
         for id in input.deleted {
             if let Some(known) = self.find(id) {
                 emit(&self.column, "delete", self.row(known).1, now, output);
@@ -149,7 +155,8 @@ impl Node for KeyedChangelog {
     }
 
     fn describe(&self) -> Vec<String> {
-        let (column, key) = (&self.column, self.key.join(", "));
+        let column = &self.column;
+        let key = self.key.join(", ");
         vec![
             format!("Adds the column {column} with insert, update or delete, by the key {key}."),
             "Keeps the last version of each result that can still change.".to_owned(),

@@ -22,10 +22,13 @@ fn partition(table: &TablePlan, writes_deletions: bool, outputs: &mut [Output]) 
     let stored: Vec<Bytes> = outputs.iter().map(|output| output.record.clone()).collect();
     let batches = [Rows { source: 0, shard: 0, lsn: 0, time_ms: 0, first: 0, records: &stored }];
     let records = Records::read(&batches, None, |_, _| ());
-    let (mut truncations, mut id, mut buffer, mut rewritten) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut truncations = Vec::new();
+    let mut id = Vec::new();
+    let mut buffer = Vec::new();
+    let mut rewritten = Vec::new();
     for row in 0..records.len() {
-        let (index, fields) = (records.place(row).2 as usize, change_fields(table, &records, row));
+        let index = records.place(row).2 as usize;
+        let fields = change_fields(table, &records, row);
         if is_truncation(table, &fields) {
             truncations.push(index);
             continue;
@@ -37,7 +40,8 @@ fn partition(table: &TablePlan, writes_deletions: bool, outputs: &mut [Output]) 
         {
             outputs[index] = deletion;
         } else if set_row_id(&mut id, table, &change, 0).is_ok() {
-            let (key, start) = (partition_key(&id), buffer.len());
+            let key = partition_key(&id);
+            let start = buffer.len();
             if key != records.key(row) {
                 write_with_key(&mut buffer, &stored[index], &key);
                 rewritten.push((index, start..buffer.len()));

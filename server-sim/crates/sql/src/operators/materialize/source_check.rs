@@ -123,7 +123,8 @@ impl SourceCheck {
 
     /// Notes the effects of `ALTER TABLE` and of migrations.
     fn note_columns(&mut self, plan: &TablePlan) {
-        let (findings, lineage) = (&mut self.findings, &plan.source.lineage);
+        let findings = &mut self.findings;
+        let lineage = &plan.source.lineage;
         let columns = plan.schema.columns.iter().map(|column| column.name.clone()).collect();
         let is_lost = |name: &String| !plan.source.is_followed && plan.column_of(name.as_bytes()).is_none();
         findings

@@ -166,7 +166,8 @@ impl Table {
                 self.truncation.advance(&mut self.rows, &mut outcome.changes);
             }
             if self.held_bytes() > max_bytes {
-                let (name, advice) = (&self.plan.name, self.memory_advice());
+                let name = &self.plan.name;
+                let advice = self.memory_advice();
                 return Err(match self.is_copy {
                     true => {
                         let limit = StateLimit::current().with_advice(&advice);
@@ -210,8 +211,8 @@ impl Table {
     /// Applies a record, and the bound of a snapshot that it marks.
     fn apply_record(&mut self, records: &Records<'_>, row: usize, lineage: &Lineage, outcome: &mut Outcome) {
         let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
-        let (fields, captured) =
-            (change_fields(&self.plan, records, row), Attributes::of(records.record(row)));
+        let fields = change_fields(&self.plan, records, row);
+        let captured = Attributes::of(records.record(row));
         let is_checked = captured.position.is_some()
             || (self.plan.source.is_followed
                 && Attributes::find(records.record(row), SOURCE_STREAM).is_some());
@@ -257,7 +258,8 @@ impl Table {
 
     /// Applies a change in memory.
     fn apply(&mut self, change: &Change<'_>, origin: Origin, outcome: &mut Outcome) -> Result<(), Refusal> {
-        let (misfit, time_ms) = (|why| (WRONG_TYPE, why), origin.time_ms);
+        let misfit = |why| (WRONG_TYPE, why);
+        let time_ms = origin.time_ms;
         set_row_id(&mut self.id, &self.plan, change, time_ms).map_err(misfit)?;
         self.key.clear();
         ordered_key::of_id(&mut self.key, &self.id).ok_or_else(|| misfit("the key is damaged".into()))?;
@@ -357,7 +359,8 @@ pub(super) fn column_value<'r>(
     time_ms: u64,
     action: &Action<'_>,
 ) -> Result<Value<'r>, Fault> {
-    let (is_key, column) = (plan.key.contains(&column), &plan.columns[column]);
+    let is_key = plan.key.contains(&column);
+    let column = &plan.columns[column];
     let is_new_row = matches!(action, Action::Upsert { .. } | Action::Update { inserts: true, .. });
     if column.default.is_some()
         && is_new_row
@@ -366,7 +369,8 @@ pub(super) fn column_value<'r>(
         let time = i64::try_from(time_ms).ok().and_then(DateTime::from_timestamp_millis);
         return column.default_at(time.unwrap_or_default());
     }
-    let (declared, fields) = (&column.declared, || fields.iter().copied());
+    let declared = &column.declared;
+    let fields = || fields.iter().copied();
     declared.read(fields()).or_else(|why| declared.read_non_finite(fields()).filter(|_| !is_key).ok_or(why))
 }
 

@@ -100,7 +100,8 @@ impl TableRows {
 
     /// Ends a step, and returns its changes. The last state of each changed row goes to the journal and to `flow`.
     pub(super) fn publish(&mut self, journal: &mut Changes, mut flow: Option<&mut Output>) -> ChangeBuffer {
-        let (mut listed, mut origins) = (std::mem::take(&mut self.listed), std::mem::take(&mut self.origins));
+        let mut listed = std::mem::take(&mut self.listed);
+        let mut origins = std::mem::take(&mut self.origins);
         let mut netted = Vec::from_iter(std::mem::take(&mut self.netted));
         netted.sort_by_key(|(_, (_, origin))| (origin.time_ms, origin.position));
         for (key, (old, origin)) in netted {
@@ -206,7 +207,8 @@ impl TableRows {
     }
 
     pub(super) fn part(&self, part: u32, omits: impl Fn(&[u8]) -> bool, each: &mut dyn FnMut(&[u8], &[u8])) {
-        let (mut key, mut state) = (Vec::new(), Vec::new());
+        let mut key = Vec::new();
+        let mut state = Vec::new();
         for row in self.store.part(part).filter(|row| !omits(row.key)) {
             set_state_key(&mut key, row.key);
             state.clear();

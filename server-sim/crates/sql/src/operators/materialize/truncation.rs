@@ -195,7 +195,8 @@ impl Truncation {
 
     /// Examines the next rows. Returns whether they were the last.
     fn sweep(&mut self, rows: &mut TableRows) -> bool {
-        let (mut hidden, mut bytes) = (Vec::new(), 0);
+        let mut hidden = Vec::new();
+        let mut bytes = 0;
         let last = rows.store().range(&KeyRange::after(&self.swept)).find(|row| {
             bytes += row.key.len() + size_of::<Origin>();
             if self.hides(row.key) {
@@ -215,7 +216,8 @@ impl Truncation {
 
     /// Removes some marks. Returns whether they were the last.
     fn forget_survivors(&mut self, changes: &mut Changes) -> bool {
-        let (mut key, mut bytes) = (Vec::new(), 0);
+        let mut key = Vec::new();
+        let mut bytes = 0;
         while bytes < *MAX_OUTPUT_BYTES {
             let Some((last, _)) = self.survivors.range(&KeyRange::ALL).next_back() else { return true };
             last.clone_into(&mut key);

@@ -85,7 +85,8 @@ impl View {
 
     /// The state key of the next row to evict, and the time until then.
     fn next_eviction(&self) -> Option<(&[u8], u64)> {
-        let (keep_ms, (row, time)) = (self.keep_ms?, self.rows.oldest()?);
+        let keep_ms = self.keep_ms?;
+        let (row, time) = self.rows.oldest()?;
         Some((row.key, time.saturating_add(keep_ms).saturating_sub(self.now).try_into().unwrap_or(0)))
     }
 

@@ -84,7 +84,8 @@ impl Table {
 
 impl Complete {
     pub(super) fn new(plan: &OverPlan, mode: Mode) -> Complete {
-        let (reach, top) = (Reach::of(plan), Top::of(plan));
+        let reach = Reach::of(plan);
+        let top = Top::of(plan);
         let journal = if mode == Mode::Finite { Journal::Off } else { Journal::RowsAndPartitions };
         let timing = if reach.preceding_ms.is_some() { Timing::Optional } else { Timing::Untimed };
         Complete {
@@ -118,13 +119,15 @@ impl Complete {
 
     /// Emits complete partitions. Returns whether some rows did not fit into the step.
     fn emit(&mut self, outcome: &mut Outcome) -> bool {
-        let (mut added, mut work) = (Vec::new(), 0);
+        let mut added = Vec::new();
+        let mut work = 0;
         while let Some(mut cursor) = self.next_partition() {
             let Table { store, mode, top, .. } = &mut self.table;
             let rows =
                 Rows { slab: &store.rows, slots: &cursor.slots, first: 0, partition: cursor.partition };
             while let Some(row) = rows.get(cursor.ranks.row_number) {
-                let (number, mut ranks) = (cursor.ranks.row_number, cursor.ranks);
+                let number = cursor.ranks.row_number;
+                let mut ranks = cursor.ranks;
                 ranks.advance(rows.is_peer_of_previous(number));
                 if top.is_some_and(|top| !top.includes(&ranks)) {
                     break;

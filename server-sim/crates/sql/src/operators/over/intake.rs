@@ -71,7 +71,8 @@ impl Intake {
 
     pub(super) fn add(&mut self, row: &mut Incoming<'_>, errors: &mut Results) {
         if let Clock::EventTime { watermark, .. } = &mut self.clock {
-            let (origin, time) = (row.origin(), time_of_key(&row.sort_key));
+            let origin = row.origin();
+            let time = time_of_key(&row.sort_key);
             watermark.note(origin.position.0, millis(origin), time.div_euclid(1000));
             if time <= self.closed {
                 let why = "rows up to its time have been emitted; WITH (GRACE = INTERVAL …) waits for longer";

@@ -48,7 +48,9 @@ pub(crate) const MAX_UPDATED_FRAME_ROWS: u64 = 500;
 /// # Errors
 /// A continuous query cannot compute the functions at a reasonable cost.
 pub(crate) fn node(plan: OverPlan, mode: Mode) -> Result<(Box<dyn Node>, bool), SqlError> {
-    let (reach, is_top, text) = (Reach::of(&plan), Top::of(&plan).is_some(), &plan.text);
+    let reach = Reach::of(&plan);
+    let is_top = Top::of(&plan).is_some();
+    let text = &plan.text;
     if mode == Mode::Finite
         && reach.following == 0
         && !reach.has_all_following

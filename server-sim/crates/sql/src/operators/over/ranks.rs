@@ -75,7 +75,8 @@ impl Top {
 
     /// The number of included rows among `slots`, which are in order.
     pub(super) fn count(self, rows: &Slab<Row>, slots: impl Iterator<Item = u32>) -> usize {
-        let (mut ranks, mut previous) = (Ranks::default(), None);
+        let mut ranks = Ranks::default();
+        let mut previous = None;
         let included = slots.take_while(|slot| {
             let key = (self.ranking != Ranking::RowNumber).then(|| rows[*slot].peer_key());
             ranks.advance(key.is_some() && std::mem::replace(&mut previous, key) == key);

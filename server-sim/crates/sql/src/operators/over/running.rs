@@ -48,7 +48,8 @@ pub(super) struct Running {
 impl Running {
     /// A finite query must be ordered by the time of its rows, and its functions must read no following rows.
     pub(super) fn new(plan: &OverPlan, mode: Mode) -> Running {
-        let (mut reach, options) = (Reach::of(plan), plan.options);
+        let mut reach = Reach::of(plan);
+        let options = plan.options;
         let grace = options.grace.unwrap_or(GRACE_MS);
         let (clock, journal, ttl) = match mode {
             Mode::Finite => (Clock::RowTime, Journal::Off, None),
@@ -115,7 +116,8 @@ impl Running {
     fn emit(&mut self, partition: u32, now: i64, outcome: &mut Outcome) {
         let Intake { store, top, .. } = &mut self.intake;
         let History { slots, first, ranks } = &mut store.partitions[partition].state;
-        let (rows, number) = (Rows { slab: &store.rows, slots, first: *first, partition }, ranks.row_number);
+        let rows = Rows { slab: &store.rows, slots, first: *first, partition };
+        let number = ranks.row_number;
         let Some(row) = rows.get(number) else { return };
         ranks.advance(if self.is_ordered { rows.is_peer_of_previous(number) } else { number > 0 });
         if top.is_none_or(|top| top.includes(ranks)) {
@@ -126,8 +128,8 @@ impl Running {
         }
         let earliest = self.reach.preceding_ms.map(|ms| row.time().saturating_sub(ms.saturating_mul(1000)));
         let is_in_range = |row: &Row| earliest.is_some_and(|earliest| row.time() >= earliest);
-        let (slot, needed) =
-            (slots[(number - *first) as usize], ranks.row_number.saturating_sub(self.reach.preceding));
+        let slot = slots[(number - *first) as usize];
+        let needed = ranks.row_number.saturating_sub(self.reach.preceding);
         while *first < needed
             && let Some(oldest) = slots.front().copied().filter(|oldest| !is_in_range(&store.rows[*oldest]))
         {
@@ -156,13 +158,16 @@ impl Running {
 
     /// Emits rows and expires partitions. Returns whether the step ended before all that work was done.
     fn advance(&mut self, outcome: &mut Outcome) -> bool {
-        let (bound, ttl) = (self.intake.clock.bound(self.watermark), self.intake.ttl);
+        let bound = self.intake.clock.bound(self.watermark);
+        let ttl = self.intake.ttl;
         let is_finite = matches!(self.intake.clock, Clock::RowTime);
         let latest_expired =
             if bound == END { Some(END) } else { ttl.and_then(|ttl| bound.checked_sub(ttl)) };
         // A delayed row must not be behind the watermark of the output.
         let now = if is_finite { 0 } else { self.now };
-        let (mut slots, mut expired, mut work) = (Vec::new(), 0, 0);
+        let mut slots = Vec::new();
+        let mut expired = 0;
+        let mut work = 0;
         while outcome.rows.bytes() < *MAX_OUTPUT_BYTES && expired < MAX_EXPIRED && work < MAX_STEP_WORK {
             if let Some(partition) = self.ready.pop_front() {
                 self.emit(partition, now, outcome);
@@ -195,7 +200,8 @@ impl Running {
 
     /// Orders the restored rows of each partition, and finds those that can be emitted.
     fn finish_restore(&mut self) {
-        let (store, mut ready) = (&mut self.intake.store, Vec::new());
+        let store = &mut self.intake.store;
+        let mut ready = Vec::new();
         for partition in store.partitions.slots() {
             let History { slots, first, ranks } = &mut store.partitions[partition].state;
             slots.make_contiguous().sort_unstable_by_key(|slot| store.rows[*slot].sort_key());

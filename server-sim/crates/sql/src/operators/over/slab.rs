@@ -121,7 +121,8 @@ impl<T: Default> Slab<T> {
 
     /// Occupies the slot with a stored number. Returns `None` unless it is valid and above all earlier ones.
     pub(super) fn restore(&mut self, number: &[u8]) -> Option<u32> {
-        let (slot, end) = (u32::from_be_bytes(number.try_into().ok()?), self.entries.len() as u32);
+        let slot = u32::from_be_bytes(number.try_into().ok()?);
+        let end = self.entries.len() as u32;
         let skipped = slot.checked_sub(end)? as usize;
         (skipped < StateLimit::stored_bytes() / MIN_SLOT_BYTES).then_some(())?;
         self.free.extend(end..slot);

@@ -143,7 +143,8 @@ impl SortedTable {
     }
 
     pub(super) fn upsert(&mut self, row: &mut Incoming<'_>, watermark: i64, output: &mut Output) {
-        let (mut time, key) = (millis(row.origin()), &row.partition_key);
+        let mut time = millis(row.origin());
+        let key = &row.partition_key;
         // An updating input can emit an old row again.
         if self.has_updating_input && watermark < END {
             time = time.max(watermark);
@@ -295,7 +296,8 @@ impl SortedTable {
                 let (partition, _) = self.store.assign(slot, time);
                 self.store.refresh(partition, time);
                 self.mark(partition);
-                let (row, state) = (&self.store.rows[slot], &mut self.store.partitions[partition].state);
+                let row = &self.store.rows[slot];
+                let state = &mut self.store.partitions[partition].state;
                 state.sorted.insert(&self.store.rows, slot);
                 if row.is(Stage::Settled) {
                     state.settled += 1;

@@ -254,13 +254,16 @@ impl<T: Default> Store<T> {
             [PAGE, key @ ..] => Restored::Page(key),
             [PARTITION, ..] if !self.partitions.is_stored() => Restored::Obsolete,
             [PARTITION, number @ ..] => {
-                let (key, time, serial) = (sized(&mut state)?, signed(&mut state)?, varint(&mut state)?);
+                let key = sized(&mut state)?;
+                let time = signed(&mut state)?;
+                let serial = varint(&mut state)?;
                 let slot = self.partitions.restore(number)?;
                 self.enter(slot, key, time, serial);
                 Restored::Partition(slot, state)
             }
             [ROW, number @ ..] => {
-                let (mut row, slot) = (Row::restored(state)?, self.rows.restore(number)?);
+                let mut row = Row::restored(state)?;
+                let slot = self.rows.restore(number)?;
                 self.kept_fields.iter().for_each(|kept| row.narrow(kept));
                 self.heap_bytes += row.heap_bytes();
                 self.rows[slot] = row;

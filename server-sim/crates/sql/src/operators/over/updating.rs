@@ -46,7 +46,8 @@ pub(super) struct Updating {
 
 impl Updating {
     pub(super) fn new(plan: &OverPlan) -> Updating {
-        let (reach, top) = (Reach::of(plan), Top::of(plan));
+        let reach = Reach::of(plan);
+        let top = Top::of(plan);
         // The only row of a partition always has the same rank, so its successor can replace it.
         let has_rank_ids =
             top.is_some_and(|top| top.ranking == Ranking::RowNumber && (plan.is_rank_used || top.limit == 1));
@@ -67,12 +68,13 @@ impl Updating {
 
     /// Evaluates the row of `slots` that `ranks` has counted last, and emits it if it has changed.
     fn show(&mut self, partition: u32, ranks: &Ranks, outcome: &mut Outcome) {
-        let (store, number) = (&mut self.table.store, ranks.row_number - 1);
+        let store = &mut self.table.store;
+        let number = ranks.row_number - 1;
         let rows = Rows { slab: &store.rows, slots: &self.slots, first: 0, partition };
         self.added.clear();
         self.functions.write_values(&rows, number, &mut self.added, &mut outcome.errors);
-        let (slot, fingerprint) =
-            (self.slots[number as usize], self.functions.fingerprint(ranks, &self.added));
+        let slot = self.slots[number as usize];
+        let fingerprint = self.functions.fingerprint(ranks, &self.added);
         let row = &mut store.rows[slot];
         if row.is_shown && row.fingerprint == fingerprint {
             return;
@@ -89,7 +91,8 @@ impl Updating {
 
     /// Evaluates a partition from its first row, up to the limit of a Top-N.
     fn evaluate_partition(&mut self, change: Change, outcome: &mut Outcome) -> Result<(), SqlError> {
-        let (store, partition) = (&self.table.store, change.partition);
+        let store = &self.table.store;
+        let partition = change.partition;
         let sorted = &store.partitions[partition].state.sorted;
         let count = self.table.top.map_or(sorted.len(), |top| top.count(&store.rows, sorted.iter()));
         if count > MAX_RECOMPUTED_ROWS && self.table.top.is_none() && !self.reach.is_local() {
@@ -123,7 +126,8 @@ impl Updating {
         done: &mut HashSet<u32>,
         outcome: &mut Outcome,
     ) {
-        let (preceding, following) = (self.reach.preceding as usize, self.reach.following as usize);
+        let preceding = self.reach.preceding as usize;
+        let following = self.reach.following as usize;
         let store = &self.table.store;
         let (before, after) = store.partitions[partition].state.sorted.around(&store.rows, key);
         self.slots.clear();

@@ -124,7 +124,8 @@ impl CommitGate {
 
 impl Node for CommitGate {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (input, Outcome { rows, changes, .. }) = (&inputs[0], outcome);
+        let input = &inputs[0];
+        let Outcome { rows, changes, .. } = outcome;
         let has_final_rows = match self.of_input {
             InterimRows::Never | InterimRows::AfterBuild => true,
             InterimRows::AfterCopy => !self.progress.is_open,
@@ -135,7 +136,8 @@ impl Node for CommitGate {
             changes.set(|out| out.extend_from_slice(STARTED), |_| ());
         }
         let passes = self.held.is_empty() && !self.must_wait();
-        let (old_records, mut settled) = (input.old_records(), input.settled.iter().collect::<HashSet<_>>());
+        let old_records = input.old_records();
+        let mut settled = input.settled.iter().collect::<HashSet<_>>();
         let deleted = input.deleted.iter().map(|id| (id, Origin::at(input.watermark), &[][..]));
         let upserts =
             input.ids.iter().zip(input.batches).map(|(id, row)| (id, Origin::of(row), &row.records[0][..]));

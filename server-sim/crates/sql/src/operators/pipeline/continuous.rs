@@ -98,7 +98,8 @@ impl Operator for Continuous {
     }
 
     fn step(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
-        let (mut step, mut rest) = (Step::default(), batches);
+        let mut step = Step::default();
+        let mut rest = batches;
         self.pipeline.begin_step();
         if self.watermark_ms.is_none() || batches.is_empty() {
             self.pass(&[], batches, watermark_ms, &mut step)?;

@@ -51,7 +51,8 @@ impl CurrentResults {
 
     /// Returns the results for some rows of tables, and for one part of the state.
     fn list(&mut self, batches: &[Rows<'_>], part: Option<u32>, time_ms: i64) -> Result<Flow, SqlError> {
-        let (mut flows, mut scanned) = (Vec::<Flow>::new(), HashMap::new());
+        let mut flows = Vec::<Flow>::new();
+        let mut scanned = HashMap::new();
         for (index, stage) in self.pipeline.stages.iter_mut().enumerate() {
             let mut outcome = Outcome::default();
             match stage {
@@ -100,7 +101,8 @@ impl Operator for CurrentResults {
             self.next_part += u32::from(part.is_some());
             self.list(batches, part, time_ms)?
         };
-        let (mut deletions, mut step) = (flow::Output::default(), Step::default());
+        let mut deletions = flow::Output::default();
+        let mut step = Step::default();
         let changes =
             Vec::from_iter(rows.records.iter().map(|row| as_deletion(&self.column, row, &mut deletions)));
         for (record, change) in deletions.finish().records.into_iter().zip(changes) {

@@ -50,7 +50,8 @@ pub(crate) struct Pipeline {
 
 impl Pipeline {
     pub(crate) fn new(stages: Vec<Stage>) -> Pipeline {
-        let (mut prefixes, mut shards) = (HashMap::new(), HashMap::new());
+        let mut prefixes = HashMap::new();
+        let mut shards = HashMap::new();
         for (index, stage) in stages.iter().enumerate() {
             match stage {
                 Stage::Scan(scan) => {
@@ -61,7 +62,8 @@ impl Pipeline {
                 }
             }
         }
-        let (watermarks, produced) = (vec![None; stages.len()], vec![0; stages.len()]);
+        let watermarks = vec![None; stages.len()];
+        let produced = vec![0; stages.len()];
         let awaited = vec![i64::MIN; stages.len()];
         Pipeline {
             watermarks,
@@ -137,7 +139,9 @@ impl Pipeline {
         // Back-pressure: the stages before a busy one wait, unless they have rows.
         let is_busy = |stage: &Stage| stage.operation().is_some_and(|operation| operation.node.is_busy());
         let busy = self.stages.iter().rposition(is_busy).unwrap_or(0);
-        let (mut pass, mut flows, mut scanned) = (Pass::default(), Vec::<Flow>::new(), Vec::new());
+        let mut pass = Pass::default();
+        let mut flows = Vec::<Flow>::new();
+        let mut scanned = Vec::new();
         // The lowest event time that each stage, or a stage before it, has yet to emit.
         let mut withheld = vec![END; self.stages.len()];
         let mut waiting_joins = Vec::new();

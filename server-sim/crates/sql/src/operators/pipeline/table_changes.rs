@@ -49,7 +49,8 @@ fn net_changes<'a>(batches: &[Rows<'a>]) -> Result<Vec<Option<(RowChange<'a>, Or
 impl TableChanges {
     pub(crate) fn new(table: &TablePlan, is_read: impl Fn(&str) -> bool) -> TableChanges {
         let columns = table.columns.iter().filter(|column| is_read(&column.declared.name)).map(|column| {
-            let (name, mut field) = (column.declared.name.clone(), Vec::new());
+            let name = column.declared.name.clone();
+            let mut field = Vec::new();
             let default = column.default_at(DateTime::UNIX_EPOCH).unwrap_or(Value::Null);
             if write_field(&mut field, &name, &default).is_err() {
                 field.clear();
@@ -79,7 +80,8 @@ impl TableChanges {
 
 impl Node for TableChanges {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (input, mut values) = (&inputs[0], Vec::new());
+        let input = &inputs[0];
+        let mut values = Vec::new();
         for (RowChange { key, old, new }, origin) in net_changes(input.batches)?.into_iter().flatten() {
             values.clear();
             ordered_key::to_id(&mut values, key).ok_or_else(damaged)?;

@@ -26,7 +26,8 @@ impl Union {
 
 impl Node for Union {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (has_ids, numbered) = (self.updating.contains(&true), self.numbered);
+        let has_ids = self.updating.contains(&true);
+        let numbered = self.numbered;
         // The ids of different inputs must differ.
         let own_id = |input: usize, id: &[u8]| [&[input as u8], id].concat();
         let mut rows = Vec::new();

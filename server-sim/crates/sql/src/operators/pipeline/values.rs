@@ -27,7 +27,8 @@ impl Values {
 
 impl Node for Values {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (now, is_continuous) = (inputs[0].watermark, self.mode == Mode::Continuous);
+        let now = inputs[0].watermark;
+        let is_continuous = self.mode == Mode::Continuous;
         if !std::mem::replace(&mut self.is_emitted, true) {
             self.emit_current(part_of(KEY), if is_continuous { now } else { 0 }, outcome)?;
             outcome.changes.set(|out| out.extend_from_slice(KEY), |_| ());
@@ -38,7 +39,8 @@ impl Node for Values {
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
         if part == part_of(KEY) {
             for (number, row) in (0_u32..).zip(&self.records) {
-                let (id, (_, fields)) = (number.to_be_bytes(), record::key_and_fields(row));
+                let id = number.to_be_bytes();
+                let (_, fields) = record::key_and_fields(row);
                 let id = (self.mode == Mode::Continuous).then_some(&id[..]);
                 outcome.rows.push(id, Origin::at(time_ms), "", |out| out.extend_from_slice(fields));
             }

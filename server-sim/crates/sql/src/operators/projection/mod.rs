@@ -66,7 +66,8 @@ impl Operator for Projection {
         let mut results = Results::default();
         results.reserve(total_bytes(batches));
         let records = self.records(batches, &mut results);
-        let (shape, mut scratch) = (&self.shape, Scratch::default());
+        let shape = &self.shape;
+        let mut scratch = Scratch::default();
         self.scan.read(&records, &mut results, |evaluated, results| {
             for (index, row) in evaluated.rows.iter().copied().enumerate() {
                 let written = shape.read(&records, row, &mut scratch).and_then(|()| {
@@ -92,7 +93,8 @@ impl Operator for Projection {
 
 impl Node for Projection {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (input, Outcome { rows: output, errors, .. }) = (&inputs[0], outcome);
+        let input = &inputs[0];
+        let Outcome { rows: output, errors, .. } = outcome;
         input.deleted.iter().for_each(|id| output.delete(id));
         input.settled.iter().for_each(|id| output.settle(id));
         if input.batches.is_empty() {
@@ -100,13 +102,15 @@ impl Node for Projection {
         }
         output.reserve(total_bytes(input.batches) / 2 * 3);
         let records = self.records(input.batches, errors);
-        let (shape, mut scratch) = (&self.shape, Scratch::default());
+        let shape = &self.shape;
+        let mut scratch = Scratch::default();
         let mut is_kept = vec![false; input.ids.len()];
         self.scan.read(&records, errors, |evaluated, errors| {
             for (index, row) in evaluated.rows.iter().copied().enumerate() {
                 let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
                 let written = shape.read(&records, row, &mut scratch).and_then(|()| {
-                    let (id, key) = (input.ids.get(row), shape.key((evaluated, index), &scratch));
+                    let id = input.ids.get(row);
+                    let key = shape.key((evaluated, index), &scratch);
                     let key = key.as_deref().unwrap_or_else(|| records.key(row));
                     output.try_push(id.map(|id| &id[..]), origin, key, |out| {
                         shape.write(out, records.fields(row), (evaluated, index), &mut scratch)

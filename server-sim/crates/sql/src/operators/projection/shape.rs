@@ -61,7 +61,8 @@ impl Shape {
             }
         }
         let (fields, expressions) = SelectList::new(items, columns.len());
-        let (mut decoded, mut encoded) = (fields.copied.clone(), Vec::new());
+        let mut decoded = fields.copied.clone();
+        let mut encoded = Vec::new();
         let mut encoded_indexes = vec![None; columns.len()];
         for (field, column) in first_columns.into_iter().filter(|_| encoding != Encoding::Labelled) {
             (decoded[column], encoded_indexes[column]) = (fields.is_key(column), Some(encoded.len()));
@@ -75,7 +76,8 @@ impl Shape {
         }
         let named = || FieldIndex::new(fields.iter().map(|(name, _)| (name.to_owned(), 0)));
         let star = fields.has_all.then(|| (star, named()));
-        let (decoded, encoded) = (Columns::new(columns, &decoded), FieldIndex::new(encoded));
+        let decoded = Columns::new(columns, &decoded);
+        let encoded = FieldIndex::new(encoded);
         (Shape { fields, is_scanned, decoded, encoded, encoded_indexes, star, encoding }, expressions)
     }
 

@@ -83,7 +83,8 @@ impl Sort {
                 Ok(())
             }
             Stage::Collecting(sorter) => scan.read(&records, errors, |evaluated, errors| {
-                let (mut keys, mut stored) = (SmallVec::<[_; 4]>::new(), Vec::new());
+                let mut keys = SmallVec::<[_; 4]>::new();
+                let mut stored = Vec::new();
                 for (index, row) in evaluated.rows.iter().copied().enumerate() {
                     keys.clear();
                     keys.extend((0..plan.order.len()).map(|key| evaluated.result(key, index)));
@@ -112,7 +113,8 @@ fn store(out: &mut Vec<u8>, origin: Origin, key: &str, fields: &[u8]) {
 fn emit(mut stored: &[u8], output: &mut Output) -> Option<()> {
     let rest = &mut stored;
     let position = (varint(rest)?, varint(rest)?, varint(rest)?.try_into().ok()?);
-    let (origin, key) = (Origin { position, time_ms: varint(rest)? }, text(rest)?);
+    let origin = Origin { position, time_ms: varint(rest)? };
+    let key = text(rest)?;
     output.push(None, origin, key, |out| out.extend_from_slice(rest));
     Some(())
 }

@@ -146,7 +146,8 @@ impl Expander {
 
     /// Sets the count of the current input row, and returns its earlier count.
     fn replace_count(&mut self, count: u64, sink: &mut Sink<'_>) -> u64 {
-        let (key, before) = (&self.key[..], self.counts.get(&self.key[..]).copied().unwrap_or(0));
+        let key = &self.key[..];
+        let before = self.counts.get(&self.key[..]).copied().unwrap_or(0);
         if count == 0 && before > 0 {
             self.counts.remove(key);
             self.key_bytes -= key.len();

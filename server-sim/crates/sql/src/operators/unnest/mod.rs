@@ -131,7 +131,8 @@ impl Node for Unnest {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
         let sink =
             &mut Sink { rows: &mut outcome.rows, changes: &mut outcome.changes, errors: &mut outcome.errors };
-        let (has_backlog, mut watermark) = (self.is_busy(), i64::MIN);
+        let has_backlog = self.is_busy();
+        let mut watermark = i64::MIN;
         for input in inputs {
             input.deleted.iter().for_each(|id| self.work.submit(Change { id, action: Action::Delete }, sink));
             self.read(input, sink)?;

@@ -62,7 +62,8 @@ impl<'a> Change<'a> {
             0 => {
                 let position = (varint(rest)?, varint(rest)?, u32::try_from(varint(rest)?).ok()?);
                 let origin = Origin { position, time_ms: varint(rest)? };
-                let (key, fields) = (state_codec::text(rest)?, sized(rest)?);
+                let key = state_codec::text(rest)?;
+                let fields = sized(rest)?;
                 Action::Upsert(ArrayRow { origin, key, fields, array: state_codec::text(rest)? })
             }
             1 => Action::Delete,
@@ -110,7 +111,8 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, change: Change<'_>, changes: &mut Changes) {
-        let (number, encoded) = (self.first + self.changes.len() as u64, change.encoded());
+        let number = self.first + self.changes.len() as u64;
+        let encoded = change.encoded();
         changes.set(|out| write_key(out, number), |out| out.extend_from_slice(&encoded));
         self.append(change.time_ms(), encoded);
     }

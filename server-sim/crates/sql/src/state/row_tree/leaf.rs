@@ -90,7 +90,8 @@ impl Leaf {
         let (mut low, mut high) = (0, self.slots.len());
         while low < high {
             let middle = low.midpoint(high);
-            let (start, slot) = (self.start(middle), self.slots[middle]);
+            let start = self.start(middle);
+            let slot = self.slots[middle];
             let length = slot.end as usize - usize::from(slot.inline_bytes) - start;
             match Probe::at_front(&self.bytes[start..], length).cmp(&probe) {
                 std::cmp::Ordering::Less => low = middle + 1,
@@ -103,9 +104,12 @@ impl Leaf {
 
     /// Stores an entry at the place that [`Leaf::search`] has returned.
     pub(super) fn put(&mut self, place: Result<usize, usize>, key: &[u8], part: u8, value: &[u8]) {
-        let (Ok(index) | Err(index), is_large) = (place, value.len() > MAX_INLINE_BYTES);
-        let (start, inline) = (self.start(index), if is_large { &[] } else { value });
-        let (rank, inline_bytes) = (self.large_before(index), inline.len() as u16);
+        let (Ok(index) | Err(index)) = place;
+        let is_large = value.len() > MAX_INLINE_BYTES;
+        let start = self.start(index);
+        let inline = if is_large { &[] } else { value };
+        let rank = self.large_before(index);
+        let inline_bytes = inline.len() as u16;
         let slot = Slot { end: start as u32, inline_bytes, part, is_large };
         if place.is_err() {
             if self.slots.len() == self.slots.capacity() {
@@ -140,7 +144,8 @@ impl Leaf {
 
     /// Resizes an entry, and moves the later ones.
     fn move_end(&mut self, index: usize, end: usize) {
-        let (old_end, old_len) = (self.slots[index].end as usize, self.bytes.len());
+        let old_end = self.slots[index].end as usize;
+        let old_len = self.bytes.len();
         let len = old_len + end - old_end;
         if len == old_len {
             return;
@@ -167,7 +172,8 @@ impl Leaf {
     pub(super) fn split(&mut self) -> Leaf {
         let lower = self.slots.partition_point(|slot| slot.end as usize <= self.bytes.len() / 2);
         let index = lower.clamp(1, self.len() - 1);
-        let (start, rank) = (self.start(index), self.large_before(index));
+        let start = self.start(index);
+        let rank = self.large_before(index);
         let mut upper = Leaf {
             bytes: self.bytes.split_off(start),
             slots: self.slots.split_off(index),

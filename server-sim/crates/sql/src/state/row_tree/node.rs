@@ -111,7 +111,8 @@ impl Node {
             }
             Node::Branch(branch) => {
                 let Branch { separators, children } = Arc::make_mut(branch);
-                let (separators, half) = (Arc::make_mut(separators), children.len() / 2);
+                let separators = Arc::make_mut(separators);
+                let half = children.len() / 2;
                 let upper = Branch {
                     separators: Arc::new(separators.split_off(half)),
                     children: children.split_off(half),

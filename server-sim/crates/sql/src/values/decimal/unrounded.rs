@@ -81,7 +81,8 @@ impl Unrounded {
         }
         // The quotient of the mantissas, times `10^shift`.
         let quotient = |shift: i64, rounding| {
-            let (factor, divisor) = (power(shift.unsigned_abs() as u32), I256::new(divisor.mantissa()));
+            let factor = power(shift.unsigned_abs() as u32);
+            let divisor = I256::new(divisor.mantissa());
             match shift {
                 0.. => divide(self.mantissa * factor, divisor, rounding),
                 _ => divide(self.mantissa, divisor * factor, rounding),

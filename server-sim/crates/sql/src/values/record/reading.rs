@@ -296,7 +296,9 @@ pub(crate) struct Columns {
 impl Columns {
     /// Selects the wanted columns.
     pub(crate) fn new(columns: &[Column], wanted: &[bool]) -> Columns {
-        let (mut fields, mut others, mut declared) = (Vec::new(), Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut others = Vec::new();
+        let mut declared = Vec::new();
         for (index, column) in columns.iter().enumerate().filter(|(index, _)| wanted[*index]) {
             match (column, column.field()) {
                 (Column::Declared(column), _) => declared.push((column.clone(), index)),

@@ -51,7 +51,8 @@ impl Export {
     pub(in crate::embedded) fn take(shared: &Arc<Shared>, meta: &RedbMeta) -> Result<Export> {
         let pin = SegmentPin::new(shared)?;
         let applying = shared.applying.lock();
-        let (taken_ms, metadata) = ((shared.options.clock)(), meta.snapshot()?);
+        let taken_ms = (shared.options.clock)();
+        let metadata = meta.snapshot()?;
         let shards = shared.sorted_shards();
         let indexes = shards.iter().map(|shard| (Arc::clone(shard), shard.entries())).collect();
         let shards = shards.iter().map(|shard| shard.snapshot()).collect();

@@ -63,14 +63,17 @@ impl Item {
         Some(match *kind {
             SUMMARY => Item::Summary { taken_ms: number()?, last_version: number()?, batch_bytes: number()? },
             VALUE => {
-                let (version, key_len) = (number()?, usize::try_from(number()?).ok()?);
+                let version = number()?;
+                let key_len = usize::try_from(number()?).ok()?;
                 let (key, value) = input.split_at_checked(key_len)?;
                 let key = std::str::from_utf8(key).ok()?.to_owned();
                 Item::Value(key, Versioned { value: encoded.slice_ref(value), version })
             }
             SHARD => Item::Shard(decode_snapshot(Kind::Snapshot, input)?.pop()?),
             BATCH => {
-                let (shard, lsn, time_ms) = (number()?, number()?, number()?);
+                let shard = number()?;
+                let lsn = number()?;
+                let time_ms = number()?;
                 let records = u32::try_from(number()?).ok()?;
                 Item::Batch(shard, StoredBatch { lsn, time_ms, records, bytes: encoded.slice_ref(input) })
             }

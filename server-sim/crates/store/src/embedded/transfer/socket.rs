@@ -56,7 +56,8 @@ impl ExportSocket {
         }
         let listener = with_address(directory, |address| UnixListener::bind(address))?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
-        let (shared, meta) = (Arc::downgrade(&shared), Arc::downgrade(&meta));
+        let shared = Arc::downgrade(&shared);
+        let meta = Arc::downgrade(&meta);
         let slots = Arc::new(Semaphore::new(MAX_EXPORTS));
         let accepting = background::spawn(async move {
             loop {
@@ -165,7 +166,8 @@ impl RemoteExport {
             return Err(unknown().into());
         }
         loop {
-            let ([kind], len) = (self.take()?, u32::from_le_bytes(self.take()?) as usize);
+            let [kind] = self.take()?;
+            let len = u32::from_le_bytes(self.take()?) as usize;
             if len > MAX_MESSAGE_BYTES {
                 return Err(unknown().into());
             }

@@ -152,7 +152,8 @@ impl Streams {
         check_extension: impl Fn() -> Result<()> + Sync,
     ) -> Result<Named> {
         let named = self.update(name, |entry| {
-            let (old, before) = (entry.stream.backlog_secs, entry.altered.unwrap_or_default());
+            let old = entry.stream.backlog_secs;
+            let before = entry.altered.unwrap_or_default();
             let new = change.backlog_secs.unwrap_or(old);
             if old > 0 && (new == 0 || new > old) {
                 check_extension()?;
@@ -376,7 +377,8 @@ impl Streams {
     /// Returns the replica count of a stream's shards if its replication factor is outdated. A factor above the
     /// store's maximum stays, because the shards regain those replicas on a larger store.
     fn changed_replicas(&self, stream: &Stream) -> Option<u32> {
-        let (factor, max) = (stream.replication_factor, self.log.max_replicas());
+        let factor = stream.replication_factor;
+        let max = self.log.max_replicas();
         self.replicas(stream).filter(|count| *count > factor || *count < factor.min(max))
     }
 }

@@ -84,7 +84,8 @@ impl Streams {
 
     /// Returns the append time of the oldest batch of a shard whose keys count.
     pub(crate) fn window_start_ms(&self, shard: ShardId) -> Result<u64> {
-        let (stream, now_ms) = (self.live_stream_of(shard)?, self.now_ms());
+        let stream = self.live_stream_of(shard)?;
+        let now_ms = self.now_ms();
         let start_ms = now_ms.saturating_sub(u64::from(self.idempotency_window_secs(&stream)) * 1000);
         let since_ms =
             self.settings_of(&stream).keys_since_ms.filter(|since_ms| !is_ahead(*since_ms, now_ms));
@@ -136,7 +137,8 @@ impl Streams {
     /// Returns the shard to which the keys of `shard` are saved. Creates the key log, or adapts it to the window.
     pub(crate) async fn prepare_key_log(&self, shard: ShardId) -> Result<ShardId> {
         let stream = self.live_stream_of(shard)?;
-        let (name, backlog_secs) = (stream.key_log_name(), self.idempotency_window_secs(&stream));
+        let name = stream.key_log_name();
+        let backlog_secs = self.idempotency_window_secs(&stream);
         let _preparing = self.keys.preparing.lock().await;
         match self.key_log(&stream, shard) {
             Some((secs, _)) if secs == backlog_secs => {}
@@ -145,8 +147,8 @@ impl Streams {
                 self.apply_retention(&self.store_change(&name, change, None, || Ok(())).await?).await?;
             }
             None => {
-                let (replication_factor, shard_count) =
-                    (Some(stream.replication_factor), stream.shards.len() as u32);
+                let replication_factor = Some(stream.replication_factor);
+                let shard_count = stream.shards.len() as u32;
                 let new = NewStream { name: name.clone(), replication_factor, backlog_secs, shard_count };
                 if let Err(error) = self.create(new).await
                     && error.class() != Some(Class::StreamExists)

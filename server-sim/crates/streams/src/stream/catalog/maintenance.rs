@@ -30,7 +30,8 @@ impl Streams {
             stop.clone().run_until_cancelled_owned(Streams::keep_maintaining_keys(streams.clone())),
         );
         let rounds = async move {
-            let (mut checked, mut warned) = (CheckedSizes::new(), BTreeSet::new());
+            let mut checked = CheckedSizes::new();
+            let mut warned = BTreeSet::new();
             for round in 0_u64.. {
                 let Some(streams) = streams.upgrade() else { return };
                 if round % FULL_ROUND_PERIOD == 0 {
@@ -116,7 +117,8 @@ impl Streams {
         retentions: &HashMap<ShardId, u32>,
         checked: Option<(u64, u64)>,
     ) -> Result<(u64, u64)> {
-        let (stream, (wanted, _)) = (&named.stream, shard_retention(named));
+        let stream = &named.stream;
+        let (wanted, _) = shard_retention(named);
         if stream.shards.iter().any(|shard| retentions.get(&shard.id).is_some_and(|secs| *secs != wanted)) {
             // If the entry is stale, the log ignores its revision.
             self.apply_retention(named).await?;

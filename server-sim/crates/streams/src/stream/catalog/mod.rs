@@ -364,7 +364,8 @@ impl Streams {
             let (stream, mut specs) = self.prepare(&new).await?;
             specs.iter_mut().for_each(|spec| spec.retention_secs = shard_secs);
             self.log.create_shards(&specs).await?;
-            let (stage, schema) = (Stage::Stays, schema.clone());
+            let stage = Stage::Stays;
+            let schema = schema.clone();
             let entry = encode(&Entry { stream: stream.clone(), stage, altered, schema })?;
             match self.index.put(&live_key(&stream.name), entry, Expect::Absent).await {
                 Ok(_) => return Ok(Arc::new(stream)),
@@ -465,7 +466,8 @@ impl Streams {
                     None => continue,
                 },
             };
-            let (subscribed, other) = (is_read(id).await?, self.other_reader(id).await?);
+            let subscribed = is_read(id).await?;
+            let other = self.other_reader(id).await?;
             let read = subscribed || other.is_some();
             if read && !force {
                 // A reader appeared since the first check. Cancel the intent, for other deleters too.

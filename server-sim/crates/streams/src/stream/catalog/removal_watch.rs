@@ -49,7 +49,8 @@ impl Streams {
     /// Starts the task that samples the readers. It runs until `stop` is cancelled or the catalog is dropped.
     #[doc(hidden)]
     pub fn watch_removals(self: &Arc<Self>, stop: CancellationToken) {
-        let (streams, changed) = (Arc::downgrade(self), self.reader_changes());
+        let streams = Arc::downgrade(self);
+        let changed = self.reader_changes();
         let rounds = async move {
             let mut due = Instant::now();
             while let Some(streams) = streams.upgrade() {
@@ -88,7 +89,8 @@ impl Streams {
         log: Arc<dyn LogStore>,
     ) -> Arc<dyn LogStore> {
         let run = Arc::new(ReadCounter::new(reader.generation, self.cursors_at(reader, from)));
-        let (streams, tally) = (Arc::downgrade(self), self.tallies.get_or_create(&reader.id));
+        let streams = Arc::downgrade(self);
+        let tally = self.tallies.get_or_create(&reader.id);
         let earlier = tally.state().run.replace(run.clone());
         let counted = CountedReads { log, streams, reader: reader.id.clone(), tally, run };
         if let Some(earlier) = earlier.filter(|earlier| earlier.generation == reader.generation) {
@@ -206,7 +208,8 @@ impl Streams {
         let mut readers = self.readers.known();
         readers.retain(|listed| selects(&listed.reader));
         let rounds = futures::stream::iter(readers).map(|listed| async move {
-            let (id, tally) = (&listed.reader.id, self.tallies.get_or_create(&listed.reader.id));
+            let id = &listed.reader.id;
+            let tally = self.tallies.get_or_create(&listed.reader.id);
             let sampled = self.sample_reader(&listed, &tally).await;
             self.warn(&listed.reader, &tally);
             if let Err(error) = sampled.and(self.tallies.save(id, &tally).await) {
@@ -304,7 +307,8 @@ impl Streams {
         has_moved: bool,
     ) -> Vec<Finding> {
         let offsets = join_all(cursors.iter().map(|at| self.log.record_offset(at.shard, at.position))).await;
-        let (losses, mut findings) = (self.tallies.losses(reader), Vec::new());
+        let losses = self.tallies.losses(reader);
+        let mut findings = Vec::new();
         for (cursor, offset) in cursors.into_iter().zip(offsets) {
             let earlier = tally.state().samples.get(&cursor.shard).copied();
             let earlier = earlier.filter(|earlier| earlier.is_comparable(&cursor));
@@ -331,7 +335,8 @@ impl Streams {
 
     /// Returns the removed LSNs that follow a cursor, or else those that it has skipped last.
     async fn removed_span(&self, cursor: &ReadCursor, may_read: bool) -> Option<Span> {
-        let (shard, after) = (cursor.shard, cursor.position);
+        let shard = cursor.shard;
+        let after = cursor.position;
         let has_expired = |stream: Arc<Stream>| {
             self.expiry_ms(&stream, stream.created_ms, false).is_some_and(|ms| ms <= (self.clock)())
         };

@@ -55,11 +55,13 @@ impl Streams {
     /// [`Class::InvalidRequest`] if a record would expire by the time it is due.
     #[doc(hidden)]
     pub fn check_schedule(&self, stream: &Stream, times: &[i64]) -> Result<u64, ScheduleRefusal> {
-        let (now_ms, Stream { name, backlog_secs, .. }) = ((self.clock)(), stream);
+        let now_ms = (self.clock)();
+        let Stream { name, backlog_secs, .. } = stream;
         let retention_ms =
             Some(u64::from(*backlog_secs) * 1000).filter(|ms| (1..MAX_SCHEDULE_MS).contains(ms));
         let delays = times.iter().map(|time| due_ms(*time, now_ms).saturating_sub(now_ms));
-        let (longest, limit) = (delays.clone().max().unwrap_or(0), retention_ms.unwrap_or(MAX_SCHEDULE_MS));
+        let longest = delays.clone().max().unwrap_or(0);
+        let limit = retention_ms.unwrap_or(MAX_SCHEDULE_MS);
         if longest < limit {
             return Ok(longest);
         }

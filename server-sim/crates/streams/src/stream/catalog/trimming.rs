@@ -83,7 +83,8 @@ impl Streams {
     ) -> Result<Vec<Hold>> {
         let mut interval = POLL_INTERVALS.0;
         loop {
-            let (is_last, mut blocking) = (Instant::now() >= deadline, Vec::new());
+            let is_last = Instant::now() >= deadline;
+            let mut blocking = Vec::new();
             for hold in self.current_holds(stream.id).await? {
                 if self.is_behind(&hold, points).await? {
                     hold.holder.catalog.request_checkpoint(&hold.holder.reader.id);
@@ -155,7 +156,8 @@ impl Streams {
 
     /// Removes the expired records of a stream whose shards have an unlimited retention.
     pub(super) async fn enforce_age(&self, stream: &Stream) -> Result<()> {
-        let (shards, secs) = (shard_ids(stream), stream.backlog_secs);
+        let shards = shard_ids(stream);
+        let secs = stream.backlog_secs;
         let expired = concurrently::try_all(shards.iter().map(|shard| self.log.find_expired(*shard, secs)));
         let expired = expired.await?;
         let points: Vec<_> =

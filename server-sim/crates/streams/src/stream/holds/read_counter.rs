@@ -63,7 +63,8 @@ impl ReadCounter {
 
 impl ShardReads {
     fn apply(&mut self, from: Lsn, chunk: &ReadChunk) -> bool {
-        let (cursor, after) = (&mut self.cursor, from.saturating_sub(1));
+        let cursor = &mut self.cursor;
+        let after = from.saturating_sub(1);
         let continues = cursor.position == 0 || (from >= self.last_from && after <= cursor.position);
         if continues {
             let repeated = self.last_batches.iter().filter(|(lsn, _)| *lsn >= from);

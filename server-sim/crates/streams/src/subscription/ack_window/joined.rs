@@ -85,7 +85,8 @@ impl AckWindow {
         }
         self.set_place(record, Joined { due_ms, before, key });
         let stage = if !uses_key || self.enqueue(record, key) { Stage::Waiting } else { Stage::Blocked };
-        let (state, end) = (RecordState::new(stage, 0, None).with_schedule(true), record.first + 1);
+        let state = RecordState::new(stage, 0, None).with_schedule(true);
+        let end = record.first + 1;
         self.count(record.lsn, state, 1, true);
         self.put(record, Slot { end, before: record.lsn.saturating_sub(1), state });
         self.block_occupied(record.lsn, record.first..end);

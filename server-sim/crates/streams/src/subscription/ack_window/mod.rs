@@ -424,7 +424,8 @@ impl AckWindow {
 
     /// Gives the records `among` of a part a new state, or settles them.
     fn replace(&mut self, part: Part, slot: Slot, among: Range<u32>, state: Option<RecordState>) {
-        let (lsn, records) = (part.lsn, among.len() as u64);
+        let lsn = part.lsn;
+        let records = among.len() as u64;
         self.take(part);
         self.count(lsn, slot.state, records, false);
         if part.first < among.start {

@@ -130,7 +130,8 @@ impl Selector {
     /// Builds the batches of copies, in the order and with the compression of the dead letters.
     fn copies(&self, shard: ShardId, batches: &[StoredBatch]) -> Result<Vec<NewBatch>, String> {
         let mut full = Vec::new();
-        let (mut filling, mut kind) = (Batch::default(), CompressionType::None);
+        let mut filling = Batch::default();
+        let mut kind = CompressionType::None;
         for stored in batches {
             let unpacked = match Unpacked::open(stored) {
                 Ok(unpacked) => unpacked,

@@ -60,9 +60,12 @@ impl Subscriptions {
         let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
         self.log.catch_up(&shards).await?;
         let mut budget = ReadBudget::default();
-        let (mut own, mut read, mut rests) = (DeadLetterCount::default(), 0_u64, Vec::new());
+        let mut own = DeadLetterCount::default();
+        let mut read = 0_u64;
+        let mut rests = Vec::new();
         for shard in shards {
-            let (mut next, end) = (selector.cursor.next(shard), self.log.tail(shard)?);
+            let mut next = selector.cursor.next(shard);
+            let end = self.log.tail(shard)?;
             while next <= end {
                 let Some(chunk) = budget.read(self.streams.uncounted_log(), shard, next).await? else {
                     rests.push(self.log.measure(shard, next.saturating_sub(1)));

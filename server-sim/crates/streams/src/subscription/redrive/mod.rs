@@ -104,7 +104,8 @@ impl Subscriptions {
         let ends = ends.collect::<Result<Vec<_>>>()?;
         let mut copier =
             Copier::new(&self.streams, Selector::new(&self.streams, &definition, before.clone())?);
-        let (mut after, mut is_complete) = (before.clone(), true);
+        let mut after = before.clone();
+        let mut is_complete = true;
         'copying: for (shard, end) in ends {
             while after.next(shard) <= end {
                 let from = after.next(shard);

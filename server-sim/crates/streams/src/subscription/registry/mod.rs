@@ -76,7 +76,8 @@ impl Subscriptions {
         let acknowledged = meta.list(ACKNOWLEDGED).await?;
         let snapshots = meta.list(SNAPSHOTS).await?;
         let settings = settings_keys::stored(&*meta).await?;
-        let (redefined, prefixes) = (streams.reader_changes(), [settings_keys::HOLDS, DEFINITIONS]);
+        let redefined = streams.reader_changes();
+        let prefixes = [settings_keys::HOLDS, DEFINITIONS];
         let entries = MetaMirror::open(meta.clone(), &prefixes, Entries::new(redefined.clone())).await?;
         let incarnations: HashSet<u64> =
             entries.read().iter().map(|entry| entry.definition().incarnation).collect();

@@ -137,7 +137,9 @@ impl StoredList {
 
 impl Schedule {
     fn head(&self, content: Content, end: Part) -> Option<ListHead> {
-        let (oldest, latest, first_due_ms) = (self.oldest()?, self.latest()?, self.ranks.first()?.due_ms);
+        let oldest = self.oldest()?;
+        let latest = self.latest()?;
+        let first_due_ms = self.ranks.first()?.due_ms;
         Some(ListHead {
             content,
             end,
@@ -211,7 +213,8 @@ impl RestoredList {
 
 /// Each entry is the distance from the previous batch, the index, the changed bits of the due time, and the key.
 fn encode(entries: &[ScheduledRecord]) -> Bytes {
-    let (mut page, mut previous) = (Vec::new(), Rank::default());
+    let mut page = Vec::new();
+    let mut previous = Rank::default();
     for &ScheduledRecord { rank, key } in entries {
         varint::put(&mut page, rank.record.lsn.wrapping_sub(previous.record.lsn));
         varint::put(&mut page, rank.record.first.into());

@@ -55,9 +55,12 @@ impl Subscriptions {
         checkpoint: Lsn,
         snapshot: &Snapshot,
     ) -> Result<Option<(DueTally, u64)>> {
-        let (mut tally, mut removed, now_ms) = (DueTally::default(), 0, now_ms());
+        let mut tally = DueTally::default();
+        let mut removed = 0;
+        let now_ms = now_ms();
         let Some(head) = &snapshot.schedule else { return Ok(Some((tally, removed))) };
-        let (first_stored, oldest) = (self.log.trim_point(shard).unwrap_or(0), head.oldest.record.lsn);
+        let first_stored = self.log.trim_point(shard).unwrap_or(0);
+        let oldest = head.oldest.record.lsn;
         if head.first_due_ms >= now_ms
             && oldest > checkpoint
             && oldest >= first_stored

@@ -112,7 +112,8 @@ impl ShardTimes {
     }
 
     fn add(&mut self, batch: &StoredBatch, now_ms: u64) {
-        let (times, mut end) = (due_times(batch, now_ms), Part::start_of(batch.lsn));
+        let times = due_times(batch, now_ms);
+        let mut end = Part::start_of(batch.lsn);
         let runs = times.chunk_by(u64::eq).filter_map(|same| Some((same.len() as u32, *same.first()?)));
         for (records, due_ms) in runs.chain(times.is_empty().then_some((batch.records, 0))) {
             end.first += records;
@@ -201,8 +202,10 @@ impl Subscriptions {
         let new =
             || UnreadTimes { shards: BTreeMap::new(), memory: WindowMemory::of(self.window_memory.clone()) };
         let UnreadTimes { shards, memory } = unread.get_or_insert_with(new);
-        let (times, tail) = (shards.entry(shard).or_default(), self.log.tail(shard)?);
-        let (from, before) = (from.max(Part::start_of(self.log.trim_point(shard)?)), times.bytes());
+        let times = shards.entry(shard).or_default();
+        let tail = self.log.tail(shard)?;
+        let from = from.max(Part::start_of(self.log.trim_point(shard)?));
+        let before = times.bytes();
         times.move_to(from.lsn);
         memory.change(before, times.bytes());
         if from.lsn > tail || self.log.lag(shard, from.lsn.saturating_sub(1))?.oldest_ms > Some(until_ms) {
@@ -223,7 +226,8 @@ impl Subscriptions {
             else {
                 break;
             };
-            let (before, now_ms) = (times.bytes(), now_ms());
+            let before = times.bytes();
+            let now_ms = now_ms();
             times.next = chunk.next;
             chunk.batches.into_iter().for_each(|batch| times.add(&batch, now_ms));
             memory.change(before, times.bytes());

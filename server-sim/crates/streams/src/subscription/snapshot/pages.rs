@@ -98,7 +98,9 @@ impl StoredPages {
         if total <= FIRST_PAGE_WEIGHT / 2 || kept.len() > 2 + 4 * total / PAGE_WEIGHT {
             kept.clear();
         }
-        let (mut pages, mut rest, mut start) = (Vec::new(), &snapshot.open[..], Part::default());
+        let mut pages = Vec::new();
+        let mut rest = &snapshot.open[..];
+        let mut start = Part::default();
         loop {
             let kept_end = kept.get(pages.len()).filter(|end| **end >= start);
             let max = if pages.is_empty() { FIRST_PAGE_WEIGHT } else { PAGE_WEIGHT };
@@ -154,8 +156,8 @@ fn encode_further(
 ) -> Vec<u8> {
     let schedule = schedule.as_ref().map(json);
     let bounds = vec![start.lsn, start.first.into(), end.lsn, end.first.into()];
-    let (mut page, mut previous) =
-        (FurtherPage { bounds, continues, schedule, ..FurtherPage::default() }, start.lsn);
+    let mut page = FurtherPage { bounds, continues, schedule, ..FurtherPage::default() };
+    let mut previous = start.lsn;
     for (number, OpenRecords { lsn, indexes, attempts, due_ms, rejected, joined }) in open.iter().enumerate()
     {
         let distance = lsn - std::mem::replace(&mut previous, *lsn);
@@ -196,7 +198,8 @@ fn decode_page(number: usize, value: &[u8]) -> Option<(Part, Snapshot, bool)> {
     {
         lsn = lsn.checked_add(distance)?;
         let indexes = first.try_into().ok()?..first.checked_add(records)?.try_into().ok()?;
-        let (attempts, rejected) = (attempts.try_into().ok()?, page.rejected.remove(&(number as u64)));
+        let attempts = attempts.try_into().ok()?;
+        let rejected = page.rejected.remove(&(number as u64));
         content.open.push(OpenRecords { lsn, indexes, attempts, due_ms, rejected, joined: None });
     }
     for &[number, due_ms, lsn, first, key] in page.joined.as_chunks().0 {
@@ -208,7 +211,8 @@ fn decode_page(number: usize, value: &[u8]) -> Option<(Part, Snapshot, bool)> {
 
 /// Joins the pages of one shard, up to the first gap. Where pages overlap, the earlier one is the newer.
 pub(super) fn decode(pages: &BTreeMap<usize, &[u8]>) -> (Snapshot, StoredPages) {
-    let (mut snapshot, mut stored) = (Snapshot::default(), StoredPages::default());
+    let mut snapshot = Snapshot::default();
+    let mut stored = StoredPages::default();
     for number in 0..pages.len() {
         stored.checksums.push(pages.get(&number).map_or(0, |value| xxh3_64(value)));
     }

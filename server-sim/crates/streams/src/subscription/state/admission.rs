@@ -63,7 +63,8 @@ impl State {
 
     /// Takes the result of a [`Job::Keys`]. Records without an entry in `keys` wait for no other record.
     pub(in crate::subscription) fn admit(&mut self, id: ShardId, records: &NewRecords, keys: &[KeyHash]) {
-        let (lsn, uses_keys) = (records.lsn, self.reads_keys(id));
+        let lsn = records.lsn;
+        let uses_keys = self.reads_keys(id);
         let Some(shard) = self.shards.get_mut(&id).filter(|shard| shard.continues(lsn)) else { return };
         let mut acked = self.early.among(id, lsn, &records.indexes).into_iter().flatten().peekable();
         for (offset, first) in records.indexes.clone().enumerate() {
@@ -72,7 +73,8 @@ impl State {
                 self.must_save = true;
                 continue;
             }
-            let (record, key) = (Part { lsn, first }, keys.get(offset).copied());
+            let record = Part { lsn, first };
+            let key = keys.get(offset).copied();
             if let Some(due_ms @ 1..) = shard.rest_due_ms.get(first as usize).copied() {
                 let unique_key = lsn.rotate_left(32) ^ u64::from(first);
                 shard.window.schedule.insert(record, due_ms, key.unwrap_or(unique_key));
@@ -92,13 +94,15 @@ impl State {
 
     /// Returns the test for the records that belong in the queues of their keys, when those are rebuilt.
     fn needs_key(&self, id: ShardId) -> impl Fn(RecordState) -> bool + Copy + use<> {
-        let (is_strict, has_stop) = (self.queue.strict_order, self.stops.holds_keys_of(id));
+        let is_strict = self.queue.strict_order;
+        let has_stop = self.stops.holds_keys_of(id);
         move |state| is_strict || state.stage == Stage::Blocked || (has_stop && !state.stage.is_held())
     }
 
     /// Plans the reading of the next restored keys, if a shard has any left.
     pub(super) fn next_unkeyed(&mut self, id: ShardId) -> Option<Job> {
-        let (from, needs_key) = (self.shards.get(&id)?.unkeyed?, self.needs_key(id));
+        let from = self.shards.get(&id)?.unkeyed?;
+        let needs_key = self.needs_key(id);
         let shard = self.shards.get_mut(&id)?;
         let mut restored = shard.window.unscheduled_batches(from).peekable();
         let first = restored.peek().copied();

@@ -111,7 +111,8 @@ impl State {
         self.turns.spend(outgoing.bytes);
         self.last_served = to;
         self.idle.remove(&to);
-        let (reports, deadline) = (consumer.settings.kind.reports_starts(), now + self.rules.ack_timeout);
+        let reports = consumer.settings.kind.reports_starts();
+        let deadline = now + self.rules.ack_timeout;
         Some(Delivery { consumer: to, message, reports, deadline })
     }
 

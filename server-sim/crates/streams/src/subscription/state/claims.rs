@@ -128,7 +128,8 @@ impl State {
     }
 
     fn claim(&mut self, id @ (shard, record, _): ClaimId) {
-        let (is_strict, claims) = (self.queue.strict_order, &mut self.claims);
+        let is_strict = self.queue.strict_order;
+        let claims = &mut self.claims;
         let is_new = |shard: &Shard| record >= shard.first_new() || shard.window.schedule.contains(record);
         let is_needed = |shard| is_strict || (is_new(shard) && !self.rules.redeliver_on_disconnect);
         if !self.shards.get(&shard).is_some_and(is_needed) {

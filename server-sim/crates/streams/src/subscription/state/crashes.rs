@@ -58,7 +58,8 @@ impl State {
 
     /// Call this before a consumer's records start. Its earlier ones no longer run alone.
     pub(super) fn note_start(&mut self, id: ConsumerId, is_alone: bool) {
-        let (consumer, limit) = (self.consumers.get_mut(&id), self.rules.max_deliveries);
+        let consumer = self.consumers.get_mut(&id);
+        let limit = self.rules.max_deliveries;
         let was_alone =
             consumer.is_some_and(|consumer| std::mem::replace(&mut consumer.may_run_alone, is_alone));
         if was_alone && self.started_by(id) > 0 {

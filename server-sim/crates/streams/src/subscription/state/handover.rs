@@ -34,7 +34,8 @@ impl State {
     /// Holds shards back while consumers other than their owners have records of them, and recalls the unstarted ones.
     pub(super) fn hand_over(&mut self, shards: Vec<ShardId>, now: Instant) {
         for id in shards.into_iter().filter(|_| !self.queue.shared).collect::<Vec<_>>() {
-            let (foreign, owner) = (self.is_held_by_others(id), self.owner(id));
+            let foreign = self.is_held_by_others(id);
+            let owner = self.owner(id);
             self.recall(id, |holder| Some(holder) != owner);
             if self.stops.holds_keys_of(id) {
                 self.announce_overtaking(id);

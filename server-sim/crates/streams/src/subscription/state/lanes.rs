@@ -66,7 +66,8 @@ impl State {
                     && state.lane_limit.as_ref().is_none_or(|limit| limit.records / 2 >= records)
             });
             for shard in crowding.map(|(shard, _)| *shard).collect::<Vec<_>>() {
-                let (splits_batches, returning) = (workload.call_records > 0, Vec::new());
+                let splits_batches = workload.call_records > 0;
+                let returning = Vec::new();
                 self.reclaim(
                     shard,
                     LaneLimit { consumer: id, lanes, records, splits_batches, returning, is_refilling: true },

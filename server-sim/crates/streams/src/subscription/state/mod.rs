@@ -351,7 +351,8 @@ impl State {
             }
             _ => {}
         }
-        let (window, time_bytes) = (&shard.window, size_of_val(shard.rest_due_ms.as_slice()));
+        let window = &shard.window;
+        let time_bytes = size_of_val(shard.rest_due_ms.as_slice());
         let now = (
             window.parts(),
             window.bytes() + time_bytes,

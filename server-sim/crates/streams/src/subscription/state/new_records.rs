@@ -131,7 +131,8 @@ impl State {
 
     /// Sends a shard's buffered batches that fit whole. Returns false if that ends the shard's turn.
     fn send_whole(&mut self, id: ShardId, now: Instant) -> bool {
-        let (mut messages, mut records) = (None, self.shares.step());
+        let mut messages = None;
+        let mut records = self.shares.step();
         while let Some((to, room)) = self.may_send(id, now) {
             let left = messages.get_or_insert_with(|| self.share_of(id, room.messages));
             if *left == 0 || records == 0 {

@@ -74,7 +74,8 @@ impl State {
 
     /// Whether records wait for more than a running handler or their own due time.
     fn is_stuck(&self, now: Instant) -> bool {
-        let (counts, waits) = (self.counts(), self.waits_at(now));
+        let counts = self.counts();
+        let waits = self.waits_at(now);
         waits.has_fault()
             || counts.is_memory_full
             || counts.rejected > 0

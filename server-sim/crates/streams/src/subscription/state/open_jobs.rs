@@ -60,7 +60,8 @@ impl State {
         now: Instant,
     ) -> Option<OpenJob<'_>> {
         let shard = self.shards.get(&id)?;
-        let (window, due) = (&shard.window, Some(due_ms).filter(|ms| *ms > 0));
+        let window = &shard.window;
+        let due = Some(due_ms).filter(|ms| *ms > 0);
         let is_cancelled = window.cancelled.contains(record);
         let Some((_, current)) = window.among(record.lsn, record.indexes()).next() else {
             let is_unread = record >= shard.first_new() && !self.early.contains(id, record);
@@ -101,7 +102,8 @@ impl State {
         now: Instant,
     ) -> Option<Part> {
         let shard = self.shards.get(&id)?;
-        let (window, schedule) = (&shard.window, shard.window.schedule.tally());
+        let window = &shard.window;
+        let schedule = shard.window.schedule.tally();
         let (in_window, in_schedule) = match wanted {
             JobState::Running => (window.loads().next().is_some(), false),
             JobState::Scheduled => (window.records_in(Stage::Delayed) > 0, schedule.undue > 0),

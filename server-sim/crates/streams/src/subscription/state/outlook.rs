@@ -80,7 +80,9 @@ impl State {
         let soonest = self.soonest_start(|_| true, now);
         // Records beside an idle handler wait for their keys. Only a consumer without records is sure to start them.
         let without_records = self.soonest_start(|id| self.shares.holds_nothing(id), now);
-        let (mut is_outdated, mut holders, mut receivers) = (false, Vec::new(), 0);
+        let mut is_outdated = false;
+        let mut holders = Vec::new();
+        let mut receivers = 0;
         for Attached { outlook, outbox, .. } in self.consumers.values_mut() {
             let Some(outlook) = outlook else { continue };
             outlook.returns_until.take_if(|until| *until <= now);

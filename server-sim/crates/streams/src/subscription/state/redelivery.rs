@@ -88,8 +88,8 @@ impl State {
             _ if state.has_run() => {
                 // Records that have waited for these may be due now.
                 self.sent |= self.stops.holds(id, state.holder);
-                let (at, reason) =
-                    (state.deadline.unwrap_or(now), state.loss_reason(self.queue.job_queue).map(Into::into));
+                let at = state.deadline.unwrap_or(now);
+                let reason = state.loss_reason(self.queue.job_queue).map(Into::into);
                 return self.fail(
                     id,
                     lsn,
@@ -219,7 +219,8 @@ impl State {
         if unchanged != count(&plan.open) as usize || !self.may_receive(id, to, now) {
             return;
         }
-        let (records, max_deliveries) = (outgoing.records(), self.rules.max_deliveries);
+        let records = outgoing.records();
+        let max_deliveries = self.rules.max_deliveries;
         let sent = if outgoing.indexes() == plan.open { plan.open.clone() } else { vec![WHOLE_BATCH] };
         let state = state.with_attempt_left(max_deliveries);
         if let Some(warning) =

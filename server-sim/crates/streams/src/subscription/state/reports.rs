@@ -65,7 +65,8 @@ impl State {
     /// Returns whether the reports show that the application is active.
     fn apply_reports(&mut self, id: ConsumerId, entries: &[RecordId], reason: &str, now: Instant) -> bool {
         let reason = (!reason.is_empty()).then(|| Arc::<str>::from(directives::reason(reason)));
-        let (deadline, mut is_active) = (now + self.rules.ack_timeout, false);
+        let deadline = now + self.rules.ack_timeout;
+        let mut is_active = false;
         let delay_of = |ms: u64| Duration::from_millis(ms.min(MAX_DELAY_MS));
         let mut reported = 0;
         let mut runs_of = |ids: &[RecordId]| {

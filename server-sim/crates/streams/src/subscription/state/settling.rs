@@ -78,8 +78,10 @@ impl State {
     /// Applies a consumer's statement about records, and returns the number that changed. Call [`State::note`]
     /// afterwards.
     pub(super) fn change_run(&mut self, run: Run, change: impl Fn(&State, RecordState) -> Change) -> u64 {
-        let (id, lsn) = (run.shard_id, run.batch_id);
-        let (mut rest, mut changed) = (run.first..run.last.saturating_add(1), 0);
+        let id = run.shard_id;
+        let lsn = run.batch_id;
+        let mut rest = run.first..run.last.saturating_add(1);
+        let mut changed = 0;
         while let Some(window) = self.shards.get(&id).map(|shard| &shard.window)
             && let Some((indexes, state)) = { window.among(lsn, rest.clone()).next() }
         {

@@ -91,7 +91,8 @@ impl State {
     /// Resolves when a consumer may have room again, or when the batches that were read ahead must be freed.
     pub(in crate::subscription) fn memory_event(&self) -> impl Future<Output = ()> + use<> {
         let memory = self.turns.memory.as_ref().filter(|_| self.ahead_bytes > 0);
-        let (pool, drained) = (memory.map(|(_, memory)| memory.pool().clone()), self.turns.drained.clone());
+        let pool = memory.map(|(_, memory)| memory.pool().clone());
+        let drained = self.turns.drained.clone();
         async move {
             let contended = OptionFuture::from(pool.map(|pool| async move { pool.contended().await }));
             tokio::select! {

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 impl State {
     /// The time depends on the numbers of shards and consumers, but not of records.
     pub(super) fn waits_at(&self, now: Instant) -> Waits {
-        let (mut waits, mut loads) = (Waits::default(), BTreeMap::<ConsumerId, Load>::new());
+        let mut waits = Waits::default();
+        let mut loads = BTreeMap::<ConsumerId, Load>::new();
         for (holder, load) in self.shards.values().flat_map(|shard| shard.window.loads()) {
             let total = loads.entry(holder).or_default();
             (total.sent, total.started) = (total.sent + load.sent, total.started + load.started);

@@ -13,7 +13,8 @@ impl State {
         let Some(consumer) = consumer.filter(|consumer| consumer.settings.kind.returns_revoked()) else {
             return;
         };
-        let (was_stopping, earlier_cost) = (consumer.is_stopping(), failure_cost(&consumer.workload));
+        let was_stopping = consumer.is_stopping();
+        let earlier_cost = failure_cost(&consumer.workload);
         consumer.workload.update(entries);
         // Retries have saved up time, which now suffices for another number of them.
         if consumer.retry_debt < 0.0 {

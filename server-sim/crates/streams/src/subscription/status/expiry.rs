@@ -13,7 +13,8 @@ impl Subscriptions {
         definition: &Definition,
         mut records: Vec<(ShardId, Rank)>,
     ) -> Option<(RecordId, u64)> {
-        let (is_held, now_ms) = (self.holds_records(definition), now_ms());
+        let is_held = self.holds_records(definition);
+        let now_ms = now_ms();
         records.dedup();
         let expiry = |(shard_id, Rank { due_ms, record }): (ShardId, Rank)| async move {
             let stream = self.streams.by_shard(shard_id).filter(|_| due_ms > now_ms)?;

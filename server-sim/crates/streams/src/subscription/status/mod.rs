@@ -269,7 +269,8 @@ impl Subscriptions {
 
     /// Reads the keys of records of one batch. Returns `None` if one is gone or cannot be decoded.
     async fn keys_of(&self, shard: ShardId, records: Vec<Part>) -> Option<Vec<String>> {
-        let (lsn, limits) = (records.first()?.lsn, ReadLimits { max_batches: 1, max_bytes: 1 << 20 });
+        let lsn = records.first()?.lsn;
+        let limits = ReadLimits { max_batches: 1, max_bytes: 1 << 20 };
         let chunk = self.log.read(shard, lsn, limits).await.ok()?;
         let decode = move || {
             let batch = Unpacked::open(chunk.batches.first().filter(|batch| batch.lsn == lsn)?).ok()?;

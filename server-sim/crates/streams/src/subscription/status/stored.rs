@@ -69,7 +69,9 @@ impl Subscriptions {
             self.queue_settings(definition),
         )
         .await?;
-        let (mut status, mut budget, now_ms) = (WindowStatus::default(), ReadBudget::default(), now_ms());
+        let mut status = WindowStatus::default();
+        let mut budget = ReadBudget::default();
+        let now_ms = now_ms();
         status.counts.is_window_full = definition.max_unacked() == 0;
         for (shard, (snapshot, _)) in snapshots {
             let Ok(first_stored) = self.log.trim_point(shard) else { continue };
@@ -106,7 +108,8 @@ impl Subscriptions {
             let has_record =
                 |records: &&OpenRecords| records.lsn == record.lsn && records.indexes.contains(&record.first);
             status.blockers.extend(open.iter().find(has_record).map(|records| {
-                let (stage, attempts) = (stage_of(records, now_ms), records.attempts);
+                let stage = stage_of(records, now_ms);
+                let attempts = records.attempts;
                 let due_ms = (stage == Stage::Delayed).then_some(records.due_ms);
                 Blocker {
                     shard,

@@ -78,12 +78,14 @@ impl Waits {
 impl Wait {
     fn reason(&self, cause: Cause) -> (&'static str, String) {
         // The debug format escapes control characters.
-        let (name, amount) = (self.first_consumer.as_deref().unwrap_or_default(), self.amount);
+        let name = self.first_consumer.as_deref().unwrap_or_default();
+        let amount = self.amount;
         let who = match self.consumers {
             ..=1 => format!("consumer {name:?}"),
             consumers => format!("consumer {name:?} and {}", counted(consumers - 1, "other")),
         };
-        let (records, unstarted) = (counted(amount, "record"), counted(amount, "unstarted record"));
+        let records = counted(amount, "record");
+        let unstarted = counted(amount, "unstarted record");
         match cause {
             Cause::ReadFailed => (
                 "read_failed",

@@ -44,7 +44,8 @@ impl Bucket {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime =
             runtime.map_err(|error| Failure::transient(format!("cannot start a thread: {error}")))?;
-        let (client, manifest) = (address.client()?, key(address, &format!("{state}/manifest"))?);
+        let client = address.client()?;
+        let manifest = key(address, &format!("{state}/manifest"))?;
         let spool = std::env::temp_dir().join(format!("hstream-s3-{}", names::token()));
         let created = DirBuilder::new().mode(0o700).create(&spool);
         created.map_err(|error| Failure::file(&format!("create {}", spool.display()), &error))?;
@@ -104,7 +105,8 @@ impl Bucket {
     }
 
     async fn upload_part(&self, file: &StagedFile, index: u64, length: u64) -> Result<String> {
-        let (path, start) = (self.spool.join(&file.spool), index * PART_BYTES);
+        let path = self.spool.join(&file.spool);
+        let start = index * PART_BYTES;
         let mut part = vec![0; (length - start).min(PART_BYTES) as usize];
         let read = File::open(&path).and_then(|file| file.read_exact_at(&mut part, start));
         read.map_err(|error| file_failure("read", &path, &error))?;

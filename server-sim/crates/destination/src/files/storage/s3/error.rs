@@ -24,7 +24,8 @@ pub fn failure(address: &Address, operation: &str, error: &Error) -> Failure {
     } else {
         refusal(&error.to_string(), &address.region)
     };
-    let (bucket, server) = (&address.bucket, address.server());
+    let bucket = &address.bucket;
+    let server = address.server();
     Failure { message: format!("cannot {operation} in the bucket {bucket:?} at {server}: {message}"), kind }
 }
 

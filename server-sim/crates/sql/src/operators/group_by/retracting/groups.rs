@@ -75,9 +75,11 @@ impl Groups {
     pub(super) fn new(grouping: &Grouping, hasher: DefaultHashBuilder) -> Groups {
         let mut table = Table::new(grouping, StateFormat::Exact, false, hasher);
         table.set_prefix(vec![GROUP]);
-        let (mut aggregates, mut first) = (Vec::new(), grouping.by.len());
+        let mut aggregates = Vec::new();
+        let mut first = grouping.by.len();
         for (aggregate, column) in grouping.aggregates.iter().zip(table.columns_mut()) {
-            let (function, inputs) = (aggregate.function.clone(), first..first + aggregate.inputs.len());
+            let function = aggregate.function.clone();
+            let inputs = first..first + aggregate.inputs.len();
             function.reversible_column().into_iter().for_each(|reversible| *column = reversible);
             first = inputs.end;
             aggregates.push(Aggregate { function, inputs, text: aggregate.text.clone() });
@@ -120,8 +122,8 @@ impl Groups {
         inputs: &[Value<'_>],
         direction: Direction,
     ) -> Result<(), Fault> {
-        let (function, column) =
-            (&self.aggregates[aggregate].function, &mut self.table.columns_mut()[aggregate]);
+        let function = &self.aggregates[aggregate].function;
+        let column = &mut self.table.columns_mut()[aggregate];
         match (function.counts_values(), direction) {
             (false, Direction::Add) => column.add_row(group as usize, inputs)?,
             (false, Direction::Subtract) => column.remove_row(group as usize, inputs),
@@ -148,7 +150,8 @@ impl Groups {
         write_sized(key, by);
         let start = key.len();
         aggregates[aggregate].function.write_counted(key, &inputs[0]);
-        let (known, column) = (values.find(key), &mut table.columns_mut()[aggregate]);
+        let known = values.find(key);
+        let column = &mut table.columns_mut()[aggregate];
         let mut exact = known.map(|known| values.entry(known).1).unwrap_or_default();
         let rows = varint(&mut exact).unwrap_or(0);
         state.clear();
@@ -242,7 +245,8 @@ impl Groups {
                 rest.is_empty().then_some(())
             }
             (&VALUE, mut value) => {
-                let (aggregate, by) = (varint(&mut value)?, sized(&mut value)?);
+                let aggregate = varint(&mut value)?;
+                let by = sized(&mut value)?;
                 let group = self.table.with_key(by).pop()?;
                 let inputs = inputs_of(if rest.is_empty() { value } else { rest })?;
                 self.values.insert(key, state, false);

@@ -56,7 +56,8 @@ impl RetractingGroups {
     }
 
     pub(super) fn new(mut select: Select, role: Role, identity_of: IdentityOf) -> RetractingGroups {
-        let (grouping, keys) = (select.grouping.take().unwrap_or_default(), Rows::new(StateFormat::Exact));
+        let grouping = select.grouping.take().unwrap_or_default();
+        let keys = Rows::new(StateFormat::Exact);
         let mut description = describe_groups(&grouping);
         description.push("Subtracts the old rows, and keeps no input rows.".to_owned());
         let counting = grouping.aggregates.iter().filter(|aggregate| aggregate.function.counts_values());
@@ -93,7 +94,8 @@ impl RetractingGroups {
         errors: &mut Results,
         before: &mut Outcome,
     ) -> Result<(), SqlError> {
-        let (emits_old_rows, mut keys) = (self.emits_old_rows(), self.keys.clone());
+        let emits_old_rows = self.emits_old_rows();
+        let mut keys = self.keys.clone();
         let RetractingGroups { scan, groups, output, schema, .. } = self;
         let records = Records::read(batches, None, |row, why| errors.leave_out(NO_ROW, row, why));
         scan.read(&records, errors, |evaluated, errors| {
@@ -101,7 +103,8 @@ impl RetractingGroups {
                 errors.leave_out_row(reason, (&records, evaluated.rows[index]), why);
             };
             keys.read(evaluated, schema.key_count(), |_| Ok(0), &mut leave_out);
-            let (mut rows, mut unchanged) = (Vec::with_capacity(evaluated.rows.len()), Vec::new());
+            let mut rows = Vec::with_capacity(evaluated.rows.len());
+            let mut unchanged = Vec::new();
             for (index, key) in keys.iter().enumerate().filter_map(|(index, key)| Some((index, key?))) {
                 let (group, is_unchanged) = groups.touch(key);
                 groups.count_row(group, direction);
@@ -127,7 +130,8 @@ impl RetractingGroups {
 
 impl Node for RetractingGroups {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let (input, is_one_group) = (only(inputs)?, self.output.is_one_group());
+        let input = only(inputs)?;
+        let is_one_group = self.output.is_one_group();
         self.time_ms = step_time(input, self.time_ms);
         self.output.refresh_now();
         // An aggregate without GROUP BY has its group also over no rows.
@@ -145,7 +149,8 @@ impl Node for RetractingGroups {
         let (changed, _) = self.groups.table.take_changed();
         let (removed, changed): (Vec<u32>, Vec<u32>) =
             changed.iter().partition(|group| !is_one_group && self.groups.is_empty(**group));
-        let (table, sink) = (&self.groups.table, &mut FlowSink::new(self.kind, self.time_ms, outcome));
+        let table = &self.groups.table;
+        let sink = &mut FlowSink::new(self.kind, self.time_ms, outcome);
         self.output.write(table, &changed, sink)?;
         for group in &changed {
             self.groups.failures(*group).for_each(|why| sink.report_group((table, *group), LEFT_OUT, &why));
@@ -197,7 +202,8 @@ impl Node for RetractingGroups {
     }
 
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
-        let (table, sink) = (&self.groups.table, &mut FlowSink::new(FlowKind::ViewRows, time_ms, outcome));
+        let table = &self.groups.table;
+        let sink = &mut FlowSink::new(FlowKind::ViewRows, time_ms, outcome);
         self.output.write(table, &table.part(part).collect::<Vec<_>>(), sink)
     }
 

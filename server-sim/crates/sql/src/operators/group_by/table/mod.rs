@@ -105,7 +105,8 @@ impl Table {
         has_stamps: bool,
         hasher: DefaultHashBuilder,
     ) -> Table {
-        let (mut functions, mut inputs) = (Vec::new(), 0);
+        let mut functions = Vec::new();
+        let mut inputs = 0;
         let has_spans = grouping.window.is_some() || grouping.ttl.is_some();
         let mut slot_bytes = KEY_BYTES + if has_spans { size_of::<Span>() } else { 0 };
         for aggregate in &grouping.aggregates {
@@ -344,7 +345,8 @@ impl Table {
 
     /// Takes the changed groups in order of change, and those of them that are new.
     pub(super) fn take_changed(&mut self) -> (Vec<u32>, Vec<u32>) {
-        let (mut changed, mut created) = (std::mem::take(&mut self.changed), Vec::new());
+        let mut changed = std::mem::take(&mut self.changed);
+        let mut created = Vec::new();
         changed.retain(|group| {
             let status = self.statuses.get_mut(*group as usize).map(std::mem::take).unwrap_or_default();
             created.extend((status == Status::Created).then_some(*group));

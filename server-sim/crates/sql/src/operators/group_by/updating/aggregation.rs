@@ -45,7 +45,8 @@ impl<'a> InputRow<'a> {
         wanted: impl Fn(usize) -> bool,
         mut visit: impl FnMut(usize, &[Value<'a>]),
     ) -> Option<()> {
-        let (mut values, mut next) = (SmallVec::<[Value<'a>; 4]>::new(), 0);
+        let mut values = SmallVec::<[Value<'a>; 4]>::new();
+        let mut next = 0;
         for state in states(self.inputs) {
             let (number, mut inputs) = state?;
             // A replacement statement may have removed the aggregate.
@@ -83,7 +84,8 @@ fn hash(rows: &InputRows, row: u32) -> u64 {
 impl Aggregation {
     pub(super) fn new(grouping: &Grouping, hasher: DefaultHashBuilder) -> Aggregation {
         let mut table = Table::new(grouping, StateFormat::Exact, false, hasher);
-        let (mut retractions, mut columns) = (Vec::new(), Vec::new());
+        let mut retractions = Vec::new();
+        let mut columns = Vec::new();
         for (aggregate, column) in grouping.aggregates.iter().zip(table.columns_mut()) {
             let retraction = aggregate.function.retraction();
             *column = aggregate.function.retractable_column();
@@ -163,7 +165,8 @@ impl Aggregation {
     pub(super) fn refresh(&mut self, group: u32, rows: &InputRows, schema: &StateSchema) {
         let Aggregation { table, trees, retractions, columns, partial_count, unused } = self;
         let Some(tree) = trees.get_mut(group as usize) else { return };
-        let (group, results) = (group as usize, table.columns_mut());
+        let group = group as usize;
+        let results = table.columns_mut();
         if retractions.contains(&Retraction::Merge) {
             let root = tree.aggregate(&mut Merger { columns, partial_count, unused, rows, schema });
             let mut state = Vec::new();

@@ -159,8 +159,11 @@ impl UpdatingGroups {
     ) -> Result<(), SqlError> {
         let UpdatingGroups { scan, keys, schema, input_counts, rows, last_arrival, windows, .. } = self;
         let mut keys = keys.clone();
-        let (aggregation, has_ttl, key) = (self.aggregation.get_mut(), self.has_ttl, schema.key(INPUT_ROW));
-        let (prefix_bytes, state) = (key.len(), Vec::new());
+        let aggregation = self.aggregation.get_mut();
+        let has_ttl = self.has_ttl;
+        let key = schema.key(INPUT_ROW);
+        let prefix_bytes = key.len();
+        let state = Vec::new();
         let mut writer = Writer {
             schema,
             input_counts,
@@ -254,7 +257,8 @@ impl Node for UpdatingGroups {
         let is_first = self.schema.is_unstored() && self.view.is_none() && aggregation.table.len() == 0;
         if self.role != Role::View || outcome.errors.failed.is_some() {
             let kind = FlowKind::of_updating(self.role);
-            let (table, sink) = (&aggregation.table, &mut FlowSink::new(kind, self.time_ms, outcome));
+            let table = &aggregation.table;
+            let sink = &mut FlowSink::new(kind, self.time_ms, outcome);
             // A group without aggregates has the same result after each of its rows.
             self.output.write(table, if self.input_counts.is_empty() { &created } else { &changed }, sink)?;
             if self.output.is_one_group() && (is_first || !removed.is_empty()) {
@@ -329,7 +333,8 @@ impl Node for UpdatingGroups {
     }
 
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
-        let (table, sink) = (&self.current().table, &mut FlowSink::new(FlowKind::ViewRows, time_ms, outcome));
+        let table = &self.current().table;
+        let sink = &mut FlowSink::new(FlowKind::ViewRows, time_ms, outcome);
         if self.output.is_one_group() && table.len() == 0 && part == part_of(&[]) {
             sink.emit_empty(&self.output, table)?;
         }

@@ -79,7 +79,8 @@ impl Tree {
 
     /// Notes that the row with this hash has new values.
     pub(super) fn touch(&mut self, hash: u64) {
-        let (mut node, mut used) = (self, 0);
+        let mut node = self;
+        let mut used = 0;
         loop {
             node.is_current = false;
             let Content::Branch(children) = &mut node.content else { return };
