@@ -31,7 +31,7 @@ export async function createProject(library) {
   })
   const registry = await startRegistry(packages)
   try {
-    writeFileSync(path.join(folder, 'package.json'), '{ "name": "shop", "version": "1.0.0", "private": true }')
+    writeFileSync(path.join(folder, 'package.json'), '{ "name": "shop", "version": "0.0.0", "private": true }')
     const options = ['--registry', registry.url, '--cache', path.join(scratch, 'cache'), '--no-audit', '--no-fund']
     const env = { ...process.env, NO_PROXY: '127.0.0.1' }
     await run('npm', ['install', 'hstreamdb', ...options], { cwd: folder, env, shell: process.platform === 'win32' })

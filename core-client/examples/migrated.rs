@@ -1,5 +1,5 @@
 //! A program for the upstream crate `hstreamdb` 0.2, migrated by replacing `hstreamdb::` with `hstreamdb::compat::`.
-//! `docs/reference/upstream/rust-client.md` shows both versions.
+//! `docs/compatibility/upstream/rust-client.md` shows both versions.
 //!
 //! `cargo run --example migrated`, with a server at `HSTREAM_URL` (default `hstream://127.0.0.1:6570`).
 

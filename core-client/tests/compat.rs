@@ -68,7 +68,7 @@ async fn the_migrated_program_runs_twice() {
 /// Applying the migration note's one replacement to its upstream program must yield the example.
 #[test]
 fn migration_guide_program_matches_the_example() {
-    let note = include_str!("../../docs/reference/upstream/rust-client.md");
+    let note = include_str!("../../docs/compatibility/upstream/rust-client.md");
     let example = include_str!("../examples/migrated.rs");
     let (_, program) = note.split_once("## A program before\n\n```rust,ignore\n").unwrap();
     let (program, _) = program.split_once("\n```").unwrap();

@@ -229,7 +229,9 @@ versions() {
     dev/release/version.py
     [ "$(dev/release/version.py show)" = 12.3.4 ]
     cargo metadata --locked --offline --no-deps --format-version 1 | grep -c '"version":"12.3.4"'
-    if git grep -nF "$version" -- . ':!CHANGELOG.md' ':!docs/reference/server/upgrading.md' ':!docs/reference/server/behaviour-changes.md' ':!*.lock' ':!*package-lock.json' ':!*LICENSE-THIRD-PARTY'; then return 1; fi
+    # These have the history of releases, or the versions of other projects.
+    local others=(':!CHANGELOG.md' ':!docs/compatibility' ':!*.lock' ':!*package-lock.json' ':!*LICENSE-THIRD-PARTY' ':!*/go.*' ':!*/requirements/*')
+    if git grep -nF "$version" -- . "${others[@]}" | grep -vi openmetrics; then return 1; fi
 }
 
 # The root package must have the same entries as the one in bindings-node.

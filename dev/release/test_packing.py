@@ -51,7 +51,7 @@ class Packages(unittest.TestCase):
         (files,) = self.check(1)
         (metadata,) = (data.decode() for path, data in files.items() if path.endswith("/METADATA"))
         self.assertIn("\nLicense-File: LICENSE-THIRD-PARTY\n", metadata)
-        self.assertRegex(metadata, rf"\]\({ADDRESS}/blob/\w{{40}}/docs/reference/upstream/python-client.md\)")
+        self.assertRegex(metadata, rf"\]\({ADDRESS}/blob/\w{{40}}/docs/compatibility/upstream/python-client.md\)")
         without = {path: data for path, data in files.items() if not path.endswith("LICENSE-THIRD-PARTY")}
         self.assertEqual(len(list(contents.licence_faults(without))), 1)
 

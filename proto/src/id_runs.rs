@@ -1,7 +1,7 @@
 //! Run-length encoding of record ids.
 //!
 //! A run of consecutive records in a batch is encoded as the first id and a marker with the number of records that
-//! follow. A marker is an id with batch 0 and shard 0, which does not exist. `docs/reference/interfaces/protocol.md`
+//! follow. A marker is an id with batch 0 and shard 0, which does not exist. `docs/protocol/README.md`
 //! says when it may be sent.
 
 use crate::api::RecordId;

@@ -53,7 +53,7 @@ pub mod api {
     include!("generated/hstream.server.rs");
 }
 
-/// Messages of the service `hstream.extension.Extensions`. `docs/reference/interfaces/protocol.md` describes its calls.
+/// Messages of the service `hstream.extension.Extensions`. `docs/protocol/README.md` describes its calls.
 ///
 /// The paths below are those under which releases before 0.7 serve these calls. Later servers serve them too.
 #[allow(missing_docs, missing_debug_implementations, clippy::all, rust_2018_idioms)]

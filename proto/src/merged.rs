@@ -1,4 +1,4 @@
-//! Encodes several batches as one message of a `StreamingFetch`. `docs/reference/interfaces/protocol.md` describes the
+//! Encodes several batches as one message of a `StreamingFetch`. `docs/protocol/README.md` describes the
 //! format.
 //!
 //! The batches are inside the payload, because relaying nodes of earlier releases drop unknown fields.

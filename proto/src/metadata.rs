@@ -1,7 +1,7 @@
 //! The gRPC metadata keys of our extensions to the upstream protocol.
 //!
 //! Clients and servers ignore unknown metadata, so versions with and without an extension interoperate.
-//! `docs/reference/interfaces/protocol.md` describes the exchanges.
+//! `docs/protocol/README.md` describes the exchanges.
 
 /// Response metadata: the comma-separated names of the extensions that the server supports.
 ///

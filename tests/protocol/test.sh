@@ -15,7 +15,7 @@ python=.setup/py/bin/python
 "$python" -c 'import grpc_tools, grpc_reflection' || fail "grpcio-tools is missing; run make setup"
 stubs=$(mktemp -d)
 trap 'rm -rf "$stubs"' EXIT
-# The command of docs/reference/interfaces/protocol.md.
+# The command of docs/protocol/README.md.
 "$python" -m grpc_tools.protoc -I proto --python_out="$stubs" --grpc_python_out="$stubs" \
     proto/hstream/{server,extension,management}/*.proto || fail "protoc rejects the .proto files"
 PYTHONPATH=$stubs "$python" -B tests/protocol/test_stubs.py

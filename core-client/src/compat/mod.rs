@@ -8,7 +8,7 @@
 //! - Producers and consumers survive lost connections.
 //! - Every result is reported exactly once.
 //!
-//! `docs/reference/upstream/rust-client.md` lists all differences. New programs should use
+//! `docs/compatibility/upstream/rust-client.md` lists all differences. New programs should use
 //! [`Client`](crate::Client) directly, and [`compat::Client::inner`](Client::inner) allows a gradual migration.
 
 pub mod appender;

@@ -1,4 +1,4 @@
-//! Restores the batches of a session from merged messages and from pieces. `docs/reference/interfaces/protocol.md`
+//! Restores the batches of a session from merged messages and from pieces. `docs/protocol/README.md`
 //! describes both.
 
 use bytes::Bytes;

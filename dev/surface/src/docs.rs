@@ -35,8 +35,8 @@ several named arguments takes an options type. The options of [streams](options.
 [readers](options.md#reader) have their own page.
 
 Any call can fail with `Unavailable`, `Timeout` or `Closed`, in addition to the errors in its row. `OutcomeUnknown` means that the server may have applied
-the change, and that the client has not retried it. `Unimplemented` means that the server lacks the call, as an [upstream server](../upstream/servers.md) or an
-[older release](../server/older-releases.md#clients-with-older-servers) may. Each call takes [its own timeout](connecting.md#per-call-timeouts).
+the change, and that the client has not retried it. `Unimplemented` means that the server lacks the call, as an [upstream server](../../compatibility/upstream/servers.md) or an
+[older release](../../compatibility/older-servers.md#clients-with-older-servers) may. Each call takes [its own timeout](connecting.md#per-call-timeouts).
 ";
 
 pub fn files() -> Vec<GeneratedFile> {

@@ -11,7 +11,7 @@ const EDITION: Edition = Edition::E2027;
 
 const HEAD: &str = r#"# Editions
 
-An edition is a fixed set of defaults. Choose 2027 for every new program. A program without an edition keeps the defaults of release 0.8.
+An edition is a fixed set of defaults. Choose 2027 for every new program. A program without an edition keeps the earlier defaults.
 
 Edition 2027 is frozen: no later release adds, removes or changes an entry.
 
@@ -32,8 +32,8 @@ Each entry below is an option that you can also set alone. The first of these th
 3. The edition.
 4. The default without an edition.
 
-No resource stores the edition, so programs with and without one can share a server. With a server before 0.9, `connect` succeeds, and only
-[a call that needs a missing option](querying.md#servers-before-09) fails.
+No resource stores the edition, so programs with and without one can share a server. With an
+[older server](../../compatibility/older-servers.md#the-edition-with-servers-before-09), only a call that needs a missing option fails.
 "#;
 
 pub fn file() -> GeneratedFile {

@@ -389,7 +389,7 @@ pub mod extensions_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/reference/interfaces/protocol.md has the details.
+    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/protocol/README.md has the details.
     #[derive(Debug, Clone)]
     pub struct ExtensionsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1818,7 +1818,7 @@ pub mod extensions_server {
             request: tonic::Request<crate::management::DeleteProducerNameRequest>,
         ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
     }
-    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/reference/interfaces/protocol.md has the details.
+    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/protocol/README.md has the details.
     #[derive(Debug)]
     pub struct ExtensionsServer<T> {
         inner: Arc<T>,

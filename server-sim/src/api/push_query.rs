@@ -1,4 +1,4 @@
-//! `PushQuery`: starts, reads, resumes and closes a push query in one call. `docs/reference/interfaces/protocol.md`
+//! `PushQuery`: starts, reads, resumes and closes a push query in one call. `docs/protocol/README.md`
 //! describes the messages.
 
 use super::response_stream::responses;

@@ -1,4 +1,4 @@
-//! `Select`: sends a finite result page by page, as the client grants credit. `docs/reference/interfaces/protocol.md`
+//! `Select`: sends a finite result page by page, as the client grants credit. `docs/protocol/README.md`
 //! describes the messages.
 
 use super::sql::{options, settings, wrong_call};

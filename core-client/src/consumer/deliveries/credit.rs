@@ -1,7 +1,7 @@
 //! Credit-based flow control that limits what the server sends ahead.
 //!
 //! HTTP/2 limits only bytes, and hundreds of small batches fit in its smallest window. Records that a slow consumer
-//! has buffered are unavailable to other consumers. `docs/reference/interfaces/protocol.md` describes the exchange.
+//! has buffered are unavailable to other consumers. `docs/protocol/README.md` describes the exchange.
 
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Queues delivery reports, and keeps the sent ones until the server confirms them.
 //!
 //! Most records are acknowledged before their report is due, and are never reported.
-//! `docs/reference/interfaces/protocol.md` describes the exchange.
+//! `docs/protocol/README.md` describes the exchange.
 
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::directives::{self, Directive};

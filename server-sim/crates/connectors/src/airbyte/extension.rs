@@ -1,4 +1,4 @@
-//! HStream's extension of the Airbyte protocol, which `docs/reference/connectors/protocol.md` describes.
+//! HStream's extension of the Airbyte protocol, which `docs/protocol/connectors.md` describes.
 
 use super::damaged::Damaged;
 use super::stream_name::StreamName;

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 /// Maximum size of a statement's parameter values, counting each use.
 const MAX_BYTES: usize = 4 << 20;
 
-/// The entry of the parameters' object that has the times without a zone. See `docs/reference/interfaces/protocol.md`.
+/// The entry of the parameters' object that has the times without a zone. See `docs/protocol/README.md`.
 const WALL_CLOCK: &str = "@wall_clock";
 
 type ByName = BTreeMap<String, Value<'static>>;

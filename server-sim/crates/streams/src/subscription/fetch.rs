@@ -189,7 +189,7 @@ impl Reader {
         let mut reported = if self.reports { ids.split_off(directives::start(&ids)) } else { Vec::new() };
         reported.truncate(directives::MAX_ENTRIES);
         if self.outbox.is_credited() {
-            // No shard has id 0, so such an entry grants credit. See `docs/reference/interfaces/protocol.md`.
+            // No shard has id 0, so such an entry grants credit. See `docs/protocol/README.md`.
             let allowed =
                 ids.extract_if(.., |id| id.shard_id == 0 && id.batch_id > 0).map(|id| id.batch_id).max();
             if allowed.is_some_and(|allowed| self.outbox.allow(allowed)) {

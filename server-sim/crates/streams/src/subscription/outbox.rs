@@ -407,7 +407,7 @@ fn cost(message: &StreamingFetchResponse) -> u64 {
 }
 
 /// Builds a message without a batch, whose ids are checkpoints followed by directives. See
-/// `docs/reference/interfaces/protocol.md`.
+/// `docs/protocol/README.md`.
 fn notice(inner: &mut Inner) -> StreamingFetchResponse {
     let id = |(shard_id, batch_id)| RecordId { shard_id, batch_id, batch_index: 0 };
     let mut record_ids: Vec<_> = std::mem::take(&mut inner.confirmed).into_iter().map(id).collect();
