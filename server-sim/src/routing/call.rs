@@ -138,10 +138,7 @@ pub(super) fn server_error(status: Status) -> ServerError {
     let error = ServerError::from_wire(status.code(), status.message());
     let trailers = status.metadata();
     let Some(diagnosis) = Diagnosis::read(trailers) else { return error };
-    let is_explained = match trailers.get(IS_EXPLAINED) {
-        Some(flag) => flag == "1",
-        None => released_texts::is_explained(&error),
-    };
+    let is_explained = trailers.contains_key(IS_EXPLAINED) || released_texts::is_explained(&error);
     let error = error.with_diagnosis(diagnosis).with_violation(Violation::read(trailers));
     if is_explained { error.with_explanation() } else { error }
 }
@@ -164,8 +161,8 @@ mod tests {
 
     #[test]
     fn an_error_of_another_node_keeps_its_subject() {
-        let spaced = ServerError::new(Class::StreamNotFound, "order items");
-        assert_eq!(server_error(status(spaced.clone())), spaced);
+        let unknown_to_0_9 = ServerError::explained(Class::ServerNotAvailable, "the table is busy");
+        assert_eq!(server_error(status(unknown_to_0_9.clone())), unknown_to_0_9);
         for error in [
             ServerError::new(Class::ViewExists, "v"),
             ServerError::explained(Class::ViewExists, "v is a table"),

@@ -10,7 +10,7 @@ use tonic::Status;
 /// script is never truncated.
 const MAX_DETAIL: usize = 4096;
 
-/// Internal. The trailer that tells another node the result of [`ServerError::is_explained`], as 1 or 0.
+/// Internal. The trailer that tells another node that [`ServerError::is_explained`] holds.
 #[doc(hidden)]
 pub const IS_EXPLAINED: &str = "x-hstream-explained";
 
@@ -38,7 +38,9 @@ pub fn status(error: ServerError) -> Status {
     let mut status = Status::new(code, message);
     if let Some(diagnosis) = diagnosis {
         diagnosis.write(status.metadata_mut());
-        status.metadata_mut().insert(IS_EXPLAINED, u16::from(is_explained).into());
+    }
+    if is_explained {
+        status.metadata_mut().insert(IS_EXPLAINED, 1.into());
     }
     if let Some(violation) = violation {
         violation.write(status.metadata_mut());
