@@ -19,6 +19,7 @@ mod retention;
 mod stored_state;
 mod table_logs;
 mod tables;
+mod time_zones;
 mod views;
 mod work_queues;
 

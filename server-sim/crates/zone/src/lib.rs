@@ -1,6 +1,7 @@
 //! Time zones: their names, their offsets, and the instant of a wall-clock time. Internal to the server's crates.
 #![forbid(unsafe_code)]
 
+mod changes;
 mod named;
 mod posix;
 #[cfg(test)]

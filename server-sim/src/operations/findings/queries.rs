@@ -22,7 +22,8 @@ pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
         let subject = Subject::new(reader.kind.as_str(), reader.name);
         found.extend(of_state(&subject, &query, space));
         for warning in query.report.warnings.iter().filter(|warning| warning.reason == "outdated") {
-            let remedy = "replace it with a statement that fits the current definitions, or drop it";
+            let remedy =
+                "refresh it, replace it with a statement that fits the current definitions, or drop it";
             found.push(subject.finding(QueryOutdated, warning.message.clone(), remedy));
         }
         for text in query.definition.source_differences(&query.report) {

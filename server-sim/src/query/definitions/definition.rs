@@ -58,6 +58,9 @@ pub struct Definition {
     /// Only in the stored form: the log of each of them that is a followed table.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) view_logs: Vec<Option<LogInput>>,
+    /// The release of the time zone rules with which the state began, if the statement names a zone that has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) zone_rules: Option<String>,
     /// An effect of the last `CREATE` that its user may not expect, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
@@ -206,6 +209,7 @@ impl Definition {
             features: FeatureNames::new(),
             view_features: Vec::new(),
             view_logs: Vec::new(),
+            zone_rules: None,
             notice: None,
             sources: Vec::new(),
             inputs: Vec::new(),
@@ -232,6 +236,7 @@ impl Definition {
             result_schema: CachedSchema::default(),
         };
         definition.set_statement(sql, context);
+        definition.use_current_zone_rules();
         definition
     }
 

@@ -19,3 +19,4 @@ pub(super) mod statement;
 pub(super) mod strict;
 pub(super) mod table_statement;
 pub(super) mod versions;
+mod zone_rules;

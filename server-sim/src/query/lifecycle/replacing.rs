@@ -68,6 +68,9 @@ impl Queries {
         if !matches!(continuation, Continuation::Resume { .. }) || after.needs_protected_journal() {
             self.check_state_fits(before)?;
         }
+        if !matches!(continuation, Continuation::Resume { .. }) || before.outdated_zone().is_none() {
+            after.use_current_zone_rules();
+        }
         match continuation {
             Continuation::Resume { .. } => {}
             Continuation::Reset { .. } => after.generation = before.generation.wrapping_add(1),

@@ -7,6 +7,9 @@ use crate::query::definitions::statement::refused;
 use crate::query::running::manager::Queries;
 use hstream_query::internal::StatePolicy;
 
+const ZONE_RULES_KEPT: &str = "the records cannot be counted again, so the query keeps the state that it has computed with \
+                               earlier time zone rules; STATE = DISCARD starts with empty state";
+
 impl Queries {
     /// Returns a continuation that loses nothing, if the statement has the option.
     ///
@@ -26,6 +29,19 @@ impl Queries {
         {
             return Ok(Continuation::Reset { notice: None });
         }
+        // Such a view is computed from the current rows of its sources.
+        let resets_without_loss = after.is_view && before.names_no_stream() && after.names_no_stream();
+        let keeps_earlier_zone_rules =
+            matches!(chosen, Continuation::Resume { notice: None }) && before.outdated_zone().is_some();
+        if policy == Some(StatePolicy::Rebuild) && keeps_earlier_zone_rules {
+            return Ok(if resets_without_loss {
+                Continuation::Reset { notice: None }
+            } else if self.can_rebuild(before, after).await? {
+                Continuation::Rebuild { keeps_start: true, notice: None }
+            } else {
+                Continuation::Resume { notice: Some(ZONE_RULES_KEPT.to_owned()) }
+            });
+        }
         let (Continuation::Resume { notice }
         | Continuation::Reset { notice }
         | Continuation::Rebuild { notice, .. }) = &chosen;
@@ -36,8 +52,7 @@ impl Queries {
         if policy == StatePolicy::Discard {
             return Ok(chosen);
         }
-        // Such a view is computed from the current rows of its sources.
-        if after.is_view && before.names_no_stream() && after.names_no_stream() {
+        if resets_without_loss {
             return Ok(Continuation::Reset { notice: None });
         }
         let remedy = match (policy, self.can_rebuild(before, after).await?) {

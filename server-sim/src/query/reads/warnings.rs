@@ -199,6 +199,7 @@ impl Queries {
             .chain(read.stopped_tables.iter().cloned())
             .chain(tables)
             .chain(copies)
+            .chain(view.zone_warning())
             .chain(self.inherited_warnings(view, &read.dropped))
             .chain(own)
             .collect()

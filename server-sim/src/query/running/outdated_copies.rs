@@ -99,8 +99,10 @@ impl QueryContext {
                 Some(Warning::new("differs from source", message))
             }));
         let remnants = self.tables_of(query).into_values().filter(|table| table.is_remnant());
-        let views = names.into_iter().filter_map(|name| self.catalog.read().view(name).cloned());
-        let incomplete = views.chain(remnants).filter_map(|view| {
+        let views =
+            Vec::from_iter(names.into_iter().filter_map(|name| self.catalog.read().view(name).cloned()));
+        let zones = Vec::from_iter(views.iter().filter_map(|view| view.zone_warning()));
+        let incomplete = views.into_iter().chain(remnants).filter_map(|view| {
             let source = view.reader_id();
             let removed = self.streams.known_removed_unread(&source);
             (removed.records > view.cleared_rows.get(GONE).copied().unwrap_or(0)).then(|| {
@@ -112,7 +114,7 @@ impl QueryContext {
                 Warning::new("incomplete", message).about(&view.result.name).with_effect(effect)
             })
         });
-        self.outdated_copies(query).into_iter().chain(incomplete).chain(hindered).collect()
+        self.outdated_copies(query).into_iter().chain(incomplete).chain(hindered).chain(zones).collect()
     }
 
     /// Returns the end of the warning for a query that names a column which has since been renamed or dropped.
