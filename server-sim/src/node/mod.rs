@@ -188,7 +188,8 @@ impl Node {
         }
         if let Some(engine) = &config.sql {
             tracing::info!("SQL: {}", engine.version());
-            tracing::info!("Time zones: {}", Zone::rules_version());
+            let zone_rules = Zone::rules_version();
+            tracing::info!("Time zones: {zone_rules}");
         }
         let start = MembershipStart {
             config: &config,
