@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # The variables are shared with dev/test.sh, which reads this file.
 # The parts of `make test-all`. Each is a function part_NAME, can run alone, and should take at most 20 minutes on two cores,
-# except for `repeats`.
+# except for `repeats` and `upgrade`.
 
 all_parts=(client consumer_simulation consumer_workloads server sql sql_engine sql_comparison sql_histories postgresql_port jetstream full_store connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
 
@@ -185,7 +185,9 @@ part_api() {
     suite workspace-hack sh -c 'dev/hakari.sh --diff && echo "workspace-hack: 1 passed, 0 failed"'
 }
 
+# The first run builds the server of every release.
 part_upgrade() {
+    local suite_timeout=90m
     suite upgrade dev/upgrade.sh
 }
 

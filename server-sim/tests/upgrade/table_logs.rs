@@ -124,7 +124,8 @@ async fn changes_that_stored_copies_cannot_apply_are_refused_until_they_are_upgr
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn a_new_follower_has_the_dead_letters_and_the_counts_of_a_stored_copy() {
-    let (old, folder) = (old_server_that(&[Feature::Tables], &[]).await, tempfile::tempdir().unwrap());
+    let old = old_server_that(&[Feature::Tables], &[Feature::Cancellations]).await;
+    let folder = tempfile::tempdir().unwrap();
     let create = async |client: &Client, name: &str| {
         let sql = format!(
             "CREATE VIEW {name} AS SELECT id, 1 / (n - 100) AS q FROM t WITH (DEAD_LETTER_STREAM = of_{name});"
