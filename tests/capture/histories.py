@@ -193,11 +193,21 @@ class History:
 
     def generated_column(self) -> None:
         """PostgreSQL's log lacks such a column, until it becomes an ordinary one."""
-        column = self._bank.add_generated_column("documents")
-        if not self._bank.is_mysql:
-            self._await_problem(column)
-            self._await_copies(["table documents", "mirror"], "documents")
-            self._bank.alter("documents", f"ALTER {column} DROP EXPRESSION")
+        if self._bank.is_mysql:
+            self._bank.add_generated_column("documents")
+            return
+        # The source sees a migration with the table's next change, or at its next check of the catalog. A transfer
+        # before both would reach the mirror beside the table's old rows.
+        with self._bank.lock:
+            column = self._bank.add_generated_column("documents")
+            stays_idle = self._random.choice([True, False])
+            if stays_idle:
+                self._await_problem(column)
+            else:
+                self._bank.resize_document(self._random.randint(1, 999))
+        self._await_problem(column)
+        self._await_copies(["table documents", "mirror"], "documents")
+        self._bank.alter("documents", f"ALTER {column} DROP EXPRESSION")
 
     def transfers(self) -> None:
         """A burst, in which a commit of the log has several transactions."""
