@@ -1,8 +1,9 @@
-//! Tests views that release 0.9 has computed with its time zone rules.
+//! Tests queries that release 0.9 has computed with its time zone rules.
 
-use crate::upgrade::DEADLINE;
-use crate::upgrade::release::{Feature, old_server_with};
+use crate::upgrade::release::{Feature, old_server_with, preceding_server};
 use crate::upgrade::stored_state::{client_of, start, view};
+use crate::upgrade::{DEADLINE, seats};
+use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Store, eventually, server_binary};
 use hstreamdb::{Client, Offset};
 use serde_json::json;
@@ -16,8 +17,12 @@ async fn run(client: &Client, sql: &str) -> String {
     format!("{:?}", client.execute_query(sql).await.expect(sql))
 }
 
+fn day_in(zone: &str) -> String {
+    format!("(at AT TIME ZONE '{zone}')::DATE::TEXT")
+}
+
 async fn count_days(client: &Client, name: &str, source: &str, zone: &str) {
-    let day = format!("(at AT TIME ZONE '{zone}')::DATE::TEXT");
+    let day = day_in(zone);
     run(
         client,
         &format!("CREATE VIEW {name} AS SELECT {day} AS day, COUNT(*) AS n FROM {source} GROUP BY 1;"),
@@ -45,6 +50,13 @@ async fn a_view_of_a_changed_zone_warns_until_it_is_rebuilt() {
         count_days(&client, &format!("of_{source}"), source, "America/Vancouver").await;
     }
     count_days(&client, "berlin", "t", "Europe/Berlin").await;
+    let day = day_in("America/Vancouver");
+    run(
+        &client,
+        &format!("CREATE STREAM counts AS SELECT {day} AS day, COUNT(*) AS n FROM whole GROUP BY 1;"),
+    )
+    .await;
+    run(&client, &format!("CREATE STREAM days AS SELECT {day} AS day FROM whole;")).await;
     run(&client, "CREATE VIEW reader AS SELECT MAX(day) AS day FROM of_t;").await;
     run(&client, &format!("INSERT INTO t VALUES (1, '{INSTANT}') WITH (WAIT = TRUE);")).await;
     run(&client, &format!("INSERT INTO whole VALUES ('{INSTANT}');")).await;
@@ -72,8 +84,41 @@ async fn a_view_of_a_changed_zone_warns_until_it_is_rebuilt() {
     assert!(!warns(&client, "reader").await);
     assert_eq!(view(&client, "reader").await, [json!({"day": "2027-01-04"})]);
 
+    assert!(!run(&client, "DESCRIBE QUERY days;").await.contains(WARNING));
+    assert!(run(&client, "DESCRIBE QUERY counts;").await.contains(WARNING));
+    run(&client, "REFRESH QUERY counts WITH (STATE = DISCARD);").await;
+    assert!(!run(&client, "DESCRIBE QUERY counts;").await.contains(WARNING));
+
     let response = run(&client, "REFRESH VIEW of_trimmed WITH (STATE = REBUILD);").await;
-    assert!(response.contains("cannot be counted again"), "{response}");
+    assert!(response.contains("keeps its state from earlier time zone rules"), "{response}");
     assert!(warns(&client, "of_trimmed").await);
     assert_eq!(view(&client, "of_trimmed").await, before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
+async fn a_view_that_began_beside_a_node_with_other_rules_warns_until_it_is_rebuilt_without_one() {
+    const REBUILD: &str = "REFRESH VIEW v WITH (STATE = REBUILD);";
+    let old = preceding_server();
+    let new = server_binary();
+    let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
+    let logs = tempfile::tempdir().unwrap();
+    let mut seats = seats(&nats, logs.path());
+    // The nodes wait for each other.
+    std::thread::scope(|scope| {
+        for (seat, binary) in seats.iter_mut().zip([&new, &new, &old]) {
+            scope.spawn(|| seat.start(binary));
+        }
+    });
+    let client = client_of(seats[0].options.port).await;
+    run(&client, "CREATE STREAM s (at TIMESTAMPTZ);").await;
+    count_days(&client, "v", "s", "America/Vancouver").await;
+    run(&client, &format!("INSERT INTO s VALUES ('{INSTANT}');")).await;
+    run(&client, REBUILD).await;
+
+    seats[2].replace(&new);
+    assert!(warns(&client, "v").await);
+    run(&client, REBUILD).await;
+    assert!(!warns(&client, "v").await);
+    assert_eq!(view(&client, "v").await, [json!({"day": "2027-01-04", "n": 1})]);
 }

@@ -1,6 +1,7 @@
 //! The SQL capabilities and features of a node.
 
 use super::release::StoredRelease;
+use super::zone_rules::zone_rules_feature;
 use crate::cluster::NodeId;
 use crate::store::StoreError;
 use bytes::Bytes;
@@ -33,6 +34,7 @@ pub(crate) struct SqlCapability {
 pub(crate) fn sql_features(engine: Option<&dyn Engine>) -> FeatureNames {
     let mut features = engine.map_or_else(feature::supported, |engine| engine.planner().features());
     features.extend(OPTION_FEATURES.map(str::to_owned));
+    features.insert(zone_rules_feature());
     let release = engine.map_or(Release::CURRENT, |engine| engine.planner().release());
     features.extend(StoredRelease::of(release).map(StoredRelease::feature));
     // The nodes of the preceding release look for its functions.

@@ -58,7 +58,8 @@ pub struct Definition {
     /// Only in the stored form: the log of each of them that is a followed table.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) view_logs: Vec<Option<LogInput>>,
-    /// The release of the time zone rules with which the state began, if the statement names a zone that has changed.
+    /// The release of the time zone rules that all nodes had when the state began, if the statement names a zone that
+    /// has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) zone_rules: Option<String>,
     /// An effect of the last `CREATE` that its user may not expect, as a sentence.
@@ -236,7 +237,6 @@ impl Definition {
             result_schema: CachedSchema::default(),
         };
         definition.set_statement(sql, context);
-        definition.use_current_zone_rules();
         definition
     }
 

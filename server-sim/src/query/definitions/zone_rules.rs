@@ -1,38 +1,59 @@
-//! Finds the queries whose state was computed with earlier rules of a time zone.
+//! Finds the queries whose state was computed with other rules of a time zone.
 
 use super::definition::Definition;
+use crate::cluster::ownership::Ownership;
+use hstream_query::Engine;
 use hstream_query::internal::{Warning, Zone, quoted_name};
+
+/// The feature of each node that has the same time zone rules as this one.
+pub(super) fn zone_rules_feature() -> String {
+    format!("time zone rules {}", Zone::rules_version())
+}
 
 impl Definition {
     fn zone_changed_since(&self, version: Option<&str>) -> Option<&'static str> {
         Zone::changed_in(&self.sql, version).or_else(|| Zone::changed_in(&self.parameters, version))
     }
 
-    /// Notes that the state has only values of the current rules.
-    pub(in crate::query) fn use_current_zone_rules(&mut self) {
-        self.zone_rules = self.zone_changed_since(None).map(|_| Zone::rules_version().to_owned());
+    /// Notes the rules of a state that has no values of earlier rules yet. They are unknown while a node has other
+    /// rules, because the query can move there.
+    pub(in crate::query) fn note_zone_rules(&mut self, nodes: &Ownership) {
+        let names_changed_zone = self.zone_changed_since(None).is_some();
+        let is_known = names_changed_zone && nodes.check_features(&[zone_rules_feature()].into()).is_ok();
+        self.zone_rules = is_known.then(|| Zone::rules_version().to_owned());
     }
 
     /// Returns a zone of the statement that has changed since the state began.
-    pub(in crate::query) fn outdated_zone(&self) -> Option<&'static str> {
-        // Other queries never compute a value of an earlier record again.
-        let keeps_rows = !self.is_table && (self.is_view || self.copies().next().is_some());
-        if !keeps_rows {
-            return None;
+    pub(in crate::query) fn outdated_zone(&self, engine: Option<&dyn Engine>) -> Option<&'static str> {
+        let zone = self.zone_changed_since(self.zone_rules.as_deref())?;
+        self.keeps_computed_values(engine).then_some(zone)
+    }
+
+    /// Whether values from earlier records can meet those from later ones, as in a group, a window or a join.
+    fn keeps_computed_values(&self, engine: Option<&dyn Engine>) -> bool {
+        if self.is_table {
+            return false;
         }
-        self.zone_changed_since(self.zone_rules.as_deref())
+        if self.is_view {
+            return true;
+        }
+        let Some(engine) = engine else { return false };
+        let Ok((query, _)) = self.parse(engine) else { return false };
+        query.is_grouped
+            || self.plan_context(engine).is_ok_and(|context| engine.is_pipeline(&query, &context))
     }
 
     /// Returns the warning for an [outdated zone](Definition::outdated_zone).
-    pub(in crate::query) fn zone_warning(&self) -> Option<Warning> {
-        let zone = self.outdated_zone()?;
+    pub(in crate::query) fn zone_warning(&self, engine: Option<&dyn Engine>) -> Option<Warning> {
+        let zone = self.outdated_zone(engine)?;
         let remedy = if self.is_view {
             format!("REFRESH VIEW {} WITH (STATE = REBUILD, CASCADE = TRUE)", quoted_name(&self.result.name))
         } else {
-            format!("REFRESH QUERY {} WITH (STATE = DISCARD)", quoted_name(&self.id))
+            format!("REFRESH QUERY {} WITH (STATE = DISCARD), which empties its state", quoted_name(&self.id))
         };
         let message = format!(
-            "{} was computed with earlier rules of the time zone {zone}, so it can differ from its SELECT; run {remedy}",
+            "{} may have been computed with earlier rules of the time zone {zone}, so it can differ from its SELECT; \
+             once all nodes run the same release, run {remedy}",
             self.reader_id()
         );
         Some(Warning::new("outdated", message))

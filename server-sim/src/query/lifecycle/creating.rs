@@ -186,6 +186,7 @@ impl Queries {
         };
         let mut definition = Definition::new(id.to_owned(), read.sql.clone(), &read.context, now_ms());
         definition.is_table = table.is_some();
+        definition.note_zone_rules(&self.context.ownership);
         resolved.store_in(&mut definition);
         definition.notice = self.choose_plan(&mut definition, resolved.schemas(&read.namespace))?;
         definition.dead_letters = self.dead_letters(caller, read).await?;

@@ -68,8 +68,9 @@ impl Queries {
         if !matches!(continuation, Continuation::Resume { .. }) || after.needs_protected_journal() {
             self.check_state_fits(before)?;
         }
-        if !matches!(continuation, Continuation::Resume { .. }) || before.outdated_zone().is_none() {
-            after.use_current_zone_rules();
+        let is_outdated = before.outdated_zone(self.context.engine.as_deref()).is_some();
+        if !matches!(continuation, Continuation::Resume { .. }) || !is_outdated {
+            after.note_zone_rules(&self.context.ownership);
         }
         match continuation {
             Continuation::Resume { .. } => {}

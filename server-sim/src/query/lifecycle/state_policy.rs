@@ -7,8 +7,9 @@ use crate::query::definitions::statement::refused;
 use crate::query::running::manager::Queries;
 use hstream_query::internal::StatePolicy;
 
-const ZONE_RULES_KEPT: &str = "the records cannot be counted again, so the query keeps the state that it has computed with \
-                               earlier time zone rules; STATE = DISCARD starts with empty state";
+const WOULD_REPEAT: &str = "a rebuild would write its results a second time";
+const REBUILD_NEEDS: &str = "a rebuild needs the same streams with all counted records, and neither a view as a source nor a \
+                             dead-letter stream";
 
 impl Queries {
     /// Returns a continuation that loses nothing, if the statement has the option.
@@ -31,15 +32,20 @@ impl Queries {
         }
         // Such a view is computed from the current rows of its sources.
         let resets_without_loss = after.is_view && before.names_no_stream() && after.names_no_stream();
-        let keeps_earlier_zone_rules =
-            matches!(chosen, Continuation::Resume { notice: None }) && before.outdated_zone().is_some();
+        let obstacle = if after.is_view { REBUILD_NEEDS } else { WOULD_REPEAT };
+        let keeps_earlier_zone_rules = matches!(chosen, Continuation::Resume { notice: None })
+            && before.outdated_zone(self.context.engine.as_deref()).is_some();
         if policy == Some(StatePolicy::Rebuild) && keeps_earlier_zone_rules {
             return Ok(if resets_without_loss {
                 Continuation::Reset { notice: None }
             } else if self.can_rebuild(before, after).await? {
                 Continuation::Rebuild { keeps_start: true, notice: None }
             } else {
-                Continuation::Resume { notice: Some(ZONE_RULES_KEPT.to_owned()) }
+                let notice = format!(
+                    "the query keeps its state from earlier time zone rules, because {obstacle}; drop it and create it \
+                     with START = EARLIEST to count the stored records, or use STATE = DISCARD to start with empty state"
+                );
+                Continuation::Resume { notice: Some(notice) }
             });
         }
         let (Continuation::Resume { notice }
@@ -60,10 +66,7 @@ impl Queries {
                 return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
             }
             (StatePolicy::Keep, true) => "STATE = REBUILD counts its records again",
-            _ if !after.is_view => "a rebuild would write its results a second time",
-            _ => {
-                "a rebuild needs the same streams with all counted records, and neither a view as a source nor a dead-letter stream"
-            }
+            _ => obstacle,
         };
         Err(refused(format!(
             "{} was not replaced, because it cannot keep its state; {remedy}. Use WITH (STATE = DISCARD) to \

@@ -199,7 +199,7 @@ impl Queries {
             .chain(read.stopped_tables.iter().cloned())
             .chain(tables)
             .chain(copies)
-            .chain(view.zone_warning())
+            .chain(view.zone_warning(self.context.engine.as_deref()))
             .chain(self.inherited_warnings(view, &read.dropped))
             .chain(own)
             .collect()
