@@ -13,7 +13,7 @@ LANGUAGES=$client dev/setup.sh demo
 PROFILE=measure
 . dev/benches/parts.sh
 
-echo "Compiling. The first build takes some minutes." >&2
+echo "Compiling. The first build takes about 20 minutes on two cores." >&2
 build_server
 case $client in
 rust)
