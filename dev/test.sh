@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lists the suites of each test command: dev/test.sh test | test-sql | test-system [PART] | test-all [PART...]
+# Lists the suites of each test command: dev/test.sh test | test-sql | test-system | test-all [PART...]
 #
 # docs/development/testing.md says which command a test belongs to. The last line is `N passed, N failed, N skipped`.
 set -uo pipefail
@@ -80,7 +80,9 @@ run_test_sql() {
     rust_suite sql "$default_tests & (package(hstream-sql) | $server_sql_tests)"
 }
 
-core_suites() {
+run_test_system() {
+    local language
+    build test-system
     rust_suite rust "$system_tests"
     HSTREAM_TEST_STORE=nats rust_suite jetstream "$store_tests"
     suite conformance target/debug/conformance --target test-system --languages rust
@@ -91,29 +93,12 @@ core_suites() {
     suite full-store tests/full_store/test.sh
     suite postgresql tests/postgresql/test.sh
     suite protocol tests/protocol/test.sh
-}
-
-integration_suites() {
-    local language
     for language in python node erlang; do
         suite "$language" "bindings-$language/test.sh" system
     done
     suite guides tests/guides/test.sh --one-language
     suite published tests/compat/python/test.sh
     suite helm dev/helm.sh
-}
-
-run_test_system() {
-    case $* in
-    core) build test ;;
-    '' | integrations) build test-system ;;
-    *)
-        echo "dev/test.sh: test-system takes one part, core or integrations" >&2
-        exit 2
-        ;;
-    esac
-    [ "$*" = integrations ] || core_suites
-    [ "$*" = core ] || integration_suites
     check_nothing_was_recompiled
 }
 
@@ -127,7 +112,7 @@ test-all)
     seed=$((RANDOM << 15 | RANDOM))
     ;;
 *)
-    echo "usage: dev/test.sh test | test-sql | test-system [PART] | test-all [PART...]" >&2
+    echo "usage: dev/test.sh test | test-sql | test-system | test-all [PART...]" >&2
     exit 2
     ;;
 esac

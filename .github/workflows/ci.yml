@@ -26,7 +26,6 @@ jobs:
           node-version: 22
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: .ci/run
-      - run: CARGO_INCREMENTAL=0 make test-system PARTS=integrations
 
   oldest-rust:
     runs-on: ubuntu-latest
