@@ -51,9 +51,10 @@ async fn check_cleanup(other_user: Option<u32>) {
     let location = tempfile::tempdir().unwrap();
     let [running, killed, mut paused] = [(); 3].map(|()| ForTests::start(location.path()));
     paused.pause();
+    // A server cleans up in the background after its start, so a folder can be gone as soon as its owner is killed.
+    assert!(killed.folder.join("data").exists() && paused.folder.join("data").exists());
     let left = [killed, paused].map(|of| (of.folder.clone(), of.server.clone()));
-    for (folder, server) in &left {
-        assert!(folder.join("data").exists());
+    for (_, server) in &left {
         // An exited process has an empty command line, even before it is reaped.
         let command_line = || procfs::process::Process::new(server.parse().unwrap())?.cmdline();
         let has_ended = async || command_line().unwrap_or_default().is_empty().then_some(());
