@@ -80,7 +80,7 @@ class Bank:
             f"INSERT INTO documents VALUES (1, 0, '{self._random.randbytes(3000).hex()}'), (2, 0, '')",
         )
 
-    def _commit(self, tables: list[str], *statements: str) -> None:
+    def _commit(self, tables: list[str], *statements: str, is_logged: bool = True) -> None:
         with self.lock:
             for statement in ["BEGIN", *statements, "COMMIT"]:
                 started = time.monotonic()
@@ -88,7 +88,7 @@ class Bank:
                 seconds = time.monotonic() - started
                 assert seconds < MAX_WAIT_SECONDS, f"the application has waited {seconds:.0f} s for {statement:.200}"
             rows = {name: run(self._connection, f"SELECT * FROM {name}") for name in tables}
-            self.oracle.record({**rows, "total": run(self._connection, TOTAL)})
+            self.oracle.record({**rows, "total": run(self._connection, TOTAL)}, is_logged)
 
     @contextmanager
     def disconnected(self) -> Iterator[None]:
@@ -119,21 +119,21 @@ class Bank:
         )
 
     def add_column(self, table: str) -> None:
-        self._commit([table], f"ALTER TABLE {table} ADD added_{next(self._numbers)} varchar(9) NOT NULL DEFAULT 'EUR'")
+        self.alter(table, f"ADD added_{next(self._numbers)} varchar(9) NOT NULL DEFAULT 'EUR'")
 
     def rename_column(self, table: str) -> None:
         old, self._notes[table] = self._notes[table], f"note_{next(self._numbers)}"
-        self._commit([table], f"ALTER TABLE {table} RENAME COLUMN {old} TO {self._notes[table]}")
+        self.alter(table, f"RENAME COLUMN {old} TO {self._notes[table]}")
 
     def replace_column(self, table: str) -> None:
-        self._commit([table], f"ALTER TABLE {table} DROP COLUMN points, ADD points int DEFAULT {next(self._numbers)}")
+        self.alter(table, f"DROP COLUMN points, ADD points int DEFAULT {next(self._numbers)}")
 
     def convert_column(self, table: str) -> None:
         change = "MODIFY points bigint NOT NULL" if self.is_mysql else "ALTER points TYPE bigint USING points * 3"
-        self._commit([table], f"ALTER TABLE {table} {change}")
+        self.alter(table, change)
 
     def alter(self, table: str, change: str) -> None:
-        self._commit([table], f"ALTER TABLE {table} {change}")
+        self._commit([table], f"ALTER TABLE {table} {change}", is_logged=self.is_mysql)
 
     def add_generated_column(self, table: str) -> str:
         name = f"doubled_{next(self._numbers)}"

@@ -76,6 +76,8 @@ class History:
                     # Without a new state, the copies can look current before they have noticed the event.
                     self._bank.transfer()
                     self._await_copies()
+                    with self._bank.lock:
+                        self._bank.oracle.note_migrations_seen()
                     print(f"{self._event}: {time.monotonic() - started:.1f} s", flush=True)
             finally:
                 ended.set()
@@ -101,6 +103,10 @@ class History:
         trusted = {name: rows for name, rows in reading.rows.items() if is_strict or name not in reading.warnings}
         with self._bank.lock:
             state = self._bank.oracle.find(trusted)
+            # PostgreSQL does not log migrations. The source sees one with the table's next change, or at its next check
+            # of the catalog. A copy without it has no state yet, so the history waits.
+            if state is None and self._bank.oracle.find(trusted, allows_unseen_migrations=True) is not None:
+                return None
         # The sink of a view has its warnings in its status, which cannot be read together with its rows.
         if state is None and (is_strict or reading.copy != "report"):
             alone = {name: self._bank.oracle.find({name: rows}) for name, rows in trusted.items()}
@@ -193,21 +199,11 @@ class History:
 
     def generated_column(self) -> None:
         """PostgreSQL's log lacks such a column, until it becomes an ordinary one."""
-        if self._bank.is_mysql:
-            self._bank.add_generated_column("documents")
-            return
-        # The source sees a migration with the table's next change, or at its next check of the catalog. A transfer
-        # before both would reach the mirror beside the table's old rows.
-        with self._bank.lock:
-            column = self._bank.add_generated_column("documents")
-            stays_idle = self._random.choice([True, False])
-            if stays_idle:
-                self._await_problem(column)
-            else:
-                self._bank.resize_document(self._random.randint(1, 999))
-        self._await_problem(column)
-        self._await_copies(["table documents", "mirror"], "documents")
-        self._bank.alter("documents", f"ALTER {column} DROP EXPRESSION")
+        column = self._bank.add_generated_column("documents")
+        if not self._bank.is_mysql:
+            self._await_problem(column)
+            self._await_copies(["table documents", "mirror"], "documents")
+            self._bank.alter("documents", f"ALTER {column} DROP EXPRESSION")
 
     def transfers(self) -> None:
         """A burst, in which a commit of the log has several transactions."""
