@@ -37,7 +37,7 @@ async fn warns(client: &Client, name: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
+#[ignore = "needs the server of release 0.9; make test-all PARTS=upgrade builds it and runs this test"]
 async fn a_view_of_a_changed_zone_warns_until_it_is_rebuilt() {
     let old = old_server_with(&[Feature::Cancellations]).await;
     let folder = tempfile::tempdir().unwrap();
@@ -85,6 +85,9 @@ async fn a_view_of_a_changed_zone_warns_until_it_is_rebuilt() {
     assert_eq!(view(&client, "reader").await, [json!({"day": "2027-01-04"})]);
 
     assert!(!run(&client, "DESCRIBE QUERY days;").await.contains(WARNING));
+    // Reading the source again would write the results a second time.
+    let response = run(&client, "REFRESH QUERY counts WITH (STATE = REBUILD);").await;
+    assert!(response.contains("use STATE = DISCARD") && !response.contains("EARLIEST"), "{response}");
     assert!(run(&client, "DESCRIBE QUERY counts;").await.contains(WARNING));
     run(&client, "REFRESH QUERY counts WITH (STATE = DISCARD);").await;
     assert!(!run(&client, "DESCRIBE QUERY counts;").await.contains(WARNING));
@@ -96,7 +99,7 @@ async fn a_view_of_a_changed_zone_warns_until_it_is_rebuilt() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
+#[ignore = "needs the server of release 0.9; make test-all PARTS=upgrade builds it and runs this test"]
 async fn a_view_that_began_beside_a_node_with_other_rules_warns_until_it_is_rebuilt_without_one() {
     const REBUILD: &str = "REFRESH VIEW v WITH (STATE = REBUILD);";
     let old = preceding_server();

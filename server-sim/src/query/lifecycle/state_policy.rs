@@ -41,9 +41,14 @@ impl Queries {
             } else if self.can_rebuild(before, after).await? {
                 Continuation::Rebuild { keeps_start: true, notice: None }
             } else {
+                let remedy = if after.is_view {
+                    "drop it and create it with START = EARLIEST to count the stored records, or use STATE = DISCARD"
+                } else {
+                    "use STATE = DISCARD"
+                };
                 let notice = format!(
-                    "the query keeps its state from earlier time zone rules, because {obstacle}; drop it and create it \
-                     with START = EARLIEST to count the stored records, or use STATE = DISCARD to start with empty state"
+                    "the query keeps its state from earlier time zone rules, because {obstacle}; {remedy} to start with \
+                     empty state"
                 );
                 Continuation::Resume { notice: Some(notice) }
             });
