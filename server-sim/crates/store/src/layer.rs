@@ -3,6 +3,7 @@
 use super::condition::{AppendCondition, Priority};
 use super::lsn_map::LsnMap;
 use super::named_producer::NamedPosition;
+use super::scrub::ScrubReport;
 use super::{
     Appended, Lag, LogStats, LogStore, Lsn, MissingReplicas, NewBatch, ReadChunk, ReadLimits, Result,
     ShardId, ShardSpec, TailWatch,
@@ -135,6 +136,16 @@ impl<L: Layer> LogStore for Layered<L> {
     async fn peers(&self) -> Result<Vec<crate::StorePeer>> {
         let log = self.0.log().clone();
         self.call(async move { log.peers().await }).await
+    }
+
+    async fn start_scrub(&self) -> Result<()> {
+        let log = self.0.log().clone();
+        self.call(async move { log.start_scrub().await }).await
+    }
+
+    async fn scrub_report(&self) -> Result<ScrubReport> {
+        let log = self.0.log().clone();
+        self.call(async move { log.scrub_report().await }).await
     }
 
     fn missing_copies(&self) -> Vec<MissingReplicas> {

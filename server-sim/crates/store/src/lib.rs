@@ -43,6 +43,8 @@ mod peers;
 pub mod producer_table;
 mod replicas;
 mod retry;
+#[doc(hidden)]
+pub mod scrub;
 mod shard;
 mod stats;
 mod tail_watch;

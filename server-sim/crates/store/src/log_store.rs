@@ -8,6 +8,7 @@ use crate::named_producer::NamedPosition;
 use crate::now::now_ms;
 use crate::peers::StorePeer;
 use crate::replicas::MissingReplicas;
+use crate::scrub::ScrubReport;
 use crate::shard::{Lsn, ShardId, ShardSpec};
 use crate::stats::LogStats;
 use crate::tail_watch::TailWatch;
@@ -95,6 +96,20 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Asks the servers that hold the store for their state, and returns them in name order. Empty for a local engine.
     async fn peers(&self) -> Result<Vec<StorePeer>> {
         Ok(Vec::new())
+    }
+
+    /// Begins a full pass of the scrub without a rate limit, in place of a running one, and returns at once.
+    ///
+    /// Afterwards, [`LogStore::scrub_report`] has a running pass, or a last one that began during or after this call.
+    #[doc(hidden)]
+    async fn start_scrub(&self) -> Result<()> {
+        Err(StoreError::Io("this store has no scrub".into()))
+    }
+
+    /// Returns the state of the scrub, and the known damage. All nodes of a cluster get the same report.
+    #[doc(hidden)]
+    async fn scrub_report(&self) -> Result<ScrubReport> {
+        Ok(ScrubReport::default())
     }
 
     /// Appends one batch and resolves after it is durable (`fdatasync` has returned).

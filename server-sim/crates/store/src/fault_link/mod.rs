@@ -10,6 +10,7 @@ use super::{
 };
 use crate::condition::{AppendCondition, Priority};
 use crate::named_producer::NamedPosition;
+use crate::scrub::ScrubReport;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -128,6 +129,14 @@ impl LogStore for LinkedLog {
 
     async fn peers(&self) -> Result<Vec<crate::StorePeer>> {
         self.gate.through("listing the peers", self.log.peers()).await
+    }
+
+    async fn start_scrub(&self) -> Result<()> {
+        self.gate.through("starting a scrub", self.log.start_scrub()).await
+    }
+
+    async fn scrub_report(&self) -> Result<ScrubReport> {
+        self.gate.through("asking for the scrub's report", self.log.scrub_report()).await
     }
 
     fn missing_copies(&self) -> Vec<MissingReplicas> {
