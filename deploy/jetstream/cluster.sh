@@ -13,6 +13,7 @@
 #   HSTREAM_PORT           of the first node; 6570 + 10, + 20    [default: 6570]; each node's internal port is one higher, its HTTP port two
 #   HSTREAM_NATS_PORT      of the first peer; 4222 + 1, + 2      [default: 4222]; monitoring + 4000, routes + 2000
 #   HSTREAM_STORE_NAME     namespace in NATS                     [default: hstream]
+#   NATS_VOLUME_MB         disk space for each peer, in MiB      [default: a third of the free space at the first start]
 set -euo pipefail
 # Records and logs are for this user only.
 umask 077
@@ -122,8 +123,8 @@ start() {
         NATS_NAME=nats-$number NATS_HOST=127.0.0.1 NATS_PORT=$own \
             NATS_MONITOR_PORT=127.0.0.1:$((own + 4000)) NATS_ROUTE_PORT=$((own + 2000)) \
             NATS_ROUTES="[nats://$(urls $((nats_port + 2000)) 1 | sed 's/,/, nats:\/\//g')]" \
-            NATS_DATA="\"$dir/nats-$number\"" \
-            launch "nats-$number" "$nats" -c "$here/nats.conf"
+            NATS_DATA="\"$dir/nats-$number\"" NATS_SHARED=$dir NATS_SERVER=$nats \
+            launch "nats-$number" "$here/peer.sh"
     done
     for number in 1 2 3; do
         wait_for "nats-$number" peer_is_well $((nats_port + number - 1 + 4000))
@@ -184,7 +185,7 @@ stop) stop ;;
 status) status ;;
 clean)
     stop
-    rm -rf -- "$dir"/{nats,node}-{1,2,3}{,.log,.pid}
+    rm -rf -- "$dir"/{nats,node}-{1,2,3}{,.log,.pid} "$dir"/{volume-mb,without-limit}
     rmdir "$dir" 2>/dev/null || true
     ;;
 *) fail "say start, status, stop or clean" ;;

@@ -9,7 +9,7 @@ name: hstream-jetstream
 
 x-nats: &nats
   image: nats:2.15-alpine
-  command: ["--config", "/etc/nats/nats.conf"]
+  command: ["sh", "/etc/nats/peer.sh"]
   restart: unless-stopped
   # Time for the peer to hand over its consumers and streams.
   stop_grace_period: 60s
@@ -27,6 +27,9 @@ x-nats-environment: &nats-environment
   NATS_ROUTE_PORT: "6222"
   NATS_ROUTES: "[nats://nats-1:6222, nats://nats-2:6222, nats://nats-3:6222]"
   NATS_DATA: /data
+  NATS_SHARED: /shared
+  # Disk space for each peer, in MiB. Default: a third of the free space at the first start.
+  NATS_VOLUME_MB: ${NATS_VOLUME_MB:-}
 
 x-node: &node
   build:
@@ -47,17 +50,17 @@ services:
     <<: *nats
     hostname: nats-1
     environment: { <<: *nats-environment, NATS_NAME: nats-1 }
-    volumes: ["./nats.conf:/etc/nats/nats.conf:ro", "nats-1:/data"]
+    volumes: [".:/etc/nats:ro", "nats-shared:/shared", "nats-1:/data"]
   nats-2:
     <<: *nats
     hostname: nats-2
     environment: { <<: *nats-environment, NATS_NAME: nats-2 }
-    volumes: ["./nats.conf:/etc/nats/nats.conf:ro", "nats-2:/data"]
+    volumes: [".:/etc/nats:ro", "nats-shared:/shared", "nats-2:/data"]
   nats-3:
     <<: *nats
     hostname: nats-3
     environment: { <<: *nats-environment, NATS_NAME: nats-3 }
-    volumes: ["./nats.conf:/etc/nats/nats.conf:ro", "nats-3:/data"]
+    volumes: [".:/etc/nats:ro", "nats-shared:/shared", "nats-3:/data"]
 
   # A node advertises the address of the listener that the client connected to. `public` is for the ports published on this
   # machine, and the main listener is for clients in the `hstream` network.
@@ -114,3 +117,4 @@ volumes:
   nats-1: {}
   nats-2: {}
   nats-3: {}
+  nats-shared: {}

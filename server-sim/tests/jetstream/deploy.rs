@@ -136,21 +136,54 @@ fn compose_file_has_valid_server_flags_and_nats_configuration() {
             }
             continue;
         }
-        assert_eq!(command, ["--config", "/etc/nats/nats.conf"]);
-        let mut check = Command::new(nats_binary().unwrap());
-        check.arg("-t").arg("-c").arg(folder.join("nats.conf")).env_clear();
-        for (key, value) in service["environment"].as_object().unwrap() {
-            check.env(key, value.as_str().unwrap());
+        assert_eq!(command, ["sh", "/etc/nats/peer.sh"]);
+        for config in ["nats.conf", "account.conf"] {
+            let mut check = Command::new(nats_binary().unwrap());
+            check.arg("-t").arg("-c").arg(folder.join(config)).env_clear();
+            check.env("NATS_MAX_FILE_STORE", "900000").env("NATS_MAX_FILE", "2400000");
+            for (key, value) in service["environment"].as_object().unwrap() {
+                check.env(key, value.as_str().unwrap());
+            }
+            let output = check.output().unwrap();
+            assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
         }
-        let output = check.output().unwrap();
-        assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
     }
     assert_eq!((nodes, services.len()), (3, 6));
+}
+
+#[test]
+fn only_a_new_cluster_gets_the_limited_account() {
+    let config_of = |shared: &Path, peer: &str| {
+        let output = Command::new(Path::new(SCRIPT).with_file_name("peer.sh"))
+            .env("NATS_SERVER", "echo")
+            .env("NATS_SHARED", shared)
+            .env("NATS_DATA", format!("\"{}\"", shared.join(peer).display()))
+            .output()
+            .unwrap();
+        let arguments = String::from_utf8(output.stdout).unwrap();
+        output.status.success().then(|| arguments.trim().rsplit('/').next().unwrap().to_owned())
+    };
+    for (accounts, config, after_erasing) in [
+        (&[][..], Some("account.conf"), "account.conf"),
+        (&["$SYS", "HSTREAM_LIMITED"], Some("account.conf"), "account.conf"),
+        (&["$SYS", "$G"], Some("nats.conf"), "nats.conf"),
+        (&["$SYS", "OWN"], Some("nats.conf"), "nats.conf"),
+        (&["$G", "HSTREAM_LIMITED"], None, "account.conf"),
+    ] {
+        let shared = tempfile::tempdir().unwrap();
+        for account in accounts {
+            std::fs::create_dir_all(shared.path().join("a peer/jetstream").join(account)).unwrap();
+        }
+        assert_eq!(config_of(shared.path(), "a peer").as_deref(), config, "{accounts:?}");
+        assert_eq!(config_of(shared.path(), "erased").as_deref(), Some(after_erasing), "{accounts:?}");
+    }
 }
 
 /// The example's durability guarantee for acknowledged records depends on this setting.
 #[test]
 fn the_example_syncs_before_it_acknowledges() {
-    let config = std::fs::read_to_string(Path::new(SCRIPT).with_file_name("nats.conf")).unwrap();
-    assert!(config.lines().any(|line| line.trim() == "sync_interval: always"), "{config}");
+    for file in ["nats.conf", "account.conf"] {
+        let config = std::fs::read_to_string(Path::new(SCRIPT).with_file_name(file)).unwrap();
+        assert!(config.lines().any(|line| line.trim() == "sync_interval: always"), "{config}");
+    }
 }
