@@ -19,7 +19,7 @@ use super::segment_index::{self, ShardEntries};
 use super::segments::{Segment, SegmentUse, TEMP_SUFFIX, frame_len};
 use super::shared::{Shared, blocking};
 use super::snapshot::{ShardSnapshot, decode_snapshot, encode_snapshot};
-use super::writer::segment_start;
+use super::writer::{release_preallocation, segment_start};
 use crate::disk::{DiskFile, is_full};
 use crate::{Result, ShardId, StoreError};
 use std::collections::HashMap;
@@ -309,6 +309,7 @@ impl Compaction {
         if shared.is_pinned() {
             return Err(AbortReason::NotNow("a backup is reading them".into()));
         }
+        release_preallocation(&*self.file, self.len);
         self.sync()?;
         let name = self.id.name();
         let disk = &*shared.disk;
@@ -326,7 +327,6 @@ impl Compaction {
         // Count the batches before they become visible, so that a trim cannot release them first.
         shared.segments.hold(moves.values().flatten().map(|(_, to)| to));
         shared.segments.seal(slot, self.len);
-        shared.segments.mark_verified(slot);
         for (shard, moves) in &moves {
             let free = match shared.find(*shard) {
                 Some(shard) => shard.relocate(moves),

@@ -1,13 +1,12 @@
-//! Background maintenance: removes dead segments, writes missing indexes, compacts and scrubs.
+//! Background maintenance: removes dead segments, writes missing indexes and compacts.
 //!
 //! The jobs run one at a time, in small steps. Durability does not depend on any of them.
 
 use super::compaction::{self, AbortReason};
 use super::log::SegmentLog;
-use super::scrub::Scrub;
 use super::segment_index::{self, ShardEntries};
 use super::segments::SegmentUse;
-use super::shared::{Shared, blocking};
+use super::shared::Shared;
 use super::space::{SMALL_SEGMENT_DIVISOR, Space};
 use crate::{ShardId, background};
 use std::sync::atomic::Ordering;
@@ -21,13 +20,11 @@ pub fn start(log: &Arc<SegmentLog>, interval: Duration) {
 }
 
 async fn run_housekeeping(log: Weak<SegmentLog>, shared: Arc<Shared>, interval: Duration) {
-    let mut house = Housekeeper { shared, compacts: true, scrub: None };
-    loop {
-        let round = house.round().await;
-        let Some(pause) = round else { return };
+    let mut house = Housekeeper { shared, compacts: true };
+    while house.round().await.is_some() {
         tokio::select! {
             () = house.shared.housekeeping.notified() => {}
-            () = tokio::time::sleep(pause.unwrap_or(interval)) => {}
+            () = tokio::time::sleep(interval) => {}
         }
         if log.strong_count() == 0 {
             return;
@@ -39,30 +36,20 @@ struct Housekeeper {
     shared: Arc<Shared>,
     /// False once a compaction left the disk in an unknown state.
     compacts: bool,
-    scrub: Option<Scrub>,
 }
 
 impl Housekeeper {
-    /// Runs all pending jobs, but only one chunk of scrubbing.
-    ///
-    /// Returns the delay until the next round, `Some(None)` if no work remains, or `None` if the store is
-    /// closed.
-    async fn round(&mut self) -> Option<Option<Duration>> {
-        self.work(|shared| shared.remove_dead()).await?;
+    /// Runs all pending jobs. Returns `None` if the store is closed.
+    async fn round(&mut self) -> Option<()> {
+        self.shared.work(|shared| shared.remove_dead()).await?;
         self.write_indexes().await?;
         while self.compacts && self.compact().await? {}
-        self.scrub().await
-    }
-
-    /// Runs blocking work, unless the store is closed.
-    async fn work<T: Send + 'static>(&self, work: impl FnOnce(&Shared) -> T + Send + 'static) -> Option<T> {
-        let shared = Arc::clone(&self.shared);
-        blocking(move || shared.open().map(|_open| work(&shared))).await.ok().flatten()
+        Some(())
     }
 
     async fn write_indexes(&self) -> Option<()> {
         for segment in self.shared.segments.without_index() {
-            self.work(move |shared| write_index(shared, &segment)).await?;
+            self.shared.work(move |shared| write_index(shared, &segment)).await?;
         }
         Some(())
     }
@@ -73,7 +60,7 @@ impl Housekeeper {
         if options.compaction_bytes_per_sec == 0 || self.shared.is_pinned() {
             return Some(false);
         }
-        let (plan, short) = self.work(plan).await?;
+        let (plan, short) = self.shared.work(plan).await?;
         let Some(plan) = plan else { return Some(false) };
         // Do not throttle when the disk is nearly full, because appends depend on the freed space.
         let rate = (!short).then_some(options.compaction_bytes_per_sec);
@@ -94,18 +81,6 @@ impl Housekeeper {
                 Some(false)
             }
         }
-    }
-
-    /// Verifies one chunk of the segments that were not read at startup. Returns the delay until the next.
-    async fn scrub(&mut self) -> Option<Option<Duration>> {
-        let rate = self.shared.options.scrub_bytes_per_sec;
-        if rate == 0 {
-            return Some(None);
-        }
-        let current = self.scrub.take();
-        let (scrub, bytes) = self.work(move |shared| scrub_piece(shared, current)).await?;
-        self.scrub = scrub;
-        Some((bytes > 0).then(|| Duration::from_secs_f64(bytes as f64 / rate as f64)))
     }
 }
 
@@ -149,20 +124,6 @@ pub fn write_index(shared: &Shared, segment: &SegmentUse) {
         Ok(()) => shared.segments.mark_indexed(segment.slot),
         Err(error) => {
             tracing::warn!(%error, "cannot write a segment index; retrying later")
-        }
-    }
-}
-
-fn scrub_piece(shared: &Shared, current: Option<Scrub>) -> (Option<Scrub>, u64) {
-    let next = || shared.segments.unverified().first().map(|segment| Scrub::new(shared, segment));
-    let Some(mut scrub) = current.or_else(next) else { return (None, 0) };
-    match scrub.piece(shared) {
-        // The segment is finished. Continue with the next one immediately.
-        Ok(0) => (None, 1),
-        Ok(bytes) => (Some(scrub), bytes),
-        Err(error) => {
-            tracing::warn!(%error, "cannot verify the log's checksums; retrying later");
-            (None, 0)
         }
     }
 }

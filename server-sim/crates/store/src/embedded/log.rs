@@ -3,12 +3,14 @@
 use super::entry::Entry;
 use super::frame::{HEADER_LEN, Header};
 use super::queue::{BatchItem, Control, ControlItem, Item, RetentionChange};
+use super::scrub;
 use super::segments::{Segment, frame_len};
 use super::shard::{Accepted, Shard};
 use super::shared::{Shared, blocking};
 use super::space::Space;
 use crate::condition::{AppendCondition, Priority};
 use crate::named_producer::NamedPosition;
+use crate::scrub::ScrubReport;
 use crate::{
     Appended, Lag, LogStats, LogStore, Lsn, Measured, NewBatch, RECLAIM_TIMEOUT, ReadChunk, ReadLimits,
     Result, ShardId, ShardSpec, StoreError, StoredBatch, TailWatch,
@@ -42,14 +44,20 @@ impl Drop for SegmentLog {
         self.shared.queue.close();
         self.shared.closing.store(true, Ordering::Relaxed);
         self.shared.housekeeping.notify_one();
+        self.shared.scrub.wake();
     }
 }
 
 impl SegmentLog {
-    fn shard(&self, id: ShardId) -> Result<Arc<Shard>> {
-        if let Some(StoreError::Closed) = self.shared.queue.stopped() {
-            return Err(StoreError::Closed);
+    fn check_open(&self) -> Result<()> {
+        match self.shared.queue.stopped() {
+            Some(StoreError::Closed) => Err(StoreError::Closed),
+            _ => Ok(()),
         }
+    }
+
+    fn shard(&self, id: ShardId) -> Result<Arc<Shard>> {
+        self.check_open()?;
         self.shared.find(id).ok_or(StoreError::ShardNotFound(id))
     }
 
@@ -209,6 +217,17 @@ impl LogStore for SegmentLog {
     async fn set_retention(&self, shards: &[ShardId], secs: u32, revision: u64) -> Result<Option<u32>> {
         let change = RetentionChange { shards: shards.to_vec(), secs, revision };
         self.control(Control::Retention(change), None, shards.len() * 8).await.map(|()| None)
+    }
+
+    async fn start_scrub(&self) -> Result<()> {
+        self.check_open()?;
+        scrub::request(&self.shared);
+        Ok(())
+    }
+
+    async fn scrub_report(&self) -> Result<ScrubReport> {
+        self.check_open()?;
+        Ok(scrub::report(&self.shared))
     }
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use redb::{
     Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend, Table, TableDefinition,
+    TableError, WriteTransaction,
 };
 use std::any::Any;
 use std::io;
@@ -25,6 +26,8 @@ const FILE: &str = "meta.redb";
 const FILE_TEMPORARY: &str = "meta.redb.new";
 const VALUES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("values");
 const COUNTERS: TableDefinition<'_, &str, u64> = TableDefinition::new("counters");
+/// The log's own records. Earlier releases ignore this table, and no backup has it.
+const LOG: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("log");
 /// One counter supplies all versions, so a re-created key never reuses a version.
 const LAST_VERSION: &str = "last-version";
 /// Capacity of the commit queue. Writers wait when it is full.
@@ -107,6 +110,23 @@ enum ChangeKind {
     Put { key: String, value: Bytes, expect: Expect },
     PutMany { values: Vec<(String, Bytes)>, guard: Option<Guard> },
     Delete { key: String, expect: Expect },
+    PutOfLog { key: LogKey, value: Bytes },
+}
+
+/// The key of a value that describes the files of this directory.
+#[derive(Debug, Clone, Copy)]
+pub enum LogKey {
+    End,
+    DamagedSegments,
+}
+
+impl LogKey {
+    fn name(self) -> &'static str {
+        match self {
+            LogKey::End => "end",
+            LogKey::DamagedSegments => "damaged-segments",
+        }
+    }
 }
 
 /// The metadata at one instant.
@@ -174,6 +194,32 @@ impl RedbMeta {
         self.file()?.read(|database| database.begin_read().map(MetaSnapshot).map_err(failed))
     }
 
+    /// Returns a value of the log. A damaged one counts as absent, because the log can open without it. Blocks.
+    pub fn log_value(&self, key: LogKey) -> Result<Option<Bytes>> {
+        self.file()?.read(|database| {
+            let table = match database.begin_read().map_err(failed)?.open_table(LOG) {
+                Err(TableError::TableDoesNotExist(_)) => return Ok(None),
+                table => table.map_err(failed)?,
+            };
+            let Some(found) = table.get(key.name()).map_err(failed)? else { return Ok(None) };
+            match decode(key.name(), found.value()) {
+                Ok(found) => Ok(Some(found.value)),
+                Err(error) => {
+                    tracing::error!(%error, "a record about the log is ignored");
+                    Ok(None)
+                }
+            }
+        })
+    }
+
+    /// Replaces a value of the log. Blocks until it is durable.
+    pub fn set_log_value(&self, key: LogKey, value: Bytes) -> Result<()> {
+        let (done, reply) = oneshot::channel();
+        let change = Change { kind: ChangeKind::PutOfLog { key, value }, done };
+        self.changes()?.blocking_send(change).map_err(|_| StoreError::Closed)?;
+        reply.blocking_recv().unwrap_or_else(|_| Err(committer_died())).map(drop)
+    }
+
     /// Closes the store after all accepted changes are durable.
     pub async fn close(&self) {
         let open = self.open.lock().take();
@@ -195,15 +241,15 @@ impl RedbMeta {
         open.as_ref().map(|open| Arc::clone(&open.file)).ok_or(StoreError::Closed)
     }
 
+    fn changes(&self) -> Result<mpsc::Sender<Change>> {
+        let open = self.open.lock();
+        open.as_ref().map(|open| open.changes.clone()).ok_or(StoreError::Closed)
+    }
+
     async fn change(&self, kind: ChangeKind) -> Result<u64> {
-        let changes = {
-            let open = self.open.lock();
-            open.as_ref().map(|open| open.changes.clone()).ok_or(StoreError::Closed)?
-        };
         let (done, reply) = oneshot::channel();
-        changes.send(Change { kind, done }).await.map_err(|_| StoreError::Closed)?;
-        drop(changes);
-        reply.await.unwrap_or_else(|_| Err(StoreError::Poisoned("the metadata's writer died".into())))
+        self.changes()?.send(Change { kind, done }).await.map_err(|_| StoreError::Closed)?;
+        reply.await.unwrap_or_else(|_| Err(committer_died()))
     }
 
     async fn read<T: Send + 'static>(
@@ -253,6 +299,10 @@ impl MetaStore for RedbMeta {
         // Changes reach the watches before the write returns.
         self.file().map(|_| true)
     }
+}
+
+fn committer_died() -> StoreError {
+    StoreError::Poisoned("the metadata's writer died".into())
 }
 
 /// Commits changes until all senders are dropped.
@@ -305,7 +355,7 @@ fn commit(file: &MetaFile, group: &[Change]) -> Result<(Vec<Result<u64>>, Vec<Me
         let mut last = counters.get(LAST_VERSION).map_err(failed)?.map_or(0, |version| version.value());
         let mut values = transaction.open_table(VALUES).map_err(failed)?;
         for change in group {
-            answers.push(match apply(&mut values, &change.kind, &mut last, &mut changes) {
+            answers.push(match apply(&transaction, &mut values, &change.kind, &mut last, &mut changes) {
                 Err(error @ (StoreError::Conflict { .. } | StoreError::Corrupt(_))) => Err(error),
                 answer => Ok(answer?),
             });
@@ -344,6 +394,7 @@ fn version_in(transaction: &ReadTransaction) -> Result<u64> {
 }
 
 fn apply(
+    transaction: &WriteTransaction,
     values: &mut Table<'_, &'static str, &'static [u8]>,
     kind: &ChangeKind,
     last: &mut u64,
@@ -377,6 +428,11 @@ fn apply(
             }
             Ok(0)
         }
+        ChangeKind::PutOfLog { key, value } => {
+            let mut table = transaction.open_table(LOG).map_err(failed)?;
+            table.insert(key.name(), encode(key.name(), 0, value).as_slice()).map_err(failed)?;
+            Ok(0)
+        }
     }
 }
 
@@ -402,6 +458,7 @@ impl ChangeKind {
                 values.iter().map(|(key, value)| key.len() + value.len()).sum()
             }
             ChangeKind::Delete { key, .. } => key.len(),
+            ChangeKind::PutOfLog { value, .. } => value.len(),
         }
     }
 }

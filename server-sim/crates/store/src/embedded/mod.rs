@@ -7,6 +7,7 @@
 //! | `shard`, `entry` | in-memory state and index of a shard |
 //! | `queue`, `writer` | write path |
 //! | `recovery`, `segment_index` | startup, and the index files that speed it up |
+//! | `log_end` | the record by which recovery notices a shortened log |
 //! | `housekeeping`, `compaction`, `scrub` | background maintenance |
 //! | `transfer` | export and import, for backups |
 //!
@@ -18,7 +19,7 @@
 //! | `NUMBER-SALT-FIRST-GENERATION.log` | a compacted segment: the live batches of segments FIRST to NUMBER |
 //! | segment name with `.idx` | the segment's index; safe to delete at any time |
 //! | segment name with `.tmp` | the output of a compaction in progress |
-//! | `meta.redb` | streams, subscriptions, checkpoints |
+//! | `meta.redb` | streams, subscriptions, checkpoints, and the end of the log |
 //! | `format`, `lock` | the format version and the process lock |
 //! | `backup.sock` | the socket on which a running server offers exports |
 //! | `restoring` | marks an unfinished import |
@@ -28,6 +29,7 @@ mod entry;
 mod frame;
 mod housekeeping;
 mod log;
+mod log_end;
 mod meta;
 mod options;
 mod prefix_sums;
@@ -57,14 +59,15 @@ use super::{LogStore, MetaStore, Result, StoreError};
 use crate::id_jumps::IdJumps;
 use crate::{background, now_ms};
 use log::SegmentLog;
+use log_end::LogEnd;
 use meta::RedbMeta;
 use parking_lot::{Mutex, RwLock};
 use queue::Queue;
 use retention_clock::RetentionClock;
 use shared::{Shared, blocking};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
@@ -92,13 +95,26 @@ impl EmbeddedStore {
     pub async fn open(disk: Arc<dyn Disk>, options: EmbeddedOptions) -> Result<EmbeddedStore> {
         let on = Arc::clone(&disk);
         let cache = options.meta_cache_bytes;
-        let (log, writer) = open_log(Arc::clone(&disk), options).await?;
-        // On failure, dropping the log stops its writer.
-        let meta = blocking(move || RedbMeta::open(&*on, cache)).await??;
-        let public_log = IdJumps::load(&meta).await?.apply(Arc::clone(&log) as Arc<dyn LogStore>);
+        let meta = blocking(move || {
+            recovery::check_restore_has_finished(&*on)?;
+            RedbMeta::open(&*on, cache)
+        });
+        let meta = Arc::new(meta.await??);
+        let opened = async {
+            let jumps = IdJumps::load(&*meta).await?;
+            Ok((jumps, open_log(Arc::clone(&disk), Arc::downgrade(&meta), options).await?))
+        };
+        let (jumps, (log, writer)) = match opened.await {
+            Ok(opened) => opened,
+            Err(error) => {
+                meta.close().await;
+                return Err(error);
+            }
+        };
+        let public_log = jumps.apply(Arc::clone(&log) as Arc<dyn LogStore>);
         let socket = Mutex::new(None);
         let writer = tokio::sync::Mutex::new(Some(writer));
-        Ok(EmbeddedStore { socket, log, public_log, meta: Arc::new(meta), disk, writer })
+        Ok(EmbeddedStore { socket, log, public_log, meta, disk, writer })
     }
 
     /// Returns the record log.
@@ -173,22 +189,30 @@ impl EmbeddedStore {
     }
 }
 
-/// Opens the log alone and starts its writer.
+/// Opens the log and starts its writer.
 async fn open_log(
     disk: Arc<dyn Disk>,
+    meta: Weak<RedbMeta>,
     mut options: EmbeddedOptions,
 ) -> Result<(Arc<SegmentLog>, JoinHandle<()>)> {
     options.segment_bytes = options.segment_bytes.clamp(1, 1 << 30);
     options.queue_bytes = options.queue_bytes.clamp(1 << 10, Semaphore::MAX_PERMITS.min(1 << 31));
     let on = Arc::clone(&disk);
     let how = options.clone();
-    let recovered = blocking(move || recovery::recover(&*on, &how)).await??;
+    let records = meta.upgrade();
+    let recovered = blocking(move || {
+        let end = records.map(|meta| LogEnd::load(&meta)).transpose()?.flatten();
+        recovery::recover(&*on, &how, end.as_ref())
+    });
+    let recovered = recovered.await??;
     let interval = options.retention_interval.max(Duration::from_millis(1));
     let shared = Arc::new(Shared {
         room: Arc::new(Semaphore::new(options.queue_bytes)),
         retention_clock: Mutex::new(RetentionClock::new((options.clock)())),
         options,
         disk,
+        meta,
+        scrub: scrub::Scrub::default(),
         shards: RwLock::new(recovered.shards),
         segments: recovered.segments,
         queue: Queue::default(),
@@ -205,6 +229,11 @@ async fn open_log(
         syncs: sync_times(),
     });
     let writer = writer::Writer::new(Arc::clone(&shared), recovered.active, recovered.len);
+    let writer = blocking(move || {
+        writer.record_end(None);
+        writer
+    });
+    let writer = writer.await?;
     let thread = std::thread::Builder::new()
         .name("hstream-log".into())
         .spawn(move || writer.run())
@@ -212,6 +241,7 @@ async fn open_log(
     let log = Arc::new(SegmentLog { shared });
     spawn_retention(&log, interval);
     housekeeping::start(&log, interval);
+    scrub::start(&log.shared, interval);
     Ok((log, thread))
 }
 

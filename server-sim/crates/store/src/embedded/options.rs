@@ -30,8 +30,9 @@ pub struct EmbeddedOptions {
     ///
     /// If true, readers are told which batches are lost. If false, opening fails and changes nothing.
     ///
-    /// Opening checks the newest segment, the indexes of the others, and that no LSN is missing. With
-    /// `verify_log` it checks everything. Damage found later is logged and reported to readers.
+    /// Opening checks the newest segment, the indexes of the others, and that neither an LSN nor the end of
+    /// the log is missing. With `verify_log` it checks everything. Damage found later is logged and reported to
+    /// readers.
     pub serve_damaged: bool,
     /// Whether opening reads the whole log and verifies every checksum. Default false.
     ///
@@ -41,9 +42,9 @@ pub struct EmbeddedOptions {
     ///
     /// The limit is lifted while the disk is nearly full.
     pub compaction_bytes_per_sec: u64,
-    /// Scrub rate limit in bytes per second. 0 disables scrubbing. Default 16 MiB.
+    /// Scrub rate limit in bytes per second. 0 disables background scrubbing. Default 16 MiB.
     ///
-    /// Scrubbing verifies, once, the checksums of the segments that were not read at startup.
+    /// Scrubbing verifies the checksums of all batches, at startup and then every 24 hours.
     pub scrub_bytes_per_sec: u64,
     /// The source of append times. Defaults to the system clock.
     pub clock: Clock,

@@ -75,7 +75,6 @@ struct TrackedSegment {
     sealed: bool,
     damaged: bool,
     indexed: bool,
-    verified: bool,
     last_use: u64,
 }
 
@@ -142,7 +141,6 @@ impl Segments {
             sealed: false,
             damaged: false,
             indexed: false,
-            verified: false,
             last_use: 0,
         };
         held.segments.insert(slot, segment);
@@ -230,11 +228,6 @@ impl Segments {
         self.with(slot, |segment| segment.indexed = true);
     }
 
-    /// Records that the checksums of all live batches in the segment were verified.
-    pub fn mark_verified(&self, slot: u32) {
-        self.with(slot, |segment| segment.verified = true);
-    }
-
     /// All segments in log order.
     pub fn in_order(&self) -> Vec<SegmentUse> {
         self.ordered(|_| true)
@@ -250,9 +243,9 @@ impl Segments {
         self.held.lock().segments.get(&segment.slot).is_some_and(|held| held.id == segment.id)
     }
 
-    /// Returns the sealed segments that have not been verified since startup.
-    pub fn unverified(&self) -> Vec<SegmentUse> {
-        self.ordered(|segment| segment.sealed && !segment.verified && !segment.damaged)
+    /// Returns the segments that are partly unreadable.
+    pub fn damaged(&self) -> Vec<SegmentUse> {
+        self.ordered(|segment| segment.damaged)
     }
 
     fn ordered(&self, wanted: impl Fn(&TrackedSegment) -> bool) -> Vec<SegmentUse> {

@@ -356,6 +356,15 @@ impl Shard {
         }
     }
 
+    /// Returns the number of untrimmed LSNs whose batches cannot be read.
+    pub fn lost_batches(&self) -> u64 {
+        let state = self.state();
+        if state.deleted {
+            return 0;
+        }
+        (state.tail - state.trimmed).saturating_sub(state.index.len() as u64)
+    }
+
     /// Returns a copy of the index.
     pub fn entries(&self) -> Vec<Entry> {
         self.state().index.iter().copied().collect()
@@ -464,8 +473,11 @@ impl Shard {
             return None;
         }
         let oldest_ms = now_ms.saturating_sub(u64::from(secs) * 1000);
-        let first = state.index.get(state.times.find(&state.index, oldest_ms, now_ms, now_ms));
-        let mut expired = first.map_or(state.tail, |first| first.lsn - 1);
+        let first_kept = state.times.find(&state.index, oldest_ms, now_ms, now_ms);
+        let first = state.index.get(first_kept);
+        // The age of a lost batch is unknown, so it expires only with a later batch.
+        let last = first_kept.checked_sub(1).and_then(|at| state.index.get(at));
+        let mut expired = last.map_or(state.trimmed, |last| last.lsn);
         let (there, since) = state.there_since;
         if first.is_some_and(|first| is_ahead(first.time_ms, now_ms)) && since.elapsed() >= kept {
             expired = expired.max(there);

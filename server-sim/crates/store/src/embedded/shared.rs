@@ -1,9 +1,11 @@
 //! State that the writer thread, the background tasks and the callers of the log share.
 
 use super::entry::Entry;
+use super::meta::RedbMeta;
 use super::options::EmbeddedOptions;
 use super::queue::{Queue, fail};
 use super::retention_clock::RetentionClock;
+use super::scrub::Scrub;
 use super::segments::Segments;
 use super::shard::Shard;
 use super::snapshot;
@@ -13,8 +15,8 @@ use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prometheus_client::metrics::histogram::Histogram;
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 use tokio::sync::{Notify, Semaphore};
 
@@ -23,6 +25,9 @@ use tokio::sync::{Notify, Semaphore};
 pub struct Shared {
     pub options: EmbeddedOptions,
     pub disk: Arc<dyn Disk>,
+    /// Stores the log's records about its files.
+    pub meta: Weak<RedbMeta>,
+    pub scrub: Scrub,
     pub shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
     pub segments: Segments,
     pub queue: Queue,
@@ -109,6 +114,7 @@ impl Shared {
                 "a stored batch is lost: {why}"
             );
             self.segments.lose(shard.spec.shard, entry);
+            self.scrub.wake();
         }
     }
 
@@ -118,11 +124,21 @@ impl Shared {
         (!self.closing.load(Ordering::Relaxed)).then_some(file_access)
     }
 
+    /// Runs blocking work under the lock for file access. Returns `None` once the store is closed.
+    pub async fn work<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Shared) -> T + Send + 'static,
+    ) -> Option<T> {
+        let shared = Arc::clone(self);
+        blocking(move || shared.open().map(|_open| work(&shared))).await.ok().flatten()
+    }
+
     /// Waits for the current file access to finish, and prevents further ones.
     pub fn end_housekeeping(&self) {
         self.closing.store(true, Ordering::Relaxed);
         drop(self.file_access.lock());
         self.housekeeping.notify_one();
+        self.scrub.wake();
     }
 
     /// Whether an export forbids removing and compacting segments.

@@ -2,17 +2,19 @@
 
 use super::entry::Entry;
 use super::frame::{FramePosition, HEADER_LEN, Header, Kind};
+use super::log_end::LogEnd;
 use super::queue::{BatchItem, Control, Item, RetentionChange, fail};
 use super::segment_id::SegmentId;
 use super::segments::{Segment, Segments};
 use super::shard::Shard;
 use super::shared::Shared;
-use super::snapshot::{encode_ids, encode_snapshot, encode_specs, encode_trims};
+use super::snapshot::{ShardSnapshot, encode_ids, encode_snapshot, encode_specs, encode_trims};
 use super::space::{SMALL_SEGMENT_DIVISOR, Space};
 use super::write_buffer::WriteBuffer;
 use crate::condition::Priority;
-use crate::disk::{Disk, is_full};
+use crate::disk::{Disk, DiskFile, is_full};
 use crate::disk_full_log::DiskFullLog;
+use crate::producer_table::ProducerTable;
 use crate::{Result, StoreError};
 use std::collections::HashSet;
 use std::io;
@@ -25,7 +27,7 @@ const MIN_SEGMENT_TO_SNAPSHOT_RATIO: u64 = 8;
 /// Snapshots up to this size do not increase the segment size.
 const SMALL_SNAPSHOT_BYTES: u64 = 1 << 20;
 /// Offsets have 32 bits.
-const MAX_OFFSET: u64 = u32::MAX as u64;
+pub const MAX_OFFSET: u64 = u32::MAX as u64;
 /// Upper bound on the target size of a segment.
 const MAX_SEGMENT_BYTES: u64 = 3 << 30;
 
@@ -88,13 +90,29 @@ impl Writer {
                 return;
             }
         }
-        if self.shared.queue.stopped().is_none()
-            && let Err(error) = self.write_closing_snapshot()
-        {
-            // All acknowledged data is durable. The snapshot only helps recovery to classify damage.
-            tracing::warn!(%error, "the log was closed without its closing snapshot");
+        if self.shared.queue.stopped().is_none() {
+            // The recorded end excludes the closing snapshot, whose loss is harmless.
+            let without_producers = |shard: &Arc<Shard>| ShardSnapshot {
+                producers: ProducerTable::default(),
+                ..shard.snapshot()
+            };
+            self.record_end(Some(self.shared.sorted_shards().iter().map(without_producers).collect()));
+            if let Err(error) = self.write_closing_snapshot() {
+                // All acknowledged data is durable. The snapshot only helps recovery to classify damage.
+                tracing::warn!(%error, "the log was closed without its closing snapshot");
+            }
         }
         self.shared.stop(StoreError::Closed);
+    }
+
+    /// Records the current position as the end of the log. Blocks. After a failure, the last record stays valid.
+    pub fn record_end(&self, shards: Option<Vec<ShardSnapshot>>) {
+        let Some(meta) = self.shared.meta.upgrade() else { return };
+        // A segment that cannot be continued has no valid offset.
+        let len = u32::try_from(self.len).unwrap_or(0);
+        if let Err(error) = (LogEnd { segment: self.active.id.number, len, shards }).store(&meta) {
+            tracing::warn!(%error, "cannot record the end of the log; a loss of its newest records may go unnoticed");
+        }
     }
 
     /// Writes a group and replies to its callers. After an error, the log must not be written again.
@@ -371,10 +389,14 @@ impl Writer {
             })?;
         match create_segment(&*self.shared.disk, &self.shared.segments, number, snapshot) {
             Ok((segment, len)) => {
+                if self.len <= MAX_OFFSET {
+                    release_preallocation(&*self.active.file, self.len);
+                }
                 self.shared.segments.seal(self.active.slot, self.len);
                 self.active = segment;
                 (self.len, self.retry_len) = (len, 0);
                 self.full = full_length(&self.shared, needed);
+                self.record_end(None);
                 self.shared.housekeeping.notify_one();
                 Ok(())
             }
@@ -401,6 +423,13 @@ impl Writer {
         self.next.copy(&header.encode(self.active.position(offset)));
         self.next.copy(&snapshot);
         self.commit().map_err(refused)
+    }
+}
+
+/// Frees the space that XFS allocates beyond the end of a growing file, and counts as used while the file is open.
+pub fn release_preallocation(file: &dyn DiskFile, len: u64) {
+    if let Err(error) = file.truncate(len) {
+        tracing::warn!(%error, "cannot free the unused space of a segment");
     }
 }
 

@@ -1,18 +1,21 @@
 //! Recovery at startup: rebuilds the shards from the log, removes torn writes and detects data loss.
 //!
 //! Normally only the newest segment is read. It starts with a snapshot of all shards, and index files supply
-//! the batch positions in older segments. Checksums in those segments are verified on every read and once in
-//! the background. The whole log is scanned on request, or if recovery finds damage or a missing LSN.
+//! the batch positions in older segments. Checksums in those segments are verified on every read and by the
+//! scrub. The whole log is scanned on request, or if recovery finds damage, a missing LSN or a missing end.
 
 mod scan;
 mod state;
 
+use super::frame::HEADER_LEN;
+use super::log_end::LogEnd;
 use super::options::EmbeddedOptions;
 use super::segment_id::SegmentId;
 use super::segment_index;
 use super::segments::{Segment, SegmentUse, Segments, TEMP_SUFFIX};
 use super::shard::Shard;
-use super::writer::{create_segment, empty_snapshot};
+use super::snapshot::encode_snapshot;
+use super::writer::{MAX_OFFSET, create_segment, empty_snapshot};
 use crate::disk::Disk;
 use crate::{Result, ShardId, StoreError};
 use scan::{End, Scan};
@@ -38,15 +41,27 @@ pub const RESTORE_MARKER: &str = "restoring";
 /// An offset beyond any segment, which forces the next write to start a new segment.
 const NOT_CONTINUED: u64 = u32::MAX as u64 + 1;
 
+/// The most batches that one segment can hold.
+const MAX_SEGMENT_BATCHES: u64 = MAX_OFFSET / HEADER_LEN as u64;
+
+/// Fails if an import into the directory was interrupted.
+pub fn check_restore_has_finished(disk: &dyn Disk) -> Result<()> {
+    let names = disk.list().map_err(|error| failed("list", error))?;
+    if names.iter().any(|name| name == RESTORE_MARKER) {
+        return Err(StoreError::Io("a restore into it did not finish; restore the backup again".into()));
+    }
+    Ok(())
+}
+
 /// Recovers the log and makes the result durable. A log that is rejected is not modified.
-pub fn recover(disk: &dyn Disk, options: &EmbeddedOptions) -> Result<Recovered> {
+pub fn recover(disk: &dyn Disk, options: &EmbeddedOptions, recorded: Option<&LogEnd>) -> Result<Recovered> {
     let files = Files::list(disk)?;
     let segments = Segments::default();
     for id in &files.segments {
         let len = disk.open(&id.name()).and_then(|file| file.len()).map_err(|error| failed("open", error))?;
         segments.add(*id, None, len);
     }
-    let reader = Reader { disk, options, segments: &segments, known: segments.in_order() };
+    let reader = Reader { disk, options, recorded, segments: &segments, known: segments.in_order() };
     let indexed = if options.verify_log { None } else { reader.read_indexed()? };
     let read = match indexed {
         Some(read) => read,
@@ -65,9 +80,10 @@ pub fn recover(disk: &dyn Disk, options: &EmbeddedOptions) -> Result<Recovered> 
             "nothing in the only segment of the log can be read; restore the directory from a backup".into(),
         ));
     }
-    if (read.state.frames == 0 || (!from_the_start && read.state.snapshots == 0))
-        && (read.previous.is_some() || read.last.is_some() && !torn_start)
-    {
+    let has_content = read.previous.is_some() || read.last.is_some() && !torn_start;
+    let lacks_snapshot = read.state.frames == 0 || (!from_the_start && read.state.snapshots == 0);
+    let lost_end = reader.lost_end(&read);
+    if lacks_snapshot && (has_content || lost_end.is_some_and(|end| end.shards.is_none())) {
         return Err(StoreError::Corrupt(
             "the log is damaged so badly that its shards are not known; restore the directory from a backup"
                 .into(),
@@ -79,9 +95,6 @@ pub fn recover(disk: &dyn Disk, options: &EmbeddedOptions) -> Result<Recovered> 
     files.clean(disk).map_err(|error| failed("clean", error))?;
     for slot in &read.indexed {
         segments.mark_indexed(*slot);
-    }
-    for slot in &read.verified {
-        segments.mark_verified(*slot);
     }
     for slot in &read.state.damaged {
         segments.mark_damaged(*slot);
@@ -98,12 +111,19 @@ pub fn recover(disk: &dyn Disk, options: &EmbeddedOptions) -> Result<Recovered> 
         (Some(last), _) => Some(last.settle(disk).map_err(|error| failed("repair", error))?),
         (None, _) => None,
     };
-    let (active, len) = match active {
-        Some(active) => active,
-        None => create_segment(disk, &segments, 1, &empty_snapshot())
-            .map_err(|(error, _)| failed("create", error))?,
-    };
     let shards = read.state.finish(&segments);
+    let create = |number, snapshot: Vec<u8>| {
+        create_segment(disk, &segments, number, &snapshot).map_err(|(error, _)| failed("create", error))
+    };
+    let (active, len) = match (lost_end, active) {
+        // The advanced tails must be durable before the recorded end is replaced.
+        (Some(end), _) => {
+            let snapshots = Vec::from_iter(shards.values().map(|shard| shard.snapshot()));
+            create(end.segment.saturating_add(1), encode_snapshot(snapshots.iter()))?
+        }
+        (None, Some(active)) => active,
+        (None, None) => create(1, empty_snapshot())?,
+    };
     for known in &reader.known {
         if known.slot != active.slot {
             segments.seal(known.slot, known.len);
@@ -128,9 +148,6 @@ struct Files {
 impl Files {
     fn list(disk: &dyn Disk) -> Result<Files> {
         let names = disk.list().map_err(|error| failed("list", error))?;
-        if names.iter().any(|name| name == RESTORE_MARKER) {
-            return Err(StoreError::Io("a restore into it did not finish; restore the backup again".into()));
-        }
         let mut found: Vec<SegmentId> = names.iter().filter_map(|name| SegmentId::parse(name)).collect();
         found.sort();
         let mut files = Files::default();
@@ -185,8 +202,6 @@ struct Read {
     previous: Option<(Segment, u64)>,
     /// Slots of the segments with a valid index.
     indexed: Vec<u32>,
-    /// Slots of the segments whose checksums were all verified.
-    verified: Vec<u32>,
 }
 
 /// The last segment of the log.
@@ -225,12 +240,59 @@ fn continued_at(segment: &Segment, end: &End) -> u64 {
 struct Reader<'a> {
     disk: &'a dyn Disk,
     options: &'a EmbeddedOptions,
+    recorded: Option<&'a LogEnd>,
     segments: &'a Segments,
     /// In log order.
     known: Vec<SegmentUse>,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    /// Returns the last segment, unless a crash has interrupted its creation, and otherwise the one before it.
+    fn newest(&self, read: &Read) -> Option<&SegmentUse> {
+        let is_torn = read.last.as_ref().is_some_and(|last| last.end.len == 0);
+        self.known.iter().nth_back(is_torn.into())
+    }
+
+    /// Returns the recorded end if the log does not reach it.
+    fn lost_end(&self, read: &Read) -> Option<&'a LogEnd> {
+        let recorded = self.recorded?;
+        let reaches = |newest: &SegmentUse| {
+            // Compaction shortens a segment.
+            let len = if newest.id.is_compacted() { u64::MAX } else { newest.len };
+            (newest.id.number, len) >= (recorded.segment, recorded.len.into())
+        };
+        if self.newest(read).is_some_and(reaches) { None } else { Some(recorded) }
+    }
+
+    /// Counts everything between the end of the files and the recorded end as lost.
+    fn add_lost_end(&self, recorded: &LogEnd, read: &mut Read) {
+        let newest = self.newest(read);
+        let number = newest.map_or(0, |newest| newest.id.number);
+        let what = match newest {
+            Some(newest) if number == recorded.segment => {
+                format!("{} has {} bytes, but had at least {}", newest.id.name(), newest.len, recorded.len)
+            }
+            _ => format!("its newest segment, {:010}-*.log, is missing or empty", recorded.segment),
+        };
+        let damage = format!("the end of the log is lost: {what}");
+        tracing::error!("{damage}");
+        read.state.damage = Some(damage);
+        match &recorded.shards {
+            Some(shards) => read.state.apply_final_state(shards),
+            None => read.state.add_hole(u64::from(recorded.segment - number + 1) * MAX_SEGMENT_BATCHES),
+        }
+    }
+
+    /// Returns the length up to which a segment is known to have been durable.
+    fn durable_len(&self, known: &SegmentUse, is_last: bool) -> usize {
+        match self.recorded {
+            _ if !is_last || known.id.is_compacted() => usize::MAX,
+            Some(recorded) if known.id.number < recorded.segment => usize::MAX,
+            Some(recorded) if known.id.number == recorded.segment => recorded.len as usize,
+            _ => 0,
+        }
+    }
+
     /// Opens a segment and reads it into memory.
     fn content(&self, known: &SegmentUse) -> Result<(Segment, Vec<u8>)> {
         let found = self.segments.get(self.disk, known.slot).map_err(|error| failed("open", error))?;
@@ -248,6 +310,9 @@ impl Reader<'_> {
         for (at, known) in self.known.iter().enumerate() {
             self.scan(known, at, &mut read)?;
         }
+        if let Some(recorded) = self.lost_end(&read) {
+            self.add_lost_end(recorded, &mut read);
+        }
         read.state.settle_holes();
         if read.state.damage.is_none() {
             read.state.damage = read.state.missing();
@@ -257,16 +322,15 @@ impl Reader<'_> {
 
     fn nothing(&self) -> Read {
         let state = RecoveryState::new(&self.options.producers);
-        Read { state, last: None, previous: None, indexed: Vec::new(), verified: Vec::new() }
+        Read { state, last: None, previous: None, indexed: Vec::new() }
     }
 
     /// Scans a segment and applies its frames to `read`.
     fn scan(&self, known: &SegmentUse, at: usize, read: &mut Read) -> Result<()> {
         let (segment, bytes) = self.content(known)?;
         let last = at + 1 == self.known.len();
-        let scan = Scan { segment: &segment, bytes: &bytes, last: last && !known.id.is_compacted() };
+        let scan = Scan { segment: &segment, bytes: &bytes, durable_len: self.durable_len(known, last) };
         let end = scan.run(&mut read.state);
-        read.verified.push(known.slot);
         if last {
             read.last = Some(LastSegment { segment, bytes, end });
         } else {
@@ -286,7 +350,7 @@ impl Reader<'_> {
                 return Ok(None);
             };
             let (segment, bytes) = self.content(known)?;
-            if let Some(start) = (Scan { segment: &segment, bytes: &bytes, last: false }).start() {
+            if let Some(start) = Scan::complete(&segment, &bytes).start() {
                 drop(bytes);
                 let mut read = self.nothing();
                 read.state.apply_snapshot(start);
@@ -307,9 +371,7 @@ impl Reader<'_> {
                 }
                 None => {
                     let (segment, bytes) = self.content(known)?;
-                    let scan = Scan { segment: &segment, bytes: &bytes, last: false };
-                    let Some(entries) = scan.batches() else { return Ok(false) };
-                    read.verified.push(known.slot);
+                    let Some(entries) = Scan::complete(&segment, &bytes).batches() else { return Ok(false) };
                     entries
                 }
             };
@@ -327,6 +389,6 @@ impl Reader<'_> {
             tracing::warn!("{what}; scanning the whole log for the cause");
             return Ok(false);
         }
-        Ok(true)
+        Ok(self.lost_end(read).is_none())
     }
 }

@@ -1,8 +1,8 @@
 //! Scans a segment and distinguishes data loss from a torn write.
 //!
 //! Writes do not overlap, so damaged bytes were once durable if a later write is intact. Such damage is data
-//! loss: it stays on disk and its LSNs read as a gap. Any other damage is a torn write. It was never
-//! acknowledged, so the log is truncated before it.
+//! loss: it stays on disk and its LSNs read as a gap. So is damage before the recorded end of the log. Any other
+//! damage is a torn write. It was never acknowledged, so the log is truncated before it.
 
 use super::super::entry::Entry;
 use super::super::frame::{HEADER_LEN, Header, Kind, find_header};
@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 pub struct Scan<'a> {
     pub segment: &'a Segment,
     pub bytes: &'a [u8],
-    /// Whether this is the last segment, the only one that can have a torn write.
-    pub last: bool,
+    /// The bytes before this offset are known to have been durable. Only the last segment can have a torn write.
+    pub durable_len: usize,
 }
 
 /// The result of a scan.
@@ -38,7 +38,12 @@ enum Step {
     BadHeader,
 }
 
-impl Scan<'_> {
+impl<'a> Scan<'a> {
+    /// Prepares the scan of a segment that has no torn write.
+    pub fn complete(segment: &'a Segment, bytes: &'a [u8]) -> Scan<'a> {
+        Scan { segment, bytes, durable_len: usize::MAX }
+    }
+
     /// Applies all frames to `state`.
     pub fn run(&self, state: &mut RecoveryState) -> End {
         let name = self.segment.id.name();
@@ -80,7 +85,7 @@ impl Scan<'_> {
                 at = second as usize;
                 continue;
             }
-            let proven = !self.last
+            let proven = at < self.durable_len
                 || *proof.get_or_insert_with(|| self.newest_write(at)) > at
                 || (at as u64) < start_len && self.bytes.len() as u64 > start_len;
             if !proven {

@@ -233,6 +233,23 @@ impl RecoveryState {
         self.holes.push(batches);
     }
 
+    /// Advances the shards to their state at an orderly stop. The holes hide no further batches of theirs.
+    ///
+    /// Other shards stay, because an earlier release may have created them since.
+    pub fn apply_final_state(&mut self, shards: &[ShardSnapshot]) {
+        let settled = self.holes.len();
+        for last in shards.iter().filter(|last| !self.deleted.contains(&last.spec.shard)) {
+            let found = self
+                .shards
+                .entry(last.spec.shard)
+                .or_insert_with(|| RecoveredShard::new(last.spec.clone(), settled));
+            found.trim(last.trimmed);
+            found.shard.spec = last.spec.clone();
+            found.shard.tail = found.shard.tail.max(last.tail);
+            found.settled = settled;
+        }
+    }
+
     /// Marks a segment as damaged. Only the first description is kept.
     pub fn add_damage(&mut self, slot: u32, what: impl FnOnce() -> String) {
         self.damaged.insert(slot);

@@ -17,7 +17,7 @@ fn clocked() -> (Arc<AtomicU64>, EmbeddedOptions) {
 }
 
 async fn opened(disk: &FaultDisk, options: &EmbeddedOptions) -> Arc<SegmentLog> {
-    super::super::open_log(Arc::new(disk.clone()) as Arc<dyn Disk>, options.clone()).await.unwrap().0
+    open_log_alone(disk, options.clone()).await.unwrap().0
 }
 
 /// One shard that keeps its batches for a minute.

@@ -4,6 +4,7 @@ mod clocks;
 mod compaction;
 mod contract;
 mod damage;
+mod damaged_histories;
 mod durability;
 #[cfg(unix)]
 mod kill;
@@ -11,17 +12,20 @@ mod meta;
 mod opening;
 mod producers;
 mod reserve;
+mod scrub;
 mod transfer;
 
-use super::{EmbeddedOptions, EmbeddedStore};
+use super::{EmbeddedOptions, EmbeddedStore, SegmentLog};
 use crate::disk::{Disk, FaultDisk};
+use crate::scrub::ScrubReport;
 use crate::{
     Appended, FIRST_LSN, Gap, LogStore, Lsn, NewBatch, ProducerStamp, ReadLimits, Result, ShardId, ShardSpec,
     StoreError, StoredBatch,
 };
 use bytes::Bytes;
 use hstream_testkit::{HANG_TIMEOUT, eventually, sample};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 const ALL: ReadLimits = ReadLimits { max_batches: 1000, max_bytes: 64 << 20 };
@@ -40,8 +44,23 @@ async fn open_with(disk: &FaultDisk, options: EmbeddedOptions) -> Result<Embedde
 
 /// Opens only the log, because the metadata takes several times as long. The log closes with its last handle.
 async fn open_log(disk: &FaultDisk, options: EmbeddedOptions) -> Result<Arc<dyn LogStore>> {
-    let (log, _writer) = super::open_log(Arc::new(disk.clone()) as Arc<dyn Disk>, options).await?;
-    Ok(log)
+    Ok(open_log_alone(disk, options).await?.0)
+}
+
+/// Like [`open_log`], and also returns the writer's thread.
+async fn open_log_alone(
+    disk: &FaultDisk,
+    options: EmbeddedOptions,
+) -> Result<(Arc<SegmentLog>, JoinHandle<()>)> {
+    super::open_log(Arc::new(disk.clone()) as Arc<dyn Disk>, Weak::new(), options).await
+}
+
+/// Runs a pass of the scrub to its end.
+async fn scrubbed(log: &dyn LogStore) -> Result<ScrubReport> {
+    log.start_scrub().await?;
+    eventually("the scrub ends", HANG_TIMEOUT, async || log.scrub_report().await.unwrap().running.is_none())
+        .await;
+    log.scrub_report().await
 }
 
 fn spec(shard: ShardId) -> ShardSpec {

@@ -34,11 +34,6 @@ async fn indexed() -> FaultDisk {
     disk.copy()
 }
 
-async fn opened(disk: &FaultDisk, options: EmbeddedOptions) -> Result<Arc<dyn LogStore>> {
-    let log = super::super::open_log(Arc::new(disk.clone()) as Arc<dyn Disk>, options).await?.0;
-    Ok(log)
-}
-
 async fn assert_whole(log: &Arc<dyn LogStore>) {
     let (gaps, batches) = read_all(log, 1).await;
     assert_eq!((gaps, batches.len()), (vec![], 12));
@@ -64,14 +59,14 @@ async fn full_segments_are_not_read_to_open_the_log() {
         disk.replace(&name, vec![0; len]);
     }
     let strict = EmbeddedOptions { serve_damaged: false, ..quiet() };
-    let log = opened(&disk.copy(), strict.clone()).await.unwrap();
+    let log = open_log(&disk.copy(), strict.clone()).await.unwrap();
     assert_eq!((log.tail(1), log.trim_point(2)), (Ok(lsn(11)), Ok(lsn(4))));
     // The overwritten batches are reported as gaps and never served.
     let (gaps, batches) = read_all(&log, 1).await;
     let lost: u64 = gaps.iter().map(|gap| gap.to - gap.from + 1).sum();
     assert_eq!(lost + batches.len() as u64, 12);
     assert!(lost > 5 && gaps.iter().all(|gap| gap.kind == GapKind::DataLoss));
-    let verified = opened(&disk, EmbeddedOptions { verify_log: true, ..strict }).await;
+    let verified = open_log(&disk, EmbeddedOptions { verify_log: true, ..strict }).await;
     assert!(matches!(verified, Err(StoreError::Corrupt(_))), "{verified:?}");
 }
 
@@ -88,7 +83,7 @@ async fn damaged_or_missing_index_loses_no_data_and_is_rebuilt() {
             for altered in [flipped, content[..at].to_vec()] {
                 let copy = disk.copy();
                 copy.replace(name, altered);
-                assert_whole(&opened(&copy, strict.clone()).await.unwrap()).await;
+                assert_whole(&open_log(&copy, strict.clone()).await.unwrap()).await;
             }
         }
     }
@@ -97,17 +92,17 @@ async fn damaged_or_missing_index_loses_no_data_and_is_rebuilt() {
     for (name, content) in indexes.iter().zip(whole.iter().cycle().skip(1)) {
         copy.replace(name, content.clone());
     }
-    assert_whole(&opened(&copy, strict.clone()).await.unwrap()).await;
+    assert_whole(&open_log(&copy, strict.clone()).await.unwrap()).await;
     for name in &indexes {
         disk.remove(name).unwrap();
     }
-    let log = opened(&disk, strict.clone()).await.unwrap();
+    let log = open_log(&disk, strict.clone()).await.unwrap();
     assert_whole(&log).await;
     eventually("the indexes are back", HANG_TIMEOUT, async || {
         indexes.iter().all(|name| disk.content(name).is_some_and(|content| !content.is_empty()))
     })
     .await;
-    assert_whole(&opened(&disk.copy(), strict).await.unwrap()).await;
+    assert_whole(&open_log(&disk.copy(), strict).await.unwrap()).await;
 }
 
 #[tokio::test]
@@ -117,9 +112,9 @@ async fn index_of_a_truncated_segment_is_not_trusted() {
     let mut content = disk.content(&first).unwrap();
     content.truncate(content.len() - 1);
     disk.replace(&first, content);
-    let refused = opened(&disk.copy(), EmbeddedOptions { serve_damaged: false, ..quiet() }).await;
+    let refused = open_log(&disk.copy(), EmbeddedOptions { serve_damaged: false, ..quiet() }).await;
     assert!(matches!(&refused, Err(StoreError::Corrupt(text)) if text.contains(&first)), "{refused:?}");
-    let (gaps, batches) = read_all(&opened(&disk, quiet()).await.unwrap(), 2).await;
+    let (gaps, batches) = read_all(&open_log(&disk, quiet()).await.unwrap(), 2).await;
     assert_eq!(gaps.iter().filter(|gap| gap.kind == GapKind::DataLoss).count() + batches.len(), 8);
 }
 
@@ -129,10 +124,10 @@ async fn missing_segment_is_refused_unless_serve_damaged_is_set() {
     let second = with_ending(&disk, ".log")[1].clone();
     disk.remove(&second).unwrap();
     let before = disk.list().unwrap();
-    let refused = opened(&disk, EmbeddedOptions { serve_damaged: false, ..quiet() }).await;
+    let refused = open_log(&disk, EmbeddedOptions { serve_damaged: false, ..quiet() }).await;
     assert!(matches!(&refused, Err(StoreError::Corrupt(text)) if text.contains("missing")), "{refused:?}");
     assert_eq!(disk.list().unwrap(), before, "a refused log is left as it is");
-    let (gaps, batches) = read_all(&opened(&disk, quiet()).await.unwrap(), 1).await;
+    let (gaps, batches) = read_all(&open_log(&disk, quiet()).await.unwrap(), 1).await;
     let lost: u64 = gaps.iter().map(|gap| gap.to - gap.from + 1).sum();
     assert_eq!(lost + batches.len() as u64, 12);
     assert!(lost > 0);
@@ -154,11 +149,11 @@ async fn power_loss_during_segment_creation_does_not_count_as_damage() {
             let disk = disk.copy();
             disk.replace(&newest, start.clone());
             let strict = EmbeddedOptions { serve_damaged: false, verify_log, ..quiet() };
-            let log = opened(&disk, strict.clone()).await.unwrap();
+            let log = open_log(&disk, strict.clone()).await.unwrap();
             let before = read_all(&log, 1).await;
             assert!(before.0.is_empty() && before.1.len() > 5, "{:?}", before.0);
             log.append(1, batch("next")).await.unwrap();
-            let log = opened(&disk.crash(), strict).await.unwrap();
+            let log = open_log(&disk.crash(), strict).await.unwrap();
             assert_eq!(read_all(&log, 1).await.1.len(), before.1.len() + 1);
         }
     }
@@ -168,7 +163,7 @@ async fn power_loss_during_segment_creation_does_not_count_as_damage() {
 async fn torn_write_does_not_count_as_damage_after_many_shard_deletions() {
     let disk = FaultDisk::new();
     let options = EmbeddedOptions { segment_bytes: 16 << 10, ..quiet() };
-    let log = opened(&disk, options.clone()).await.unwrap();
+    let log = open_log(&disk, options.clone()).await.unwrap();
     log.create_shards(&(1..=200).map(spec).collect::<Vec<_>>()).await.unwrap();
     log.append(1, batch("kept")).await.unwrap();
     for _ in 0..17 {
@@ -185,29 +180,7 @@ async fn torn_write_does_not_count_as_damage_after_many_shard_deletions() {
     eventually("the sync is under way", HANG_TIMEOUT, async || disk.waiting_syncs() == 1).await;
     let disk = disk.crash_keeping(|_, _| Some(8000));
     let strict = EmbeddedOptions { serve_damaged: false, verify_log: true, ..options };
-    assert_eq!(texts(&read_all(&opened(&disk, strict).await.unwrap(), 1).await.1), ["kept"]);
-}
-
-#[tokio::test]
-async fn segments_skipped_at_open_are_verified_in_the_background() {
-    let disk = indexed().await;
-    let first = with_ending(&disk, ".log")[0].clone();
-    let mut content = disk.content(&first).unwrap();
-    let at = content.windows(6).position(|window| window == b"one 1 ").unwrap();
-    content[at] ^= 1;
-    disk.replace(&first, content);
-    let (log, _) = super::super::open_log(
-        Arc::new(disk.clone()) as Arc<dyn Disk>,
-        EmbeddedOptions { scrub_bytes_per_sec: 1 << 20, ..quiet() },
-    )
-    .await
-    .unwrap();
-    let shared = Arc::clone(&log.shared);
-    eventually("the damage is found", HANG_TIMEOUT, async || {
-        shared.segments.in_order().first().is_some_and(|segment| segment.damaged)
-    })
-    .await;
-    eventually("all is checked", HANG_TIMEOUT, async || shared.segments.unverified().is_empty()).await;
+    assert_eq!(texts(&read_all(&open_log(&disk, strict).await.unwrap(), 1).await.1), ["kept"]);
 }
 
 #[tokio::test]
@@ -242,7 +215,7 @@ async fn a_directory_of_format_1_is_read_and_continued() {
 #[tokio::test]
 async fn a_segment_that_was_removed_meanwhile_gets_no_index() {
     let disk = FaultDisk::new();
-    let (log, _) = super::super::open_log(Arc::new(disk.clone()) as Arc<dyn Disk>, quiet()).await.unwrap();
+    let (log, _) = open_log_alone(&disk, quiet()).await.unwrap();
     log.create_shards(&[spec(1)]).await.unwrap();
     for n in 0..20 {
         log.append(1, batch(format!("{n} {}", "x".repeat(200)))).await.unwrap();
@@ -255,4 +228,41 @@ async fn a_segment_that_was_removed_meanwhile_gets_no_index() {
     .await;
     super::super::housekeeping::write_index(&log.shared, &listed);
     assert!(!disk.list().unwrap().contains(&listed.id.index_name()));
+}
+
+#[tokio::test]
+async fn a_shortened_log_is_refused_unchanged_and_only_its_lost_batches_become_gaps() {
+    let disk = FaultDisk::new();
+    let store = open(&disk).await;
+    store.log().create_shards(&[spec(1), spec(2)]).await.unwrap();
+    for (shard, text) in [(2, "other"), (1, "kept"), (1, "cut"), (1, "gone")] {
+        store.log().append(shard, batch(text)).await.unwrap();
+    }
+    store.close().await;
+    let name = newest_segment(&disk);
+    let mut content = disk.content(&name).unwrap();
+    content.truncate(content.windows(3).position(|window| window == b"cut").unwrap() - 1);
+    disk.replace(&name, content.clone());
+    for _ in 0..2 {
+        let refused = open_with(&disk, EmbeddedOptions { serve_damaged: false, ..options() }).await;
+        assert!(matches!(&refused, Err(StoreError::Corrupt(text)) if text.contains(&name)), "{refused:?}");
+    }
+    let log = open(&disk).await.log();
+    assert_eq!(disk.content(&name), Some(content));
+    assert_eq!(read_all(&log, 1).await.0, [Gap { kind: GapKind::DataLoss, from: lsn(1), to: lsn(2) }]);
+    assert_eq!(read_all(&log, 2).await.0, []);
+}
+
+#[tokio::test]
+async fn a_sealed_segment_is_truncated_to_its_length() {
+    let disk = FaultDisk::new();
+    let log = open_log(&disk, quiet()).await.unwrap();
+    log.create_shards(&[spec(1)]).await.unwrap();
+    log.append(1, batch(vec![7; 1024])).await.unwrap();
+    let name = newest_segment(&disk);
+    let content = disk.content(&name).unwrap();
+    // The zeros stand for space that the file system has allocated in advance.
+    disk.replace(&name, [&content[..], &[0; 100]].concat());
+    log.append(1, batch("next")).await.unwrap();
+    assert_eq!(disk.content(&name), Some(content));
 }
