@@ -1,6 +1,7 @@
 //! `hstream`, the HStreamDB command-line client.
 //!
-//! Exit codes: 0 for success, 1 for a failure (with the reason on stderr), 2 for a usage error, and 130 if interrupted.
+//! Exit codes: 0 for success, 1 for a failure (with the reason on stderr), 2 for a usage error, 3 if `scrub` has found
+//! damage, and 130 if interrupted.
 #![forbid(unsafe_code)]
 
 mod access;
@@ -26,6 +27,7 @@ mod progress;
 mod queue;
 mod read;
 mod retries;
+mod scrub;
 mod show;
 mod sql;
 mod stats;
@@ -103,6 +105,8 @@ enum Command {
         /// List only the owners with this name
         name: Option<String>,
     },
+    /// Check all stored records and replicas for damage; exits with 3 for damage, and with 1 if parts stay unchecked
+    Scrub,
     /// Find the node that serves a resource
     Lookup(lookup::Lookup),
     /// Benchmark a cluster
@@ -190,6 +194,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         Command::Queue(command) => command.run(&client, show).await,
         Command::Stats(command) => command.run(&client, show).await,
         Command::Storage { name } => storage::run(&client, name.as_deref(), show).await,
+        Command::Scrub => scrub::run(&client, show).await,
         Command::Lookup(command) => command.run(&client, show).await,
         Command::Bench(command) => command.run(&client, show).await,
         Command::Init(command) => command.run(&client, show).await,

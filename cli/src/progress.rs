@@ -32,6 +32,13 @@ impl Progress {
         self.0.inc(bytes);
     }
 
+    /// Shows the state of a check that runs elsewhere.
+    pub(crate) fn set_checked(&self, bytes: u64, total: u64) {
+        self.0.set_message("checking");
+        self.0.set_length(total);
+        self.0.set_position(bytes);
+    }
+
     /// Prints a line to stderr without corrupting the bar.
     pub(crate) fn print_line(&self, text: &str) {
         self.0.suspend(|| eprintln!("hstream: {}", plain(text)));

@@ -10,6 +10,7 @@ mod inputs;
 mod managing;
 mod manual;
 mod records;
+mod scrub;
 mod sql;
 mod subscribe_and_copy;
 mod types;

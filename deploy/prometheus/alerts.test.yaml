@@ -48,6 +48,26 @@ tests:
               summary: "Findings with the code stopped_holder: 2"
               description: "`hstream doctor` and the console's overview have their subjects and remedies."
 
+  - name: damage is one critical alert for all nodes, without a delay
+    interval: 1m
+    input_series:
+      - series: hstream_findings{job="hstream",instance="a",code="replica_damaged",severity="critical"}
+        values: "0 1"
+      - series: hstream_findings{job="hstream",instance="b",code="replica_damaged",severity="critical"}
+        values: "0 1"
+      - series: hstream_findings{job="hstream",instance="a",code="records_damaged",severity="critical"}
+        values: "0 0"
+    alert_rule_test:
+      - alertname: HStreamStoreDamaged
+        eval_time: 0m
+      - alertname: HStreamStoreDamaged
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: hstream, code: replica_damaged }
+            exp_annotations:
+              summary: "Stored data is damaged: replica_damaged"
+              description: "Keep all backups, and stop or erase no NATS peer yet. `hstream doctor` has the affected streams, the peer and the remedy."
+
   - name: streams that cannot be reached or lack copies are one alert each, however many nodes tell it
     interval: 1m
     input_series:

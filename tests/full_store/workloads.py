@@ -51,12 +51,18 @@ class Workload:
 
 
 class Stream(Workload):
+    #: A trim may have removed the oldest records, but not this one.
+    _spared_id = 0
+
     def before_trim(self, stream: str) -> None:
         self.verify()
-        self.expected.clear()
+        self._spared_id = max(self.expected, default=0)
 
     def verify(self) -> None:
-        assert self.node.ids(self.name) == list(self.expected), f"{self.name} differs from the acknowledged records"
+        ids = self.node.ids(self.name)
+        first = min([*ids[:1], self._spared_id])
+        self.expected = {key: id for key, id in self.expected.items() if id >= first}
+        assert ids == list(self.expected), f"{self.name} differs from the acknowledged records"
 
 
 class Queue(Workload):

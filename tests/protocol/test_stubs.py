@@ -224,6 +224,9 @@ class Stubs(unittest.TestCase):
         listed = self.stub.ListFindings(findings.ListFindingsRequest()).findings
         self.assertEqual([one for one in listed if one.severity == "critical"], [])
         self.assertEqual(self.stub.GetStorageUsage(findings.GetStorageUsageRequest(name="s")).owners[0].kind, "stream")
+        self.stub.StartScrub(findings.StartScrubRequest())
+        scrub = self.stub.GetScrubStatus(findings.GetScrubStatusRequest())
+        self.assertTrue(scrub.HasField("running") or scrub.HasField("last"))
         self.assertEqual(list(self.stub.GetDueTimes(streams.GetDueTimesRequest(shard_id=self.shard)).batches), [])
 
     def test_a_repeated_idempotency_key_names_its_original(self) -> None:

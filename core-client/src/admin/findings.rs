@@ -136,6 +136,19 @@ impl Client {
         Ok(findings.collect())
     }
 
+    /// Internal, for the command line: begins a full check of the store for damage.
+    #[doc(hidden)]
+    pub async fn start_scrub(&self) -> Result<()> {
+        self.manage(Operation::repeatable("start scrub"), None, Target::Any, wire::StartScrubRequest {}).await
+    }
+
+    /// Internal, for the command line: returns the progress and the result of that check.
+    #[doc(hidden)]
+    pub async fn scrub_status(&self) -> Result<wire::ScrubStatus> {
+        self.manage(Operation::read("get scrub status"), None, Target::Any, wire::GetScrubStatusRequest {})
+            .await
+    }
+
     /// Lists the use of the store by stream, queue, table, view, query and connector, or by the owners with `name`.
     ///
     /// # Errors

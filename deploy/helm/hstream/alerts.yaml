@@ -252,10 +252,17 @@ groups:
           summary: "Query {{ $labels.query }} is lagging: its oldest unread record is {{ $value | humanizeDuration }} old"
           description: "The query is blocked, fails repeatedly or cannot keep up with its input. The console and `SHOW QUERIES;` show the cause."
 
+      - alert: HStreamStoreDamaged
+        expr: max by (job, code) (hstream_findings{code=~"records_damaged|replica_damaged|replicas_diverged"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Stored data is damaged: {{ $labels.code }}"
+          description: "Keep all backups, and stop or erase no NATS peer yet. `hstream doctor` has the affected streams, the peer and the remedy."
+
       - alert: HStreamFinding
         # The other codes have alerts of their own, or only give advice.
         expr: |
-          max by (job, code) (hstream_findings{code=~"check_incomplete|dead_letters|dead_letters_unwritable|expires_before_due|query_failing|stopped_holder|store_space_low|store_almost_full|store_unlimited|table_differs|workers_lost"}) > 0
+          max by (job, code) (hstream_findings{code=~"check_incomplete|dead_letters|dead_letters_unwritable|expires_before_due|query_failing|scrub_incomplete|stopped_holder|store_space_low|store_almost_full|store_unlimited|table_differs|workers_lost"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -887,6 +887,39 @@ pub struct StoragePart {
     #[prost(message, repeated, tag = "6")]
     pub holders: ::prost::alloc::vec::Vec<StreamHolder>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartScrubRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetScrubStatusRequest {}
+/// The scrub looks for damage to the stored data.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScrubStatus {
+    /// The pass in progress.
+    #[prost(message, optional, tag = "1")]
+    pub running: ::core::option::Option<ScrubPass>,
+    /// The last pass that reached its end.
+    #[prost(message, optional, tag = "2")]
+    pub last: ::core::option::Option<ScrubPass>,
+    /// The damage that has been found and still exists.
+    #[prost(message, repeated, tag = "3")]
+    pub damage: ::prost::alloc::vec::Vec<Finding>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScrubPass {
+    /// In Unix milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub started_ms: u64,
+    #[prost(uint64, optional, tag = "2")]
+    pub finished_ms: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "3")]
+    pub checked_bytes: u64,
+    /// The bytes that a running pass expects to check.
+    #[prost(uint64, optional, tag = "4")]
+    pub total_bytes: ::core::option::Option<u64>,
+    /// The parts that a finished pass could not check, as text for people.
+    #[prost(string, repeated, tag = "5")]
+    pub unchecked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetConnectorHealthRequest {
     #[prost(string, tag = "1")]

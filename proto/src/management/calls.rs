@@ -177,6 +177,8 @@ calls_without_command! {
     ListJobs(ListJobsRequest) -> ListJobsResponse, since "0.9";
     CancelJob(CancelJobRequest) -> CancelJobResponse, since "0.9";
     RetryJob(RetryJobRequest) -> RetryJobResponse, since "0.9";
+    StartScrub(StartScrubRequest) -> (), since "1.0";
+    GetScrubStatus(GetScrubStatusRequest) -> ScrubStatus, since "1.0";
 }
 
 fn missing(rpc: &str, release: &str) -> Status {

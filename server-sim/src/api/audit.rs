@@ -69,7 +69,7 @@ unlogged! {
     wire::ListConnectorsRequest, wire::GetConnectorRequest, wire::GetConnectorSpecRequest, wire::GetConnectorLogsRequest,
     extension::InspectConnectorRequest, management::GetSubscriptionLagRequest, management::GetSubscriptionStatusRequest, management::GetSubscriptionPolicyRequest,
     management::ListSubscriptionPoliciesRequest, management::GetStreamStorageRequest, management::CheckStreamsRequest,
-    management::ListFindingsRequest, management::GetStorageUsageRequest,
+    management::ListFindingsRequest, management::GetStorageUsageRequest, management::GetScrubStatusRequest,
     management::ListProducerNamesRequest, management::CheckRetentionRequest, management::GetDueTimesRequest,
     management::GetConnectorHealthRequest, management::CheckConnectorsRequest, management::ListJobsRequest,
 }
@@ -102,6 +102,7 @@ logged! {
         .with_some("replication_factor", call.replication_factor);
     management::LowerReplicasRequest => |call, _, _| Change::new("lower_replicas", call.stream_name())
         .with_some("replication_factor", call.replication_factor);
+    management::StartScrubRequest => |_, _, _| Change::new("start_scrub", "");
     extension::OpenProducerRequest => |call, _, _| Change::new("open_producer", &call.stream_name)
         .with("name", &call.producer_name);
     management::DeleteProducerNameRequest => |call, _, _| Change::new("delete_producer_name", &call.stream_name)

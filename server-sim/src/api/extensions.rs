@@ -10,7 +10,7 @@ use crate::cluster::ownership::Kind;
 use crate::node_state::access::Access;
 use crate::operations::jobs;
 use crate::operations::{connector, connector_health, connector_inspection, findings, storage_usage, stream};
-use crate::operations::{producer_names, queues, storage, stream_settings, subscriptions};
+use crate::operations::{producer_names, queues, scrub, storage, stream_settings, subscriptions};
 use crate::routing::call::Call;
 use crate::routing::forwarding::OwnedCall;
 use crate::routing::peer::untyped_client;
@@ -160,6 +160,9 @@ service! {
             = |node, request| response(findings::list(node, &Call::of(&request)).await);
         get_storage_usage(management::GetStorageUsageRequest) -> management::StorageUsage
             = |node, request| response(storage_usage::list(node, request.into_inner()).await);
+        start_scrub(management::StartScrubRequest) -> () = |node, request| response(scrub::start(node).await);
+        get_scrub_status(management::GetScrubStatusRequest) -> management::ScrubStatus
+            = |node, request| response(scrub::status(node).await);
 
         list_producer_names(management::ListProducerNamesRequest) -> management::ListProducerNamesResponse
             = |node, request| response(producer_names::list(node, request.into_inner()).await);

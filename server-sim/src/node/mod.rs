@@ -251,6 +251,7 @@ impl Node {
         let bootstrap =
             progress.wait("checking whether the cluster is bootstrapped", lease, bootstrap).await??;
         let context = Arc::new(NodeContext {
+            started: tokio::time::Instant::now(),
             identity,
             advertised,
             peers: Peers::new(net),

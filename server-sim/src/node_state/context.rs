@@ -18,6 +18,7 @@ use crate::store::StoreId;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Resources that only [`NodeContext::as_server`] exposes, so that no handler skips a rights check by accident.
@@ -34,6 +35,7 @@ impl From<Resources> for GuardedResources {
 #[derive(Debug)]
 pub struct NodeContext {
     pub(crate) config: NodeConfig,
+    pub(crate) started: Instant,
     /// The cluster id that clients see.
     pub(crate) identity: StoreId,
     pub(crate) advertised: Advertised,

@@ -19,6 +19,7 @@ pub(crate) mod producer_names;
 pub(crate) mod query;
 pub(crate) mod query_progress;
 pub(crate) mod queues;
+pub(crate) mod scrub;
 pub(crate) mod stats;
 pub(crate) mod storage;
 pub(crate) mod storage_usage;

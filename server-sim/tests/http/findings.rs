@@ -10,6 +10,7 @@ use hstream_server::node::{Node, NodeConfig};
 use hstream_server::store::condition::Priority;
 use hstream_server::store::disk::FaultDisk;
 use hstream_server::store::embedded::EmbeddedOptions;
+use hstream_server::store::now_ms;
 use hstream_testkit::eventually;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -164,6 +165,26 @@ async fn a_full_store_names_the_owners_that_a_token_may_see_with_their_remedies(
     disk.set_capacity(None);
     admin.sql(&["RESUME QUERY v"]).await;
     admin.findings(&[]).await;
+    node.shutdown(DEADLINE).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_trim_for_a_full_store_keeps_the_newer_half_of_a_stream() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let node = Node::start_on(with_http(dir.path()), |_| Ok(Arc::new(disk.clone()))).await.unwrap();
+    let rest = Rest(node.http_address().unwrap(), "any");
+    rest.sql(&["CREATE STREAM s"]).await;
+    for _ in 0..8 {
+        let last_ms = now_ms();
+        poll("the append time differs", async || now_ms() > last_ms).await;
+        rest.post("streams/s", json!({"data": 1})).await;
+    }
+    disk.set_capacity(Some(disk.used() + EmbeddedOptions::default().reserve_bytes));
+    let found = rest.findings(&["store_full", "space_in_stream s"]).await;
+    let before = text(&found[1]["command"]).strip_prefix("hstream stream trim s --before ").unwrap();
+    rest.post("streams/s/trim", json!({"before": before})).await;
+    let kept = rest.call(Method::GET, "streams/s/storage", Value::Null).await["records"].as_u64().unwrap();
+    assert!((4..=5).contains(&kept), "{kept}");
     node.shutdown(DEADLINE).await;
 }
 

@@ -3,7 +3,7 @@
 /// The urgency of a finding, the highest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Severity {
-    /// `hstream doctor` exits with 1, so no state that a release has accepted may become critical.
+    /// `hstream doctor` exits with 1, so no sound state that a release has accepted may become critical.
     Critical,
     /// Some work has stopped.
     Error,
@@ -49,6 +49,9 @@ macro_rules! codes {
 
 codes! {
     Critical {
+        ReplicasDiverged = "replicas_diverged",
+        ReplicaDamaged = "replica_damaged",
+        RecordsDamaged = "records_damaged",
         StoreFull = "store_full",
         StoreAlmostFull = "store_almost_full",
         StoreUnwritable = "store_unwritable",
@@ -82,6 +85,7 @@ codes! {
         SpaceInState = "space_in_state",
         StoreUnlimited = "store_unlimited",
         ReplicasMissing = "replicas_missing",
+        ScrubIncomplete = "scrub_incomplete",
         TimeZoneIgnored = "time_zone_ignored",
         RecordsLost = "records_lost",
         RecordsExpireSoon = "records_expire_soon",

@@ -6,7 +6,7 @@
 //! | Module | Purpose |
 //! | --- | --- |
 //! | `code`, `finding`, `amounts` | The parts of a finding. |
-//! | `nodes`, `store`, `queries`, `connectors`, `subscriptions`, `retention`, `time_zones` | The checks. |
+//! | `nodes`, `store`, `scrub`, `queries`, `connectors`, `subscriptions`, `retention`, `time_zones` | The checks. |
 //! | `other_nodes` | Asks the other nodes. |
 //! | `holders` | The remedy for a reader that holds records. |
 //! | `space`, `trims` | The remedies for a store that is short of space. |
@@ -20,6 +20,7 @@ mod nodes;
 mod other_nodes;
 mod queries;
 mod retention;
+mod scrub;
 mod space;
 mod store;
 mod subscriptions;
@@ -28,6 +29,7 @@ mod trims;
 
 pub(crate) use code::FindingCode;
 pub(crate) use nodes::problems as node_problems;
+pub(crate) use scrub::damage_findings;
 
 use crate::error::Result;
 use crate::node_state::access::Access;
@@ -56,6 +58,7 @@ pub(crate) async fn of_cluster(node: &Access) -> Vec<Finding> {
         of_this_node(node).boxed(),
         other_nodes::ask_all(node).boxed(),
         checked("the NATS peers", store::peers(node)).boxed(),
+        checked("the damage to the store", scrub::check(node)).boxed(),
         checked("the queries", queries::check(node)).boxed(),
         checked("the connectors", connectors::check(node)).boxed(),
         checked("the holds", retention::holds(node)).boxed(),

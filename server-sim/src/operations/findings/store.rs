@@ -10,6 +10,8 @@ use hstreamdb_proto::management::Finding;
 
 /// With less free space than this and than is stored, or with less than a tenth of the store, space is low.
 const LOW_BYTES: u64 = 1_000_000_000;
+const LIMIT_REMEDY: &str = "set max_file for the account, below the storage of the NATS servers; NATS refuses that for \
+    its default account, and another account starts empty, so leave the default one with a backup and a restore";
 
 pub(super) fn check(node: &Access) -> Vec<Finding> {
     let log = &node.as_server().log;
@@ -26,7 +28,7 @@ pub(super) fn check(node: &Access) -> Vec<Finding> {
         found.push(Subject::STORE.finding(
             StoreUnlimited,
             "the NATS account has no storage limit, so no space is reserved for leases and for work that frees space",
-            "set max_file for the account, below the storage of the NATS servers",
+            LIMIT_REMEDY,
         ));
     }
     for warning in node.replica_warnings() {
