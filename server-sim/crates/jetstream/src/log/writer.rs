@@ -195,7 +195,10 @@ impl Engine {
         };
         let mark = FrameHeader::Mark(Mark { id: rand::random(), tail, time_ms, stamped });
         let mut headers = Lane::headers(&mark, shard.spec.shard, after);
-        headers.insert("Nats-Rollup", "sub");
+        // An empty subject has nothing to remove. A damaged leader may take any subject for empty.
+        if after > 0 {
+            headers.insert("Nats-Rollup", "sub");
+        }
         let subject = shard.subject();
         let deadline = Instant::now() + self.settings.timeout;
         let mut backoff = REQUEST_BACKOFF;
