@@ -10,6 +10,7 @@
 //! | `account`, `inventory` | the limits of the NATS account; the NATS streams of the store |
 //! | `space` | checks that a restore or additional replicas fit |
 //! | `lowering` | removes added replicas without a node |
+//! | `agreement` | asks several replicas before a message counts as absent |
 //! | `meta` | the metadata store: streams, subscriptions and leases |
 //! | `log` | the record log |
 //! | `backup` | consistent backup and restore of both |
@@ -17,6 +18,7 @@
 #![warn(missing_docs)]
 
 mod account;
+mod agreement;
 mod attempt;
 mod backoff;
 pub mod backup;

@@ -5,6 +5,7 @@
 //! cannot belong to a cluster that another node is creating.
 
 use crate::OpenError;
+use crate::agreement::{Replicas, Selection, Start};
 use crate::attempt::AttemptError;
 use crate::connection::Connection;
 use crate::failure::ApiFailure;
@@ -28,10 +29,18 @@ pub(crate) async fn check_bucket(connection: &Connection) -> Result<(), AttemptE
     }
     match messages_in(connection, &bucket).await? {
         // A restore has created it and stored nothing, or it was purged.
-        Some(0) => Err(refusal.into()),
+        Some(0) if is_empty_everywhere(connection, &bucket).await? => Err(refusal.into()),
         Some(_) => Ok(()),
         None => Err(AttemptError::Again(format!("the stream {bucket} is being created"))),
     }
+}
+
+/// Whether no replica has a message. The leader's replica may be the only one that has lost them.
+async fn is_empty_everywhere(connection: &Connection, bucket: &str) -> Result<bool, AttemptError> {
+    let replicas = Replicas::new(connection.client().clone(), bucket.to_owned(), connection.timeout());
+    let listing = replicas.last_of_each_on_all(&Selection::headers(">", Start::LastOfEachSubject)).await;
+    let listing = listing.map_err(|error| AttemptError::Again(error.to_string()))?;
+    Ok(listing.into_newest().is_empty())
 }
 
 /// Checks the content of a bucket. A purged bucket is not empty, because running nodes keep writing their leases.

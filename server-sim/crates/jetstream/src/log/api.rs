@@ -333,17 +333,6 @@ impl JetStreamApi {
         self.api(&format!("STREAM.UPDATE.{stream}"), &Value::Object(config)).await
     }
 
-    /// Creates a consumer and returns its name and its number of pending messages.
-    pub async fn create_consumer(&self, stream: &str, config: &Value) -> Result<(String, u64), String> {
-        let request = json!({ "stream_name": stream, "config": config });
-        let answer = self
-            .api_once(&format!("CONSUMER.CREATE.{stream}"), &request)
-            .await
-            .map_err(|failure| failure.to_string())?;
-        let name = answer.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
-        Ok((name, answer.get("num_pending").and_then(Value::as_u64).unwrap_or_default()))
-    }
-
     /// Lists the subjects of all messages in a stream.
     pub async fn subjects(&self, stream: &str) -> Result<Vec<String>> {
         let mut found = Vec::new();

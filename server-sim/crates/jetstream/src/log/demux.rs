@@ -1,10 +1,12 @@
 //! Routes the messages of a lane to their shards.
 
 use super::fences::Fence;
-use super::frame_header::{self, FrameHeader};
+use super::frame_header::{self, Frame, FrameHeader, HEADER};
 use super::lane::{Lane, SubjectKind};
 use super::shard::Shard;
 use super::shard_state::ShardState;
+use super::totals;
+use crate::agreement::ReplicaMessage;
 use hstream_store::ShardId;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -78,6 +80,26 @@ impl Demux {
         taken_ms: u64,
     ) {
         self.lane.note_time(taken_ms);
+        let count = |frame: &Frame| self.lane.jetstream.quota.observe(self.lane.replicas(), frame.body_len());
+        self.route(subject, seq, frame_header, totals, taken_ms, count);
+    }
+
+    /// Routes a message that another replica has, in case the follower's replica lacks it.
+    pub fn supplement(&self, message: &ReplicaMessage) {
+        let frame_header = message.header(HEADER);
+        let totals = message.header(totals::HEADER);
+        self.route(&message.subject, message.seq, frame_header, totals, message.time_ms(), |_| {});
+    }
+
+    fn route(
+        &self,
+        subject: &str,
+        seq: u64,
+        frame_header: Option<&str>,
+        totals: Option<&str>,
+        taken_ms: u64,
+        on_frame: impl FnOnce(&Frame),
+    ) {
         let about = self.lane.about(subject);
         if about == Some(SubjectKind::Origin) {
             self.lane.has_origin.store(true, Ordering::Relaxed);
@@ -99,7 +121,7 @@ impl Demux {
                 tracing::error!(stream, seq, "a message of the log is damaged, or of a newer version");
             }
             if let Some(FrameHeader::Frame(frame)) = &frame_header {
-                self.lane.jetstream.quota.observe(self.lane.replicas(), frame.body_len());
+                on_frame(frame);
             }
             // Ignore unreadable trim records and fences.
             if frame_header.is_some() || subject == self.lane.subject(id) {

@@ -5,9 +5,11 @@ use super::cache::Cache;
 use super::directory::Directory;
 use super::lane::Lane;
 use super::read_ahead_slots::ReadAhead;
+use super::scrub::ScrubRecord;
 use super::settings::LogSettings;
 use super::shard::Shard;
 use super::snapshots::Snapshots;
+use crate::agreement::Replicas;
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::disk_full_log::DiskFullLog;
 use hstream_store::{LogThrottle, RECLAIM_TIMEOUT, Result, ShardId, ShardSpec, StoreError, background};
@@ -30,6 +32,8 @@ pub(super) struct Engine {
     pub(super) jetstream: JetStreamApi,
     pub(super) directory: Directory,
     pub(super) snapshots: Snapshots,
+    pub(super) snapshot_replicas: Replicas,
+    pub(super) scrub: ScrubRecord,
     pub(super) cache: Cache,
     pub(super) read_ahead: ReadAhead,
     /// Free bytes of the append queue.

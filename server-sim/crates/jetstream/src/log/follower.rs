@@ -1,12 +1,15 @@
 //! Follows a lane: a consumer that delivers the header of every message stored by any node.
 //!
 //! The consumer starts with the last message of each subject and continues with new messages. After any failure (a
-//! stopped server, lost messages, missed heartbeats) it is recreated and resumes from the observed position.
+//! stopped server, lost messages, missed heartbeats) it is recreated and resumes from the observed position. It reads one
+//! replica, so `witness` checks it against others.
 
 use super::demux::Demux;
 use super::frame_header::HEADER;
 use super::lane::Lane;
 use super::totals;
+use super::witness::Witness;
+use crate::agreement::{Start, consumer_peer};
 use crate::backoff::FIRST_DELAY;
 use crate::hedging::hedged;
 use async_nats::jetstream::Message as JetStreamMessage;
@@ -100,20 +103,25 @@ pub async fn follow(demux: Arc<Demux>, end: CancellationToken) {
 /// Runs one consumer and returns why it ended. Resets `backoff` once the consumer is created.
 async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
     let lane = &*demux.lane;
-    let (mut messages, consumer, mut progress) = match timeout(lane.jetstream.timeout(), begin(lane)).await {
-        Ok(Ok(begun)) => begun,
-        Ok(Err(reason)) => return reason,
-        Err(_) => return "the servers do not answer in time".to_owned(),
-    };
+    let Consumer { mut messages, name, peer, start, waiting } =
+        match timeout(lane.jetstream.timeout(), begin(lane)).await {
+            Ok(Ok(begun)) => begun,
+            Ok(Err(reason)) => return reason,
+            Err(_) => return "the servers do not answer in time".to_owned(),
+        };
+    let mut progress = Progress::begin(waiting, matches!(start, Start::LastOfEachSubject));
+    let mut witness = Witness::new(demux, peer, start);
     backoff.reset();
     let statistics = lane.jetstream.client().statistics();
     let connects = statistics.connects.load(Ordering::Relaxed);
     let mut expected = 1;
     let mut last_sign = tokio::time::Instant::now();
     let reason = loop {
+        let is_starting = progress.listing || witness.is_asking();
         let message = tokio::select! {
             message = messages.next() => message,
-            () = lane.barrier.stalled.notified(), if !progress.listing => {
+            () = witness.answer() => continue,
+            () = lane.barrier.stalled.notified(), if !is_starting => {
                 break "the consumer does not deliver stored messages".to_owned();
             }
             () = tokio::time::sleep(RECONNECT_CHECK_INTERVAL) => {
@@ -133,7 +141,9 @@ async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
             match sign(lane, &message, status, expected).await {
                 Ok(false) => continue,
                 Ok(true) => {
-                    progress.idle().into_iter().for_each(|seq| demux.reached(seq));
+                    if let Some(seq) = progress.idle() {
+                        witness.reached(seq);
+                    }
                     continue;
                 }
                 Err(reason) => break reason,
@@ -142,50 +152,61 @@ async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
         match take(demux, message, expected) {
             Ok((seq, waiting)) => {
                 expected += 1;
-                progress.observe(seq, waiting).into_iter().for_each(|seq| demux.reached(seq));
+                if let Some(seq) = progress.observe(seq, waiting) {
+                    witness.reached(seq);
+                }
             }
             Err(reason) => break reason,
         }
     };
     drop(messages);
-    lane.jetstream.delete_consumer(&lane.stream, &consumer).await;
+    lane.jetstream.delete_consumer(&lane.stream, &name).await;
     reason
 }
 
-/// Creates a consumer and returns its subscription, name and progress.
-async fn begin(lane: &Lane) -> Result<(Subscriber, String, Progress), String> {
+/// A consumer that was just created.
+struct Consumer {
+    messages: Subscriber,
+    name: String,
+    /// The peer whose replica it reads.
+    peer: String,
+    start: Start,
+    /// The number of pending messages.
+    waiting: u64,
+}
+
+/// Creates a consumer that continues at the lane's position.
+async fn begin(lane: &Lane) -> Result<Consumer, String> {
     if !lane.jetstream.is_connected() {
         return Err("there is no connection to the servers".into());
     }
     let position = *lane.position.borrow();
-    let start = match position {
-        0 => json!({ "deliver_policy": "last_per_subject" }),
-        _ => json!({ "deliver_policy": "by_start_sequence", "opt_start_seq": position + 1 }),
-    };
-    let (messages, name, waiting) = subscribe(lane, &start).await?;
-    if position == 0 || waiting <= MAX_REPLAYED_MESSAGES {
-        return Ok((messages, name, Progress::begin(waiting, position == 0)));
+    if position > 0 {
+        let consumer = subscribe(lane, Start::At(position + 1)).await?;
+        if consumer.waiting <= MAX_REPLAYED_MESSAGES {
+            return Ok(consumer);
+        }
+        lane.jetstream.delete_consumer(&lane.stream, &consumer.name).await;
     }
-    lane.jetstream.delete_consumer(&lane.stream, &name).await;
-    drop(messages);
-    let (messages, name, waiting) = subscribe(lane, &json!({ "deliver_policy": "last_per_subject" })).await?;
-    Ok((messages, name, Progress::begin(waiting, true)))
+    subscribe(lane, Start::LastOfEachSubject).await
 }
 
-/// Creates a consumer at `start`. Returns its subscription, its name and its number of pending messages.
-async fn subscribe(lane: &Lane, start: &Value) -> Result<(Subscriber, String, u64), String> {
+async fn subscribe(lane: &Lane, start: Start) -> Result<Consumer, String> {
     let create = || async move {
         let client = lane.jetstream.client();
         let inbox = client.new_inbox();
-        let config = config(lane, &inbox, start.clone());
+        let request = json!({ "stream_name": lane.stream, "config": config(lane, &inbox, start) });
         let messages = client.subscribe(inbox).await.map_err(|error| error.to_string())?;
-        let created = lane.jetstream.create_consumer(&lane.stream, &config).await;
-        created.map(|(name, waiting)| (messages, name, waiting))
+        let created = lane.jetstream.api_once(&format!("CONSUMER.CREATE.{}", lane.stream), &request).await;
+        let created = created.map_err(|failure| failure.to_string())?;
+        let name = created.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
+        let waiting = created.get("num_pending").and_then(Value::as_u64).unwrap_or_default();
+        Ok(Consumer { messages, name, peer: consumer_peer(&created), start, waiting })
     };
     if lane.replicas() > 1 { hedged(create).await } else { create().await }
 }
 
-fn config(lane: &Lane, inbox: &str, start: Value) -> Value {
+fn config(lane: &Lane, inbox: &str, start: Start) -> Value {
     let mut config = json!({
         "deliver_subject": inbox,
         "filter_subject": lane.all(),
@@ -199,9 +220,7 @@ fn config(lane: &Lane, inbox: &str, start: Value) -> Value {
         "mem_storage": true,
         "num_replicas": 1,
     });
-    if let (Value::Object(config), Value::Object(start)) = (&mut config, start) {
-        config.extend(start);
-    }
+    start.write_to(&mut config);
     config
 }
 

@@ -129,14 +129,29 @@ impl Engine {
             let wanted = ReadRequest { from, max_messages, bytes: MAX_BYTES / 4, known: None };
             let found =
                 shard.lane.jetstream.reads.batch(&shard.lane.stream, &shard.subject(), wanted).await?;
-            let Some(last) = found.last() else { break };
-            (from, max_messages) = (last.seq + 1, MAX_FRAMES);
+            max_messages = MAX_FRAMES;
+            let known = shard.known()?;
+            let mut has_hole = found.is_empty();
             for stored in &found {
                 if let Some(FrameHeader::Frame(frame)) = stored.frame_header(shard.spec.shard) {
+                    has_hole = !self.skips_nothing(shard, &known, &frame, from);
+                    if has_hole {
+                        break;
+                    }
                     count.add(stored.seq, &frame);
                 }
+                from = stored.seq + 1;
+                count.frames_left = stored.behind;
             }
-            count.frames_left = last.behind;
+            // The responding replica may lack frames that others have.
+            if has_hole && !count.is_complete() {
+                if from > known.last {
+                    break;
+                }
+                let Some(part) = self.next_frame(shard, from).await? else { break };
+                count.add(part.seq, &part.frame);
+                from = part.seq + 1;
+            }
         }
         Ok(count)
     }

@@ -8,6 +8,7 @@ use super::frame_header::{FrameHeader, HEADER};
 use super::precondition::{LAST_SUBJECT_SEQUENCE, Precondition};
 use super::replica_status::ReplicaHealth;
 use super::responses::ApiFailure;
+use crate::agreement::Replicas;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::HeaderMap;
 use bytes::Bytes;
@@ -41,6 +42,7 @@ pub struct Lane {
     /// The prefix of its subjects.
     prefix: String,
     pub jetstream: JetStreamApi,
+    pub replica_set: Replicas,
     /// All messages up to this sequence have been observed.
     pub position: watch::Sender<u64>,
     pub barrier: Barrier,
@@ -93,9 +95,11 @@ pub enum SubjectKind {
 impl Lane {
     pub fn new(namespace: &str, id: LaneId, jetstream: JetStreamApi) -> Arc<Lane> {
         let LaneId { replicas, number } = id;
+        let stream = format!("{namespace}_log_r{replicas}_{number}");
         Arc::new(Lane {
             id,
-            stream: format!("{namespace}_log_r{replicas}_{number}"),
+            replica_set: Replicas::new(jetstream.client().clone(), stream.clone(), jetstream.timeout()),
+            stream,
             prefix: format!("{namespace}.log.{replicas}.{number}."),
             batches: AtomicBatches::new(jetstream.clone(), replicas),
             enabling_batches: tokio::sync::Mutex::default(),

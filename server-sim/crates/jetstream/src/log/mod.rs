@@ -20,17 +20,20 @@
 //! | `peers` | lists the NATS servers |
 //! | `fences`, `fencing` | track and write producer fences |
 //! | `atomic_batches` | sends the frames of producers that have a fence |
-//! | `demux`, `follower` | follow a lane and route its messages to shards |
+//! | `demux`, `follower`, `witness` | follow a lane, check it against other replicas, and route its messages to shards |
 //! | `directory`, `shard_ranges` | list the shards |
 //! | `shard_state`, `shard` | a node's view of a shard |
 //! | `append_queue`, `precondition`, `writer` | the append path |
 //! | `stamps`, `stamp_chain`, `snapshots` | load and snapshot producer stamps |
 //! | `chunk`, `cache`, `reader`, `read_ahead`, `read_ahead_slots`, `prefetch` | the read path |
 //! | `retention`, `expiry` | trimming, retention and deletion |
+//! | `absence` | asks a majority of the replicas before messages count as absent |
+//! | `scrub` | compares the replicas in the background |
 //! | `losses` | detects shards that have lost all their messages |
 //! | `sequence_repair` | skips sequences that the servers have lost |
 //! | `lane_recovery` | recovers lanes at start-up, including offline ones |
 
+mod absence;
 pub(super) mod api;
 mod append_queue;
 mod atomic_batches;
@@ -40,7 +43,7 @@ mod chunk;
 mod demux;
 pub(super) mod directory;
 mod engine;
-mod expiry;
+pub(super) mod expiry;
 mod fences;
 mod fencing;
 mod follower;
@@ -71,6 +74,7 @@ mod replicas;
 pub(super) mod responses;
 pub(super) mod retention;
 mod scaling;
+pub(super) mod scrub;
 mod sequence_repair;
 mod settings;
 mod shard;
@@ -82,11 +86,13 @@ mod stamps;
 #[cfg(test)]
 mod tests;
 pub(super) mod totals;
+mod witness;
 mod writer;
 
 pub use api::LogConnections;
 pub use settings::LogSettings;
 
+use crate::agreement::Replicas;
 use api::JetStreamApi;
 use async_trait::async_trait;
 use cache::Cache;
@@ -95,6 +101,7 @@ use engine::Engine;
 use hstream_store::condition::{AppendCondition, Priority};
 use hstream_store::disk_full_log::DiskFullLog;
 use hstream_store::named_producer::NamedPosition;
+use hstream_store::scrub::ScrubReport;
 use hstream_store::{
     Appended, Lag, LogStats, LogStore, LogThrottle, Lsn, MetaStore, MissingReplicas, NewBatch, ReadChunk,
     ReadLimits, Result, ShardId, ShardSpec, StoreError, TailWatch, background,
@@ -102,6 +109,7 @@ use hstream_store::{
 use imported::Imported;
 use parking_lot::Mutex;
 use read_ahead_slots::ReadAhead;
+use scrub::ScrubRecord;
 use shard::Shard;
 use snapshots::Snapshots;
 use std::fmt;
@@ -149,7 +157,8 @@ impl JetStreamLog {
         let snapshots = Snapshots::new(&settings.namespace, settings.replicas);
         let existing = jetstream.ensure_stream(&snapshots.config()).await?;
         let lanes = Lanes::new(settings.namespace.clone(), count, jetstream.clone(), end.clone());
-        let directory = Directory::open(meta, lanes, settings.replicas).await?;
+        let directory = Directory::open(Arc::clone(&meta), lanes, settings.replicas);
+        let (directory, scrub) = tokio::try_join!(directory, ScrubRecord::open(meta))?;
         let engine = Arc::new(Engine {
             cache: Cache::new(settings.cache_bytes),
             read_ahead: ReadAhead::new(settings.cache_bytes),
@@ -161,6 +170,12 @@ impl JetStreamLog {
             notice: DiskFullLog::default(),
             stamp_warnings: LogThrottle::default(),
             prefetch_permits: Arc::new(Semaphore::new(prefetch::MAX_CONCURRENT_PREFETCHES)),
+            snapshot_replicas: Replicas::new(
+                jetstream.client().clone(),
+                snapshots.stream.clone(),
+                settings.timeout,
+            ),
+            scrub,
             jetstream,
             directory,
             snapshots,
@@ -178,6 +193,8 @@ impl JetStreamLog {
         let looks = engine.settings.copies_interval;
         background::spawn(replicas::watch(Arc::downgrade(&engine), looks, end.clone()));
         background::spawn(scaling::keep_replicas(Arc::downgrade(&engine), looks, end.clone()));
+        background::spawn(scrub::run(Arc::downgrade(&engine), looks, end.clone()));
+        background::spawn(scrub::watch_leaders(Arc::downgrade(&engine), looks, end.clone()));
         background::spawn(retention::run_maintenance(Arc::downgrade(&engine), interval, end));
         Ok(JetStreamLog { engine, imported, _end: guard })
     }
@@ -270,6 +287,16 @@ impl LogStore for JetStreamLog {
 
     async fn peers(&self) -> Result<Vec<hstream_store::StorePeer>> {
         self.engine.peers().await
+    }
+
+    async fn start_scrub(&self) -> Result<()> {
+        self.engine.open()?;
+        self.engine.start_scrub().await
+    }
+
+    async fn scrub_report(&self) -> Result<ScrubReport> {
+        self.engine.open()?;
+        self.engine.scrub_report().await
     }
 
     fn missing_copies(&self) -> Vec<MissingReplicas> {

@@ -11,7 +11,6 @@ use super::replica_status::{BEING_PLACED, ReplicaStatus};
 use super::responses::ApiFailure;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use hstream_store::background;
-use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -23,8 +22,7 @@ const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for the round-robin server to become the leader. After a failed transfer NATS takes up to 9 s to elect a
 /// leader.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout of a leader change, and the maximum number of step-down requests.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of step-down requests.
 const MAX_STEP_DOWNS: usize = 2;
 
 impl Lane {
@@ -108,7 +106,9 @@ impl Lane {
         loop {
             match self.replica_status().await.map(|status| Handover::next(&status, self.id.number)) {
                 Ok(Handover::Done) => return true,
-                Ok(Handover::StepDownFor(server)) if self.step_down_for(&server).await => return true,
+                Ok(Handover::StepDownFor(server)) if self.replica_set.step_down_for(&server).await => {
+                    return true;
+                }
                 _ => {}
             }
             if back_off(&mut backoff, deadline).await.is_err() {
@@ -121,25 +121,11 @@ impl Lane {
     pub async fn lead(&self, server: &str) -> bool {
         // Limit the attempts: each request deposes a leader, and the stream stalls until the next election.
         for _ in 0..MAX_STEP_DOWNS {
-            if self.step_down_for(server).await {
+            if self.replica_set.step_down_for(server).await {
                 return true;
             }
         }
         false
-    }
-
-    /// Requests one leader change. Returns whether `server` leads within [`ELECTION_TIMEOUT`].
-    async fn step_down_for(&self, server: &str) -> bool {
-        let what = format!("STREAM.LEADER.STEPDOWN.{}", self.stream);
-        let _ = self.jetstream.api_once(&what, &json!({ "placement": { "preferred": server } })).await;
-        let mut backoff = REQUEST_BACKOFF;
-        let deadline = Instant::now() + ELECTION_TIMEOUT;
-        while !self.replica_status().await.is_ok_and(|status| status.leader.as_deref() == Some(server)) {
-            if back_off(&mut backoff, deadline).await.is_err() {
-                return false;
-            }
-        }
-        true
     }
 }
 
@@ -172,6 +158,7 @@ impl Handover {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_leader_steps_down_only_for_a_responsive_server_of_the_full_set() {

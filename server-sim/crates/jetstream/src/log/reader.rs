@@ -1,4 +1,4 @@
-//! The read path. It tries the cache, then any replica, and asks the leader before it reports data as missing.
+//! The read path. It tries the cache, then any replica, then the leader, and asks a majority before it reports a gap.
 
 use super::chunk::{AddOutcome, Chunk, LoadedFrame};
 use super::engine::Engine;
@@ -36,7 +36,7 @@ enum Missing {
 
 /// A fetched message.
 #[derive(Debug, Clone)]
-enum Found {
+pub(super) enum Found {
     Part(LoadedFrame),
     /// A message without batches.
     Nothing(u64),
@@ -52,7 +52,7 @@ impl Found {
         }
     }
 
-    fn is_sound(&self) -> bool {
+    pub(super) fn is_sound(&self) -> bool {
         match self {
             Found::Part(part) => part.is_whole(),
             Found::Nothing(_) => true,
@@ -60,7 +60,7 @@ impl Found {
         }
     }
 
-    fn of(shard: &Shard, stored: Stored) -> Found {
+    pub(super) fn of(shard: &Shard, stored: Stored) -> Found {
         let seq = stored.seq;
         match stored.frame_header(shard.spec.shard) {
             Some(FrameHeader::Frame(frame)) => match LoadedFrame::cut(seq, frame, &stored.payload) {
@@ -200,11 +200,27 @@ impl Engine {
             Some(next) if next.prev_ms == 0 => self.is_oldest(shard, to).await?,
             _ => self.may_have_expired(shard, next.map_or(known.time_ms, |next| next.prev_ms)),
         };
+        if !went_by_age && back_off(backoff, *until).await.is_ok() {
+            return Ok(false);
+        }
+        let is_removed = match next {
+            Some(next) => self.skips_nothing(shard, &known, next, lsn::seq(chunk.next())),
+            None => self.is_expired(shard, known.time_ms),
+        };
+        let mut to = to;
+        if !is_removed
+            && shard.lane.replicas() > 1
+            && let Some(Found::Part(part)) = self.next_on_replicas(shard, lsn::seq(chunk.next())).await?
+        {
+            match chunk.add(&part, known.tail) {
+                AddOutcome::Missing(before) => to = to.min(before),
+                AddOutcome::More => return Ok(!chunk.is_empty()),
+                AddOutcome::Full => return Ok(true),
+            }
+        }
         let kind = if went_by_age {
             shard.found_trimmed(to);
             self.leading_gap(shard)
-        } else if back_off(backoff, *until).await.is_ok() {
-            return Ok(false);
         } else {
             let from = chunk.next();
             tracing::error!(
@@ -318,30 +334,16 @@ impl Engine {
         Ok(best)
     }
 
-    async fn next_at_leader(&self, shard: &Shard, seq: u64) -> Result<Option<Found>> {
+    pub(super) async fn next_at_leader(&self, shard: &Shard, seq: u64) -> Result<Option<Found>> {
         let stored =
             shard.lane.jetstream.reads.next_at_leader(&shard.lane.stream, &shard.subject(), seq).await?;
         Ok(stored.map(|stored| Found::of(shard, stored)))
     }
 
-    /// The first message at or after a sequence.
-    async fn next(&self, shard: &Shard, seq: u64) -> Result<Option<Found>> {
-        let known = shard.since(seq).map(|there| there.bytes).filter(|bytes| *bytes <= MAX_BYTES);
-        let wanted = ReadRequest { from: seq, max_messages: 1, bytes: 1, known };
-        let stored = shard.lane.jetstream.reads.batch(&shard.lane.stream, &shard.subject(), wanted).await?;
-        match stored.into_iter().next().map(|stored| Found::of(shard, stored)) {
-            Some(found) if found.is_sound() => Ok(Some(found)),
-            _ => self.next_at_leader(shard, seq).await,
-        }
-    }
-
     /// The frame with this sequence, if it can be read.
     pub async fn frame_at(&self, shard: &Shard, seq: u64) -> Result<Option<LoadedFrame>> {
-        let found = self.next(shard, seq).await?;
-        Ok(match found {
-            Some(Found::Part(part)) if part.seq == seq => Some(part),
-            _ => None,
-        })
+        let found = self.next_frame(shard, seq).await?;
+        Ok(found.filter(|part| part.seq == seq))
     }
 
     /// Calls `each` for the readable frames from `from` up to the sequence `below`, in order.

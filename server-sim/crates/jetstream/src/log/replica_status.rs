@@ -27,6 +27,8 @@ pub struct ReplicaStatus {
     pub configured: u64,
     /// Size of the leader's replica.
     pub bytes: u64,
+    /// Number of messages in the leader's replica.
+    pub messages: u64,
     /// Whether no message was ever stored.
     pub is_new: bool,
     /// Whether the description is [`BEING_PLACED`].
@@ -54,6 +56,7 @@ impl ReplicaStatus {
             leader,
             configured: number("config", "num_replicas").unwrap_or_default(),
             bytes: number("state", "bytes").unwrap_or_default(),
+            messages: number("state", "messages").unwrap_or_default(),
             is_new: number("state", "last_seq") == Some(0),
             is_being_placed: info.get("config").and_then(|config| config.get("description")?.as_str())
                 == Some(BEING_PLACED),
@@ -144,6 +147,7 @@ mod tests {
             copies: 0,
             configured: 1,
             bytes: 0,
+            messages: 0,
             is_new: false,
             is_being_placed: false,
         };

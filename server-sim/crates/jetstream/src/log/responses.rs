@@ -2,6 +2,7 @@
 
 use super::frame_header::{self, FrameHeader, HEADER};
 use super::totals;
+use crate::agreement::ReplicaMessage;
 use crate::failure::{ApiError, NO_SUITABLE_PEERS};
 use async_nats::Message;
 use base64::Engine as _;
@@ -36,6 +37,17 @@ pub struct Stored {
 }
 
 impl Stored {
+    pub fn of(message: ReplicaMessage) -> Stored {
+        Stored {
+            seq: message.seq,
+            frame_header: message.header(HEADER).map(str::to_owned),
+            totals: message.header(totals::HEADER).map(str::to_owned),
+            taken_ms: message.time_ms(),
+            payload: message.payload,
+            behind: 0,
+        }
+    }
+
     /// Decodes the frame header and corrects its times. Returns `None` if it is unreadable.
     pub fn frame_header(&self, shard: ShardId) -> Option<FrameHeader> {
         let frame_header = FrameHeader::decode(self.frame_header.as_deref()?, shard)?;

@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use hstream_store::{Lsn, Result, ShardId, concurrently};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Poll intervals of the account's usage, with and without a limit. A limit may be added at any time.
@@ -24,6 +24,8 @@ const ACCOUNT_POLL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Du
 const MAX_CONCURRENT_SHARDS: usize = 16;
 /// Interval between checks for idle shards that need a snapshot of their stamps.
 const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Time to wait for the follower to deliver a trim record before using a barrier.
+const TRIM_DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long messages of an unknown shard are kept, because its creation may be in progress.
 const UNKNOWN_SHARD_GRACE: Duration = Duration::from_secs(3600);
 /// The margin by which a frame's TTL exceeds the retention: minimum and maximum in seconds, and the divisor of the
@@ -60,7 +62,10 @@ impl Engine {
         let known = shard.known()?;
         // Record even a trim to the tail, because no trace of a mark remains once two frames follow it.
         self.record_trim(shard, up_to).await?;
-        if up_to >= known.tail && self.mark(shard, Some(known.tail), known.last).await? {
+        if up_to >= known.tail
+            && self.is_still_last(shard, known.last).await?
+            && self.mark(shard, Some(known.tail), known.last).await?
+        {
             return Ok(());
         }
         // Keep the frame that holds `up_to`, because it may hold later batches.
@@ -75,6 +80,19 @@ impl Engine {
         })
         .await;
         Ok(())
+    }
+
+    /// Whether no frame has followed the message `last` before the shard's trim record. A mark removes all frames, and
+    /// a leader that has lost the later ones would accept it.
+    async fn is_still_last(&self, shard: &Shard, last: u64) -> Result<bool> {
+        let trim_seq = shard.known()?.trim_seq;
+        let mut position = shard.lane.position.subscribe();
+        let delivered = timeout(TRIM_DELIVERY_TIMEOUT, position.wait_for(|position| *position >= trim_seq));
+        let is_delivered = delivered.await.is_ok();
+        if !is_delivered {
+            shard.lane.catch_up().await?;
+        }
+        Ok(shard.known()?.last == last)
     }
 
     async fn record_trim(&self, shard: &Shard, up_to: Lsn) -> Result<()> {

@@ -145,6 +145,10 @@ impl Engine {
     async fn lower_lane(&self, lane: &Lane, wanted: u32, is_writable: bool) -> Result<bool, Failure> {
         let record = || self.directory.record_replicas(lane.id, Direction::Down, wanted);
         let mut is_changed = lane.replicas() > wanted;
+        if is_changed {
+            self.check_undamaged(&lane.stream)
+                .map_err(|cause| Failure { effect: Effect::Unchanged, cause })?;
+        }
         // Nodes add the replicas again while the higher count is recorded.
         if !is_writable || record().await.is_err() {
             is_changed |= lane.scale(Direction::Down, wanted).await?;

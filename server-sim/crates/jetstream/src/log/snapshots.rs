@@ -39,6 +39,11 @@ impl Snapshots {
         })
     }
 
+    /// The subject of a message that only advances the stream. Backups use it too.
+    pub fn barrier(&self) -> String {
+        format!("{}barrier", self.prefix)
+    }
+
     pub fn all(&self, shard: ShardId) -> String {
         format!("{}{shard}.>", self.prefix)
     }

@@ -11,6 +11,7 @@ use super::responses::{Stored, unreachable};
 use super::shard::Shard;
 use super::snapshots::{MAX_MESSAGE_BYTES, Snapshots, decode_part};
 use super::stamp_chain::StampChain;
+use crate::agreement::{Selection, Start};
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::HeaderMap;
 use bytes::Bytes;
@@ -108,7 +109,7 @@ impl Engine {
         let _gathering = GatherGuard(shard);
         let lags_until = Instant::now() + REPLICA_LAG_TIMEOUT;
         let mut backoff = REQUEST_BACKOFF;
-        let mut at_leader = false;
+        let mut asks_all = false;
         let mut tries = 0;
         while tries < MAX_LOAD_ATTEMPTS {
             self.hear(shard).await?;
@@ -125,8 +126,8 @@ impl Engine {
             let mut read_back = 0;
             if known.stamped > 0 {
                 let id = shard.spec.shard;
-                let found = if at_leader {
-                    self.snapshots_at_leader(id).await?
+                let found = if asks_all {
+                    self.snapshots_on_all_replicas(id).await?
                 } else {
                     self.snapshots_of(id).await?
                 };
@@ -139,7 +140,7 @@ impl Engine {
                     self.stamp_chain(shard, last, known.stamped).await?;
                 let mut before = Vec::new();
                 whole = broken_at.is_none();
-                if let Some(at) = broken_at.filter(|_| at_leader) {
+                if let Some(at) = broken_at.filter(|_| asks_all) {
                     // No link leads to the earlier frames, so scan for them.
                     let stamped = |part: &LoadedFrame| part.frame.is_stamped().then(|| part.without_bodies());
                     self.frames(shard, lsn::lsn(last + 1, 0), at, |part| before.extend(stamped(part)))
@@ -155,8 +156,8 @@ impl Engine {
                 shard.lane.catch_up().await?;
                 continue;
             }
-            // A replica may lag for longer, so ask the leader.
-            if !whole && !std::mem::replace(&mut at_leader, true) {
+            // A replica may lag for longer, or lack the snapshot.
+            if !whole && !std::mem::replace(&mut asks_all, true) {
                 continue;
             }
             let now_ms = (self.settings.clock)();
@@ -298,6 +299,16 @@ impl Engine {
             stored = reads.last_of_each(stream, &subjects, MAX_PARTS, MAX_MESSAGE_BYTES).await?;
         }
         Ok(assemble(shard, stored))
+    }
+
+    /// Reads the snapshots that any replica has.
+    async fn snapshots_on_all_replicas(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
+        if self.settings.replicas == 1 {
+            return self.snapshots_at_leader(shard).await;
+        }
+        let selection = Selection::with_payloads(&self.snapshots.all(shard), Start::LastOfEachSubject);
+        let listing = self.snapshot_replicas.last_of_each_on_all(&selection).await?;
+        Ok(assemble(shard, listing.into_newest().into_iter().map(Stored::of).collect()))
     }
 
     /// Reads the snapshots from the leader, one message at a time.

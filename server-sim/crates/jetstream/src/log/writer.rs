@@ -216,6 +216,9 @@ impl Engine {
                     if known.last == after {
                         shard.lane.catch_up().await?;
                     }
+                    if shard.known()?.last == after {
+                        self.check_leader(shard).await?;
+                    }
                     let known = shard.known()?;
                     return Ok(known.marked && known.last > after);
                 }
@@ -230,14 +233,17 @@ impl Engine {
         }
     }
 
-    /// Handles a shard that the servers report as empty because it was deleted, has expired or is lost. Unless it
-    /// was deleted, stores a mark on condition that it is still empty.
+    /// Handles a shard that the leader reports as empty because it was deleted, has expired, is lost, or is damaged in
+    /// that replica. If it exists and no replica has a message, stores a mark on condition that it is still empty.
     async fn mark_if_empty(&self, shard: &Shard) -> Result<()> {
         self.directory.fresh().await?;
         if self.directory.find(shard.spec.shard).is_none() {
             return Err(shard.not_found());
         }
         shard.lane.catch_up().await?;
+        if !self.check_leader(shard).await? {
+            return Ok(());
+        }
         let known = shard.known()?;
         let had_batches = !known.marked && !self.may_have_expired(shard, known.time_ms);
         if self.mark(shard, Some(known.tail), 0).await? && had_batches {
@@ -331,6 +337,10 @@ impl Engine {
                     if looked.is_ok() && !shard.lane.fences.stand(id, &fences) {
                         return FrameOutcome::Overtaken;
                     }
+                    let looked = match looked {
+                        Ok(()) if last > 0 => self.check_leader(shard).await.map(drop),
+                        looked => looked,
+                    };
                     // A deposed leader rejects from stale state, and its successor may still store the same message.
                     unclear = true;
                     looked.err().map_or(

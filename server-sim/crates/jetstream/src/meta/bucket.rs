@@ -36,7 +36,10 @@ pub(super) struct Bucket {
 
 impl Bucket {
     pub(super) fn of(connection: &Connection) -> Bucket {
-        let name = connection.name();
+        Bucket::named(connection.name())
+    }
+
+    pub(super) fn named(name: &str) -> Bucket {
         Bucket { stream: metadata_stream(name), prefix: format!("$KV.{name}_meta.") }
     }
 

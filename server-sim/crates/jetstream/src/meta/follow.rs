@@ -1,12 +1,13 @@
 //! Keeps the mirror up to date through a consumer of the bucket, which is recreated whenever changes may have been
 //! missed.
 //!
-//! Each consumer first lists the last change of every key, then delivers new changes that have not been replaced yet.
-//! The list is complete when a mark of this node arrives with no gap since it was written: see `barrier`.
+//! A consumer delivers only new changes that have not been replaced yet. The earlier ones come from a list of the last
+//! change of every key, on which a majority of the replicas agrees. A mark of this node separates the two.
 
 use super::bucket::{STREAM_NOT_FOUND, nanos};
 use super::message;
 use super::state::MetaState;
+use crate::agreement::{ReplicaMessage, Selection, Start};
 use crate::failure::{ApiFailure, NoResponse};
 use crate::hedging::hedged;
 use async_nats::{Message, Subscriber, jetstream};
@@ -14,17 +15,16 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use hstream_store::Backoff;
 use serde_json::{Value, json};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 /// Idle heartbeat interval of the consumer.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Heartbeat timeout, after which the consumer is replaced.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(3500);
-/// Timeouts for creating a consumer and for its initial list.
+/// Timeouts for creating a consumer and for the list.
 const CREATE_CONSUMER_TIMEOUT: Duration = Duration::from_secs(5);
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The servers delete a consumer that has had no subscriber for this long.
@@ -72,18 +72,29 @@ async fn follow_once(meta: &MetaState) -> NoResponse {
     why
 }
 
-/// The mark that may end a list.
-enum EndMark<'a> {
-    Writing(Pin<Box<dyn Future<Output = Result<u64, NoResponse>> + Send + 'a>>),
-    Written(u64),
-}
+impl MetaState {
+    /// Replaces the content of the mirror with an agreed list. Returns the sequence up to which it is complete.
+    async fn list(&self) -> Result<u64, NoResponse> {
+        let deadline = Instant::now() + LIST_TIMEOUT;
+        let failed = |why: String| NoResponse { sent: false, why };
+        let mark = self.write_mark(deadline).await?;
+        let selection =
+            Selection::with_payloads(&format!("{}>", self.bucket.prefix), Start::LastOfEachSubject);
+        let listing = timeout_at(deadline, self.replica_set.last_of_each(&selection, mark)).await;
+        let listing = listing.map_err(|_| failed("the list timed out".to_owned()))?;
+        let listing = listing.map_err(|error| failed(error.to_string()))?;
+        self.mirror.begin_list();
+        listing.into_agreed().into_iter().for_each(|message| self.take_listed(message));
+        self.mirror.end_list(mark);
+        self.mirror.reach(mark);
+        Ok(mark)
+    }
 
-impl EndMark<'_> {
-    /// Returns the mark's sequence once it is written, and never resolves again.
-    async fn written(&mut self) -> Result<u64, NoResponse> {
-        match self {
-            EndMark::Writing(mark) => mark.await,
-            EndMark::Written(_) => std::future::pending().await,
+    /// Applies a change that the replicas have listed.
+    pub(super) fn take_listed(&self, message: ReplicaMessage) {
+        if let Some(key) = message::key_of(&self.bucket, &message.subject) {
+            let change = message::read(&key, message.headers.as_ref(), message.payload);
+            self.mirror.take(&key, message.seq, change);
         }
     }
 }
@@ -94,10 +105,8 @@ struct BucketConsumer<'a> {
     messages: Subscriber,
     /// Number of the last message that this consumer delivered.
     delivered: u64,
-    /// Stream sequence of the last message.
+    /// Stream sequence of the last message, or of the list's mark if that is later.
     position: u64,
-    /// Whether the initial list is complete.
-    listed: bool,
 }
 
 impl BucketConsumer<'_> {
@@ -116,7 +125,7 @@ impl BucketConsumer<'_> {
             "config": {
                 "name": consumer,
                 "deliver_subject": inbox,
-                "deliver_policy": "last_per_subject",
+                "deliver_policy": "new",
                 // Include the marks of all nodes, so that any gap in the sequences means a missed change.
                 "filter_subject": format!("{}>", meta.bucket.prefix),
                 "ack_policy": "none",
@@ -128,8 +137,6 @@ impl BucketConsumer<'_> {
                 "num_replicas": 1,
             }
         });
-        // Start the list first, so that none of the new consumer's messages is attributed to the old one.
-        meta.mirror.begin_list();
         let verb = format!("CONSUMER.CREATE.{}.{consumer}", meta.bucket.stream);
         let created = connection.api::<Value>(&verb, &request, deadline).await;
         meta.note_bucket(
@@ -140,49 +147,33 @@ impl BucketConsumer<'_> {
             Err(ApiFailure::Lost(lost)) => return Err(lost),
             Err(ApiFailure::Refused(error)) => return Err(failed(error.to_string())),
         }
-        Ok(BucketConsumer { meta, consumer, messages, delivered: 0, position: 0, listed: false })
+        Ok(BucketConsumer { meta, consumer, messages, delivered: 0, position: 0 })
     }
 
     async fn run(&mut self) -> NoResponse {
         let meta = self.meta;
         let mut losses = meta.connection.losses();
         losses.mark_unchanged();
-        let deadline = Instant::now() + LIST_TIMEOUT;
-        let mut end = EndMark::Writing(Box::pin(meta.write_mark(deadline)));
-        let mut missed = meta.mirror.missed();
+        let broken = |why: &str| NoResponse { sent: false, why: why.to_owned() };
+        tokio::select! {
+            listed = meta.list() => match listed {
+                Ok(mark) => self.position = mark,
+                Err(lost) => return lost,
+            },
+            Ok(()) = losses.changed() => return broken("the connection was lost"),
+        }
         loop {
-            let broken = |why: &str| NoResponse { sent: false, why: why.to_owned() };
             tokio::select! {
                 biased;
-                written = end.written() => match written {
-                    Ok(version) => end = EndMark::Written(version),
-                    Err(lost) => return lost,
-                },
                 next = timeout(HEARTBEAT_TIMEOUT, self.messages.next()) => match next {
                     Ok(Some(message)) => if let Err(why) = self.take(message).await { return broken(&why) },
                     Ok(None) => return broken("the subscription ended"),
                     Err(_) => return broken("the consumer is silent"),
                 },
                 Ok(()) = losses.changed() => return broken("the connection was lost"),
-                () = meta.again.notified(), if self.listed => return broken("the consumer has stalled"),
+                () = meta.again.notified() => return broken("the consumer has stalled"),
             }
-            if let EndMark::Written(mark) = end
-                && !self.listed
-                && self.position >= mark
-            {
-                let before = std::mem::replace(&mut missed, meta.mirror.missed());
-                if before == missed {
-                    self.listed = true;
-                    meta.mirror.end_list(self.position);
-                } else {
-                    end = EndMark::Writing(Box::pin(meta.write_mark(deadline)));
-                }
-            }
-            if self.listed {
-                meta.mirror.reach(self.position);
-            } else if Instant::now() > deadline {
-                return broken("the initial list timed out");
-            }
+            meta.mirror.reach(self.position);
         }
     }
 
@@ -198,6 +189,9 @@ impl BucketConsumer<'_> {
         }
         let version = info.stream_sequence;
         self.delivered = info.consumer_sequence;
+        if version <= self.position {
+            return Ok(());
+        }
         if version != self.position + 1 {
             self.meta.mirror.miss();
         }

@@ -27,6 +27,7 @@ mod mirror;
 mod state;
 mod write;
 
+use super::agreement::Replicas;
 use super::attempt::AttemptError;
 use super::connection::Connection;
 use async_nats::HeaderMap;
@@ -72,7 +73,10 @@ impl JetStreamMeta {
         let mirror = Mirror::new();
         let barrier = Barrier::default();
         let again = Notify::new();
+        let replica_set =
+            Replicas::new(connection.client().clone(), bucket.stream.clone(), connection.timeout());
         let meta = Arc::new(MetaState {
+            replica_set,
             connection,
             bucket,
             mirror,
@@ -126,6 +130,11 @@ impl JetStreamMeta {
 /// Returns the configuration of the metadata stream for this replica count.
 pub(super) fn stream_config(connection: &Connection, copies: u32) -> serde_json::Value {
     Bucket::of(connection).config(copies as usize)
+}
+
+/// Returns the key of a subject in the metadata of a store, unless the subject is that of a mark.
+pub(super) fn key_of(store: &str, subject: &str) -> Option<String> {
+    message::key_of(&Bucket::named(store), subject)
 }
 
 /// Returns the subject suffix and headers of a value that is restored from a backup.

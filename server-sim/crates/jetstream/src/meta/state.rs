@@ -2,6 +2,7 @@
 
 use super::bucket::Bucket;
 use super::mirror::Mirror;
+use crate::agreement::Replicas;
 use crate::connection::Connection;
 use crate::failure::{NOTHING_CHANGED, NoResponse};
 use hstream_store::StoreError;
@@ -16,6 +17,7 @@ use tokio::time::Instant;
 pub(super) struct MetaState {
     pub(super) connection: Arc<Connection>,
     pub(super) bucket: Bucket,
+    pub(super) replica_set: Replicas,
     pub(super) mirror: Mirror,
     pub(super) barrier: Barrier,
     /// The subject prefix of this node's marks.

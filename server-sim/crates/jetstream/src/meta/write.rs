@@ -8,6 +8,7 @@ use super::key;
 use super::message::{Condition, MAX_HEADER_BYTES, compose};
 use super::mirror::KeyState;
 use super::state::{MetaState, WriteEffect};
+use crate::agreement::{Listing, Selection, Start};
 use crate::backoff::back_off;
 use crate::failure::{ApiError, NoResponse};
 use async_nats::HeaderMap;
@@ -16,7 +17,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::{Backoff, Expect, Guard, Result, StoreError, Written};
 use serde::Deserialize;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 /// Maximum number of concurrent writes per call.
 const MAX_CONCURRENT_WRITES: usize = 64;
@@ -118,6 +119,8 @@ impl MetaState {
         let doubtful = match expect {
             // The version of a tombstone never matches.
             Expect::Version(version) if last == (KeyState { version, present: false }) => return conflict(),
+            // A leader that has lost the later version would accept the write.
+            Expect::Version(version) if last.version > version => return conflict(),
             Expect::Version(_) => false,
             Expect::Absent => last.present || write.is_removal(),
             Expect::Any => nothing && !last.present,
@@ -151,7 +154,9 @@ impl MetaState {
                     }
                 }
                 SendOutcome::Conflict(hint) => {
-                    last = self.read_key_state(&write, &attempts).await?;
+                    self.read_key_state(&write, &attempts).await?;
+                    self.check_leader(&write.key, expected, hint, &attempts).await?;
+                    last = self.mirror.last(&write.key);
                     match self.mirror.outcome_of(&write.key, expected, write.id) {
                         // An earlier attempt was stored, or this one: a deposed leader can reject a write that its
                         // successor stores.
@@ -209,7 +214,8 @@ impl MetaState {
         let conflict = || Err(StoreError::Conflict { key: guard.key.clone() });
         let version = guard.version;
         let Some(key) = key::encode(&guard.key).filter(|_| version > 0) else { return conflict() };
-        if self.mirror.last(&guard.key) == (KeyState { version, present: false }) {
+        let last = self.mirror.last(&guard.key);
+        if last == (KeyState { version, present: false }) || last.version > version {
             return conflict();
         }
         loop {
@@ -231,8 +237,9 @@ impl MetaState {
                         return Err(self.unreachable(&write.key, &lost, attempts.outcome()));
                     }
                 }
-                SendOutcome::Conflict(_) => {
+                SendOutcome::Conflict(hint) => {
                     self.read_key_state(&write, &attempts).await?;
+                    self.check_leader(&guard.key, version, hint, &attempts).await?;
                     // It does not matter whether an attempt was stored before the guard changed, because the new owner
                     // reads the current value.
                     if self.mirror.last(&guard.key) != (KeyState { version, present: true }) {
@@ -252,6 +259,39 @@ impl MetaState {
         let fresh = self.fresh(attempts.deadline).await;
         fresh.map_err(|lost| self.unreachable(&write.key, &lost, attempts.outcome()))?;
         Ok(self.mirror.last(&write.key))
+    }
+
+    /// Asks the replicas about a key if the leader's version, `hint`, contradicts the mirror, which must be fresh. The
+    /// mirror learns a change that it has missed, and a leader that lacks one is replaced.
+    async fn check_leader(
+        &self,
+        key: &str,
+        expected: u64,
+        hint: Option<u64>,
+        attempts: &Attempts,
+    ) -> Result<()> {
+        let Some(hint) = hint else { return Ok(()) };
+        let last = self.mirror.last(key);
+        let is_denied = last.present && last.version == expected && hint != expected;
+        if !is_denied && hint <= last.version {
+            return Ok(());
+        }
+        let subject = format!("{}{}", self.bucket.prefix, key::encode(key).unwrap_or_default());
+        let selection = Selection::with_payloads(&subject, Start::LastOfEachSubject);
+        let through = self.mirror.position();
+        let checked = timeout_at(attempts.deadline, self.replica_set.check_leader(&selection, through)).await;
+        let why = match checked {
+            Ok(Ok(listing)) => {
+                let messages = listing.map(Listing::into_agreed).unwrap_or_default();
+                // The consumer delivers later changes.
+                let missed = messages.into_iter().filter(|message| message.seq <= through);
+                missed.for_each(|message| self.take_listed(message));
+                return Ok(());
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the replicas differ in this key".to_owned(),
+        };
+        Err(self.unreachable(key, &NoResponse { sent: false, why }, attempts.outcome()))
     }
 
     /// Waits until the write reaches the watches, so that the caller sees it in all of this node's mirrors.
