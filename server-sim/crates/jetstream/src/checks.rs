@@ -5,12 +5,15 @@ use super::connection::Connection;
 use super::failure::{ApiFailure, NOT_ENABLED, NOT_ENABLED_FOR_ACCOUNT};
 use super::open_error::OpenError;
 use super::options::{FRAME_OVERHEAD, JetStreamOptions};
+use super::payload_limit;
 use tokio::time::Instant;
 
 /// [`MIN_VERSION`](super::open_error::MIN_VERSION) as numbers.
-const MIN_VERSION_PARTS: (u32, u32) = (2, 12);
+const MIN_VERSION_PARTS: (u32, u32, u32) = (2, 12, 0);
+/// The first version that is known to refuse a damaged snapshot of its own metadata, instead of deleting its streams.
+const RECOMMENDED_VERSION: (u32, u32, u32) = (2, 14, 6);
 
-/// Checks the connected server's version and payload limit, and that the account has JetStream.
+/// Checks the connected server's version, the payload limit, and that the account has JetStream.
 pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -> Result<(), AttemptError> {
     let info = connection.client().server_info();
     let server =
@@ -27,8 +30,13 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
         );
     }
     let needed = options.max_batch_bytes.saturating_add(FRAME_OVERHEAD);
-    if info.max_payload < needed {
-        return Err(OpenError::SmallPayload { server: server(), found: info.max_payload, needed }.into());
+    // Boxed, because a TLS handshake would enlarge the future of every caller that opens a store.
+    if let Some(limit) = Box::pin(payload_limit::of_account(options)).await {
+        let _ = connection.account_payload.set(limit);
+    }
+    let found = connection.max_payload();
+    if found < needed {
+        return Err(OpenError::SmallPayload { server: server(), found, needed }.into());
     }
     let deadline = Instant::now() + options.timeout;
     let off = |reason: String| OpenError::NoJetStream { url: options.url.to_string(), reason };
@@ -56,17 +64,31 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
     }
 }
 
+/// Warns if the connected server of a replicated store is older than the recommended version.
+pub(super) fn warn_of_old_server(connection: &Connection, replicas: usize) {
+    let info = connection.client().server_info();
+    if replicas > 1 && version(&info.version) < Some(RECOMMENDED_VERSION) {
+        let (major, minor, patch) = RECOMMENDED_VERSION;
+        tracing::warn!(
+            "the NATS server {} has version {}, which may delete its replicas after damage to its disk and still report that \
+             it is healthy; upgrade every NATS server to {major}.{minor}.{patch} or later",
+            info.server_name,
+            info.version
+        );
+    }
+}
+
 /// Whether the version is 2.12.0 or one of its release candidates. Clusters without connectors run on it, so it is
 /// accepted.
 fn is_faulty(version: &str) -> bool {
     version.trim_start_matches('v').split('-').next() == Some("2.12.0")
 }
 
-/// Parses the major and minor version.
-fn version(text: &str) -> Option<(u32, u32)> {
-    let mut parts = text.trim_start_matches('v').split('.');
+/// Parses the major, minor and patch version.
+fn version(text: &str) -> Option<(u32, u32, u32)> {
+    let mut parts = text.trim_start_matches('v').split(['.', '-']);
     let mut next = || parts.next()?.parse().ok();
-    Some((next()?, next()?))
+    Some((next()?, next()?, next().unwrap_or(0)))
 }
 
 #[cfg(test)]
@@ -93,5 +115,10 @@ mod tests {
         ] {
             assert_eq!(version(text).is_some_and(|version| version >= MIN_VERSION_PARTS), fits, "{text}");
         }
+        let versions = ["2.12.8", "2.14.5", "2.14.6", "2.14.10", "v2.15.0-RC.1"];
+        assert_eq!(
+            versions.map(|text| version(text) < Some(RECOMMENDED_VERSION)),
+            [true, true, false, false, false]
+        );
     }
 }

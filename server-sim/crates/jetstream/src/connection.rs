@@ -22,7 +22,7 @@ use std::error::Error as StdError;
 use std::fmt;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -49,6 +49,8 @@ pub(crate) struct Connection {
     timeout: Duration,
     /// Times the connection for metadata was lost.
     losses: watch::Receiver<u64>,
+    /// The account's `max_payload` at the start, if it is below the server's.
+    pub(crate) account_payload: OnceLock<usize>,
 }
 
 /// The purpose of a connection, as shown in its client name and in log messages.
@@ -88,7 +90,15 @@ impl Connection {
         )?;
         let log = LogConnections { writes: jetstream::new(appends), reads };
         let context = jetstream::new(client.clone());
-        Ok(Arc::new(Connection { client, context, log, url: url.clone(), timeout: options.timeout, losses }))
+        Ok(Arc::new(Connection {
+            client,
+            context,
+            log,
+            url: url.clone(),
+            timeout: options.timeout,
+            losses,
+            account_payload: OnceLock::new(),
+        }))
     }
 
     /// The connections for records.
@@ -121,9 +131,10 @@ impl Connection {
         self.timeout
     }
 
-    /// Returns the connected server's maximum message size in bytes, including headers.
+    /// Returns the maximum message size of the connected server and the account in bytes, including headers.
     pub(crate) fn max_payload(&self) -> usize {
-        self.client.server_info().max_payload
+        let server = self.client.server_info().max_payload;
+        self.account_payload.get().map_or(server, |account| server.min(*account))
     }
 
     /// Whether the server reports that it is part of a cluster, as leaf nodes also do.

@@ -34,7 +34,11 @@ pub(crate) struct ApiError {
 
 impl fmt::Display for ApiError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (error {})", self.description, self.err_code)
+        write!(f, "{} (error {})", self.description, self.err_code)?;
+        if self.err_code == MAX_BYTES_REQUIRED {
+            f.write_str(MAX_BYTES_REMEDY)?;
+        }
+        Ok(())
     }
 }
 
@@ -67,6 +71,10 @@ pub(crate) const WRITE_FAILED: u32 = 10077;
 pub(crate) const NOT_CLUSTERED: u32 = 10074;
 /// Too few servers are available for the requested replicas.
 pub(crate) const NO_SUITABLE_PEERS: u32 = 10005;
+/// The account accepts only streams with `max_bytes`.
+pub(crate) const MAX_BYTES_REQUIRED: u32 = 10113;
+const MAX_BYTES_REMEDY: &str = "; HStreamDB sets no size limit on its NATS streams, because a full one would refuse trims \
+    too: turn off max_bytes_required for the account and limit its total storage instead, or use another account";
 pub(crate) const NOT_ENABLED: u32 = 10076;
 pub(crate) const NOT_ENABLED_FOR_ACCOUNT: u32 = 10039;
 

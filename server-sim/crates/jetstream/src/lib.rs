@@ -7,7 +7,7 @@
 //! | `connection`, `credentials` | the connections to the servers; login with a credentials file |
 //! | `checks`, `metadata_check`, `attempt`, `open_error` | start-up checks and their errors |
 //! | `backoff`, `hedging`, `failure` | retry delays, hedged requests and request failures |
-//! | `account`, `inventory` | the limits of the NATS account; the NATS streams of the store |
+//! | `account`, `payload_limit`, `inventory` | the limits of the NATS account; the NATS streams of the store |
 //! | `space` | checks that a restore or additional replicas fit |
 //! | `lowering` | removes added replicas without a node |
 //! | `agreement` | asks several replicas before a message counts as absent |
@@ -35,6 +35,7 @@ mod metadata_check;
 mod open_error;
 mod opening;
 mod options;
+mod payload_limit;
 mod space;
 #[cfg(test)]
 mod tests;

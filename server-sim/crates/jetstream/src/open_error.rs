@@ -79,14 +79,15 @@ pub enum OpenError {
     /// The largest batch does not fit into a message.
     #[error(
         "max_payload of the NATS server {server} is {found} bytes, and batches of --max-record-size need {needed}: set \
-         `max_payload: {}` or more in the configuration of every NATS server, or give --max-record-size {}",
+         `max_payload: {}` or more in the configuration of every NATS server and in any limits of the account or user, or give \
+         --max-record-size {}",
         rounded_up_size(*needed),
         found.saturating_sub(super::options::FRAME_OVERHEAD)
     )]
     SmallPayload {
         /// The server's name.
         server: String,
-        /// Its `max_payload` in bytes.
+        /// Its `max_payload` in bytes, or that of the account if it is lower.
         found: usize,
         /// The required `max_payload` in bytes.
         needed: usize,

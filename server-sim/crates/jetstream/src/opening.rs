@@ -4,6 +4,7 @@ use crate::attempt::AttemptError;
 use crate::connection::Connection;
 use crate::log::{JetStreamLog, LogSettings};
 use crate::meta::JetStreamMeta;
+use crate::options::FRAME_OVERHEAD;
 use crate::{JetStreamOptions, OpenError, StoreUrl, checks, metadata_check};
 use hstream_store::id_jumps::IdJumps;
 use hstream_store::{Backoff, LogStore, MetaStore, StoreError};
@@ -43,7 +44,9 @@ impl JetStreamStore {
     /// [`OpenError`] after a permanent failure, or when that time has passed.
     pub async fn open(options: JetStreamOptions) -> Result<JetStreamStore, OpenError> {
         let step = OpenStep::new("connecting to the NATS servers");
-        retry_open(&options, &step, || JetStreamStore::try_open(&options, &step)).await
+        let store = retry_open(&options, &step, || JetStreamStore::try_open(&options, &step)).await?;
+        checks::warn_of_old_server(&store.connection, store.meta.replicas());
+        Ok(store)
     }
 
     async fn try_open(options: &JetStreamOptions, step: &OpenStep) -> Result<JetStreamStore, AttemptError> {
@@ -53,6 +56,8 @@ impl JetStreamStore {
         let meta = JetStreamMeta::open(connection.clone(), options.replicas).await?;
         metadata_check::check_content(&connection, &*meta).await?;
         let count = |copies: usize| u32::try_from(copies).unwrap_or(1);
+        let defaults = LogSettings::new(connection.name()).scaled();
+        let account_payload = connection.account_payload.get().copied().unwrap_or(usize::MAX);
         let settings = LogSettings {
             replicas: count(meta.replicas()),
             default_replicas: options.stream_replicas.map(count),
@@ -60,7 +65,8 @@ impl JetStreamStore {
             copies_interval: options.copies_interval,
             max_batch_bytes: options.max_batch_bytes.saturating_add(hstream_store::MAX_BATCH_EXCESS),
             timeout: options.timeout,
-            ..LogSettings::new(connection.name()).scaled()
+            frame_bytes: defaults.frame_bytes.min(account_payload.saturating_sub(FRAME_OVERHEAD)),
+            ..defaults
         };
         step.send_replace("reading the tails of the shards");
         let failed = |error| match error {

@@ -6,6 +6,7 @@
 
 use super::error::BackupError;
 use super::target::{POLL_INTERVAL, Target};
+use crate::failure::MAX_BYTES_REQUIRED;
 use crate::inventory::{Inventory, marker_stream};
 use crate::log::api::PublishError;
 use crate::log::responses::ApiFailure;
@@ -65,6 +66,9 @@ impl Marker {
             Ok(_) => {}
             Err(ApiFailure::Rejected(error)) if error.err_code == STREAM_EXISTS => {
                 return Err(BackupError::Busy { url: target.url() });
+            }
+            Err(ApiFailure::Rejected(error)) if error.err_code == MAX_BYTES_REQUIRED => {
+                return Err(BackupError::NotTaken { stream: self.stream.clone(), reason: error.to_string() });
             }
             Err(failure) => {
                 return Err(BackupError::NoPeers {

@@ -1,7 +1,7 @@
 //! Tests of accounts with limits, tiers and credentials files.
 
 use super::{ask, limited_account, options};
-use crate::{JetStreamOptions, JetStreamStore};
+use crate::{JetStreamOptions, JetStreamStore, OpenError};
 use hstream_store::contract::{batch, spec};
 use hstream_store::{ShardSpec, StoreError};
 use hstream_testkit::nats::{Nats, NatsAccount, NatsOptions};
@@ -37,6 +37,7 @@ async fn a_node_logs_in_with_a_credentials_file() {
     let store = JetStreamStore::open(options.clone()).await.unwrap();
     store.log().create_shards(&[spec(1)]).await.unwrap();
     store.log().append(1, batch("record")).await.unwrap();
+    assert_eq!(crate::payload_limit::ask(&options, "127.0.0.1", nats.port(0)).await.unwrap(), None);
 
     std::fs::write(&file, "secret").unwrap();
     let refused = refusal(options).await;
@@ -94,4 +95,35 @@ async fn open_reports_an_account_over_its_storage_limit() {
 
     let refused = JetStreamStore::open(options).await.unwrap_err().to_string();
     assert!(refused.contains("is over its storage limit (the account uses 2.0 MiB of 1.0 MiB)"), "{refused}");
+}
+
+/// Starts a server with an account that has these settings, and returns the options of its user.
+fn with_account(settings: &str) -> (Nats, JetStreamOptions) {
+    let further =
+        format!("accounts {{ A {{ {settings}, users: [{{ user: a, password: b }}] }} }}\nno_auth_user: a");
+    let nats = Nats::start(NatsOptions { further, ..NatsOptions::for_nodes() }).unwrap();
+    let url = format!("nats://a:b@127.0.0.1:{}/x", nats.port(0));
+    (nats, JetStreamOptions::new(url.parse().unwrap()))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_max_payload_of_the_account_limits_batches_and_frames() {
+    let (_nats, options) = with_account("jetstream: enabled, limits { max_payload: 300000 }");
+    let refused = JetStreamStore::open(options.clone()).await.unwrap_err();
+    assert!(matches!(refused, OpenError::SmallPayload { found: 300_000, .. }), "{refused}");
+
+    let store = JetStreamStore::open(JetStreamOptions { max_batch_bytes: 200_000, ..options }).await.unwrap();
+    let log = store.log();
+    log.create_shards(&[spec(1)]).await.unwrap();
+    // NATS would close the connection at every attempt to send several of these in one frame.
+    let appends = (0..20).map(|_| log.append(1, batch("x".repeat(190_000))));
+    futures::future::try_join_all(appends).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_account_that_requires_max_bytes_is_refused_with_the_remedy() {
+    let (_nats, options) = with_account("jetstream { max_file: 1GB, max_bytes_required: true }");
+    let refused = JetStreamStore::open(options).await.unwrap_err();
+    assert!(matches!(refused, OpenError::Denied { .. }), "{refused}");
+    assert!(refused.to_string().contains("turn off max_bytes_required"), "{refused}");
 }
