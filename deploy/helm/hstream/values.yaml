@@ -75,7 +75,7 @@ backup:
   schedule: ""
   # Time zone of the schedule, such as Europe/Berlin. Default: that of the Kubernetes controller manager.
   timeZone: ""
-  # Number of backups to keep. The volume needs space for one more.
+  # Number of backups to keep. The volume needs space for one more. The last complete backup is kept in any case.
   keep: 7
   # A backup that takes longer is stopped and counts as failed.
   timeoutSeconds: 21600

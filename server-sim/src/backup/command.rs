@@ -18,6 +18,9 @@ pub(crate) struct BackupFlags {
     /// With `backup` and --store: leave out the records on NATS servers that do not answer, instead of failing
     #[arg(long, requires = "command", conflicts_with = "verify")]
     pub skip_unreachable: bool,
+    /// With `backup`: exit with 1 if the backup lacks records; it is kept, and can be restored
+    #[arg(long, requires = "command")]
+    pub require_complete: bool,
     /// With `restore`: FOLDER is a data directory that was put back from a snapshot or a copy; keep its data, and make
     /// sure that new records get new ids
     #[arg(long, requires = "command")]
@@ -30,7 +33,11 @@ impl BackupFlags {
         if self.in_place && command != Command::Restore {
             return Err("--in-place belongs to the command `restore`; no backup was taken".to_owned());
         }
-        let given = [("--verify", self.verify), ("--skip-unreachable", self.skip_unreachable)];
+        let given = [
+            ("--verify", self.verify),
+            ("--skip-unreachable", self.skip_unreachable),
+            ("--require-complete", self.require_complete),
+        ];
         match given.into_iter().find(|(_, is_given)| *is_given && command != Command::Backup) {
             Some((flag, _)) => Err(format!("{flag} belongs to the command `backup`; nothing was restored")),
             None => Ok(()),
@@ -57,7 +64,7 @@ pub(crate) fn with_help_of(command: Command, program: clap::Command) -> clap::Co
         Command::Backup => (
             "backup",
             "Copy a data directory or a NATS store to a new folder. The server can keep running.",
-            &["verify", "skip_unreachable", "serve_damaged_log"],
+            &["verify", "skip_unreachable", "require_complete", "serve_damaged_log"],
         ),
         Command::Restore => (
             "restore",

@@ -1,5 +1,6 @@
 //! Backs up and restores a data directory.
 
+use super::catalog::streams_with;
 use super::output::{
     PROGRESS_INTERVAL, print_contents, print_line, print_losses, print_progress, print_restored,
     print_written, unfinished,
@@ -17,13 +18,14 @@ use tokio::runtime::Runtime;
 /// Longer than any backup. A backup of a stopped server does not remove expired records from its directory.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Asks the running server for a snapshot, or opens the directory if no server runs.
+/// Asks the running server for a snapshot, or opens the directory if no server runs. Returns the streams of which the
+/// backup lacks records.
 pub(super) fn back_up(
     runtime: &Runtime,
     directory: &Path,
     serve_damaged: bool,
     folder: &Path,
-) -> Result<(), String> {
+) -> Result<Vec<String>, String> {
     let shown = directory.display();
     if !LocalDisk::exists(directory) {
         return Err(format!(
@@ -65,11 +67,15 @@ async fn open_stopped(disk: LocalDisk, serve_damaged: bool) -> Result<EmbeddedSt
 fn write(
     folder: &Path,
     export: impl FnOnce(&mut dyn FnMut(Item) -> Result<(), BackupError>) -> Result<(), BackupError>,
-) -> Result<(), String> {
+) -> Result<Vec<String>, String> {
     let mut backup = EmbeddedBackup::create(folder).map_err(|error| error.to_string())?;
     let began = Instant::now();
     let mut printed = began;
+    let mut metadata = Vec::new();
     let exported = export(&mut |item| {
+        if let Item::Value(key, found) = &item {
+            metadata.push((key.clone(), found.value.clone()));
+        }
         if printed.elapsed() >= PROGRESS_INTERVAL {
             printed = Instant::now();
             print_progress(backup.progress());
@@ -77,10 +83,13 @@ fn write(
         backup.add(&item)
     });
     let lost_batches = backup.lost_batches();
+    let incomplete =
+        streams_with(metadata.iter().map(|(key, value)| (key, value)), &backup.incomplete_shards());
+    backup.set_incomplete_streams(incomplete.clone());
     let written = exported.and_then(|()| backup.finish()).map_err(|error| unfinished(error, folder))?;
-    print_losses(&[], lost_batches);
+    print_losses(&incomplete, lost_batches);
     print_written(folder, &written, began.elapsed());
-    Ok(())
+    Ok(incomplete)
 }
 
 /// Prepares a data directory that was put back from a snapshot or a copy.

@@ -40,14 +40,14 @@ pub(crate) fn run_on(
 ) -> Result<(), String> {
     flags.check(command)?;
     if flags.verify {
-        output::print_contents("done: all files are intact; the backup has", &check(folder)?, "");
-        return Ok(());
+        return verify(folder, flags);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start threads: {error}"))?;
     let done = match (command, store) {
         (Command::Backup, Location::Directory { path, serve_damaged }) => {
             directory::back_up(&runtime, path, serve_damaged, folder)
+                .and_then(|incomplete| accept(folder, &incomplete, flags))
         }
         (Command::Restore, Location::Directory { serve_damaged, .. }) if flags.in_place => {
             directory::restore_in_place(&runtime, folder, serve_damaged)
@@ -56,15 +56,51 @@ pub(crate) fn run_on(
             Err("--in-place works on a data directory, not with --store; nothing was changed".to_owned())
         }
         (Command::Restore, Location::Directory { path, .. }) => directory::restore(&check(folder)?, path),
-        (Command::Backup, Location::Nats(store)) => {
-            runtime.block_on(nats::back_up(store, folder, flags.skip_unreachable))
-        }
+        (Command::Backup, Location::Nats(store)) => runtime
+            .block_on(nats::back_up(store, folder, flags.skip_unreachable))
+            .and_then(|incomplete| accept(folder, &incomplete, flags)),
         (Command::Restore, Location::Nats(store)) => {
             runtime.block_on(nats::restore(store, folder.to_owned()))
         }
     };
     runtime.shutdown_timeout(Duration::from_secs(1));
     done
+}
+
+fn verify(folder: &Path, flags: BackupFlags) -> Result<(), String> {
+    let backup = check(folder)?;
+    let incomplete = catalog::incomplete_streams(&backup);
+    if backup.has_unreported_gaps() {
+        return Err(format!(
+            "{}, and its command did not warn of that; the cause is a damaged replica or a trim during the backup: take a \
+             new backup, and run `hstream scrub`",
+            lacks_records(folder, &incomplete)
+        ));
+    }
+    accept(folder, &incomplete, flags)?;
+    let result = if incomplete.is_empty() {
+        "done: all files are intact; the backup has"
+    } else {
+        "done: the backup is incomplete, but can be restored; it has"
+    };
+    output::print_contents(result, &backup, "");
+    Ok(())
+}
+
+/// Applies `--require-complete` to a backup that lacks records of the `incomplete` streams.
+fn accept(folder: &Path, incomplete: &[String], flags: BackupFlags) -> Result<(), String> {
+    if flags.require_complete && !incomplete.is_empty() {
+        return Err(format!("{}; keep your last complete backup", lacks_records(folder, incomplete)));
+    }
+    Ok(())
+}
+
+fn lacks_records(folder: &Path, streams: &[String]) -> String {
+    format!(
+        "{} can be restored, but lacks records of these streams: {}",
+        folder.display(),
+        streams.join(", ")
+    )
 }
 
 fn check(folder: &Path) -> Result<Restore, String> {

@@ -7,12 +7,13 @@ use super::output::{
 };
 use crate::query::{QuiesceRequest, journals};
 use crate::signals::Signals;
-use crate::store::Backoff;
 use crate::store::jetstream::JetStreamOptions;
 use crate::store::jetstream::backup::{
     Backup, BackupError, Progress, Restore, Restored, SnapshotPoint, Survey, format_bytes,
 };
+use crate::store::{Backoff, Versioned};
 use crate::task::saved::is_number_of_run;
+use bytes::Bytes;
 use hstream_streams::named_producer;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -29,15 +30,15 @@ const FIRST_QUIESCE_DELAY: Duration = Duration::from_millis(50);
 /// Time that nodes get to quiesce their queries in the last attempt.
 const MAX_QUIESCE_DELAY: Duration = Duration::from_secs(2);
 
+/// Returns the streams of which the backup lacks records.
 pub(super) async fn back_up(
     store: &JetStreamOptions,
     folder: &Path,
     skip_unreachable: bool,
-) -> Result<(), String> {
+) -> Result<Vec<String>, String> {
     let survey = Survey::of(store).await.map_err(|error| error.to_string())?;
-    let incomplete = streams_with(&*survey.meta(), &survey.unreachable_shards())
-        .await
-        .map_err(|error| error.to_string())?;
+    let metadata = survey.meta().list("").await.map_err(|error| error.to_string())?;
+    let incomplete = streams_with(values(&metadata), &survey.unreachable_shards().into_iter().collect());
     let lanes = survey.unreachable_lanes();
     if !lanes.is_empty() && !skip_unreachable {
         return Err(format!(
@@ -47,12 +48,15 @@ pub(super) async fn back_up(
             incomplete.join(", ")
         ));
     }
-    print_losses(&incomplete, 0);
     let backup = Backup::begin_with(survey, folder, incomplete).await.map_err(|error| error.to_string())?;
     write(backup, store, folder).await.map_err(|error| unfinished(error, folder))
 }
 
-async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> Result<(), BackupError> {
+async fn write(
+    mut backup: Backup,
+    store: &JetStreamOptions,
+    folder: &Path,
+) -> Result<Vec<String>, BackupError> {
     let began = Instant::now();
     let progress = backup.progress();
     print_line(&format!(
@@ -70,14 +74,27 @@ async fn write(mut backup: Backup, store: &JetStreamOptions, folder: &Path) -> R
             }
         }
         let moment = complete(&mut backup).await?;
-        backup.finish(moment).await
+        let repaired = backup.repaired_streams().join(", ");
+        if !repaired.is_empty() {
+            print_line(&format!(
+                "warning: a replica of {repaired} lacks messages, which were read from the others; run `hstream scrub`"
+            ));
+        }
+        let incomplete = streams_with(values(moment.metadata()), &backup.incomplete_shards());
+        backup.set_incomplete_streams(incomplete.clone());
+        backup.finish(moment).await.map(|written| (written, incomplete))
     };
-    let written = tokio::select! {
+    let (written, incomplete) = tokio::select! {
         written = copied => written?,
         never = report_progress(&progress) => match never {},
     };
+    print_losses(&incomplete, 0);
     print_written(folder, &written, began.elapsed());
-    Ok(())
+    Ok(incomplete)
+}
+
+fn values(metadata: &[(String, Versioned)]) -> impl Iterator<Item = (&String, &Bytes)> {
+    metadata.iter().map(|(key, found)| (key, &found.value))
 }
 
 /// Takes a snapshot point at which all queries are quiesced, and copies everything up to it.

@@ -1,5 +1,6 @@
 //! What the commands print.
 
+use super::catalog::incomplete_streams;
 use crate::store::jetstream::backup::{Progress, Restore, Written, format_bytes};
 use hstream_connectors::internal::RESTORED_SINKS;
 use std::io::Write as _;
@@ -34,7 +35,9 @@ pub(super) fn print_written(folder: &Path, written: &Written, time: Duration) {
 pub(super) fn print_losses(incomplete_streams: &[String], lost_batches: u64) {
     if !incomplete_streams.is_empty() {
         let streams = incomplete_streams.join(", ");
-        print_line(&format!("warning: the backup lacks the unreachable records of these streams: {streams}"));
+        print_line(&format!(
+            "warning: the backup lacks unreachable or damaged records of these streams: {streams}"
+        ));
     }
     if lost_batches > 0 {
         print_line(&format!(
@@ -53,7 +56,7 @@ pub(super) fn print_contents(verb: &str, backup: &Restore, suffix: &str) {
         backup.release(),
         if backup.is_embedded() { "a data directory" } else { "NATS" }
     ));
-    print_losses(backup.incomplete_streams(), backup.lost_batches());
+    print_losses(&incomplete_streams(backup), backup.lost_batches());
 }
 
 /// Ends the output of a restore.

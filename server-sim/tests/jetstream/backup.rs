@@ -356,7 +356,7 @@ async fn backup_reports_unreachable_streams_and_skips_them_on_request() {
     assert!(status.code() == Some(1) && is_named && !whole.exists(), "{status}: {said}");
     let Output { status, stdout, stderr } = skipping.await.unwrap();
     assert!(status.success(), "{}", String::from_utf8_lossy(&stderr));
-    let warning = "warning: the backup lacks the unreachable records of these streams: single\n";
+    let warning = "warning: the backup lacks unreachable or damaged records of these streams: single\n";
     assert!(String::from_utf8_lossy(&stdout).contains(warning));
 
     let store = Nats::shared().unwrap().store_url(&format!("partial_{}", std::process::id()));

@@ -55,7 +55,7 @@ const ON_NATS_WITH_TLS_AND_ACCOUNTS: &str = "--store tls://nats --store-credenti
 /// Command lines that end by themselves. They run in this order.
 const COMMANDS: &[&str] = &[
     "backup saved --store ORIGINAL --skip-unreachable --log-level critical",
-    "backup saved --verify --log-level trace",
+    "backup saved --verify --require-complete --log-level trace",
     "restore saved --store RESTORED --log-level info",
     "restore DIRECTORY --in-place",
     "lower-replicas --store RESTORED",

@@ -36,6 +36,13 @@ pub(super) struct Stored {
     pub payload: Bytes,
 }
 
+impl Stored {
+    /// Returns the server timestamp in Unix milliseconds.
+    pub fn time_ms(&self) -> u64 {
+        u64::try_from(self.time_ns / 1_000_000).unwrap_or(0)
+    }
+}
+
 /// Returns the current time in nanoseconds since the Unix epoch.
 pub(super) fn now_ns() -> i64 {
     i64::try_from(now_ms()).unwrap_or_default().saturating_mul(1_000_000)

@@ -1,25 +1,25 @@
 //! Verifies a backup of a NATS store and determines which messages to restore.
 
 use super::archive::Stored;
+use super::chains::{Chains, ShardList};
 use super::error::BackupError;
 use super::listed_file::ListedFile;
 use super::manifest::Manifest;
 use super::part::{Part, shard_of};
-use crate::log::directory;
 use crate::log::frame_header::{FrameHeader, HEADER};
 use crate::log::lsn;
 use hstream_store::id_jumps::{self, IdJumps};
-use hstream_store::{ShardId, ShardSpec, StoreError};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use hstream_store::{Lsn, ShardId, StoreError};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;
 
 /// A backup whose files have all been read and verified.
 #[derive(Debug)]
 pub(super) struct VerifiedBackup {
     pub parts: BTreeMap<Part, LiveMessages>,
-    pub shards: Vec<ShardSpec>,
-    /// The number of lanes per replica count. `None` if the log was never opened.
-    pub lanes: Option<u32>,
+    pub list: ShardList,
+    /// The shards whose frames have a gap that the backup did not report when it was written.
+    pub unreported: BTreeSet<ShardId>,
     /// The jumps of earlier restores.
     pub jumps: IdJumps,
 }
@@ -55,29 +55,38 @@ impl VerifiedBackup {
         let metadata = files.remove(&Part::Metadata);
         let metadata = metadata.ok_or_else(|| unusable("its manifest names no metadata".to_owned()))?;
         let mut values = LiveMessages { last: metadata.last, ..LiveMessages::default() };
-        let mut specs = Vec::new();
-        let mut lanes = None;
+        let mut list = ShardList::default();
+        // The metadata has the time at which the backup ended.
+        let mut ended_ms = 0;
         let mut jumps = Vec::new();
         let damaged = |error: StoreError| BackupError::damaged(&folder.join(&metadata.name), error);
         ListedFile::new(folder, metadata).verify(|message| {
             values.count(message);
             let Stored { subject: key, payload: value, .. } = message;
-            specs.extend(directory::shards_in(key, value).map_err(damaged)?);
-            if key == directory::LANES {
-                lanes = Some(directory::lane_count(value).map_err(damaged)?);
-            } else if key.starts_with(id_jumps::PREFIX) {
+            ended_ms = message.time_ms();
+            list.add(key, value).map_err(damaged)?;
+            if key.starts_with(id_jumps::PREFIX) {
                 jumps.push((key.clone(), value.clone()));
             }
             Ok(())
         })?;
         let jumps =
             IdJumps::parse(jumps.iter().map(|(key, value)| (key.as_str(), &value[..]))).map_err(damaged)?;
-        let shards: HashSet<ShardId> = specs.iter().map(|spec| spec.shard).collect();
+        let shards: HashSet<ShardId> = list.shards.iter().map(|(spec, _)| spec.shard).collect();
+        let mut chains = Chains::default();
         let mut parts = BTreeMap::new();
         for (part, listed) in files {
             let mut counting =
                 LiveMessages { last: listed.last, shards: shards.clone(), ..LiveMessages::default() };
             ListedFile::new(folder, listed).verify(|message| {
+                if let Part::Lane(_) = part {
+                    chains.add(message);
+                } else if manifest.incomplete_shards.is_none()
+                    && let Some((shard, covered)) = covered_by_snapshot(&message.subject)
+                {
+                    // Without a comparison with the replicas, only this can reveal missing last frames.
+                    chains.expect(shard, covered);
+                }
                 counting.floors.extend(removed(part, message));
                 if counting.has(part, message) {
                     counting.count(message);
@@ -86,8 +95,19 @@ impl VerifiedBackup {
             })?;
             parts.insert(part, counting);
         }
+        let now_ms = ended_ms.max(chains.time_ms);
+        let mut unreported = BTreeSet::new();
+        // A lane that was skipped has no last sequence, and the manifest names its streams.
+        for (lane, _) in parts.iter().filter(|(part, live)| matches!(part, Part::Lane(_)) && live.last > 0) {
+            let broken =
+                list.in_part(*lane).filter(|(id, retention)| chains.of(*id).is_broken(*retention, now_ms));
+            unreported.extend(broken.map(|(id, _)| id));
+        }
+        if let Some(reported) = &manifest.incomplete_shards {
+            unreported.retain(|shard| !reported.contains(shard));
+        }
         parts.insert(Part::Metadata, values);
-        Ok(VerifiedBackup { parts, shards: specs, lanes, jumps })
+        Ok(VerifiedBackup { parts, list, unreported, jumps })
     }
 }
 
@@ -104,6 +124,11 @@ impl LiveMessages {
             || message.subject == crate::log::lane::ORIGIN
             || (exists() && self.floors.get(&message.subject).is_none_or(|floor| message.seq >= *floor))
     }
+}
+
+/// Parses the subject of a snapshot of producers into its shard and the last LSN that it covers.
+fn covered_by_snapshot(subject: &str) -> Option<(ShardId, Lsn)> {
+    Some((shard_of(subject)?, subject.split('.').nth(1)?.parse().ok()?))
 }
 
 /// For a trim or roll-up, returns the subject and the sequence below which it removes messages.

@@ -1,8 +1,10 @@
-//! The manifest that lists a backup's files. It is written last, so a backup without one is incomplete.
+//! The manifest that lists a backup's files. It is written last, so a backup without one is unfinished.
 
 use super::archive::FileDigest;
 use super::error::BackupError;
+use hstream_store::ShardId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -41,9 +43,13 @@ pub(super) struct Manifest {
     pub store: String,
     #[serde(default)]
     pub origin: Origin,
-    /// The streams whose records were unreachable and are missing in whole or in part.
+    /// The streams whose records were unreachable or damaged, and are missing in whole or in part. The chart's
+    /// `backup.sh` looks for this key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete_streams: Vec<String>,
+    /// The shards that lack records. `None` before release 1.0, which did not compare its copy with the replicas.
+    #[serde(default)]
+    pub incomplete_shards: Option<BTreeSet<ShardId>>,
     /// Whether an embedded store had jumps of record ids. Only the version of the format records this.
     #[serde(skip)]
     pub has_id_jumps: bool,
@@ -90,6 +96,7 @@ impl Manifest {
             store,
             origin: Origin::Nats,
             incomplete_streams: Vec::new(),
+            incomplete_shards: Some(BTreeSet::new()),
             has_id_jumps: false,
             files,
         }

@@ -1,8 +1,10 @@
 //! Online backup of a whole store, and restore into an empty one.
 //!
 //! A backup copies the streams message by message until it has nearly caught up. It then marks the end of every stream
-//! before and after copying the metadata, and copies the remainder up to those marks. A restore uploads each stream as
-//! a NATS snapshot, which preserves the sequences. Decision 0044 in `docs/decisions/` gives the reasons.
+//! before and after copying the metadata, and copies the remainder up to those marks. Any replica answers those reads, so
+//! the backup then compares each copy with the majority, and asks every replica for the missing messages. A restore
+//! uploads each stream as a NATS snapshot, which preserves the sequences. Decision 0044 in `docs/decisions/` gives the
+//! reasons.
 //!
 //! | file | job |
 //! | --- | --- |
@@ -10,6 +12,8 @@
 //! | `source` | runs a backup: copy passes and the snapshot point |
 //! | `progress` | the progress of a running backup |
 //! | `stream_copy` | copies one stream into its file |
+//! | `chains`, `audit` | find the batches that a file lacks; compare a copy with the servers |
+//! | `replica_reads` | reads that do not depend on one replica |
 //! | `part` | the streams of a store and their file names |
 //! | `archive` | the backup file format |
 //! | `manifest` | the list of files, written last |
@@ -22,6 +26,8 @@
 //! | `embedded` | backups of an embedded store, and their conversion to streams |
 
 mod archive;
+mod audit;
+mod chains;
 mod check;
 mod embedded;
 mod error;
@@ -32,6 +38,7 @@ mod marker;
 mod part;
 mod placement;
 mod progress;
+mod replica_reads;
 mod replicas;
 mod restore;
 mod source;

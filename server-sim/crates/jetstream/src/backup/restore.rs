@@ -17,7 +17,7 @@ use crate::log::{directory, lsn};
 use crate::space::{Demand, PeerSpace, Peers, USAGE_DELAY, check_account};
 use bytes::Bytes;
 use hstream_store::disk::LocalDisk;
-use hstream_store::{ShardSpec, now_ms};
+use hstream_store::{ShardId, ShardSpec, now_ms};
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -65,7 +65,8 @@ impl Restore {
     /// Reads the whole backup and verifies its checksums. This blocks the calling thread.
     ///
     /// # Errors
-    /// [`BackupError`] if the backup is unreadable, incomplete, corrupt or from a later release.
+    /// [`BackupError`] if the backup is unreadable, unfinished, corrupt or from a later release. A backup that lacks
+    /// records can be restored.
     pub fn check(folder: &Path) -> Result<Restore, BackupError> {
         let manifest = Manifest::read(folder)?;
         let verified = match manifest.origin {
@@ -86,9 +87,40 @@ impl Restore {
         self.manifest.origin == Origin::Embedded
     }
 
-    /// Returns the streams whose records were unreachable during the backup, and are missing in whole or in part.
+    /// Returns the streams whose records were unreachable or damaged during the backup, and are missing in whole or in
+    /// part.
     pub fn incomplete_streams(&self) -> &[String] {
         &self.manifest.incomplete_streams
+    }
+
+    /// Returns the shards that lack records, according to the manifest or the files.
+    #[doc(hidden)]
+    pub fn incomplete_shards(&self) -> BTreeSet<ShardId> {
+        let mut shards = match &self.verified {
+            Verified::Nats(backup) => backup.unreported.clone(),
+            Verified::Embedded(export) => export.incomplete_shards(),
+        };
+        shards.extend(self.manifest.incomplete_shards.iter().flatten());
+        shards
+    }
+
+    /// Whether the backup lacks records of which its command did not warn.
+    #[doc(hidden)]
+    pub fn has_unreported_gaps(&self) -> bool {
+        matches!(&self.verified, Verified::Nats(backup) if !backup.unreported.is_empty())
+    }
+
+    /// Returns the keys and values of the metadata. This blocks the calling thread.
+    ///
+    /// # Errors
+    /// [`BackupError`] if their file has changed since the check.
+    #[doc(hidden)]
+    pub fn metadata(&self) -> Result<Vec<(String, Bytes)>, BackupError> {
+        if let Verified::Embedded(export) = &self.verified {
+            return Ok(export.values());
+        }
+        let file = ListedFile::find(&self.folder, &self.manifest.files, &Part::Metadata.file())?;
+        file.open()?.map(|message| message.map(|message| (message.subject, message.payload))).collect()
     }
 
     /// Returns the number of batches that an embedded store had lost to damage before the backup.
@@ -190,12 +222,13 @@ impl Restore {
 
 /// Returns the metadata entries that make the record ids of a restored NATS store jump.
 fn jump_entries(backup: &VerifiedBackup) -> Vec<(String, Bytes)> {
-    let Some(lanes) = backup.lanes else { return Vec::new() };
-    let end = |spec: &ShardSpec| {
+    let Some(lanes) = backup.list.lanes else { return Vec::new() };
+    let end = |(spec, _): &(ShardSpec, _)| {
         let lane = backup.parts.get(&Part::Lane(directory::lane(spec, lanes)));
         (spec.shard, lane.map_or(lsn::EMPTY_TAIL, |lane| end_lsn(lane.last)))
     };
-    let mut entries = backup.jumps.next_entries(&Vec::from_iter(backup.shards.iter().map(end)), now_ms());
+    let mut entries =
+        backup.jumps.next_entries(&Vec::from_iter(backup.list.shards.iter().map(end)), now_ms());
     entries.push(directory::restored_lanes_entry(lanes));
     entries
 }

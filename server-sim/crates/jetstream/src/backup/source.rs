@@ -1,6 +1,8 @@
 //! Backs up a store while its nodes keep serving.
 
 use super::archive::{ArchiveWriter, Stored, create_folder, now_ns};
+use super::audit::empty_mark;
+use super::chains::ShardList;
 use super::error::BackupError;
 use super::manifest::{Manifest, ManifestEntry, Written};
 use super::part::{Part, shard_of};
@@ -17,7 +19,7 @@ use bytes::Bytes;
 use chrono::{SecondsFormat, Utc};
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::{MetaStore, ShardId, Versioned};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,8 +35,8 @@ pub struct Backup {
     folder: PathBuf,
     progress: Arc<Progress>,
     parts: BTreeMap<Part, StreamCopy>,
-    /// The lanes that are stored as empty ones.
-    skipped: Vec<Part>,
+    /// The lanes that are stored as empty ones, with their shards.
+    skipped: BTreeMap<Part, Vec<ShardId>>,
     incomplete_streams: Vec<String>,
 }
 
@@ -45,6 +47,14 @@ pub struct SnapshotPoint {
     metadata: Vec<(String, Versioned)>,
     /// The ends of the streams before, at and after the snapshot point.
     ends: [BTreeMap<Part, u64>; 3],
+}
+
+impl SnapshotPoint {
+    /// Returns the copy of the metadata.
+    #[doc(hidden)]
+    pub fn metadata(&self) -> &[(String, Versioned)] {
+        &self.metadata
+    }
 }
 
 impl std::fmt::Debug for Backup {
@@ -81,7 +91,7 @@ impl Backup {
         let progress = Arc::new(Progress { total: bytes.into(), ..Progress::default() });
         let folder = folder.to_owned();
         let parts = BTreeMap::new();
-        let skipped = unreachable.into_keys().collect();
+        let skipped = unreachable.into_iter().map(|(part, (_, shards))| (part, shards)).collect();
         let mut backup =
             Backup { connection, meta, jetstream, folder, progress, parts, skipped, incomplete_streams };
         backup.find_parts().await?;
@@ -126,11 +136,12 @@ impl Backup {
         now.extend(self.mark_ends().await?.into_iter().filter(|(part, _)| *part != Part::Producers));
         let after = self.mark_ends().await?;
         let later = self.meta.list("").await?.into_iter().filter(|(key, _)| newer(key));
-        let metadata = overlay(metadata, later);
+        let mut metadata = overlay(metadata, later);
+        metadata.retain(|(key, _)| key != crate::log::scrub::KEY);
         Ok(SnapshotPoint { taken, metadata, ends: [before, now, after] })
     }
 
-    /// Copies everything up to a snapshot point.
+    /// Copies everything up to a snapshot point, including the messages that only some replicas have.
     ///
     /// Returns false if one of the `still` shards was written to around that point. The caller must then take a new
     /// one.
@@ -151,7 +162,31 @@ impl Backup {
             }
         };
         self.copy_up_to(now, after, passed).await?;
-        Ok(moved.into_inner() == 0)
+        if moved.into_inner() > 0 {
+            return Ok(false);
+        }
+        // Boxed, because it would enlarge the future of every caller.
+        Box::pin(self.fill_gaps(&moment.metadata, now)).await?;
+        Ok(true)
+    }
+
+    /// After [`Backup::complete`], returns the shards with records that were unreachable or that no replica has.
+    #[doc(hidden)]
+    pub fn incomplete_shards(&self) -> BTreeSet<ShardId> {
+        let damaged = self.parts.values().flat_map(|copy| &copy.audit.incomplete);
+        damaged.chain(self.skipped.values().flatten()).copied().collect()
+    }
+
+    /// Sets the names of their streams for the manifest.
+    #[doc(hidden)]
+    pub fn set_incomplete_streams(&mut self, names: Vec<String>) {
+        self.incomplete_streams = names;
+    }
+
+    /// Returns the NATS streams of which one replica omitted messages that another one had.
+    #[doc(hidden)]
+    pub fn repaired_streams(&self) -> Vec<&str> {
+        self.parts.values().filter(|copy| copy.was_repaired).map(StreamCopy::stream_name).collect()
     }
 
     /// Finishes the files and then writes the manifest.
@@ -159,13 +194,14 @@ impl Backup {
     /// # Errors
     /// [`BackupError`] if a file cannot be written.
     pub async fn finish(self, moment: SnapshotPoint) -> Result<Written, BackupError> {
+        let incomplete_shards = Some(self.incomplete_shards());
         let Backup { connection, meta, folder, parts, skipped, incomplete_streams, .. } = self;
         let SnapshotPoint { taken, metadata, ends: [_, ends, _] } = moment;
         let mut files = Vec::with_capacity(parts.len() + 1);
         for (part, copy) in parts {
             files.push(copy.finish(ends.get(&part).copied().unwrap_or_default())?);
         }
-        for part in skipped {
+        for part in skipped.into_keys() {
             files.push(ManifestEntry::new(
                 part.file(),
                 ArchiveWriter::create(&folder.join(part.file()))?.finish()?,
@@ -174,19 +210,63 @@ impl Backup {
             ));
         }
         files.push(write_metadata(&folder, metadata)?);
-        let manifest =
-            Manifest { incomplete_streams, ..Manifest::new(taken, connection.name().to_owned(), files) };
+        let manifest = Manifest {
+            incomplete_streams,
+            incomplete_shards,
+            ..Manifest::new(taken, connection.name().to_owned(), files)
+        };
         let written = manifest.write(&folder)?;
         meta.close();
         connection.close().await;
         Ok(written)
     }
 
+    /// Compares each copy with the servers and repairs it, until no replica can add anything.
+    async fn fill_gaps(
+        &mut self,
+        metadata: &[(String, Versioned)],
+        ends: &BTreeMap<Part, u64>,
+    ) -> Result<(), BackupError> {
+        let mut list = ShardList::default();
+        for (key, found) in metadata {
+            list.add(key, &found.value)?;
+        }
+        let list = &list;
+        let mut unsettled: Vec<&mut StreamCopy> = self.parts.values_mut().collect();
+        while !unsettled.is_empty() {
+            let compared = futures::stream::iter(unsettled.iter_mut()).map(|copy| async move {
+                let last = ends.get(&copy.part()).copied().unwrap_or_default();
+                let shards = list.in_part(copy.part()).collect();
+                copy.compare(last, &shards).await
+            });
+            compared.buffer_unordered(MAX_CONCURRENT_COPIES).try_collect::<()>().await?;
+            // One at a time, because rewriting a file blocks the other copies. A trim during a repair can explain a gap,
+            // so another comparison follows.
+            for copy in std::mem::take(&mut unsettled) {
+                if copy.repair().await? {
+                    unsettled.push(copy);
+                }
+            }
+        }
+        let existing: HashSet<ShardId> =
+            directory::lanes(&*self.meta).await?.into_values().flatten().collect();
+        for audit in self.parts.values_mut().map(|copy| &mut copy.audit) {
+            for shard in std::mem::take(&mut audit.vanished) {
+                if existing.contains(&shard) {
+                    audit.incomplete.insert(shard);
+                } else {
+                    audit.removals.push((shard, empty_mark(None)));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Creates a file for each stream that has none yet.
     async fn find_parts(&mut self) -> Result<(), BackupError> {
         let lanes = directory::lanes(&*self.meta).await?;
         for part in lanes.into_keys().map(Part::Lane).chain([Part::Producers]) {
-            if !self.parts.contains_key(&part) && !self.skipped.contains(&part) {
+            if !self.parts.contains_key(&part) && !self.skipped.contains_key(&part) {
                 let stream = part.stream(&self.connection, &self.jetstream, 1);
                 let jetstream = self.jetstream.clone();
                 let progress = self.progress.clone();
@@ -212,7 +292,7 @@ impl Backup {
         let copied = futures::stream::iter(self.parts.values_mut()).map(|copy| async move {
             let part = copy.part();
             let of = |ends: &BTreeMap<Part, u64>| ends.get(&part).copied().unwrap_or_default();
-            copy.copy(of(last), of(end), |subject, seq| passed(part, subject, seq)).await
+            copy.copy(of(last), of(end), |message| passed(part, &message.subject, message.seq)).await
         });
         copied.buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
     }

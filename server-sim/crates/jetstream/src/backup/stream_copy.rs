@@ -1,18 +1,24 @@
 //! Copies one stream into its backup file.
 
-use super::archive::{ArchiveWriter, Stored};
+use super::archive::{ArchiveWriter, Stored, now_ns};
+use super::audit::{self, Audit, Copied, Evidence};
 use super::error::BackupError;
+use super::listed_file::ListedFile;
 use super::manifest::ManifestEntry;
 use super::part::{Part, Stream};
 use super::progress::Progress;
+use super::replica_reads::{MergedReplicas, last_of_each_subject};
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::log::api::{JetStreamApi, PublishError};
+use crate::log::expiry::Retention;
 use crate::log::responses::unreachable;
 use async_nats::{HeaderMap, Message};
 use bytes::Bytes;
 use chrono::DateTime;
-use hstream_store::StoreError;
-use std::path::Path;
+use hstream_store::{ShardId, StoreError, now_ms};
+use std::collections::HashMap;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,7 +31,7 @@ pub(super) const END_MARK: &str = "barrier";
 /// Lifetime of an end mark in a lane.
 pub(super) const END_MARK_TTL_SECS: &str = "3600s";
 /// Timeout for a stream that returns no messages or accepts no end mark.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Headers that the servers add to a direct read.
 const SERVER_HEADERS: [&str; 6] = [
     "Nats-Stream",
@@ -41,11 +47,18 @@ pub(super) struct StreamCopy {
     part: Part,
     stream: Stream,
     jetstream: JetStreamApi,
+    folder: PathBuf,
     file: ArchiveWriter,
     progress: Arc<Progress>,
     /// Everything before this sequence is in the file.
     next: u64,
-    messages: u64,
+    copied: Copied,
+    /// The sequences that every replica has been asked for.
+    asked: Vec<RangeInclusive<u64>>,
+    /// The result of the last comparison with the servers.
+    pub audit: Audit,
+    /// Whether a replica had omitted messages that another one had.
+    pub was_repaired: bool,
 }
 
 impl StreamCopy {
@@ -57,11 +70,27 @@ impl StreamCopy {
         progress: Arc<Progress>,
     ) -> Result<StreamCopy, BackupError> {
         let file = ArchiveWriter::create(&folder.join(part.file()))?;
-        Ok(StreamCopy { part, stream, jetstream, file, progress, next: 1, messages: 0 })
+        Ok(StreamCopy {
+            part,
+            stream,
+            jetstream,
+            folder: folder.to_owned(),
+            file,
+            progress,
+            next: 1,
+            copied: Copied::default(),
+            asked: Vec::new(),
+            audit: Audit::default(),
+            was_repaired: false,
+        })
     }
 
     pub fn part(&self) -> Part {
         self.part
+    }
+
+    pub fn stream_name(&self) -> &str {
+        &self.stream.name
     }
 
     /// Stores an end mark and returns its sequence, which is above that of every earlier message.
@@ -86,12 +115,12 @@ impl StreamCopy {
     }
 
     /// Copies the messages up to and including `last`. Reading continues up to the mark `end`, and `passed` receives
-    /// the subject and sequence of every message read.
+    /// every message read.
     pub async fn copy(
         &mut self,
         last: u64,
         mut end: u64,
-        mut passed: impl FnMut(&str, u64),
+        mut passed: impl FnMut(&Stored),
     ) -> Result<(), BackupError> {
         let mut at = self.next;
         let mut deadline = Instant::now() + STALL_TIMEOUT;
@@ -108,19 +137,16 @@ impl StreamCopy {
             }
             (deadline, backoff) = (Instant::now() + STALL_TIMEOUT, REQUEST_BACKOFF);
             let before = at;
-            for message in found.iter().filter_map(|message| stored(message, &self.stream.prefix)) {
+            for message in &found {
+                let Some(message) = stored(message, &self.stream.prefix) else { continue };
                 at = message.seq + 1;
-                passed(&message.subject, message.seq);
+                passed(&message);
                 if message.seq > last {
                     continue;
                 }
-                self.next = at;
                 let len = message.headers.len() + message.payload.len();
                 self.progress.copied.fetch_add(len as u64, Ordering::Relaxed);
-                if message.subject != END_MARK {
-                    self.file.write(&message)?;
-                    self.messages += 1;
-                }
+                self.write(&message)?;
             }
             if at == before {
                 let name = &self.stream.name;
@@ -128,13 +154,96 @@ impl StreamCopy {
                     StoreError::Corrupt(format!("the messages of the stream {name} cannot be read")).into()
                 );
             }
+            self.next = self.next.max(at.min(last + 1));
         }
         Ok(())
     }
 
-    /// Ends the file. `last` is the stream's last sequence at the snapshot point.
-    pub fn finish(self, last: u64) -> Result<ManifestEntry, BackupError> {
-        Ok(ManifestEntry::new(self.part.file(), self.file.finish()?, self.messages, last))
+    fn write(&mut self, message: &Stored) -> Result<(), BackupError> {
+        if message.subject != END_MARK {
+            self.file.write(message)?;
+            self.copied.add(self.part, message);
+        }
+        Ok(())
+    }
+
+    /// Compares the copy, which ends at `last`, with the servers.
+    pub async fn compare(
+        &mut self,
+        last: u64,
+        shards: &HashMap<ShardId, Retention>,
+    ) -> Result<(), BackupError> {
+        let part = self.part;
+        let listed = last_of_each_subject(&self.jetstream, &self.stream, last).await?;
+        let mut later = self.copied.chains.clone();
+        if let Part::Lane(_) = part {
+            let end = self.mark_end().await?;
+            self.copy(last, end, |message| later.add(message)).await?;
+        }
+        self.audit =
+            Audit::of(&self.copied, Evidence { part, last, shards, listed, later, now_ms: now_ms() });
+        Ok(())
+    }
+
+    /// Asks every replica for the messages that the comparison has missed, and rewrites the file with them. Returns false
+    /// if there was nothing new to ask for.
+    pub async fn repair(&mut self) -> Result<bool, BackupError> {
+        let is_new = |wanted: &&RangeInclusive<u64>| {
+            !self.asked.iter().any(|asked| asked.contains(wanted.start()) && asked.contains(wanted.end()))
+        };
+        let wanted = self.audit.wanted.iter().filter(is_new).cloned();
+        let Some(range) =
+            wanted.reduce(|all, next| *all.start().min(next.start())..=*all.end().max(next.end()))
+        else {
+            return Ok(false);
+        };
+        let earlier = self.start_again()?;
+        let mut own = earlier.open()?;
+        let mut next_own = own.next().transpose()?;
+        // The replicas would not wait for this.
+        while let Some(copied) = next_own.take_if(|copied| copied.seq < *range.start()) {
+            self.write(&copied)?;
+            next_own = own.next().transpose()?;
+        }
+        let mut replicas = MergedReplicas::open(&self.jetstream, &self.stream, &range).await?;
+        while let Some(message) = replicas.next().await? {
+            let mut is_copied = false;
+            while let Some(copied) = next_own.take_if(|copied| copied.seq <= message.seq) {
+                is_copied = copied.seq == message.seq;
+                self.write(&copied)?;
+                next_own = own.next().transpose()?;
+            }
+            if !is_copied && message.subject != END_MARK {
+                self.write(&message)?;
+                self.was_repaired = true;
+            }
+        }
+        drop(replicas);
+        for copied in next_own.map(Ok).into_iter().chain(own) {
+            self.write(&copied?)?;
+        }
+        std::fs::remove_file(&earlier.path).map_err(BackupError::file(&earlier.path))?;
+        self.asked.push(range);
+        Ok(true)
+    }
+
+    /// Begins a new file, and returns the earlier one under another name.
+    fn start_again(&mut self) -> Result<ListedFile, BackupError> {
+        let path = self.folder.join(self.part.file());
+        let name = format!("{}.partial", self.part.file());
+        std::fs::rename(&path, self.folder.join(&name)).map_err(BackupError::file(&path))?;
+        let digest = std::mem::replace(&mut self.file, ArchiveWriter::create(&path)?).finish()?;
+        let messages = std::mem::take(&mut self.copied).messages;
+        Ok(ListedFile::new(&self.folder, &ManifestEntry::new(name, digest, messages, self.next)))
+    }
+
+    /// Ends the file. `last` is the stream's last sequence at the snapshot point. The removals follow it.
+    pub fn finish(mut self, mut last: u64) -> Result<ManifestEntry, BackupError> {
+        for (shard, header) in std::mem::take(&mut self.audit.removals) {
+            last += 1;
+            self.write(&audit::message(shard, &header, last, now_ns()))?;
+        }
+        Ok(ManifestEntry::new(self.part.file(), self.file.finish()?, self.copied.messages, last))
     }
 }
 

@@ -67,13 +67,17 @@ pub fn lane_count(value: &[u8]) -> Result<u32> {
     count.filter(|count| *count > 0).ok_or_else(invalid)
 }
 
-/// Returns the shards of a metadata entry, or none if it is not a directory entry.
+/// Returns the shards of a metadata entry with their retentions, or none if it is not a directory entry.
 ///
 /// # Errors
 /// [`StoreError::Corrupt`] if the entry cannot be decoded.
-pub fn shards_in(key: &str, value: &[u8]) -> Result<Vec<ShardSpec>> {
+pub fn shards_in(key: &str, value: &[u8]) -> Result<Vec<(ShardSpec, Retention)>> {
     let runs = if key.starts_with(PREFIX) { decode(key, value)? } else { Vec::new() };
-    Ok(runs.into_iter().flat_map(ShardRange::specs).collect())
+    let with_retention = |(spec, change): Listed| {
+        let retention = Retention { secs: spec.retention_secs, change };
+        (spec, retention)
+    };
+    Ok(runs.into_iter().flat_map(ShardRange::listed).map(with_retention).collect())
 }
 
 /// Returns all existing shards by lane.

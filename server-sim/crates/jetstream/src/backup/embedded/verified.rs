@@ -4,11 +4,12 @@ use super::files::{Batches, RECORD_FILES, STATE_FILE, file_of, item_in, records_
 use crate::backup::error::BackupError;
 use crate::backup::listed_file::ListedFile;
 use crate::backup::manifest::Manifest;
+use bytes::Bytes;
 use hstream_store::disk::Disk;
 use hstream_store::embedded::EmbeddedOptions;
 use hstream_store::embedded::transfer::{Import, Item, ShardSnapshot, StoreState};
 use hstream_store::{FIRST_LSN, ShardId};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
 /// A backup of an embedded store whose files have all been read and verified.
@@ -81,9 +82,26 @@ impl VerifiedExport {
 
     /// Returns the number of batches that the store had lost to damage.
     pub fn lost_batches(&self) -> u64 {
-        let lost =
-            |shard: &ShardSnapshot| shard.tail - shard.trimmed - self.size_of(shard.spec.shard).batches;
-        self.state.shards.iter().map(lost).fold(0, u64::saturating_add)
+        self.state.shards.iter().map(|shard| self.lost_in(shard)).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the shards of those batches.
+    pub fn incomplete_shards(&self) -> BTreeSet<ShardId> {
+        self.state
+            .shards
+            .iter()
+            .filter(|shard| self.lost_in(shard) > 0)
+            .map(|shard| shard.spec.shard)
+            .collect()
+    }
+
+    fn lost_in(&self, shard: &ShardSnapshot) -> u64 {
+        shard.tail - shard.trimmed - self.size_of(shard.spec.shard).batches
+    }
+
+    /// Returns the keys and values of the metadata.
+    pub fn values(&self) -> Vec<(String, Bytes)> {
+        self.state.values.iter().map(|(key, found)| (key.clone(), found.value.clone())).collect()
     }
 
     /// Writes the store to an empty disk. Blocks.

@@ -7,7 +7,8 @@ use crate::backup::manifest::{Manifest, ManifestEntry, Origin, Written};
 use crate::backup::progress::Progress;
 use chrono::{DateTime, SecondsFormat};
 use hstream_store::embedded::transfer::Item;
-use hstream_store::id_jumps;
+use hstream_store::{ShardId, id_jumps};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
@@ -18,8 +19,9 @@ pub struct EmbeddedBackup {
     records: Vec<ItemFile>,
     progress: Progress,
     taken_ms: u64,
-    /// Untrimmed batches of all shards that have not been added.
-    missing: u64,
+    /// By shard, the untrimmed batches that have not been added.
+    missing: BTreeMap<ShardId, u64>,
+    incomplete_streams: Vec<String>,
     has_id_jumps: bool,
 }
 
@@ -67,7 +69,8 @@ impl EmbeddedBackup {
             records,
             progress,
             taken_ms: 0,
-            missing: 0,
+            missing: BTreeMap::new(),
+            incomplete_streams: Vec::new(),
             has_id_jumps: false,
         })
     }
@@ -79,7 +82,19 @@ impl EmbeddedBackup {
 
     /// After the last item, returns the number of batches that the store had lost to damage.
     pub fn lost_batches(&self) -> u64 {
-        self.missing
+        self.missing.values().sum()
+    }
+
+    /// After the last item, returns the shards of those batches.
+    #[doc(hidden)]
+    pub fn incomplete_shards(&self) -> BTreeSet<ShardId> {
+        self.missing.iter().filter(|(_, batches)| **batches > 0).map(|(shard, _)| *shard).collect()
+    }
+
+    /// Sets the names of their streams for the manifest.
+    #[doc(hidden)]
+    pub fn set_incomplete_streams(&mut self, names: Vec<String>) {
+        self.incomplete_streams = names;
     }
 
     /// Adds the next item of an export.
@@ -94,9 +109,13 @@ impl EmbeddedBackup {
                 self.progress.total.store(*batch_bytes, Ordering::Relaxed);
             }
             Item::Value(key, _) => self.has_id_jumps |= key.starts_with(id_jumps::PREFIX),
-            Item::Shard(shard) => self.missing += shard.tail.saturating_sub(shard.trimmed),
+            Item::Shard(shard) => {
+                self.missing.insert(shard.spec.shard, shard.tail.saturating_sub(shard.trimmed));
+            }
             Item::Batch(shard, batch) => {
-                self.missing = self.missing.saturating_sub(1);
+                if let Some(missing) = self.missing.get_mut(shard) {
+                    *missing = missing.saturating_sub(1);
+                }
                 self.progress.copied.fetch_add(batch.bytes.len() as u64, Ordering::Relaxed);
                 file = self.records.get_mut(file_of(*shard) as usize);
             }
@@ -109,12 +128,15 @@ impl EmbeddedBackup {
     /// # Errors
     /// [`BackupError::File`].
     pub fn finish(self) -> Result<Written, BackupError> {
+        let incomplete_shards = Some(self.incomplete_shards());
         let files = [self.state].into_iter().chain(self.records).map(ItemFile::finish);
         let files = files.collect::<Result<_, _>>()?;
         let taken = i64::try_from(self.taken_ms).ok().and_then(DateTime::from_timestamp_millis);
         let taken = taken.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true);
         Manifest {
             origin: Origin::Embedded,
+            incomplete_streams: self.incomplete_streams,
+            incomplete_shards,
             has_id_jumps: self.has_id_jumps,
             ..Manifest::new(taken, String::new(), files)
         }

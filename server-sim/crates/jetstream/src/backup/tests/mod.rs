@@ -1,6 +1,7 @@
 //! Tests of backups of real NATS servers, and of damaged backups.
 
 mod embedded;
+mod gaps;
 mod restoring;
 
 use super::archive::{ArchiveWriter, Stored};
