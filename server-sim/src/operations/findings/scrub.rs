@@ -14,8 +14,6 @@ use std::time::Duration;
 
 /// The longest time without a finished pass. Both stores begin one every 24 hours.
 const MAX_PASS_AGE: Duration = Duration::from_secs(72 * 3600);
-/// The time in which a short outage can end, and a further pass can check the parts that the last one has left out.
-const MAX_UNCHECKED_AGE: Duration = Duration::from_secs(3600);
 /// Maximum number of streams, and of descriptions, in one finding.
 const MAX_LISTED: usize = 5;
 
@@ -23,7 +21,7 @@ const SEGMENT_REMEDY: &str = "keep the older backups, because new ones lack thes
     trim the streams past it";
 const REPLACE_REMEDY: &str = "replace this peer with an empty disk before any other, stop no other peer, and then run \
     `hstream scrub`; if several peers are listed, replace one at a time, with a scrub after each";
-const DIVERGED_REMEDY: &str = "erase no peer, because this one may have the only copy of some records; copy the volume of \
+const DIVERGED_REMEDY: &str = "erase no peer, because one of them may have the only copy of some records; copy the volume of \
     every peer aside, and see docs/reference/server/jetstream.md";
 
 pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
@@ -90,7 +88,7 @@ fn listed(parts: impl ExactSizeIterator<Item = String>, separator: &str) -> Stri
     parts.join(separator)
 }
 
-/// Describes a scrub that has not checked everything for too long.
+/// Describes a scrub that is overdue, or has not checked everything.
 fn shortfall(report: &ScrubReport, now_ms: u64, uptime: Duration) -> Option<String> {
     let since = |time_ms: u64| Duration::from_millis(now_ms.saturating_sub(time_ms));
     let age = match (&report.last, &report.running) {
@@ -101,8 +99,9 @@ fn shortfall(report: &ScrubReport, now_ms: u64, uptime: Duration) -> Option<Stri
     if age > MAX_PASS_AGE {
         return Some(format!("no scrub has finished for {}, so damage may go unnoticed", span(age)));
     }
+    // JetStream repeats an incomplete pass every hour, so the age of the last one says nothing about the cause.
     let unchecked = &report.last.as_ref()?.unchecked;
-    if unchecked.is_empty() || age <= MAX_UNCHECKED_AGE {
+    if unchecked.is_empty() {
         return None;
     }
     Some(format!("the last scrub has left parts unchecked: {}", listed(unchecked.iter().cloned(), "; ")))
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lasting_lack_of_checks_is_reported() {
+    fn an_overdue_or_incomplete_scrub_is_reported() {
         let warns = |last: Option<(u64, &[&str])>, uptime_hours: u64| {
             let last = last.map(|(hours_ago, unchecked)| FinishedScrub {
                 finished_ms: (1000 - hours_ago) * 3_600_000,
@@ -146,6 +145,6 @@ mod tests {
         };
         assert_eq!([warns(None, 72), warns(None, 73)], [false, true]);
         assert_eq!([72, 73].map(|hours| warns(Some((hours, &[])), 500)), [false, true]);
-        assert_eq!([1, 2].map(|hours| warns(Some((hours, &["a lane"])), 0)), [false, true]);
+        assert!(warns(Some((0, &["a lane"])), 0));
     }
 }
