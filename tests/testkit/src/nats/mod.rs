@@ -17,6 +17,7 @@
 //! ```
 
 mod binary;
+mod damage;
 mod monitor;
 mod operator;
 mod options;
@@ -27,6 +28,7 @@ mod servers;
 mod tests;
 
 pub use binary::nats_binary;
+pub use damage::BlockDamage;
 pub use operator::NatsAccount;
 pub use options::{NatsOptions, NatsTls};
 pub use servers::Nats;

@@ -33,23 +33,37 @@ impl Replicas {
         }
         let status = self.status().await?;
         let listing = Survey::new(self, &status, selection, through).run(Quorum::All).await?;
-        if self.prefer(&status, &listing.complete_peers(), &listing.newest_peers()).await {
+        if self.replace_lacking_leader(&status, selection, &listing, Listing::newest_peers).await {
             *moved = Some(Instant::now());
         }
         Ok(Some(listing))
     }
 
-    pub(super) async fn replace_lacking_leader(&self, status: &ReplicaStatus, listing: &Listing) {
-        self.prefer(status, &listing.complete_peers(), &listing.current_peers()).await;
+    /// Moves the leadership if the leader is not among the `sound` peers of a listing, nor of a second one. A single
+    /// listing can miss a message that is replaced meanwhile. Returns whether the leadership has moved.
+    pub(super) async fn replace_lacking_leader(
+        &self,
+        status: &ReplicaStatus,
+        selection: &Selection,
+        listing: &Listing,
+        sound: fn(&Listing) -> Vec<String>,
+    ) -> bool {
+        if !is_leader_lacking(status, &listing.complete_peers(), &sound(listing)) {
+            return false;
+        }
+        let selection = Selection { has_payloads: false, ..selection.clone() };
+        let again = Survey::new(self, status, &selection, listing.through).run(Quorum::All).await;
+        let Ok(again) = again else { return false };
+        self.prefer(status, &again.complete_peers(), &sound(&again)).await
     }
 
     /// Moves the leadership to one of the `sound` peers if the leader is among the `checked` ones and is not sound.
     /// Returns whether it has moved.
     pub async fn prefer(&self, status: &ReplicaStatus, checked: &[String], sound: &[String]) -> bool {
-        let Some(leader) = &status.leader else { return false };
-        if !checked.contains(leader) || sound.contains(leader) {
+        if !is_leader_lacking(status, checked, sound) {
             return false;
         }
+        let leader = status.leader.as_deref().unwrap_or_default();
         // Concurrent nodes choose the same peer, and NATS refuses a step-down in favour of the current leader.
         let Some(successor) = sound.iter().find(|peer| !status.missing.contains(peer)) else { return false };
         tracing::error!(
@@ -72,4 +86,8 @@ impl Replicas {
         }
         true
     }
+}
+
+fn is_leader_lacking(status: &ReplicaStatus, checked: &[String], sound: &[String]) -> bool {
+    status.leader.as_ref().is_some_and(|leader| checked.contains(leader) && !sound.contains(leader))
 }

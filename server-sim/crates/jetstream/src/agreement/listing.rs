@@ -13,7 +13,7 @@ pub struct Listing {
     /// The number of replicas of the stream.
     replicas: usize,
     /// Complete replicas have reached this sequence. They may differ in later messages.
-    through: u64,
+    pub(super) through: u64,
     peers: Vec<String>,
     /// The peers that have delivered all their messages.
     complete: PeerSet,

@@ -74,7 +74,7 @@ impl Replicas {
     pub async fn last_of_each(&self, selection: &Selection, through: u64) -> Result<Listing> {
         let status = self.status().await?;
         let listing = Survey::new(self, &status, selection, through).run(Quorum::Majority).await?;
-        self.replace_lacking_leader(&status, &listing).await;
+        self.replace_lacking_leader(&status, selection, &listing, Listing::current_peers).await;
         Ok(listing)
     }
 

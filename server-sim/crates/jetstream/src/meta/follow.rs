@@ -2,7 +2,8 @@
 //! missed.
 //!
 //! A consumer delivers only new changes that have not been replaced yet. The earlier ones come from a list of the last
-//! change of every key, on which a majority of the replicas agrees. A mark of this node separates the two.
+//! change of every key, on which a majority of the replicas agrees. The list may omit a key that is replaced meanwhile.
+//! It is complete when a later mark of this node arrives with no gap since it was written: see `barrier`.
 
 use super::bucket::{STREAM_NOT_FOUND, nanos};
 use super::message;
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use hstream_store::Backoff;
 use serde_json::{Value, json};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -73,9 +75,8 @@ async fn follow_once(meta: &MetaState) -> NoResponse {
 }
 
 impl MetaState {
-    /// Replaces the content of the mirror with an agreed list. Returns the sequence up to which it is complete.
-    async fn list(&self) -> Result<u64, NoResponse> {
-        let deadline = Instant::now() + LIST_TIMEOUT;
+    /// Begins a list in the mirror, with the agreed changes up to a new mark. Returns the mark's sequence.
+    async fn list(&self, deadline: Instant) -> Result<u64, NoResponse> {
         let failed = |why: String| NoResponse { sent: false, why };
         let mark = self.write_mark(deadline).await?;
         let selection =
@@ -85,8 +86,6 @@ impl MetaState {
         let listing = listing.map_err(|error| failed(error.to_string()))?;
         self.mirror.begin_list();
         listing.into_agreed().into_iter().for_each(|message| self.take_listed(message));
-        self.mirror.end_list(mark);
-        self.mirror.reach(mark);
         Ok(mark)
     }
 
@@ -99,6 +98,22 @@ impl MetaState {
     }
 }
 
+/// The mark that may end a list.
+enum EndMark<'a> {
+    Writing(Pin<Box<dyn Future<Output = Result<u64, NoResponse>> + Send + 'a>>),
+    Written(u64),
+}
+
+impl EndMark<'_> {
+    /// Returns the mark's sequence once it is written, and never resolves again.
+    async fn written(&mut self) -> Result<u64, NoResponse> {
+        match self {
+            EndMark::Writing(mark) => mark.await,
+            EndMark::Written(_) => std::future::pending().await,
+        }
+    }
+}
+
 struct BucketConsumer<'a> {
     meta: &'a MetaState,
     consumer: String,
@@ -107,6 +122,8 @@ struct BucketConsumer<'a> {
     delivered: u64,
     /// Stream sequence of the last message, or of the list's mark if that is later.
     position: u64,
+    /// Whether the list is complete.
+    listed: bool,
 }
 
 impl BucketConsumer<'_> {
@@ -147,7 +164,7 @@ impl BucketConsumer<'_> {
             Err(ApiFailure::Lost(lost)) => return Err(lost),
             Err(ApiFailure::Refused(error)) => return Err(failed(error.to_string())),
         }
-        Ok(BucketConsumer { meta, consumer, messages, delivered: 0, position: 0 })
+        Ok(BucketConsumer { meta, consumer, messages, delivered: 0, position: 0, listed: false })
     }
 
     async fn run(&mut self) -> NoResponse {
@@ -155,25 +172,48 @@ impl BucketConsumer<'_> {
         let mut losses = meta.connection.losses();
         losses.mark_unchanged();
         let broken = |why: &str| NoResponse { sent: false, why: why.to_owned() };
+        let deadline = Instant::now() + LIST_TIMEOUT;
         tokio::select! {
-            listed = meta.list() => match listed {
+            listed = meta.list(deadline) => match listed {
                 Ok(mark) => self.position = mark,
                 Err(lost) => return lost,
             },
             Ok(()) = losses.changed() => return broken("the connection was lost"),
         }
+        let mut end = EndMark::Writing(Box::pin(meta.write_mark(deadline)));
+        let mut missed = meta.mirror.missed();
         loop {
             tokio::select! {
                 biased;
+                written = end.written() => match written {
+                    Ok(version) => end = EndMark::Written(version),
+                    Err(lost) => return lost,
+                },
                 next = timeout(HEARTBEAT_TIMEOUT, self.messages.next()) => match next {
                     Ok(Some(message)) => if let Err(why) = self.take(message).await { return broken(&why) },
                     Ok(None) => return broken("the subscription ended"),
                     Err(_) => return broken("the consumer is silent"),
                 },
                 Ok(()) = losses.changed() => return broken("the connection was lost"),
-                () = meta.again.notified() => return broken("the consumer has stalled"),
+                () = meta.again.notified(), if self.listed => return broken("the consumer has stalled"),
             }
-            meta.mirror.reach(self.position);
+            if let EndMark::Written(mark) = end
+                && !self.listed
+                && self.position >= mark
+            {
+                let before = std::mem::replace(&mut missed, meta.mirror.missed());
+                if before == missed {
+                    self.listed = true;
+                    meta.mirror.end_list(self.position);
+                } else {
+                    end = EndMark::Writing(Box::pin(meta.write_mark(deadline)));
+                }
+            }
+            if self.listed {
+                meta.mirror.reach(self.position);
+            } else if Instant::now() > deadline {
+                return broken("the list timed out");
+            }
         }
     }
 

@@ -108,7 +108,9 @@ impl Mirror {
         let now = Instant::now();
         let mut state = self.state.lock();
         if let Some(listed) = &mut state.listed {
-            listed.insert(key.to_owned(), version);
+            // The consumer may deliver a change after the list has had a later one.
+            let newest = listed.entry(key.to_owned()).or_default();
+            *newest = version.max(*newest);
         }
         let events = state.take(key, version, change, now);
         state.forget(now);

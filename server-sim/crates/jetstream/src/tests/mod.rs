@@ -1,6 +1,7 @@
 //! Tests of opening a store on real NATS servers.
 
 mod accounts;
+mod damage;
 mod founding;
 mod space;
 

@@ -1,7 +1,7 @@
 //! Runs one pass of the scrub: compares the streams in turn, limits the rate, and stores the progress.
 
 use super::comparison::{Comparison, Content};
-use super::record::{Finished, Running, State, StreamResult};
+use super::record::{Finished, Messages, Running, State, StreamResult};
 use crate::agreement::ReplicaMessage;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::inventory::metadata_stream;
@@ -150,8 +150,20 @@ impl Pass<'_> {
                 Err(error) => result.unchecked = Some(error.to_string()),
             }
         }
-        for (peer, messages) in &result.lacking {
-            tracing::error!(stream, peer, messages = messages.count, "the scrub has found a damaged replica");
+        for (peer, Messages { count, keys, .. }) in &result.lacking {
+            tracing::error!(stream, peer, count, ?keys, "the scrub has found a replica that lacks messages");
+        }
+        for (peer, Messages { count, keys, .. }) in &result.surplus {
+            tracing::error!(
+                stream,
+                peer,
+                count,
+                ?keys,
+                "the scrub has found keys that most replicas do not have"
+            );
+        }
+        if let Some(Messages { count, keys, .. }) = &result.undecided {
+            tracing::error!(stream, count, ?keys, "the scrub has found keys in which the replicas differ");
         }
         if let Some(earlier) = self.engine.scrub.current().0.results().get(stream) {
             result.keep_unchecked_damage(earlier);

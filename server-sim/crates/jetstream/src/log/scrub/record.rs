@@ -71,7 +71,8 @@ pub struct Messages {
     pub count: u64,
     /// Some of their shards.
     pub shards: BTreeSet<ShardId>,
-    /// Some of their keys in the metadata.
+    /// Some of their keys in the metadata. They have the names of resources, so only the log shows them.
+    #[serde(skip)]
     pub keys: BTreeSet<String>,
 }
 

@@ -81,7 +81,7 @@ fn of_peer(results: &Results, peer: &String) -> Damage {
             kind = DamageKind::DivergedReplica;
         }
     }
-    let text = format!("NATS peer {peer} {}", facts.join("; it "));
+    let text = format!("it {}", facts.join("; it "));
     Damage { kind, peer: Some(peer.clone()), shards: shards.into_iter().collect(), text }
 }
 
@@ -106,12 +106,7 @@ fn reason_to_keep(stream: &str, result: &StreamResult, peer: &String) -> Option<
 
 fn describe(messages: &Messages) -> String {
     let noun = if messages.count == 1 { "message" } else { "messages" };
-    let count = format!("at least {} {noun}", messages.count);
-    if messages.keys.is_empty() {
-        return count;
-    }
-    let keys: Vec<&str> = messages.keys.iter().map(String::as_str).collect();
-    format!("{count} ({})", keys.join(", "))
+    format!("at least {} {noun}", messages.count)
 }
 
 #[cfg(test)]

@@ -1,0 +1,86 @@
+//! A seeded checker of a store whose minority of peers has damaged files.
+//!
+//! Each round writes through three nodes, damages peers, and checks these rules against a ledger:
+//!
+//! 1. Running nodes, new nodes and a restored backup show exactly the ledger, and all writes succeed.
+//! 2. The scrub names the damaged peers and no others, also while records are trimmed, deleted and expire.
+//! 3. After the named peers are replaced, the scrub finds nothing and the ledger is still complete.
+//!
+//! `HSTREAM_DAMAGE_ROUNDS` sets the number of seeded rounds.
+
+mod cluster;
+mod ledger;
+
+use cluster::{Cluster, Fault, Harm, Target};
+use hstream_testkit::nats::BlockDamage;
+use hstream_testkit::sample;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+
+const TARGETS: [Target; 6] = [
+    Target::NewestBatch,
+    Target::OldestBatch,
+    Target::MiddleBatch,
+    Target::Key,
+    Target::Directory,
+    Target::Stamps,
+];
+const DAMAGES: [BlockDamage; 3] = [BlockDamage::Flip, BlockDamage::Truncate, BlockDamage::Remove];
+
+fn random_fault(random: &mut StdRng) -> Fault {
+    let harm = match random.random_range(0..12) {
+        0 => Harm::OldVolume,
+        1 => Harm::EmptyDisk,
+        2 => Harm::RaftSnapshots,
+        _ => Harm::Block(*TARGETS.choose(random).unwrap(), *DAMAGES.choose(random).unwrap()),
+    };
+    Fault { harm, leads: random.random_bool(0.7), is_killed: random.random_bool(0.25) }
+}
+
+async fn run_seeded(peers: usize, default_rounds: usize) {
+    let rounds =
+        std::env::var("HSTREAM_DAMAGE_ROUNDS").map_or(default_rounds, |rounds| rounds.parse().unwrap());
+    let mut random = StdRng::seed_from_u64(sample::seed());
+    let mut cluster = Cluster::start(peers, sample::seed()).await;
+    for _ in 0..rounds {
+        cluster.round(random_fault(&mut random)).await;
+    }
+}
+
+/// Runs faults that NATS does not repair by itself.
+async fn run(peers: usize, faults: &[Fault]) {
+    let mut cluster = Cluster::start(peers, sample::seed()).await;
+    for fault in faults {
+        assert!(cluster.round(*fault).await, "no peer was damaged by {fault:?}");
+    }
+}
+
+/// Damage to a peer that stops in an orderly way, and then leads.
+fn at_leader(target: Target, damage: BlockDamage) -> Fault {
+    Fault { harm: Harm::Block(target, damage), leads: true, is_killed: false }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_with_damaged_records_loses_and_hides_nothing() {
+    let flipped = at_leader(Target::NewestBatch, BlockDamage::Flip);
+    let truncated = at_leader(Target::MiddleBatch, BlockDamage::Truncate);
+    run(3, &[flipped, truncated]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_with_damaged_metadata_loses_and_hides_nothing() {
+    let flipped = at_leader(Target::Key, BlockDamage::Flip);
+    let truncated = at_leader(Target::Directory, BlockDamage::Truncate);
+    run(3, &[flipped, truncated]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_peers_survive_seeded_damage_to_one() {
+    run_seeded(3, sample::some_or_all(2, 20)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn five_peers_survive_seeded_damage_to_two() {
+    run_seeded(5, sample::some_or_all(1, 10)).await;
+}
