@@ -15,7 +15,7 @@ const AUDIT: &str = "]audit ";
 const CLIENT: &str = r#" client="127.0.0.1:"#;
 
 /// The operation that each RPC is logged as. Those that begin with one of [`READS`] leave no line.
-const CHANGES: [(&str, &str); 36] = [
+const CHANGES: [(&str, &str); 37] = [
     ("CreateQueue", "create_queue"),
     ("DeleteQueue", "delete_queue"),
     ("CreateLimitedStream", "create_stream"),
@@ -38,6 +38,7 @@ const CHANGES: [(&str, &str); 36] = [
     ("AlterStream", "alter_stream"),
     ("RaiseReplicas", "raise_replicas"),
     ("LowerReplicas", "lower_replicas"),
+    ("StartScrub", "start_scrub"),
     ("CreateQuery", "create_query"),
     ("CreateQueryWithNamespace", "create_query"),
     ("PauseQuery", "pause_query"),

@@ -67,6 +67,8 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "check_retention" => |client| client.check_retention();
         "list_findings" => |client| client.list_findings();
         "storage_usage" => |client| client.storage_usage(None);
+        "start_scrub" => |client| client.start_scrub();
+        "scrub_status" => |client| client.scrub_status();
         "list_shard_readers" => |client| client.list_shard_readers();
         "delete_shard_reader" => |client| client.delete_shard_reader("r");
         "read_shard_reader" => |client| client.read_shard_reader("r", 1, Duration::from_millis(50));
