@@ -14,17 +14,19 @@
 //! | `placement` | starts a walk on each replica |
 //! | `survey` | runs walks until enough replicas have answered |
 //! | `listing` | merges the answers |
+//! | `merge` | reads several replicas side by side, for the scrub and for backups |
 //! | `leadership` | moves the leadership away from a damaged replica |
 
 mod leadership;
 mod listing;
+mod merge;
 mod placement;
 mod survey;
 mod walk;
 
 pub(crate) use listing::Listing;
-pub(crate) use placement::Placement;
-pub(crate) use walk::{ReplicaMessage, Selection, Start, Step, Walk, consumer_peer};
+pub(crate) use merge::{Merge, PeerSet};
+pub(crate) use walk::{ReplicaMessage, Selection, Start, consumer_peer};
 
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::log::replica_status::ReplicaStatus;
@@ -60,10 +62,6 @@ impl Replicas {
     pub fn new(client: Client, stream: String, timeout: Duration) -> Replicas {
         let lookups = Semaphore::new(MAX_CONCURRENT_LOOKUPS);
         Replicas { client, stream, timeout, moved: tokio::sync::Mutex::default(), lookups }
-    }
-
-    pub fn stream(&self) -> &str {
-        &self.stream
     }
 
     /// Lists the last message of each selected subject, from a majority of the replicas that have reached `through`.

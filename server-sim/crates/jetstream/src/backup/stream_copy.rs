@@ -7,7 +7,7 @@ use super::listed_file::ListedFile;
 use super::manifest::ManifestEntry;
 use super::part::{Part, Stream};
 use super::progress::Progress;
-use super::replica_reads::{MergedReplicas, last_of_each_subject};
+use super::replica_reads::{for_each_in, last_of_each_subject};
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use crate::log::api::{JetStreamApi, PublishError};
 use crate::log::expiry::Retention;
@@ -205,8 +205,9 @@ impl StreamCopy {
             self.write(&copied)?;
             next_own = own.next().transpose()?;
         }
-        let mut replicas = MergedReplicas::open(&self.jetstream, &self.stream, &range).await?;
-        while let Some(message) = replicas.next().await? {
+        let jetstream = self.jetstream.clone();
+        let stream = self.stream.clone();
+        let merge = |message: Stored| {
             let mut is_copied = false;
             while let Some(copied) = next_own.take_if(|copied| copied.seq <= message.seq) {
                 is_copied = copied.seq == message.seq;
@@ -217,8 +218,9 @@ impl StreamCopy {
                 self.write(&message)?;
                 self.was_repaired = true;
             }
-        }
-        drop(replicas);
+            Ok(())
+        };
+        for_each_in(&jetstream, &stream, &range, merge).await?;
         for copied in next_own.map(Ok).into_iter().chain(own) {
             self.write(&copied?)?;
         }

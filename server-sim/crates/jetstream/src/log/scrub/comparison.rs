@@ -3,10 +3,9 @@
 //! Replicas are read at slightly different times, and remove messages at different times. A difference therefore counts
 //! only if the store still needs the message, and if a second reading after another barrier finds it again.
 
-use super::merge::{Merge, PeerSet};
 use super::pass::Pass;
 use super::record::{Messages, StreamResult};
-use crate::agreement::{ReplicaMessage, Replicas};
+use crate::agreement::{Merge, PeerSet, ReplicaMessage, Selection, Start};
 use crate::log::engine::Engine;
 use crate::log::frame_header::FrameHeader;
 use crate::log::lane::{Lane, SubjectKind};
@@ -48,7 +47,6 @@ pub struct Comparison<'a> {
     pass: &'a Pass<'a>,
     engine: &'a Engine,
     content: &'a Content,
-    replicas: Replicas,
     /// The sequence of the last message of each subject, in the metadata.
     newest_entries: BTreeMap<Subject, u64>,
     /// For each shard, the last LSN of its frames or of its snapshots so far.
@@ -65,35 +63,35 @@ struct Reading {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn new(pass: &'a Pass<'a>, stream: &str, content: &'a Content) -> Comparison<'a> {
+    pub fn new(pass: &'a Pass<'a>, content: &'a Content) -> Comparison<'a> {
         Comparison {
             pass,
             engine: pass.engine,
             content,
-            replicas: pass.engine.replica_set(stream),
             newest_entries: BTreeMap::new(),
             tails: HashMap::new(),
             breaks: BTreeMap::new(),
         }
     }
 
-    pub async fn run(mut self) -> Result<StreamResult> {
-        let status = self.replicas.status().await?;
+    pub async fn run(mut self, stream: &str) -> Result<StreamResult> {
+        let replicas = self.engine.replica_set(stream);
+        let status = replicas.status().await?;
         let through = self.pass.barrier(self.content).await?;
-        let peers = self.replicas.peers_at(&status, through).await?;
+        let peers = replicas.peers_at(&status, through).await?;
         let average_bytes = status.bytes / status.messages.max(1);
         let window = (WINDOW_BYTES / average_bytes.max(1)).clamp(WINDOW_MESSAGES.0, WINDOW_MESSAGES.1);
-        let replicas = self.engine.replica_set(self.replicas.stream());
-        let mut reading = self.read(Merge::new(&replicas, &peers, 1..=through, window), true).await;
+        let from = |seq: u64| Selection { window: Some(window), ..Selection::headers(">", Start::At(seq)) };
+        let mut reading = self.read(Merge::new(&replicas, &peers, &from(1), through), true).await;
 
         let sequences = reading.differences.values().flat_map(BTreeMap::keys).map(|(seq, _)| *seq);
         if let (Some(first), Some(last)) = (sequences.clone().min(), sequences.max()) {
             let barrier = self.pass.barrier(self.content).await?;
-            let current = self.replicas.peers_at(&status, barrier).await?;
+            let current = replicas.peers_at(&status, barrier).await?;
             if let Some(peer) = peers.iter().find(|peer| !current.contains(peer)) {
                 return Err(StoreError::Unreachable(format!("{peer} has fallen behind")));
             }
-            let again = self.read(Merge::new(&replicas, &peers, first..=last, window), false).await;
+            let again = self.read(Merge::new(&replicas, &peers, &from(first), last), false).await;
             reading = reading.confirmed_by(again)?;
         }
 

@@ -7,12 +7,10 @@
 //! | --- | --- |
 //! | `record` | the stored state |
 //! | `pass` | runs one pass |
-//! | `merge` | reads the replicas of a stream side by side |
 //! | `comparison` | finds the differences that matter |
 //! | `verdict` | names the damaged peers |
 
 mod comparison;
-mod merge;
 mod pass;
 mod record;
 mod verdict;

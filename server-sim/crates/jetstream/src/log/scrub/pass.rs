@@ -141,7 +141,7 @@ impl Pass<'_> {
     async fn compare(&self, stream: &str, content: &Content) -> StreamResult {
         let mut result = StreamResult::default();
         for _ in 0..MAX_ATTEMPTS {
-            match Comparison::new(self, stream, content).run().await {
+            match Comparison::new(self, content).run(stream).await {
                 Ok(compared) => {
                     result = compared;
                     break;

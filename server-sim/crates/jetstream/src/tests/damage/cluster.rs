@@ -194,6 +194,39 @@ impl Cluster {
         !damaged.is_empty()
     }
 
+    /// Damages one peer and stops another. A new node must still start, and show the ledger.
+    pub async fn start_beside_one_sound_peer(&mut self, fault: Fault) {
+        let victim = self.harm(&[0], fault).await.unwrap();
+        assert_eq!(self.peers_without(&victim).await, BTreeSet::from([0]));
+        self.nats.stop(1).unwrap();
+        self.nats.ready().await.unwrap();
+        for _ in 0..NODES {
+            self.lead(&victim.stream, 0).await;
+            let node = self.open(NAME).await;
+            self.ledger.check_reads(&node, "a new node").await;
+            node.close().await;
+        }
+        self.write_everywhere(&victim.stream, 0).await;
+        let report = run_scrub(&self.node(), &self.node()).await;
+        assert!(report.damage.iter().all(|damage| damage.peer.as_deref() != Some("peer-2")), "{report:?}");
+        assert!(report.last.unwrap().unchecked.iter().any(|part| part.contains("peer-1")));
+    }
+
+    /// Damages the only replica, and returns the scrub's reports from before and after that.
+    pub async fn scrub_single_replica(&mut self, fault: Fault) -> [ScrubReport; 2] {
+        let before = self.scrub().await;
+        self.write().await;
+        let Harm::Block(target, damage) = fault.harm else { panic!("{fault:?} needs a cluster") };
+        let Victim { stream, text, .. } = self.choose(target).await;
+        self.nats.stop(0).unwrap();
+        self.nats.damage(0, &stream, &text, damage).unwrap();
+        self.nats.restart(0).unwrap();
+        self.nats.ready().await.unwrap();
+        // The others have the batch in their caches.
+        self.nodes = vec![self.open(NAME).await];
+        [before, self.scrub().await]
+    }
+
     /// The stream of all shards.
     fn lane(&self) -> String {
         format!("{NAME}_log_r{}_0", self.nats.peers())

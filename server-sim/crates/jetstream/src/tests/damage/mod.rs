@@ -12,6 +12,7 @@ mod cluster;
 mod ledger;
 
 use cluster::{Cluster, Fault, Harm, Target};
+use hstream_store::scrub::DamageKind;
 use hstream_testkit::nats::BlockDamage;
 use hstream_testkit::sample;
 use rand::rngs::StdRng;
@@ -73,6 +74,23 @@ async fn a_leader_with_damaged_metadata_loses_and_hides_nothing() {
     let flipped = at_leader(Target::Key, BlockDamage::Flip);
     let truncated = at_leader(Target::Directory, BlockDamage::Truncate);
     run(3, &[flipped, truncated]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_start_and_answer_with_one_peer_damaged_and_another_down() {
+    let mut cluster = Cluster::start(3, sample::seed()).await;
+    cluster.start_beside_one_sound_peer(at_leader(Target::NewestBatch, BlockDamage::Truncate)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_scrub_finds_lost_records_without_a_second_replica() {
+    let mut cluster = Cluster::start(1, sample::seed()).await;
+    let [before, after] =
+        cluster.scrub_single_replica(at_leader(Target::MiddleBatch, BlockDamage::Flip)).await;
+    assert_eq!(before.damage, []);
+    let found: Vec<_> =
+        after.damage.into_iter().map(|damage| (damage.kind, damage.peer, damage.shards)).collect();
+    assert_eq!(found, [(DamageKind::Segment, None, vec![8])]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

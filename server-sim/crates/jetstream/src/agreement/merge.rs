@@ -1,8 +1,8 @@
 //! Reads several replicas of a stream side by side, in the order of their sequences.
 
-use crate::agreement::{ReplicaMessage, Replicas, Selection, Start, Step, Walk};
+use super::Replicas;
+use super::walk::{ReplicaMessage, Selection, Start, Step, Walk};
 use futures::future::join_all;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -24,7 +24,7 @@ pub struct Merge<'a> {
 struct Cursor<'a> {
     replicas: &'a Replicas,
     peer: &'a str,
-    window: u64,
+    selection: &'a Selection,
     /// The next sequence to read, and the last one.
     from: u64,
     through: u64,
@@ -35,18 +35,21 @@ struct Cursor<'a> {
 }
 
 impl<'a> Merge<'a> {
-    /// Each replica reads at most `window` messages ahead.
+    /// Reads the selected messages up to the sequence `through`.
     pub fn new(
         replicas: &'a Replicas,
         peers: &'a [String],
-        range: RangeInclusive<u64>,
-        window: u64,
+        selection: &'a Selection,
+        through: u64,
     ) -> Merge<'a> {
-        let (from, through) = range.into_inner();
+        let from = match selection.start {
+            Start::At(seq) => seq,
+            Start::LastOfEachSubject => 1,
+        };
         let cursor = |peer: &'a String| Cursor {
             replicas,
             peer,
-            window,
+            selection,
             from,
             through,
             walk: None,
@@ -113,8 +116,7 @@ impl Cursor<'_> {
         let walk = match &mut self.walk {
             Some(walk) => walk,
             None => {
-                let selection = Selection::headers(">", Start::At(self.from));
-                let selection = Selection { window: Some(self.window), ..selection };
+                let selection = Selection { start: Start::At(self.from), ..self.selection.clone() };
                 self.walk.insert(self.replicas.walk_on(self.peer, &selection).await?)
             }
         };
