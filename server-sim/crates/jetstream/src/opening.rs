@@ -76,6 +76,7 @@ impl JetStreamStore {
         let jumps = IdJumps::load(&*meta).await.map_err(failed)?;
         let log =
             Arc::new(JetStreamLog::open(connection.log(), meta.clone(), settings).await.map_err(failed)?);
+        log.scrub_on_suspicion(meta.is_suspect());
         Ok(JetStreamStore { connection, meta, public_log: jumps.apply(log.clone()), log })
     }
 

@@ -35,6 +35,8 @@ use async_nats::connection::State;
 use async_nats::{Client, Request};
 use hstream_store::Result;
 use serde_json::{Map, Value, json};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use survey::{Quorum, Survey};
 use tokio::sync::Semaphore;
@@ -56,12 +58,21 @@ pub(crate) struct Replicas {
     moved: tokio::sync::Mutex<Option<Instant>>,
     /// Limits the lookups of single subjects, which many shards may need at once. It is never closed.
     lookups: Semaphore,
+    /// Set when an answer has suggested damage. The scrub then begins early.
+    pub is_suspect: Arc<AtomicBool>,
 }
 
 impl Replicas {
     pub fn new(client: Client, stream: String, timeout: Duration) -> Replicas {
         let lookups = Semaphore::new(MAX_CONCURRENT_LOOKUPS);
-        Replicas { client, stream, timeout, moved: tokio::sync::Mutex::default(), lookups }
+        Replicas {
+            client,
+            stream,
+            timeout,
+            moved: tokio::sync::Mutex::default(),
+            lookups,
+            is_suspect: Arc::default(),
+        }
     }
 
     /// Lists the last message of each selected subject, from a majority of the replicas that have reached `through`.

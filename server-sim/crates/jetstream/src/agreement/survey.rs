@@ -10,6 +10,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use hstream_store::Result;
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -70,7 +71,16 @@ impl<'a> Survey<'a> {
         Survey { is_first_only: true, ..self }
     }
 
-    pub async fn run(mut self, quorum: Quorum) -> Result<Listing> {
+    pub async fn run(self, quorum: Quorum) -> Result<Listing> {
+        let replicas = self.replicas;
+        let listing = self.collect(quorum).await?;
+        if listing.is_disputed() {
+            replicas.is_suspect.store(true, Ordering::Relaxed);
+        }
+        Ok(listing)
+    }
+
+    async fn collect(mut self, quorum: Quorum) -> Result<Listing> {
         let majority = self.listing.majority();
         let mut wanted = if quorum == Quorum::All { self.online.max(majority) } else { majority };
         let mut walks = FuturesUnordered::new();

@@ -199,6 +199,11 @@ impl JetStreamLog {
         Ok(JetStreamLog { engine, imported, _end: guard })
     }
 
+    /// Lets the scrub begin early once this flag of the metadata's replicas is set.
+    pub(crate) fn scrub_on_suspicion(&self, is_metadata_suspect: Arc<AtomicBool>) {
+        let _ = self.engine.scrub.is_metadata_suspect.set(is_metadata_suspect);
+    }
+
     /// Waits for pending appends and closes the log. Later calls return [`StoreError::Closed`]. Closing is idempotent.
     pub async fn close(&self) {
         let engine = &self.engine;

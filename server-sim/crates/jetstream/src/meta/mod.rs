@@ -42,6 +42,7 @@ use parking_lot::Mutex;
 use state::{Barrier, MetaState, WriteEffect};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -99,6 +100,11 @@ impl JetStreamMeta {
     /// Returns the bucket's replica count.
     pub(super) fn replicas(&self) -> usize {
         self.replicas
+    }
+
+    /// Returns the flag that is set when the replicas differ in an answer.
+    pub(super) fn is_suspect(&self) -> Arc<AtomicBool> {
+        self.meta.replica_set.is_suspect.clone()
     }
 
     /// Ends calls and watches.

@@ -22,6 +22,7 @@ use crate::agreement::Replicas;
 use hstream_store::scrub::ScrubReport;
 use hstream_store::{Result, StoreError};
 use record::{Running, State};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -31,7 +32,9 @@ use tokio_util::sync::CancellationToken;
 const INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The time after a pass that found damage or could not compare everything.
 const INTERVAL_AFTER_FAULT: Duration = Duration::from_secs(3600);
-/// A node begins no pass by itself this soon after its start, when the cluster is probably being deployed.
+/// The least time between a pass and one that a suspicion begins.
+const INTERVAL_AFTER_SUSPICION: Duration = Duration::from_secs(600);
+/// A node begins no regular pass this soon after its start, when the cluster is probably being deployed.
 const START_DELAY: Duration = Duration::from_secs(600);
 /// A pass whose progress has not changed for this long has lost its node.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(40);
@@ -75,6 +78,17 @@ impl Engine {
         }
     }
 
+    /// Returns whether replicas have differed in an answer since the last call.
+    fn take_suspicion(&self) -> bool {
+        let lanes = self.directory.lanes.all();
+        let flags = lanes.iter().map(|demux| &demux.lane.replica_set.is_suspect);
+        let mut is_suspect = false;
+        for flag in flags.chain(self.scrub.is_metadata_suspect.get()) {
+            is_suspect |= flag.swap(false, Ordering::Relaxed);
+        }
+        is_suspect
+    }
+
     fn replica_set(&self, stream: &str) -> Replicas {
         Replicas::new(self.jetstream.client().clone(), stream.to_owned(), self.settings.timeout)
     }
@@ -87,6 +101,13 @@ fn is_due(state: &State, now_ms: u64) -> bool {
     let has_fault =
         last.results.values().any(|result| result.has_differences() || result.unchecked.is_some());
     elapsed(last.started_ms) >= INTERVAL || (has_fault && elapsed(last.finished_ms) >= INTERVAL_AFTER_FAULT)
+}
+
+/// Whether a suspicion may begin a pass. Known damage explains it, and is checked hourly.
+fn is_open_to_suspicion(state: &State, now_ms: u64) -> bool {
+    let Some(last) = &state.last else { return true };
+    let elapsed = Duration::from_millis(now_ms.abs_diff(last.finished_ms));
+    elapsed >= INTERVAL_AFTER_SUSPICION && !last.results.values().any(|result| result.has_differences())
 }
 
 /// Begins, takes over and runs passes until the engine is dropped.
@@ -122,6 +143,9 @@ async fn step(engine: &Arc<Engine>, began: Instant, seen: &mut (u64, Instant)) -
             Running { node: record.node, ..running.clone() }
         }
         None if began.elapsed() >= START_DELAY && is_due(&state, now_ms) => {
+            Running::new(record.node, now_ms, true)
+        }
+        None if is_open_to_suspicion(&state, now_ms) && engine.take_suspicion() => {
             Running::new(record.node, now_ms, true)
         }
         _ => return Ok(()),

@@ -3,7 +3,8 @@
 use hstream_store::{Expect, MetaMirror, MetaStore, Result, ShardId, StoreError, Versioned};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::Notify;
 
 /// The key of the record. It describes the peers of one cluster, so a backup omits it.
@@ -111,6 +112,8 @@ pub struct ScrubRecord {
     pub(super) node: u64,
     /// Notified when this node is asked to begin a pass.
     pub(super) started: Notify,
+    /// Set when the replicas of the metadata have differed in an answer.
+    pub is_metadata_suspect: OnceLock<Arc<AtomicBool>>,
     mirror: Arc<MetaMirror<BTreeMap<String, Versioned>>>,
 }
 
@@ -121,7 +124,12 @@ impl ScrubRecord {
     /// Returns any error from the metadata store.
     pub async fn open(meta: Arc<dyn MetaStore>) -> Result<ScrubRecord> {
         let mirror = MetaMirror::open(meta, &[KEY], BTreeMap::new()).await?;
-        Ok(ScrubRecord { node: rand::random(), started: Notify::new(), mirror })
+        Ok(ScrubRecord {
+            node: rand::random(),
+            started: Notify::new(),
+            is_metadata_suspect: OnceLock::new(),
+            mirror,
+        })
     }
 
     /// Returns the state as this node has last seen it, and its version.

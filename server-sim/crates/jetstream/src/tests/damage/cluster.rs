@@ -194,7 +194,8 @@ impl Cluster {
         !damaged.is_empty()
     }
 
-    /// Damages one peer and stops another. A new node must still start, and show the ledger.
+    /// Damages one peer and stops another. A new node must still start and show the ledger, and the damage must be
+    /// reported without a request.
     pub async fn start_beside_one_sound_peer(&mut self, fault: Fault) {
         let victim = self.harm(&[0], fault).await.unwrap();
         assert_eq!(self.peers_without(&victim).await, BTreeSet::from([0]));
@@ -207,8 +208,11 @@ impl Cluster {
             node.close().await;
         }
         self.write_everywhere(&victim.stream, 0).await;
-        let report = run_scrub(&self.node(), &self.node()).await;
-        assert!(report.damage.iter().all(|damage| damage.peer.as_deref() != Some("peer-2")), "{report:?}");
+        // The denied append begins a pass.
+        let log = self.node().log();
+        let ended = async || log.scrub_report().await.ok().filter(|report| report.last.is_some());
+        let report = eventually("a pass ends", HANG_TIMEOUT, || ended()).await;
+        assert_eq!(named_peers(&report), BTreeSet::from([0]));
         assert!(report.last.unwrap().unchecked.iter().any(|part| part.contains("peer-1")));
     }
 
@@ -407,7 +411,7 @@ impl Cluster {
         restore.put_into(&self.options(&name)).await.unwrap();
         let restored = self.open(&name).await;
         ledger.check_reads(&restored, &format!("the restored backup, {context}")).await;
-        assert_eq!(restored.log().scrub_report().await, Ok(ScrubReport::default()), "{context}");
+        assert_eq!(restored.log().scrub_report().await.unwrap().damage, [], "{context}");
         restored.close().await;
         for stream in crate::tests::streams(&self.options(NAME)).await {
             if stream.contains(&name) {
