@@ -13,8 +13,8 @@ pub(super) fn adapt_to_nats(key: &str, value: Bytes, replicas: u32) -> Option<By
     (key != CLUSTER_RECORD_KEY).then(|| with_replication_factor(key, &value, replicas).unwrap_or(value))
 }
 
-/// Returns the sorted names of the streams that have one of these shards, including hidden and archived streams. A shard
-/// of no stream appears with its id.
+/// Returns the sorted names of the streams that have one of these shards, including hidden and archived streams. A
+/// shard of no stream appears with its id.
 pub(super) fn streams_with<'a>(
     metadata: impl IntoIterator<Item = (&'a String, &'a Bytes)>,
     shards: &BTreeSet<ShardId>,

@@ -2,6 +2,7 @@
 
 mod backup;
 mod concurrent_starts;
+mod damage;
 mod deploy;
 mod distant_store;
 mod idempotency;

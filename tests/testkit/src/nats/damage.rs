@@ -16,8 +16,8 @@ pub enum BlockDamage {
 }
 
 impl Nats {
-    /// Damages the newest message of a stream that contains `text`, in its subject, headers or payload. The peer must be
-    /// stopped.
+    /// Damages the newest message of a stream that contains `text`, in its subject, headers or payload. The peer must
+    /// be stopped.
     ///
     /// # Errors
     /// If the peer's files have no such message, or cannot be changed.

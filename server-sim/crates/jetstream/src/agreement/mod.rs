@@ -1,7 +1,7 @@
 //! Asks the replicas of a stream one by one, because a single replica cannot prove that a message is absent.
 //!
-//! NATS turns damage to a replica's files into missing messages. It neither repairs nor reports such a replica, and lets
-//! it lead. One replica therefore proves only that a message exists. Any majority includes a sound replica, so a
+//! NATS turns damage to a replica's files into missing messages. It neither repairs nor reports such a replica, and
+//! lets it lead. One replica therefore proves only that a message exists. Any majority includes a sound replica, so a
 //! message is absent if no replica of a majority has it. Decision 0117 in `docs/decisions/` gives the reasons.
 //!
 //! [`Replicas::last_of_each`] and [`Replicas::next_message`] answer that way. They create short-lived consumers and
@@ -15,8 +15,10 @@
 //! | `survey` | runs walks until enough replicas have answered |
 //! | `listing` | merges the answers |
 //! | `merge` | reads several replicas side by side, for the scrub and for backups |
+//! | `counting` | finds a leader that has fewer messages than its followers |
 //! | `leadership` | moves the leadership away from a damaged replica |
 
+mod counting;
 mod leadership;
 mod listing;
 mod merge;
@@ -160,7 +162,11 @@ impl Replicas {
         }
     }
 
-    async fn status_once(&self) -> Result<ReplicaStatus, ApiFailure> {
+    /// Like [`Replicas::status`], without retries.
+    ///
+    /// # Errors
+    /// The API failure.
+    pub async fn status_once(&self) -> Result<ReplicaStatus, ApiFailure> {
         let info = self.request("STREAM.INFO", &json!({})).await?;
         Ok(ReplicaStatus::of(&info))
     }

@@ -133,6 +133,8 @@ pub enum Step {
 pub struct Walk {
     /// The peer that has the replica. A standalone server has an empty name.
     pub peer: String,
+    /// The number of selected messages that the replica had at the start.
+    pub selected: u64,
     /// The walk has passed all selected messages of the replica up to this sequence.
     pub position: u64,
     /// Whether the replica had nothing more to deliver at the last step.
@@ -160,6 +162,7 @@ impl Walk {
         let name = created.get("name").and_then(Value::as_str).unwrap_or_default();
         Ok(Walk {
             peer: consumer_peer(&created),
+            selected: created.get("num_pending").and_then(Value::as_u64).unwrap_or_default(),
             position: 0,
             is_drained: false,
             context: jetstream::new(client.clone()),

@@ -1,8 +1,8 @@
 //! Online backup of a whole store, and restore into an empty one.
 //!
 //! A backup copies the streams message by message until it has nearly caught up. It then marks the end of every stream
-//! before and after copying the metadata, and copies the remainder up to those marks. Any replica answers those reads, so
-//! the backup then compares each copy with the majority, and asks every replica for the missing messages. A restore
+//! before and after copying the metadata, and copies the remainder up to those marks. Any replica answers those reads,
+//! so the backup then compares each copy with the majority, and asks every replica for the missing messages. A restore
 //! uploads each stream as a NATS snapshot, which preserves the sequences. Decision 0044 in `docs/decisions/` gives the
 //! reasons.
 //!

@@ -240,8 +240,8 @@ impl Backup {
                 copy.compare(last, &shards).await
             });
             compared.buffer_unordered(MAX_CONCURRENT_COPIES).try_collect::<()>().await?;
-            // One at a time, because rewriting a file blocks the other copies. A trim during a repair can explain a gap,
-            // so another comparison follows.
+            // One at a time, because rewriting a file blocks the other copies. A trim during a repair can explain a
+            // gap, so another comparison follows.
             for copy in std::mem::take(&mut unsettled) {
                 if copy.repair().await? {
                     unsettled.push(copy);

@@ -185,8 +185,8 @@ impl StreamCopy {
         Ok(())
     }
 
-    /// Asks every replica for the messages that the comparison has missed, and rewrites the file with them. Returns false
-    /// if there was nothing new to ask for.
+    /// Asks every replica for the messages that the comparison has missed, and rewrites the file with them. Returns
+    /// false if there was nothing new to ask for.
     pub async fn repair(&mut self) -> Result<bool, BackupError> {
         let is_new = |wanted: &&RangeInclusive<u64>| {
             !self.asked.iter().any(|asked| asked.contains(wanted.start()) && asked.contains(wanted.end()))

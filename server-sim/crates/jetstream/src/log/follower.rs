@@ -1,8 +1,8 @@
 //! Follows a lane: a consumer that delivers the header of every message stored by any node.
 //!
 //! The consumer starts with the last message of each subject and continues with new messages. After any failure (a
-//! stopped server, lost messages, missed heartbeats) it is recreated and resumes from the observed position. It reads one
-//! replica, so `witness` checks it against others.
+//! stopped server, lost messages, missed heartbeats) it is recreated and resumes from the observed position. It reads
+//! one replica, so `witness` checks it against others.
 
 use super::demux::Demux;
 use super::frame_header::HEADER;

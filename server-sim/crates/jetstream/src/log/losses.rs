@@ -2,12 +2,16 @@
 //!
 //! A shard without any message has either expired while no node was running, or is lost. To tell these apart, a lane
 //! with one replica holds an origin message that never expires. The metadata records each loss, so that every node
-//! reports it to readers.
+//! reports it to readers. A shard that has lost only its last messages gets a frame that stands for them.
 
 use super::api::PublishError;
 use super::engine::Engine;
+use super::frame_header::{Batch, FrameHeader};
 use super::lane::Lane;
+use super::lsn;
 use super::precondition::Precondition;
+use super::reader::Found;
+use super::responses::unreachable;
 use super::shard::Shard;
 use async_nats::HeaderMap;
 use bytes::Bytes;
@@ -46,6 +50,64 @@ impl Engine {
         }
         // The last node may have stopped before it wrote a snapshot.
         self.directory.record_lost_stamps(shard.spec.shard, (self.settings.clock)()).await
+    }
+
+    /// Handles a shard whose last message the leader cannot find, after a majority has confirmed that. If the leader
+    /// can still read earlier frames, records the lost end and returns true. A mark would remove those frames.
+    pub async fn keep_surviving_frames(&self, shard: &Shard) -> Result<bool> {
+        let last = shard.known()?.last;
+        if !matches!(self.next_at_leader(shard, 1).await?, Some(Found::Part(_))) {
+            return Ok(false);
+        }
+        self.record_lost_end(shard, last).await.map(|()| true)
+    }
+
+    /// Stores a frame after the lost message `last`, unless the shard has moved on. 0 means that its sequence is
+    /// unknown.
+    ///
+    /// The frame names the lost batch as its predecessor, and its own batch fails its checksum. Readers, backups and
+    /// the scrub then find the loss, also on nodes that have never seen that message, and appends continue.
+    pub async fn record_lost_end(&self, shard: &Shard, last: u64) -> Result<()> {
+        let id = shard.spec.shard;
+        let now_ms = (self.settings.clock)();
+        let mut frame = {
+            let state = shard.live()?;
+            if state.known.last != last {
+                return Ok(());
+            }
+            state.frame(rand::random(), shard.time_behind(&state.known, now_ms))
+        };
+        if last == 0 {
+            frame.stamped = *shard.lane.position.borrow();
+            frame.prev = lsn::lsn(frame.stamped, 0);
+            frame.prev_ms = frame.time_ms;
+        }
+        frame.first = false;
+        frame.batches = vec![Batch { len: 0, crc: 1, records: 1, stamp: None }];
+        let frame_header = FrameHeader::Frame(frame);
+        let mut after = last;
+        loop {
+            let mut headers = Lane::headers(&frame_header, id, after);
+            if let Some(secs) = self.lifetime_secs(shard) {
+                headers.insert("Nats-TTL", format!("{secs}s"));
+            }
+            match shard.lane.jetstream.publish(&shard.subject(), headers, Bytes::new()).await {
+                Ok(seq) => {
+                    let stream = &shard.lane.stream;
+                    tracing::error!(
+                        shard = id,
+                        stream,
+                        "the NATS servers have lost the last records of a shard"
+                    );
+                    shard.apply(seq, Some(&frame_header));
+                    return Ok(());
+                }
+                Err(PublishError::Wrong(stored)) if stored < after => after = stored,
+                // Another node was faster.
+                Err(PublishError::Wrong(_)) => return shard.lane.catch_up().await,
+                Err(error) => return Err(unreachable("recording a loss", &error.passing()?)),
+            }
+        }
     }
 
     /// Records that all batches of a shard are lost.

@@ -29,6 +29,8 @@ pub struct ReplicaStatus {
     pub bytes: u64,
     /// Number of messages in the leader's replica.
     pub messages: u64,
+    /// Sequence of the last message that the leader has stored.
+    pub last_seq: u64,
     /// Whether no message was ever stored.
     pub is_new: bool,
     /// Whether the description is [`BEING_PLACED`].
@@ -57,6 +59,7 @@ impl ReplicaStatus {
             configured: number("config", "num_replicas").unwrap_or_default(),
             bytes: number("state", "bytes").unwrap_or_default(),
             messages: number("state", "messages").unwrap_or_default(),
+            last_seq: number("state", "last_seq").unwrap_or_default(),
             is_new: number("state", "last_seq") == Some(0),
             is_being_placed: info.get("config").and_then(|config| config.get("description")?.as_str())
                 == Some(BEING_PLACED),
@@ -148,6 +151,7 @@ mod tests {
             configured: 1,
             bytes: 0,
             messages: 0,
+            last_seq: 7,
             is_new: false,
             is_being_placed: false,
         };

@@ -170,6 +170,9 @@ impl Engine {
         if shard.known()?.is_initialised() {
             return Ok(());
         }
+        if self.keep_surviving_frames(shard).await? && shard.known()?.is_initialised() {
+            return Ok(());
+        }
         // Purges always leave a mark, so all messages expired while no node was running, or are lost.
         self.check_empty_shard(shard).await?;
         // Snapshots of the stamps outlive the messages.
@@ -241,7 +244,7 @@ impl Engine {
             return Err(shard.not_found());
         }
         shard.lane.catch_up().await?;
-        if !self.check_leader(shard).await? {
+        if !self.check_leader(shard).await? || self.keep_surviving_frames(shard).await? {
             return Ok(());
         }
         let known = shard.known()?;

@@ -140,16 +140,12 @@ impl<'a> Comparison<'a> {
                 let id = shard.spec.shard;
                 let before = self.tails.insert(id, frame.last(message.seq)).unwrap_or(lsn::EMPTY_TAIL);
                 if !self.engine.skips_nothing(&shard, &known, &frame, lsn::seq(before) + 1) {
-                    self.note_break(id, before + 1);
+                    let breaks = self.breaks.entry(id).or_default();
+                    if breaks.len() < MAX_BREAKS {
+                        breaks.push(before + 1);
+                    }
                 }
             }
-        }
-    }
-
-    fn note_break(&mut self, id: ShardId, from: Lsn) {
-        let breaks = self.breaks.entry(id).or_default();
-        if breaks.len() < MAX_BREAKS {
-            breaks.push(from);
         }
     }
 
@@ -264,19 +260,19 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the shards of which a reader would find records lost, among those whose frames have a break.
-    async fn lost_shards(&mut self, lane: &Lane, through: u64) -> Result<BTreeSet<ShardId>> {
-        for shard in self.engine.directory.all().iter().filter(|shard| shard.lane.id == lane.id) {
-            let Ok(known) = shard.known() else { continue };
-            let found = self.tails.get(&shard.spec.shard).copied().unwrap_or(lsn::EMPTY_TAIL);
-            if known.last <= through && known.tail > found.max(known.trimmed) {
-                self.note_break(shard.spec.shard, found + 1);
-            }
-        }
+    async fn lost_shards(&self, lane: &Lane, through: u64) -> Result<BTreeSet<ShardId>> {
         let mut lost = BTreeSet::new();
-        for (&id, breaks) in &self.breaks {
-            let Some(shard) = self.engine.directory.find(id) else { continue };
-            for &from in breaks {
-                if lost.len() < MAX_NAMED_SHARDS && !lost.contains(&id) && self.is_lost(&shard, from).await? {
+        for shard in self.engine.directory.all().iter().filter(|shard| shard.lane.id == lane.id) {
+            let id = shard.spec.shard;
+            let Ok(known) = shard.known() else { continue };
+            let found = self.tails.get(&id).copied().unwrap_or(lsn::EMPTY_TAIL);
+            let ends_early = known.last <= through && known.tail > found.max(known.trimmed);
+            if ends_early && self.is_lost(shard, found + 1).await? {
+                self.engine.record_lost_end(shard, known.last).await?;
+                lost.insert(id);
+            }
+            for &from in self.breaks.get(&id).into_iter().flatten() {
+                if lost.len() < MAX_NAMED_SHARDS && !lost.contains(&id) && self.is_lost(shard, from).await? {
                     lost.insert(id);
                 }
             }

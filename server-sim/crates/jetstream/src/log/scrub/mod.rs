@@ -8,13 +8,16 @@
 //! | `record` | the stored state |
 //! | `pass` | runs one pass |
 //! | `comparison` | finds the differences that matter |
+//! | `leaders` | keeps the leadership away from damaged peers |
 //! | `verdict` | names the damaged peers |
 
 mod comparison;
+mod leaders;
 mod pass;
 mod record;
 mod verdict;
 
+pub(super) use leaders::watch_leaders;
 pub use record::{KEY, ScrubRecord};
 
 use super::engine::Engine;
@@ -64,26 +67,12 @@ impl Engine {
         Ok(())
     }
 
-    /// Moves the leadership of each stream away from peers that lack its messages.
-    async fn depose_damaged_leaders(&self, state: &State) {
-        for (stream, result) in state.results() {
-            if result.lacking.is_empty() {
-                continue;
-            }
-            let replicas = self.replica_set(stream);
-            if let Ok(status) = replicas.status().await {
-                let lacking: Vec<String> = result.lacking.keys().cloned().collect();
-                replicas.prefer(&status, &lacking, &result.sound).await;
-            }
-        }
-    }
-
     /// Returns whether replicas have differed in an answer since the last call.
     fn take_suspicion(&self) -> bool {
         let lanes = self.directory.lanes.all();
         let flags = lanes.iter().map(|demux| &demux.lane.replica_set.is_suspect);
         let mut is_suspect = false;
-        for flag in flags.chain(self.scrub.is_metadata_suspect.get()) {
+        for flag in flags.chain([&self.scrub.is_suspect]).chain(self.scrub.is_metadata_suspect.get()) {
             is_suspect |= flag.swap(false, Ordering::Relaxed);
         }
         is_suspect
@@ -152,18 +141,6 @@ async fn step(engine: &Arc<Engine>, began: Instant, seen: &mut (u64, Instant)) -
     };
     // If another node is faster, this fails.
     record.replace(&State { running: Some(running), ..state }, version).await.map(drop)
-}
-
-/// Keeps the leadership away from damaged peers until the engine is dropped. NATS may elect one again at any time.
-pub(super) async fn watch_leaders(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
-    let watching = async {
-        loop {
-            sleep(interval).await;
-            let Some(engine) = engine.upgrade() else { return };
-            engine.depose_damaged_leaders(&engine.scrub.current().0).await;
-        }
-    };
-    end.run_until_cancelled(watching).await;
 }
 
 #[cfg(test)]

@@ -59,6 +59,18 @@ impl Pace {
     }
 }
 
+/// Returns the names and contents of all streams of the store.
+pub fn streams(engine: &Engine) -> Vec<(String, Content)> {
+    let mut streams = vec![
+        (metadata_stream(&engine.settings.namespace), Content::Metadata),
+        (engine.snapshots.stream.clone(), Content::Snapshots),
+    ];
+    for demux in engine.directory.lanes.all().iter().filter(|demux| demux.followed.initialized()) {
+        streams.push((demux.lane.stream.clone(), Content::Lane(demux.lane.clone())));
+    }
+    streams
+}
+
 /// Runs a pass until it ends, or until another pass or node has replaced it.
 pub async fn run(engine: &Engine, running: Running) -> Result<()> {
     let interval = if running.is_paced { PACED_PROGRESS_INTERVAL } else { PROGRESS_INTERVAL };
@@ -102,15 +114,9 @@ impl Pass<'_> {
 
     async fn compare_all(&self) {
         let engine = self.engine;
-        let mut streams = vec![
-            (metadata_stream(&engine.settings.namespace), Content::Metadata),
-            (engine.snapshots.stream.clone(), Content::Snapshots),
-        ];
         // If this fails, so does each comparison.
         let _ = engine.directory.fresh().await;
-        for demux in engine.directory.lanes.all().iter().filter(|demux| demux.followed.initialized()) {
-            streams.push((demux.lane.stream.clone(), Content::Lane(demux.lane.clone())));
-        }
+        let streams = streams(engine);
         let sizes = join_all(streams.iter().map(|(stream, _)| self.size(stream))).await;
         let total_bytes = sizes.iter().map(|(bytes, _)| bytes).sum();
         let total_messages = sizes.iter().map(|(_, messages)| messages).sum();

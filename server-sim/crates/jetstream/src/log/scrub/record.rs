@@ -112,6 +112,8 @@ pub struct ScrubRecord {
     pub(super) node: u64,
     /// Notified when this node is asked to begin a pass.
     pub(super) started: Notify,
+    /// Set when a leader had fewer messages than its followers.
+    pub(super) is_suspect: Arc<AtomicBool>,
     /// Set when the replicas of the metadata have differed in an answer.
     pub is_metadata_suspect: OnceLock<Arc<AtomicBool>>,
     mirror: Arc<MetaMirror<BTreeMap<String, Versioned>>>,
@@ -127,6 +129,7 @@ impl ScrubRecord {
         Ok(ScrubRecord {
             node: rand::random(),
             started: Notify::new(),
+            is_suspect: Arc::default(),
             is_metadata_suspect: OnceLock::new(),
             mirror,
         })

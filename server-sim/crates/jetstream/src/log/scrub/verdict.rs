@@ -1,7 +1,7 @@
 //! Turns the results of the streams into a report that names peers. It performs no I/O.
 //!
-//! A peer may be replaced only if each of its streams has a sound replica on another peer. That is known only at the end
-//! of a pass, so the report shows the damage of the last finished one.
+//! A peer may be replaced only if each of its streams has a sound replica on another peer. That is known only at the
+//! end of a pass, so the report shows the damage of the last finished one.
 
 use super::record::{Messages, State, StreamResult};
 use hstream_store::scrub::{Damage, DamageKind, FinishedScrub, ScrubProgress, ScrubReport};

@@ -8,6 +8,8 @@ use crate::log::api::JetStreamApi;
 use crate::log::replica_status::ReplicaStatus;
 use crate::tests::options;
 use crate::{JetStreamOptions, JetStreamStore};
+use hstream_store::GapKind;
+use hstream_store::contract::{batch, read_all, texts};
 use hstream_store::scrub::{DamageKind, ScrubReport};
 use hstream_testkit::nats::{BlockDamage, Nats, NatsOptions};
 use hstream_testkit::{HANG_TIMEOUT, eventually};
@@ -211,24 +213,79 @@ impl Cluster {
         // The denied append begins a pass.
         let log = self.node().log();
         let ended = async || log.scrub_report().await.ok().filter(|report| report.last.is_some());
-        let report = eventually("a pass ends", HANG_TIMEOUT, || ended()).await;
+        let report = eventually("a pass ends", HANG_TIMEOUT, ended).await;
         assert_eq!(named_peers(&report), BTreeSet::from([0]));
         assert!(report.last.unwrap().unchecked.iter().any(|part| part.contains("peer-1")));
     }
 
-    /// Damages the only replica, and returns the scrub's reports from before and after that.
-    pub async fn scrub_single_replica(&mut self, fault: Fault) -> [ScrubReport; 2] {
-        let before = self.scrub().await;
-        self.write().await;
-        let Harm::Block(target, damage) = fault.harm else { panic!("{fault:?} needs a cluster") };
-        let Victim { stream, text, .. } = self.choose(target).await;
+    /// Lets a damaged peer lead while another is away and falls far behind. The sound peers must keep the message.
+    pub async fn restart_beside_damaged_leader(&mut self, fault: Fault) {
+        let victim = self.harm(&[0], fault).await.unwrap();
+        assert_eq!(self.peers_without(&victim).await, BTreeSet::from([0]));
+        self.nats.stop(1).unwrap();
+        self.nats.ready().await.unwrap();
+        self.lead(&victim.stream, 0).await;
+        let node = self.node();
+        let shard = *self.ledger.shards.keys().next_back().unwrap();
+        // NATS compacts its Raft log after 8 MiB, so the peer will need a snapshot.
+        for _ in 0..12 {
+            self.ledger.append(&node, shard, LARGE_BATCH_BYTES).await;
+        }
+        let is_sound = async || self.leader(&victim.stream).await.filter(|leader| leader == "peer-2");
+        eventually("the sound peer leads", HANG_TIMEOUT, is_sound).await;
+        self.nats.restart(1).unwrap();
+        self.nats.ready().await.unwrap();
+        assert_eq!(named_peers(&self.scrub().await), BTreeSet::from([0]));
+    }
+
+    /// Damages the newest batch of the only replica. The earlier ones must stay, and readers, the scrub and backups
+    /// must report the loss until the shard is trimmed.
+    pub async fn lose_the_end_of_a_single_replica(&mut self, is_node_running: bool) {
+        let node = self.node();
+        let shard = self.ledger.create_shard(&node).await;
+        let lost = format!("the lost batch of shard {shard}");
+        for text in ["kept", &lost] {
+            node.log().append(shard, batch(text)).await.unwrap();
+        }
+        // A node keeps the batches that it has appended in its cache.
+        self.restart_nodes().await;
+        assert_eq!(self.lost_shards().await, [0; 0]);
         self.nats.stop(0).unwrap();
-        self.nats.damage(0, &stream, &text, damage).unwrap();
+        self.nats.damage(0, &self.lane(), &lost, BlockDamage::Flip).unwrap();
         self.nats.restart(0).unwrap();
         self.nats.ready().await.unwrap();
-        // The others have the batch in their caches.
-        self.nodes = vec![self.open(NAME).await];
-        [before, self.scrub().await]
+        if is_node_running {
+            assert_eq!(self.lost_shards().await, [shard]);
+        }
+
+        self.restart_nodes().await;
+        let log = self.node().log();
+        log.append(shard, batch("later")).await.unwrap();
+        let (gaps, batches) = read_all(&*log, shard).await;
+        assert_eq!(texts(&batches), ["kept", "later"]);
+        assert!(gaps.iter().any(|gap| gap.kind == GapKind::DataLoss), "{gaps:?}");
+        assert_eq!(self.lost_shards().await, [shard]);
+        log.trim(shard, batches[1].lsn - 1).await.unwrap();
+        assert_eq!(self.scrub().await.damage, []);
+    }
+
+    async fn restart_nodes(&mut self) {
+        for node in std::mem::take(&mut self.nodes) {
+            node.close().await;
+        }
+        self.nodes.push(self.open(NAME).await);
+    }
+
+    /// Returns the shards that the scrub reports as lost. A backup must name the same.
+    async fn lost_shards(&mut self) -> Vec<u64> {
+        let mut shards = Vec::new();
+        for damage in self.scrub().await.damage {
+            assert_eq!((damage.kind, damage.peer), (DamageKind::Segment, None));
+            shards.extend(damage.shards);
+        }
+        let backup = Restore::check(self.back_up().await.path()).unwrap();
+        assert_eq!(Vec::from_iter(backup.incomplete_shards()), shards);
+        shards
     }
 
     /// The stream of all shards.
@@ -290,7 +347,7 @@ impl Cluster {
         };
         if let Some(victim) = &victim {
             let is_copied = async || self.peers_without(victim).await.is_empty().then_some(());
-            eventually("every peer has the message", HANG_TIMEOUT, || is_copied()).await;
+            eventually("every peer has the message", HANG_TIMEOUT, is_copied).await;
         }
         for (index, &peer) in peers.iter().enumerate() {
             match fault.harm {
@@ -366,7 +423,7 @@ impl Cluster {
             let _ = self.operator.api_once(&format!("STREAM.LEADER.STEPDOWN.{stream}"), &request).await;
             None
         };
-        eventually("the peer leads", HANG_TIMEOUT, || leads()).await;
+        eventually("the peer leads", HANG_TIMEOUT, leads).await;
     }
 
     async fn leader(&self, stream: &str) -> Option<String> {
@@ -387,7 +444,7 @@ impl Cluster {
                 let still_leads = self.leader(stream).await? == format!("peer-{peer}");
                 (is_answer && still_leads).then_some(found.is_ok())
             };
-            if !eventually("the peer answers", HANG_TIMEOUT, || ask()).await {
+            if !eventually("the peer answers", HANG_TIMEOUT, ask).await {
                 without.insert(peer);
             }
         }
@@ -440,7 +497,7 @@ impl Cluster {
         };
         let round = self.random.random_range(0..1_000_000);
         tokio::select! {
-            report = eventually("the scrub checks everything", HANG_TIMEOUT, || complete_pass()) => report,
+            report = eventually("the scrub checks everything", HANG_TIMEOUT, complete_pass) => report,
             () = churn(&churning, round) => unreachable!(),
         }
     }
@@ -452,7 +509,7 @@ impl Cluster {
             for stream in [self.lane(), metadata_stream(NAME), producers_stream(NAME)] {
                 let is_named = |leader: &String| named.iter().any(|peer| *leader == format!("peer-{peer}"));
                 let is_sound = async || self.leader(&stream).await.filter(|leader| !is_named(leader));
-                eventually("no damaged peer leads", HANG_TIMEOUT, || is_sound()).await;
+                eventually("no damaged peer leads", HANG_TIMEOUT, is_sound).await;
             }
             self.nats.replace(peer).unwrap();
             self.nats.ready().await.unwrap();
@@ -470,7 +527,7 @@ async fn run_scrub(starting: &JetStreamStore, reporting: &JetStreamStore) -> Scr
     answered(|| log.start_scrub()).await.unwrap();
     let log = reporting.log();
     let ended = async || log.scrub_report().await.ok().filter(|report| report.running.is_none());
-    let report = eventually("the scrub ends", HANG_TIMEOUT, || ended()).await;
+    let report = eventually("the scrub ends", HANG_TIMEOUT, ended).await;
     eprintln!("{report:?}");
     report
 }

@@ -110,7 +110,7 @@ impl Ledger {
             let expect = found.map_or(Expect::Absent, |found| Expect::Version(found.version));
             meta.put(&key, text.clone().into(), expect).await.map(drop)
         };
-        answered(|| write()).await.unwrap();
+        answered(write).await.unwrap();
         self.keys.insert(key, text);
     }
 

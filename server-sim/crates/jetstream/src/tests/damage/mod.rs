@@ -12,13 +12,15 @@ mod cluster;
 mod ledger;
 
 use cluster::{Cluster, Fault, Harm, Target};
-use hstream_store::scrub::DamageKind;
 use hstream_testkit::nats::BlockDamage;
 use hstream_testkit::sample;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
+/// Tombstones expire after ten minutes. In an older cluster, a truncation can bring back a deleted key, which the scrub
+/// reports as a divergence.
+const ROUNDS_PER_CLUSTER: usize = 4;
 const TARGETS: [Target; 6] = [
     Target::NewestBatch,
     Target::OldestBatch,
@@ -43,9 +45,12 @@ async fn run_seeded(peers: usize, default_rounds: usize) {
     let rounds =
         std::env::var("HSTREAM_DAMAGE_ROUNDS").map_or(default_rounds, |rounds| rounds.parse().unwrap());
     let mut random = StdRng::seed_from_u64(sample::seed());
-    let mut cluster = Cluster::start(peers, sample::seed()).await;
-    for _ in 0..rounds {
-        cluster.round(random_fault(&mut random)).await;
+    let faults: Vec<Fault> = (0..rounds).map(|_| random_fault(&mut random)).collect();
+    for (seed, faults) in (sample::seed()..).zip(faults.chunks(ROUNDS_PER_CLUSTER)) {
+        let mut cluster = Cluster::start(peers, seed).await;
+        for fault in faults {
+            cluster.round(*fault).await;
+        }
     }
 }
 
@@ -83,14 +88,16 @@ async fn nodes_start_and_answer_with_one_peer_damaged_and_another_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_scrub_finds_lost_records_without_a_second_replica() {
-    let mut cluster = Cluster::start(1, sample::seed()).await;
-    let [before, after] =
-        cluster.scrub_single_replica(at_leader(Target::MiddleBatch, BlockDamage::Flip)).await;
-    assert_eq!(before.damage, []);
-    let found: Vec<_> =
-        after.damage.into_iter().map(|damage| (damage.kind, damage.peer, damage.shards)).collect();
-    assert_eq!(found, [(DamageKind::Segment, None, vec![8])]);
+async fn a_peer_that_catches_up_does_not_copy_the_damage_of_a_leader() {
+    let mut cluster = Cluster::start(3, sample::seed()).await;
+    cluster.restart_beside_damaged_leader(at_leader(Target::MiddleBatch, BlockDamage::Truncate)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_loss_without_a_second_replica_is_reported_until_it_is_trimmed() {
+    for is_node_running in [true, false] {
+        Cluster::start(1, sample::seed()).await.lose_the_end_of_a_single_replica(is_node_running).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

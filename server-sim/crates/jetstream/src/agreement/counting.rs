@@ -1,0 +1,67 @@
+//! Compares the number of messages in the leader's replica with those in the others.
+//!
+//! A peer that has been away may catch up from a snapshot of the leader, and then deletes every message that the leader
+//! lacks. A scrub would be too slow to prevent that. A count reads no message, and shows a lost part of a file.
+
+use super::Replicas;
+use super::placement::Placement;
+use super::walk::{Selection, Start};
+use crate::log::replica_status::ReplicaStatus;
+use crate::log::responses::unreachable;
+use hstream_store::Result;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// The replicas remove an expired or purged message within this time of each other.
+const REMOVAL_SKEW: Duration = Duration::from_millis(1500);
+/// Timeout for reaching one more replica.
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Replicas {
+    /// Moves the leadership if every other replica that answers has more messages than the leader.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreachable`](hstream_store::StoreError::Unreachable) if no other replica answers, or the leader
+    /// changes meanwhile.
+    pub async fn replace_shorter_leader(&self, status: &ReplicaStatus) -> Result<()> {
+        if self.longer_followers(status).await?.is_empty() {
+            return Ok(());
+        }
+        sleep(REMOVAL_SKEW).await;
+        let longer = self.longer_followers(status).await?;
+        if !longer.is_empty() {
+            self.is_suspect.store(true, Ordering::Relaxed);
+            self.prefer(status, status.leader.as_slice(), &longer).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the followers that answer, if each has more messages than the leader can have had since `earlier`.
+    async fn longer_followers(&self, earlier: &ReplicaStatus) -> Result<Vec<String>> {
+        let what = format!("counting the messages of {}", self.stream);
+        let selection = Selection::headers(">", Start::At(1));
+        let mut placement = Placement::new(self, &selection);
+        placement.taken.extend(earlier.leader.iter().chain(&earlier.missing).cloned());
+        let mut longer = Vec::new();
+        while placement.taken.len() < earlier.copies {
+            let Ok(walk) = timeout(PLACEMENT_TIMEOUT, placement.next()).await else {
+                if longer.is_empty() {
+                    return Err(unreachable(&what, "no follower answers"));
+                }
+                break;
+            };
+            let now = self.status().await?;
+            if now.leader != earlier.leader {
+                return Err(unreachable(&what, "the leader has changed"));
+            }
+            let added = now.last_seq.saturating_sub(earlier.last_seq);
+            if walk.selected <= earlier.messages + added {
+                return Ok(Vec::new());
+            }
+            longer.push(walk.peer.clone());
+        }
+        longer.sort();
+        Ok(longer)
+    }
+}
