@@ -1,4 +1,4 @@
-//! Damages the files of a stopped NATS server, as a failing disk or an interrupted copy does.
+//! Damages the files of a NATS server, as a failing disk or an interrupted copy does.
 
 use super::servers::Nats;
 use anyhow::{Context as _, Result};
@@ -57,6 +57,16 @@ impl Nats {
             }
         }
         Ok(damaged)
+    }
+
+    /// Makes the creation of a stream's next block file fail on a running peer.
+    ///
+    /// # Errors
+    /// If the peer has no files of the stream, or they cannot be changed.
+    pub fn fail_next_block(&self, peer: usize, stream: &str) -> Result<()> {
+        let newest = blocks(&self.data(peer), stream)?.pop().context("the stream has no block")?;
+        let number: u64 = newest.file_stem().unwrap_or_default().to_string_lossy().parse()?;
+        Ok(std::fs::create_dir(newest.with_file_name(format!("{}.blk", number + 1)))?)
     }
 
     /// Gives a running peer an empty disk, and starts it again. Does not wait until it is ready.

@@ -11,30 +11,36 @@ use crate::log::responses::unreachable;
 use hstream_store::Result;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
-/// The replicas remove an expired or purged message within this time of each other.
-const REMOVAL_SKEW: Duration = Duration::from_millis(1500);
-/// Timeout for reaching one more replica.
-const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The replicas remove an expired or purged message within this time of each other. NATS expires messages in steps of
+/// 250 ms.
+const REMOVAL_SKEW: Duration = Duration::from_millis(500);
+/// Timeouts for reaching the first follower, and each further one. A peer that has just stopped is not known to be
+/// missing yet.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
+const FURTHER_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Replicas {
-    /// Moves the leadership if every other replica that answers has more messages than the leader.
+    /// Moves the leadership if every other replica that answers has more messages than the leader, and returns whether
+    /// they have. One count is enough for a leader that `was_shorter` before.
     ///
     /// # Errors
     /// [`StoreError::Unreachable`](hstream_store::StoreError::Unreachable) if no other replica answers, or the leader
     /// changes meanwhile.
-    pub async fn replace_shorter_leader(&self, status: &ReplicaStatus) -> Result<()> {
-        if self.longer_followers(status).await?.is_empty() {
-            return Ok(());
+    pub async fn replace_shorter_leader(&self, status: &ReplicaStatus, was_shorter: bool) -> Result<bool> {
+        let confirmed_at = Instant::now() + REMOVAL_SKEW;
+        let mut longer = self.longer_followers(status).await?;
+        if !longer.is_empty() && !was_shorter {
+            sleep_until(confirmed_at).await;
+            longer = self.longer_followers(status).await?;
         }
-        sleep(REMOVAL_SKEW).await;
-        let longer = self.longer_followers(status).await?;
-        if !longer.is_empty() {
-            self.is_suspect.store(true, Ordering::Relaxed);
-            self.prefer(status, status.leader.as_slice(), &longer).await;
+        if longer.is_empty() {
+            return Ok(false);
         }
-        Ok(())
+        self.is_suspect.store(true, Ordering::Relaxed);
+        self.prefer(status, status.leader.as_slice(), &longer).await;
+        Ok(true)
     }
 
     /// Returns the followers that answer, if each has more messages than the leader can have had since `earlier`.
@@ -45,7 +51,8 @@ impl Replicas {
         placement.taken.extend(earlier.leader.iter().chain(&earlier.missing).cloned());
         let mut longer = Vec::new();
         while placement.taken.len() < earlier.copies {
-            let Ok(walk) = timeout(PLACEMENT_TIMEOUT, placement.next()).await else {
+            let limit = if longer.is_empty() { FIRST_TIMEOUT } else { FURTHER_TIMEOUT };
+            let Ok(walk) = timeout(limit, placement.next()).await else {
                 if longer.is_empty() {
                     return Err(unreachable(&what, "no follower answers"));
                 }

@@ -28,6 +28,8 @@ mod walk;
 
 pub(crate) use listing::Listing;
 pub(crate) use merge::{Merge, PeerSet};
+#[cfg(test)]
+pub(crate) use walk::Step;
 pub(crate) use walk::{ReplicaMessage, Selection, Start, consumer_peer};
 
 use crate::backoff::{REQUEST_BACKOFF, back_off};

@@ -24,7 +24,8 @@ pub struct Barrier {
     begun: AtomicU64,
     /// Number of the last completed barrier.
     passed: tokio::sync::Mutex<u64>,
-    /// Notified when a stored barrier is not delivered. A consumer can send heartbeats and still deliver nothing.
+    /// Notified when a stored barrier is not delivered, or the followed replica is missing. A consumer can send
+    /// heartbeats and still deliver nothing.
     pub stalled: Notify,
     /// Whether the rollback has been logged.
     reported: AtomicBool,

@@ -110,6 +110,7 @@ async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
             Err(_) => return "the servers do not answer in time".to_owned(),
         };
     let mut progress = Progress::begin(waiting, matches!(start, Start::LastOfEachSubject));
+    lane.copies.lock().followed_server.clone_from(&peer);
     let mut witness = Witness::new(demux, peer, start);
     backoff.reset();
     let statistics = lane.jetstream.client().statistics();

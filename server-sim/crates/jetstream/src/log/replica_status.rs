@@ -94,6 +94,8 @@ pub struct ReplicaHealth {
     /// The servers that held the replicas when the lane last had a leader.
     pub(super) servers: Vec<String>,
     pub(super) fault: Option<Fault>,
+    /// The server whose replica this node's follower reads.
+    pub(super) followed_server: String,
     /// Whether the last check found a lower replica count in NATS than the lane should have.
     pub(super) is_configured_too_low: bool,
     /// Whether the last check found that the placement of the lane is not complete.

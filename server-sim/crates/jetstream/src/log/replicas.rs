@@ -67,6 +67,10 @@ impl Lane {
                 if count == wanted {
                     copies.servers = servers;
                 }
+                // A replica that NATS has taken out of service still sends heartbeats.
+                if missing.contains(&copies.followed_server) {
+                    self.barrier.stalled.notify_waiters();
+                }
                 if missing.is_empty() && count >= wanted {
                     copies.fault = None;
                     return true;

@@ -26,6 +26,9 @@ use tokio_util::sync::CancellationToken;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Heartbeat timeout, after which the consumer is replaced.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(3500);
+/// A consumer that delivers nothing for this long, although the end of the list is stored, is replaced. A replica that
+/// NATS has taken out of service still sends heartbeats.
+const LIST_STALL_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Timeouts for creating a consumer and for the list.
 const CREATE_CONSUMER_TIMEOUT: Duration = Duration::from_secs(5);
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -182,7 +185,10 @@ impl BucketConsumer<'_> {
         }
         let mut end = EndMark::Writing(Box::pin(meta.write_mark(deadline)));
         let mut missed = meta.mirror.missed();
+        let mut last_progress = Instant::now();
         loop {
+            let delivered = self.delivered;
+            let was_writing = matches!(end, EndMark::Writing(_));
             tokio::select! {
                 biased;
                 written = end.written() => match written {
@@ -209,8 +215,13 @@ impl BucketConsumer<'_> {
                     end = EndMark::Writing(Box::pin(meta.write_mark(deadline)));
                 }
             }
+            if was_writing || self.delivered > delivered {
+                last_progress = Instant::now();
+            }
             if self.listed {
                 meta.mirror.reach(self.position);
+            } else if last_progress.elapsed() > LIST_STALL_TIMEOUT {
+                return broken("the consumer has stalled");
             } else if Instant::now() > deadline {
                 return broken("the list timed out");
             }

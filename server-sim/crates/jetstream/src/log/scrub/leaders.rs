@@ -6,18 +6,29 @@
 use super::pass::streams;
 use super::record::State;
 use crate::log::engine::Engine;
+use futures::StreamExt as _;
 use futures::future::join_all;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 /// Maximum interval between two looks at the leaders.
 const MAX_INTERVAL: Duration = Duration::from_secs(2);
+/// Maximum number of announced elections that one look covers.
+const MAX_ELECTIONS_AT_ONCE: usize = 1024;
+/// NATS announces each election here. The interval covers lost announcements, and a user who may not subscribe.
+const ELECTIONS: &str = "$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.*";
 
-/// The leader of a stream and its missing peers.
-type Members = (Option<String>, Vec<String>);
+/// The last count of a stream's messages.
+#[derive(Debug, Clone, Default)]
+struct Count {
+    /// The leader and the missing peers of a count that found nothing.
+    members: Option<(String, Vec<String>)>,
+    /// The last leader that had fewer messages than its followers.
+    shorter: Option<String>,
+}
 
 impl Engine {
     /// Moves the leadership of each stream away from the peers that the scrub has found to lack its messages.
@@ -34,39 +45,54 @@ impl Engine {
         }
     }
 
-    /// Counts the messages of a stream, unless its members are the `counted` ones. Returns them after a count.
-    async fn count_after_change(&self, stream: &str, counted: Option<&Members>) -> Option<Members> {
+    /// Counts the messages of a stream, unless its members are those of the last count. A failed count is repeated at
+    /// the next look.
+    async fn count_after_change(&self, stream: &str, count: &mut Count) {
         let mut replicas = self.replica_set(stream);
         replicas.is_suspect = Arc::clone(&self.scrub.is_suspect);
-        let status = replicas.status_once().await.ok()?;
-        let members = (status.leader.clone(), status.missing.clone());
-        if status.leader.is_none() || status.is_being_placed || counted == Some(&members) {
-            return None;
+        let Ok(status) = replicas.status_once().await else { return };
+        let Some(leader) = status.leader.clone() else { return };
+        let members = Some((leader, status.missing.clone()));
+        if status.is_being_placed || count.members == members {
+            return;
         }
-        replicas.replace_shorter_leader(&status).await.ok().map(|()| members)
+        count.members = None;
+        match replicas.replace_shorter_leader(&status, count.shorter == status.leader).await {
+            Ok(true) => count.shorter = status.leader,
+            Ok(false) => {
+                count.members = members;
+                count.shorter.take_if(|shorter| Some(&*shorter) == status.leader.as_ref());
+            }
+            Err(error) => tracing::debug!(stream, %error, "cannot count the messages of the replicas"),
+        }
     }
 }
 
 /// Watches the leaders until the engine is dropped.
 pub(in crate::log) async fn watch_leaders(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
-    let mut counted: HashMap<String, Members> = HashMap::new();
+    let replicated = engine.upgrade().filter(|engine| engine.settings.replicas > 1);
+    let client = replicated.map(|engine| engine.jetstream.client().clone());
+    let mut counts: HashMap<String, Count> = HashMap::new();
     let watching = async {
+        let Some(client) = client else { return };
+        let Ok(elections) = client.subscribe(ELECTIONS).await else { return };
+        let mut elections = elections.ready_chunks(MAX_ELECTIONS_AT_ONCE);
         loop {
-            sleep(interval.min(MAX_INTERVAL)).await;
-            let Some(engine) = engine.upgrade().filter(|engine| engine.settings.replicas > 1) else { return };
+            if let Ok(None) = timeout(interval.min(MAX_INTERVAL), elections.next()).await {
+                return;
+            }
+            let Some(engine) = engine.upgrade() else { return };
             let (state, _) = engine.scrub.current();
             engine.depose_damaged_leaders(&state).await;
             // The scrub's result is exact, and a damaged replica can have more messages than a sound one.
             let results = state.results();
             let has_result =
                 |stream: &str| results.get(stream).is_some_and(|result| result.has_differences());
-            let streams = streams(&engine).into_iter().map(|(stream, _)| stream);
-            let streams: Vec<String> = streams.filter(|stream| !has_result(stream)).collect();
-            let counts = streams.iter().map(|stream| engine.count_after_change(stream, counted.get(stream)));
-            let changed = join_all(counts).await;
-            for (stream, members) in streams.into_iter().zip(changed) {
-                counted.extend(members.map(|members| (stream, members)));
+            for (stream, _) in streams(&engine) {
+                counts.entry(stream).or_default();
             }
+            let due = counts.iter_mut().filter(|(stream, _)| !has_result(stream));
+            join_all(due.map(|(stream, count)| engine.count_after_change(stream, count))).await;
         }
     };
     end.run_until_cancelled(watching).await;

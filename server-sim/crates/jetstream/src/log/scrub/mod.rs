@@ -140,7 +140,8 @@ async fn step(engine: &Arc<Engine>, began: Instant, seen: &mut (u64, Instant)) -
         _ => return Ok(()),
     };
     // If another node is faster, this fails.
-    record.replace(&State { running: Some(running), ..state }, version).await.map(drop)
+    record.replace(&State { running: Some(running.clone()), ..state }, version).await?;
+    pass::run(engine, running).await
 }
 
 #[cfg(test)]

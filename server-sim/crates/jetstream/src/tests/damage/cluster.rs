@@ -1,6 +1,7 @@
 //! The peers and nodes of the checker, and the steps of a round.
 
 use super::ledger::{Ledger, answered, churn};
+use crate::agreement::{Replicas, Selection, Start, Step};
 use crate::backup::{Backup, Restore};
 use crate::inventory::{metadata_stream, producers_stream};
 use crate::log::LogSettings;
@@ -36,6 +37,8 @@ pub struct Fault {
     pub leads: bool,
     /// Whether the peers are killed. After an orderly stop, NATS trusts its index of the files.
     pub is_killed: bool,
+    /// Whether writes meet the damage before any read has found it.
+    pub writes_first: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -71,7 +74,7 @@ struct Victim {
 
 pub struct Cluster {
     nats: Nats,
-    /// An operator's connection, which shares no logic with the checks of the nodes.
+    /// An operator's connection.
     operator: JetStreamApi,
     nodes: Vec<JetStreamStore>,
     ledger: Ledger,
@@ -129,8 +132,11 @@ impl Cluster {
         let victim = self.harm(&harmed, fault).await;
         // NATS notices this damage, and the peer's replicas stay out of service.
         let is_out_of_service = matches!(fault.harm, Harm::RaftSnapshots);
+        // NATS notices this damage when a newer message replaces the damaged one, and then stops the replica.
+        let stops_at_write =
+            matches!(fault.harm, Harm::Block(Target::Key | Target::Stamps, BlockDamage::Flip));
         step("looking for the damage");
-        let damaged = match &victim {
+        let mut damaged = match &victim {
             Some(victim) => self.peers_without(victim).await,
             None => BTreeSet::new(),
         };
@@ -140,6 +146,14 @@ impl Cluster {
         let leader = if fault.leads && !is_out_of_service { harmed[0] } else { sound };
         step("reading");
         let stream = victim.as_ref().map_or_else(|| self.lane(), |victim| victim.stream.clone());
+        let was_damaged = !damaged.is_empty();
+        if fault.writes_first {
+            self.write_everywhere(&stream, leader).await;
+            if matches!(fault.harm, Harm::Block(Target::Key | Target::Stamps, _)) {
+                // A newer message has replaced the damaged one, or soon will.
+                damaged.clear();
+            }
+        }
         for node in 0..NODES {
             self.lead(&stream, leader).await;
             self.ledger.check_reads(&self.nodes[node], &format!("running node {node}, {context}")).await;
@@ -162,6 +176,8 @@ impl Cluster {
         let mut named = if is_out_of_service {
             self.check_unchecked(&harmed).await;
             BTreeSet::new()
+        } else if stops_at_write && fault.writes_first {
+            named_peers(&run_scrub(&self.node(), &self.node()).await)
         } else {
             named_peers(&self.scrub().await)
         };
@@ -175,7 +191,7 @@ impl Cluster {
             self.ledger.check_reads(node, &format!("after writes, {context}")).await;
         }
         step("repairing");
-        if is_out_of_service {
+        if is_out_of_service || stops_at_write {
             harmed.iter().for_each(|peer| self.nats.replace(*peer).unwrap());
             self.nats.ready().await.unwrap();
             named = named_peers(&self.scrub().await);
@@ -193,7 +209,7 @@ impl Cluster {
         self.ledger.check_reads(&node, &format!("after the repair, {context}")).await;
         self.nodes.remove(0).close().await;
         self.nodes.push(node);
-        !damaged.is_empty()
+        was_damaged
     }
 
     /// Damages one peer and stops another. A new node must still start and show the ledger, and the damage must be
@@ -210,7 +226,6 @@ impl Cluster {
             node.close().await;
         }
         self.write_everywhere(&victim.stream, 0).await;
-        // The denied append begins a pass.
         let log = self.node().log();
         let ended = async || log.scrub_report().await.ok().filter(|report| report.last.is_some());
         let report = eventually("a pass ends", HANG_TIMEOUT, ended).await;
@@ -236,6 +251,34 @@ impl Cluster {
         self.nats.restart(1).unwrap();
         self.nats.ready().await.unwrap();
         assert_eq!(named_peers(&self.scrub().await), BTreeSet::from([0]));
+    }
+
+    /// Makes a peer's writes fail, so that NATS stops its replica. Nodes must notice appends without a request,
+    /// whichever replica they follow.
+    pub async fn follow_beside_stopped_replica(&mut self) {
+        let mut followers = Vec::new();
+        for _ in 0..2 * NODES {
+            let node = self.open(NAME).await;
+            self.ledger.check_reads(&node, "a new node").await;
+            followers.push(node);
+        }
+        self.lead(&self.lane(), 1).await;
+        self.nats.fail_next_block(0, &self.lane()).unwrap();
+        let node = self.node();
+        let shard = *self.ledger.shards.keys().next_back().unwrap();
+        for _ in 0..LARGE_BATCHES / 2 {
+            self.ledger.append(&node, shard, LARGE_BATCH_BYTES).await;
+        }
+        let replicas = Replicas::new(self.operator.client().clone(), self.lane(), HANG_TIMEOUT);
+        let is_stopped = async || replicas.status().await.ok().filter(|status| status.missing == ["peer-0"]);
+        eventually("NATS stops the replica", HANG_TIMEOUT, is_stopped).await;
+        self.ledger.append(&node, shard, 0).await;
+        let (appended, _) = self.ledger.shards[&shard].batches.last().unwrap();
+        for follower in followers {
+            let log = follower.log();
+            let has_noticed = async || log.tail(shard).ok().filter(|tail| tail >= appended);
+            eventually("the node notices the append", HANG_TIMEOUT, has_noticed).await;
+        }
     }
 
     /// Damages the newest batch of the only replica. The earlier ones must stay, and readers, the scrub and backups
@@ -412,18 +455,15 @@ impl Cluster {
         Victim { stream: metadata_stream(NAME), seq, text }
     }
 
-    /// Makes a peer the leader of a stream.
+    /// Hands the leadership of a stream to a peer. The nodes may take it away again at once.
     async fn lead(&self, stream: &str, peer: usize) {
         let name = format!("peer-{peer}");
-        let leads = async || {
-            if self.leader(stream).await? == name {
-                return Some(());
-            }
-            let request = json!({ "placement": { "preferred": name } });
-            let _ = self.operator.api_once(&format!("STREAM.LEADER.STEPDOWN.{stream}"), &request).await;
-            None
-        };
-        eventually("the peer leads", HANG_TIMEOUT, leads).await;
+        if eventually("a leader", HANG_TIMEOUT, || self.leader(stream)).await == name {
+            return;
+        }
+        let request = json!({ "placement": { "preferred": name } });
+        let _ = self.operator.api_once(&format!("STREAM.LEADER.STEPDOWN.{stream}"), &request).await;
+        eventually("a new leader", HANG_TIMEOUT, || self.leader(stream)).await;
     }
 
     async fn leader(&self, stream: &str) -> Option<String> {
@@ -431,20 +471,16 @@ impl Cluster {
         ReplicaStatus::of(&info).leader
     }
 
-    /// Makes each peer the leader in turn, and returns those that do not have the message.
+    /// Returns the peers that do not deliver the message.
     async fn peers_without(&self, victim: &Victim) -> BTreeSet<usize> {
-        let Victim { stream, seq, .. } = victim;
+        let replicas = Replicas::new(self.operator.client().clone(), victim.stream.clone(), HANG_TIMEOUT);
+        let selection = Selection { window: Some(1), ..Selection::headers(">", Start::At(victim.seq)) };
         let mut without = BTreeSet::new();
         for peer in 0..self.nats.peers() {
-            let ask = async || {
-                self.lead(stream, peer).await;
-                let request = json!({ "seq": seq });
-                let found = self.operator.api_once(&format!("STREAM.MSG.GET.{stream}"), &request).await;
-                let is_answer = found.as_ref().err().is_none_or(|failure| !failure.is_transient());
-                let still_leads = self.leader(stream).await? == format!("peer-{peer}");
-                (is_answer && still_leads).then_some(found.is_ok())
-            };
-            if !eventually("the peer answers", HANG_TIMEOUT, ask).await {
+            let name = format!("peer-{peer}");
+            let first_step = async || replicas.walk_on(&name, &selection).await?.step().await;
+            let step = eventually("the peer answers", HANG_TIMEOUT, first_step).await;
+            if !matches!(step, Step::Message(message) if message.seq == victim.seq) {
                 without.insert(peer);
             }
         }

@@ -38,7 +38,12 @@ fn random_fault(random: &mut StdRng) -> Fault {
         2 => Harm::RaftSnapshots,
         _ => Harm::Block(*TARGETS.choose(random).unwrap(), *DAMAGES.choose(random).unwrap()),
     };
-    Fault { harm, leads: random.random_bool(0.7), is_killed: random.random_bool(0.25) }
+    Fault {
+        harm,
+        leads: random.random_bool(0.7),
+        is_killed: random.random_bool(0.25),
+        writes_first: random.random_bool(0.5),
+    }
 }
 
 async fn run_seeded(peers: usize, default_rounds: usize) {
@@ -54,31 +59,35 @@ async fn run_seeded(peers: usize, default_rounds: usize) {
     }
 }
 
-/// Runs faults that NATS does not repair by itself.
-async fn run(peers: usize, faults: &[Fault]) {
-    let mut cluster = Cluster::start(peers, sample::seed()).await;
-    for fault in faults {
-        assert!(cluster.round(*fault).await, "no peer was damaged by {fault:?}");
-    }
+/// Runs a fault that NATS does not repair by itself.
+async fn run(fault: Fault) {
+    let mut cluster = Cluster::start(3, sample::seed()).await;
+    assert!(cluster.round(fault).await, "no peer was damaged");
 }
 
 /// Damage to a peer that stops in an orderly way, and then leads.
 fn at_leader(target: Target, damage: BlockDamage) -> Fault {
-    Fault { harm: Harm::Block(target, damage), leads: true, is_killed: false }
+    Fault { harm: Harm::Block(target, damage), leads: true, is_killed: false, writes_first: false }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_damaged_records_loses_and_hides_nothing() {
-    let flipped = at_leader(Target::NewestBatch, BlockDamage::Flip);
-    let truncated = at_leader(Target::MiddleBatch, BlockDamage::Truncate);
-    run(3, &[flipped, truncated]).await;
+async fn an_append_erases_nothing_when_the_leader_denies_the_last_frame() {
+    run(Fault { writes_first: true, ..at_leader(Target::NewestBatch, BlockDamage::Flip) }).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_damaged_metadata_loses_and_hides_nothing() {
-    let flipped = at_leader(Target::Key, BlockDamage::Flip);
-    let truncated = at_leader(Target::Directory, BlockDamage::Truncate);
-    run(3, &[flipped, truncated]).await;
+async fn a_truncated_lane_shortens_no_read_or_backup() {
+    run(at_leader(Target::NewestBatch, BlockDamage::Truncate)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_that_the_leader_denies_keeps_its_value_and_can_be_written() {
+    run(Fault { writes_first: true, ..at_leader(Target::Key, BlockDamage::Flip) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn truncated_metadata_hides_no_key_or_shard() {
+    run(at_leader(Target::Directory, BlockDamage::Truncate)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -91,6 +100,11 @@ async fn nodes_start_and_answer_with_one_peer_damaged_and_another_down() {
 async fn a_peer_that_catches_up_does_not_copy_the_damage_of_a_leader() {
     let mut cluster = Cluster::start(3, sample::seed()).await;
     cluster.restart_beside_damaged_leader(at_leader(Target::MiddleBatch, BlockDamage::Truncate)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_nats_has_stopped_delays_no_reader() {
+    Cluster::start(3, sample::seed()).await.follow_beside_stopped_replica().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
