@@ -11,7 +11,7 @@ use futures::future::join_all;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Maximum interval between two looks at the leaders.
@@ -20,14 +20,31 @@ const MAX_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_ELECTIONS_AT_ONCE: usize = 1024;
 /// NATS announces each election here. The interval covers lost announcements, and a user who may not subscribe.
 const ELECTIONS: &str = "$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.*";
+/// A count can miss a small loss while messages arrive, so it is repeated this often, and as long as a peer is missing.
+const MIN_COUNTS: u32 = 3;
+/// The delay between these counts doubles up to this limit.
+const MAX_COUNT_DELAY: Duration = Duration::from_secs(60);
 
-/// The last count of a stream's messages.
+/// The counts of a stream's messages.
 #[derive(Debug, Clone, Default)]
 struct Count {
-    /// The leader and the missing peers of a count that found nothing.
+    /// The leader and the missing peers at the last count.
     members: Option<(String, Vec<String>)>,
+    /// The number of counts with these members that have found nothing.
+    sound_counts: u32,
+    /// When the next count with these members is due, if there is one.
+    due: Option<Instant>,
     /// The last leader that had fewer messages than its followers.
     shorter: Option<String>,
+}
+
+impl Count {
+    fn record_sound(&mut self, has_missing_peer: bool) {
+        let delay = MAX_INTERVAL.saturating_mul(2_u32.saturating_pow(self.sound_counts)).min(MAX_COUNT_DELAY);
+        self.sound_counts = self.sound_counts.saturating_add(1);
+        let is_repeated = has_missing_peer || self.sound_counts < MIN_COUNTS;
+        self.due = is_repeated.then(|| Instant::now() + delay);
+    }
 }
 
 impl Engine {
@@ -45,22 +62,25 @@ impl Engine {
         }
     }
 
-    /// Counts the messages of a stream, unless its members are those of the last count. A failed count is repeated at
-    /// the next look.
+    /// Counts the messages of a stream if its members have changed. A failed count is repeated at the next look.
     async fn count_after_change(&self, stream: &str, count: &mut Count) {
         let mut replicas = self.replica_set(stream);
         replicas.is_suspect = Arc::clone(&self.scrub.is_suspect);
         let Ok(status) = replicas.status_once().await else { return };
         let Some(leader) = status.leader.clone() else { return };
         let members = Some((leader, status.missing.clone()));
-        if status.is_being_placed || count.members == members {
+        if count.members != members {
+            count.members = members;
+            count.sound_counts = 0;
+            count.due = Some(Instant::now());
+        }
+        if status.is_being_placed || count.due.is_none_or(|due| due > Instant::now()) {
             return;
         }
-        count.members = None;
         match replicas.replace_shorter_leader(&status, count.shorter == status.leader).await {
             Ok(true) => count.shorter = status.leader,
             Ok(false) => {
-                count.members = members;
+                count.record_sound(!status.missing.is_empty());
                 count.shorter.take_if(|shorter| Some(&*shorter) == status.leader.as_ref());
             }
             Err(error) => tracing::debug!(stream, %error, "cannot count the messages of the replicas"),

@@ -336,6 +336,10 @@ async fn deposed_leader_cannot_make_a_shard_look_empty() {
     log.create_shards(&[spec(1)]).await.unwrap();
     let mut led = Led::by_test(&log, 5).await;
     let shard = Arc::clone(&led.shard);
+    // A stream for other subjects answers the search for the shard's frames, with none.
+    let stream = &shard.lane.stream;
+    let config = serde_json::json!({ "name": stream, "subjects": [stream] });
+    log.engine.jetstream.api(&format!("STREAM.CREATE.{stream}"), &config).await.unwrap();
     let appends = async {
         let first = log.engine.append(Arc::clone(&shard), batch("a")).await.unwrap();
         (first, log.engine.append(Arc::clone(&shard), batch("b")).await.unwrap())
