@@ -59,8 +59,7 @@ pub struct OpenProducerRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OpenProducerResponse {
-    /// The first 8 bytes of the producer id in each stamp. The last 8 are the sequence number of the batch's last
-    /// record.
+    /// The first 8 bytes of the producer id in each stamp. The last 8 are the sequence number of the batch's last record.
     #[prost(fixed64, tag = "1")]
     pub id_prefix: u64,
     #[prost(uint32, tag = "2")]
@@ -141,8 +140,7 @@ pub struct DuplicateRecord {
     #[prost(uint32, tag = "3")]
     pub batch_index: u32,
 }
-/// The subject of `TestConnector` and `ListSourceStreams`: an existing connector, or a configuration that is not
-/// stored.
+/// The subject of `TestConnector` and `ListSourceStreams`: an existing connector, or a configuration that is not stored.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectConnectorRequest {
     /// The name of an existing connector. If it is set, the other fields are ignored.
@@ -247,8 +245,8 @@ pub struct ExecuteRequest {
 #[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExecuteResponse {
-    /// Encoded google.protobuf.Struct messages: the rows of RETURNING with their fields in column order, or else the
-    /// rows that `ExecuteQuery` returns, without its warnings.
+    /// Encoded google.protobuf.Struct messages: the rows of RETURNING with their fields in column order, or else the rows that
+    /// `ExecuteQuery` returns, without its warnings.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub rows: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// The column names of RETURNING in order. Empty for any other statement.
@@ -267,15 +265,13 @@ pub struct SelectRequest {
     /// First message only: a SELECT without EMIT.
     #[prost(string, tag = "1")]
     pub sql: ::prost::alloc::string::String,
-    /// First message only: the parameters as JSON, an array or an object. Values may have type labels. Empty if there
-    /// are none.
+    /// First message only: the parameters as JSON, an array or an object. Values may have type labels. Empty if there are none.
     #[prost(string, tag = "2")]
     pub parameters: ::prost::alloc::string::String,
     /// The number of further responses that the server may send. The first response needs no credit.
     #[prost(uint32, tag = "3")]
     pub credit: u32,
-    /// First message only: never read stored records. If the statement can run as a push query over a stream, respond
-    /// with `is_push_query`.
+    /// First message only: never read stored records. If the statement can run as a push query over a stream, respond with `is_push_query`.
     #[prost(bool, tag = "4")]
     pub detect_push_query: bool,
 }
@@ -340,16 +336,15 @@ pub struct ExecuteWithParametersRequest {
 /// A message from the client in a call of `PushQuery`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PushQueryRequest {
-    /// First message only: 16 to 64 random bytes that the client chooses and keeps secret. They identify the query in
-    /// later calls.
+    /// First message only: 16 to 64 random bytes that the client chooses and keeps secret. They identify the query in later calls.
     #[prost(bytes = "bytes", tag = "1")]
     pub resume_token: ::prost::bytes::Bytes,
-    /// First message only: the SELECT, as it would stand after CREATE STREAM … AS. It starts the query, unless the
-    /// token has one already. Empty to resume a query.
+    /// First message only: the SELECT, as it would stand after CREATE STREAM … AS. It starts the query, unless the token has one already.
+    /// Empty to resume a query.
     #[prost(string, tag = "2")]
     pub select: ::prost::alloc::string::String,
-    /// The id of the last batch that the client has received, or 0. The server deletes the rows up to this batch. In
-    /// the first message it is also the position after which the call starts.
+    /// The id of the last batch that the client has received, or 0. The server deletes the rows up to this batch. In the first message it
+    /// is also the position after which the call starts.
     #[prost(uint64, tag = "3")]
     pub received: u64,
     /// Removes the query. The call ends with OK when the query is gone.
@@ -365,8 +360,7 @@ pub struct PushQueryResponse {
     /// Batches whose records are the rows.
     #[prost(message, repeated, tag = "1")]
     pub received_records: ::prost::alloc::vec::Vec<crate::api::ReceivedRecord>,
-    /// The column names in order. Only the first response of a call with `select` has them, and only if the SELECT has
-    /// no `*`.
+    /// The column names in order. Only the first response of a call with `select` has them, and only if the SELECT has no `*`.
     #[prost(string, repeated, tag = "2")]
     pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// If not empty: all warnings so far. They replace those of earlier responses.
@@ -376,8 +370,8 @@ pub struct PushQueryResponse {
     #[prost(bool, tag = "4")]
     pub end: bool,
 }
-/// The request of `ReadShards`. Each shard is read as by a call of `ReadShardStream` of its own, without a limit of
-/// batches. The answer is a stream of hstream.server.ReadStreamResponse; the ids of the records name the shard.
+/// The request of `ReadShards`. Each shard is read as by a call of `ReadShardStream` of its own, without a limit of batches. The answer is a
+/// stream of hstream.server.ReadStreamResponse; the ids of the records name the shard.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadShardsRequest {
     #[prost(message, repeated, tag = "1")]
@@ -395,8 +389,7 @@ pub mod extensions_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/protocol/README.md has the
-    /// details.
+    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/protocol/README.md has the details.
     #[derive(Debug, Clone)]
     pub struct ExtensionsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1521,8 +1514,7 @@ pub mod extensions_client {
                 );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
-        /// Fences the instances of a named producer and discards its sequence numbers. The name can then start again
-        /// from 0.
+        /// Fences the instances of a named producer and discards its sequence numbers. The name can then start again from 0.
         pub async fn delete_producer_name(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1882,15 +1874,13 @@ pub mod extensions_server {
             tonic::Response<crate::management::ListProducerNamesResponse>,
             tonic::Status,
         >;
-        /// Fences the instances of a named producer and discards its sequence numbers. The name can then start again
-        /// from 0.
+        /// Fences the instances of a named producer and discards its sequence numbers. The name can then start again from 0.
         async fn delete_producer_name(
             &self,
             request: tonic::Request<crate::management::DeleteProducerNameRequest>,
         ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
     }
-    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/protocol/README.md has the
-    /// details.
+    /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/protocol/README.md has the details.
     #[derive(Debug)]
     pub struct ExtensionsServer<T> {
         inner: Arc<T>,

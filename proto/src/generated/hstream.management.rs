@@ -182,8 +182,7 @@ pub struct LowerReplicasRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangedReplicas {
-    /// The streams whose replica count has changed. They include streams that the store keeps together with the named
-    /// one.
+    /// The streams whose replica count has changed. They include streams that the store keeps together with the named one.
     #[prost(message, repeated, tag = "1")]
     pub streams: ::prost::alloc::vec::Vec<StreamReplicas>,
 }
@@ -465,8 +464,8 @@ pub struct AlterSubscriptionRequest {
     /// The fields from here on need 0.9 on every node. A node before 0.9 ignores them, so check the response.
     #[prost(bool, optional, tag = "10")]
     pub backoff_on_lost_worker: ::core::option::Option<bool>,
-    /// These two change only while no consumer is attached, and not for a job queue. Sharing a subscription without
-    /// strict order needs an explicit `strict_order`.
+    /// These two change only while no consumer is attached, and not for a job queue. Sharing a subscription without strict
+    /// order needs an explicit `strict_order`.
     #[prost(bool, optional, tag = "11")]
     pub shared: ::core::option::Option<bool>,
     #[prost(bool, optional, tag = "12")]
@@ -585,8 +584,7 @@ pub struct BlockingRecord {
     #[prost(uint64, tag = "7")]
     pub held_back_records: u64,
 }
-/// docs/reference/clients/queues.md has the defaults. If the queue exists, the fields that are set are compared with
-/// it.
+/// docs/reference/clients/queues.md has the defaults. If the queue exists, the fields that are set are compared with it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateQueueRequest {
     /// The name of its stream and of its subscription.
@@ -698,8 +696,7 @@ pub struct JobInfo {
     /// For a dead letter or a retried job, the id that its append returned.
     #[prost(message, optional, tag = "2")]
     pub original_id: ::core::option::Option<crate::api::RecordId>,
-    /// waiting, held_back, rejected, scheduled, delayed, sent, started, cancelled or dead. Later releases may add
-    /// others.
+    /// waiting, held_back, rejected, scheduled, delayed, sent, started, cancelled or dead. Later releases may add others.
     #[prost(string, tag = "3")]
     pub stage: ::prost::alloc::string::String,
     /// The first 256 bytes of the key.
@@ -873,8 +870,7 @@ pub struct StorageOwner {
 /// A stream or a hidden log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoragePart {
-    /// records, deleted_records, dead_letters, redriven, keys, journal, change_log, commit_log, results, exports or
-    /// files.
+    /// records, deleted_records, dead_letters, redriven, keys, journal, change_log, commit_log, results, exports or files.
     #[prost(string, tag = "1")]
     pub role: ::prost::alloc::string::String,
     /// Not set for a hidden log.
