@@ -18,6 +18,8 @@ const WITHOUT_ROW: &[&str] = &[
     "admin_command_at",
     "admin_command_on",
     "replica_notices",
+    "scrub_status",
+    "start_scrub",
     "list_streams_with_prefix",
     "list_subscriptions_with_prefix",
     "subscription_policy",
