@@ -1,4 +1,5 @@
-//! Tests what clients see while one NATS peer has damaged files. The crate `hstream-jetstream` checks each kind of damage.
+//! Tests what clients see while one NATS peer has damaged files. The crate `hstream-jetstream` checks each kind of
+//! damage.
 
 use crate::jetstream::moving::start;
 use crate::support::*;
